@@ -47,11 +47,10 @@ fn seams(disk: Arc<dyn Disk>) -> Seams {
     }
 }
 
-/// Ports that were free a moment ago: every node must know all peers before any of them is started.
-fn free_ports(count: usize) -> Vec<String> {
-    let sockets: Vec<_> =
-        (0..count).map(|_| std::net::TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
-    sockets.iter().map(|socket| socket.local_addr().expect("bound").to_string()).collect()
+/// Returns free addresses: every node must know all peers before any of them is started.
+fn free_addresses(count: usize) -> Vec<String> {
+    let ports = quorate_seam::free_ports(count).expect("free ports");
+    ports.iter().map(|port| format!("127.0.0.1:{port}")).collect()
 }
 
 struct Place {
@@ -80,12 +79,17 @@ impl Cluster {
         }
         init::init(cluster.node(0).shell(), false).await.expect("initialises");
         cluster.leader().await;
+        // A majority elects the leader, so the other nodes may not have heard of it yet.
+        let has_joined = |active: Arc<Active>| {
+            active.peers.members().len() == count && active.handle.leadership().borrow().leader.is_some()
+        };
+        wait("all nodes", || (0..count).all(|at| cluster.active(at).is_some_and(has_joined)).then_some(())).await;
         cluster
     }
 
     /// Prepares the places without starting a node.
     fn places(count: usize, spare: usize, disk: impl Fn(usize) -> Arc<dyn Disk>) -> Self {
-        let peers = free_ports(count + spare);
+        let peers = free_addresses(count + spare);
         let places = peers.iter().enumerate().map(|(at, peer)| Place {
             dir: tempfile::tempdir().expect("a directory"),
             peer: peer.clone(),

@@ -26,8 +26,11 @@ struct Shell {
 impl Shell {
     fn start(stage: &Stage) -> Self {
         let mut command = Command::new("script");
-        let shell = format!("PS1='{PROMPT}' bash --norc --noprofile -i");
+        // With `exec`, bash is the child of `script`, where `lends_terminal` looks for it. Nothing depends on the shell,
+        // the terminal type or the ignored signals of the process that runs the tests.
+        let shell = format!("exec env --default-signal PS1='{PROMPT}' bash --norc --noprofile -i");
         command.args(["--quiet", "--flush", "--command", &shell, "/dev/null"]);
+        command.env("SHELL", "/bin/sh").env("TERM", "dumb").env("HISTFILE", "");
         command.env("QUORATE_ENDPOINTS", &stage.cluster.endpoints).env("QUORATE", BINARY).env_remove("QUORATE_AUTH");
         let mut script =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("`script` of util-linux is there");
@@ -80,6 +83,7 @@ impl Shell {
         let shell = fs::read_to_string(format!("/proc/{script}/task/{script}/children")).expect("it runs");
         wait(Instant::now() + PATIENCE, "a job has the terminal", || {
             let stat = fs::read_to_string(format!("/proc/{}/stat", shell.trim())).expect("the shell runs");
+            assert!(stat.contains("(bash)"), "the child of `script` is not the shell: {stat}");
             let fields: Vec<_> = stat.rsplit(") ").next().expect("a name").split(' ').collect();
             // The process group of the shell, and the one in the foreground.
             fields[2] != fields[5]

@@ -238,7 +238,10 @@ impl Keeper {
     /// Gives the terminal to the command if the job has it. If the job has other processes, they may need the terminal
     /// as well, so the command gets it only after it has tried to use it.
     fn lend_terminal(&mut self) {
-        if self.end.is_none() && self.foreground() == Some(self.job) && (self.wants_terminal || !self.shares_job()) {
+        let needs_terminal =
+            self.end.is_none() && self.terminal.is_some() && (self.wants_terminal || !self.shares_job());
+        // Checked last: finding the processes of the job takes long enough for Ctrl-Z to give the terminal to the shell.
+        if needs_terminal && self.foreground() == Some(self.job) {
             self.set_foreground(self.group.id());
             // If Ctrl-Z has stopped the job in the meantime, the shell may have taken the terminal back before this.
             if process_group::is_stopped(self.parent)

@@ -16,7 +16,7 @@ use crate::{
 impl Cluster {
     /// Gives a stopped node another port.
     fn relocate(&mut self, at: usize) {
-        self.places[at].peer = free_ports(1).remove(0);
+        self.places[at].peer = free_addresses(1).remove(0);
     }
 
     /// Returns the addresses of a member in the leader's membership.
