@@ -77,12 +77,29 @@ struct Count {
 struct Suites {
     current: Option<String>,
     counts: BTreeMap<String, Count>,
+    /// The messages of failed tests. They are repeated at the end, because a long log is often cut in the middle.
+    failures: Vec<String>,
+    /// How many more lines belong to the last of these messages.
+    failure_lines_left: usize,
 }
+
+/// Maximum number of lines that are repeated of one failure, and of all together.
+const FAILURE_LINES: usize = 6;
+const ALL_FAILURE_LINES: usize = 60;
 
 impl Suites {
     /// Reads one line of the output of `cargo test`.
     fn line(&mut self, line: &str) {
         let line = line.trim();
+        if line.starts_with("thread '") && line.contains(" panicked at ") {
+            self.failure_lines_left = FAILURE_LINES;
+        } else if line.is_empty() || line.starts_with("note: run with") {
+            self.failure_lines_left = 0;
+        }
+        if self.failure_lines_left > 0 && self.failures.len() < ALL_FAILURE_LINES {
+            self.failure_lines_left -= 1;
+            self.failures.push(line.chars().take(500).collect());
+        }
         if let Some(rest) = line.strip_prefix("Running ") {
             // `unittests src/lib.rs (target/debug/deps/quorate_model-0123456789abcdef)`
             let (what, file) = rest.rsplit_once(" (").unwrap_or((rest, ""));
@@ -150,7 +167,10 @@ fn report(suites: &Suites, passed: &[&str], failed: &[&str]) -> Result<()> {
         println!("  {name}: {passed} passed, {failed} failed, {ignored} ignored");
     }
     if !empty.is_empty() {
-        println!("  without tests: {}", empty.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", "));
+        println!("  {} suites without tests", empty.len());
+    }
+    if suites.total().failed > 0 {
+        println!("failures:\n  {}", suites.failures.join("\n  "));
     }
     println!("steps passed: {}; failed: {}", listed(passed), listed(failed));
     let total = suites.total();
@@ -265,6 +285,14 @@ mod tests {
             ]
         );
         assert_eq!(suites.total(), Count { passed: 5, failed: 4, ignored: 1 });
+    }
+
+    #[test]
+    fn the_messages_of_failed_tests_are_kept() {
+        let mut suites = Suites::default();
+        let output = "---- a stdout ----\n\nthread 'a' (7) panicked at a.rs:1:2:\nno leader\nnote: run with\n\nfailures:";
+        output.lines().for_each(|line| suites.line(line));
+        assert_eq!(suites.failures, ["thread 'a' (7) panicked at a.rs:1:2:", "no leader"]);
     }
 
     #[test]
