@@ -82,7 +82,8 @@ spec:
             - --insecure
             {{- end }}
             {{- range $key, $value := .Values.settings }}
-            - {{ printf "--set=%s=%v" $key $value | quote }}
+            {{- /* Helm prints large numbers as 1e+08, but not in JSON. */}}
+            - {{ printf "--set=%s=%s" $key (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
             {{- end }}
           ports:
             - { name: client, containerPort: 2281 }
