@@ -497,7 +497,7 @@ impl Client {
             Op::Read { read: Read::Query(query), .. } => query.check_limits(),
             Op::Read { .. } => Ok(()),
         };
-        let mut request = encode_request(Xid(0), op);
+        let mut request = Box::new(encode_request(Xid(0), op));
         request.trace = self.trace.map(TraceParent::to_bytes).unwrap_or_default();
         let size = prost::Message::encoded_len(&request);
         let checked = checked.and_then(|()| match size {

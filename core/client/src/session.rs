@@ -20,8 +20,14 @@
 
 use std::collections::VecDeque;
 
+use bytes::BytesMut;
+use prost::Message;
 use quorate_model::{Acks, Code, SessionId, Write, Zxid};
-use quorate_proto::{convert, v1};
+use quorate_proto::{
+    convert,
+    direct::{self, Received},
+    v1,
+};
 
 use crate::types::{error::Error, hosts::Hosts};
 
@@ -182,7 +188,8 @@ impl<C: Call> Session<C> {
     }
 
     /// Processes a frame from the node.
-    pub(crate) fn receive(&mut self, now: u64, frame: v1::ServerFrame) {
+    pub(crate) fn receive(&mut self, now: u64, frame: impl Into<Received>) {
+        let Received { first_replies, rest: frame } = frame.into();
         if let Some(welcome) = frame.welcome {
             self.welcome(now, welcome);
         }
@@ -194,8 +201,11 @@ impl<C: Call> Session<C> {
             if frame.pong != 0 {
                 self.pong(frame.pong);
             }
+            for reply in first_replies {
+                self.reply(now, reply.xid.0, reply.zxid.0, Ok(reply));
+            }
             for reply in frame.replies {
-                self.reply(now, reply);
+                self.reply(now, reply.xid, reply.zxid, reply.try_into());
             }
             // One that cannot be decoded stays unacknowledged. It is sent again after the next attach, perhaps by
             // another node.
@@ -221,7 +231,7 @@ impl<C: Call> Session<C> {
         self.outputs.pop_front()
     }
 
-    /// Whether [`Session::frame`] has something to send.
+    /// Whether [`Session::encode_frame`] has something to send.
     pub(crate) fn wants_to_send(&self, now: u64) -> bool {
         match &self.connection.link {
             Link::Greeting { hello_at, .. } => hello_at.is_none(),
@@ -238,7 +248,30 @@ impl<C: Call> Session<C> {
     }
 
     /// Returns the next frame for the connection.
+    #[cfg(any(test, feature = "machine"))]
     pub(crate) fn frame(&mut self, now: u64) -> Option<v1::ClientFrame> {
+        let mut requests = Vec::new();
+        let rest = self.next_frame(now, |request| {
+            requests.push(request.clone());
+            request.encoded_len()
+        })?;
+        Some(v1::ClientFrame { requests, ..rest })
+    }
+
+    /// Appends the message of the next frame, if there is one, without copying its requests first.
+    pub(crate) fn encode_frame(&mut self, now: u64, out: &mut BytesMut) {
+        let rest = self.next_frame(now, |request| {
+            let before = out.len();
+            direct::put_request(request, out);
+            out.len() - before
+        });
+        if let Some(rest) = rest {
+            rest.encode(out).expect("the buffer grows");
+        }
+    }
+
+    /// Passes the requests of the next frame to `add`, which returns their size, and returns the rest of the frame.
+    fn next_frame(&mut self, now: u64, add: impl FnMut(&v1::Request) -> usize) -> Option<v1::ClientFrame> {
         if let Link::Greeting { hello_at: hello_at @ None, .. } = &mut self.connection.link {
             *hello_at = Some(now);
             return Some(v1::ClientFrame { hello: Some(self.hello(now)), ..Default::default() });
@@ -267,8 +300,7 @@ impl<C: Call> Session<C> {
         {
             frame.watches.extend(self.order(watch));
         }
-        self.fill(&mut frame);
-        if frame == v1::ClientFrame::default() {
+        if self.fill(add) == 0 && frame == v1::ClientFrame::default() {
             return None;
         }
         frame.acked = self.calls.acked;

@@ -2,9 +2,8 @@
 //! frames (`quorate_proto::frame`). The administrative services use gRPC (`transport/grpc.rs`).
 //!
 //! Calls reach the task through one channel and are combined into one frame per wake-up, so batches grow with the load
-//! and no call waits for a batch to fill. A call needs no task, no timer and no allocation beyond its reply. The task
-//! ends when the client is closed and its last handle is dropped. Dropping the last handle closes the session if
-//! possible.
+//! and no call waits for a batch to fill. A call needs no task and no timer. The task ends when the client is closed
+//! and its last handle is dropped. Dropping the last handle closes the session if possible.
 //!
 //! [`Connect`], [`Clock`] and the entropy of `Builder::entropy` are the only access to the outside, so that a
 //! simulation can run the client as it ships. Sleeping is tokio's, which a simulation pauses.
@@ -14,25 +13,29 @@
 use std::{
     collections::HashMap,
     io,
+    pin::Pin,
     sync::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
+use bytes::{Buf, BytesMut};
 use futures::{
-    SinkExt, StreamExt,
+    StreamExt,
     future::{BoxFuture, poll_fn},
 };
 use quorate_model::{Code, Notice, SessionId};
 use quorate_proto::{
+    direct::Received,
     frame::{self, Frames},
     v1,
 };
 use quorate_resolver::Resolver;
 use tokio::{
+    io::AsyncWrite,
     sync::{broadcast, mpsc, oneshot, watch},
     time::{Instant, sleep_until},
 };
@@ -123,7 +126,7 @@ pub(crate) enum Command {
     /// `handle`: cancels a recipe's call later; 0 for everything else. `session`: if given, the call is valid in that
     /// session only.
     Submit {
-        request: v1::Request,
+        request: Box<v1::Request>,
         call: Waiter,
         deadline: u64,
         handle: u64,
@@ -200,7 +203,7 @@ enum Wire {
     #[default]
     None,
     Dialing(BoxFuture<'static, io::Result<Box<dyn Io>>>),
-    Up(Framed<Box<dyn Io>, Frames<v1::ServerFrame>>),
+    Up(Framed<Box<dyn Io>, Frames<Received>>),
 }
 
 impl Wire {
@@ -210,7 +213,9 @@ impl Wire {
             Self::None => Poll::Pending,
             Self::Dialing(dialing) => dialing.as_mut().poll(cx).map(Wake::Dialed),
             Self::Up(line) => {
-                let flushed = SinkExt::<v1::ClientFrame>::poll_flush_unpin(line, cx);
+                let mut output = std::mem::take(line.write_buffer_mut());
+                let flushed = poll_send(line.get_mut(), &mut output, cx);
+                *line.write_buffer_mut() = output;
                 if full && matches!(flushed, Poll::Ready(Ok(()))) {
                     return Poll::Ready(Wake::Writable);
                 }
@@ -224,11 +229,22 @@ impl Wire {
     }
 }
 
+/// Writes all of `output`. `Framed` would use vectored writes, which cost the system more.
+fn poll_send(io: &mut Box<dyn Io>, output: &mut BytesMut, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    while !output.is_empty() {
+        match ready!(Pin::new(&mut *io).poll_write(cx, output))? {
+            0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+            written => output.advance(written),
+        }
+    }
+    Pin::new(io).poll_flush(cx)
+}
+
 #[allow(clippy::large_enum_variant)] // one at a time, on the stack, for as long as it takes to look at it
 enum Wake {
     Commands(usize),
     Dialed(io::Result<Box<dyn Io>>),
-    Frame(Option<io::Result<v1::ServerFrame>>),
+    Frame(Option<io::Result<Received>>),
     Writable,
     Time,
 }
@@ -278,8 +294,9 @@ impl Driver {
                     if full {
                         break;
                     }
-                    let Some(frame) = session.frame(now) else { break };
-                    frame::put(&frame, line.write_buffer_mut());
+                    if !frame::put_with(line.write_buffer_mut(), |out| session.encode_frame(now, out)) {
+                        break;
+                    }
                 }
             }
             let wake_at = session.wake_at(now);

@@ -54,6 +54,12 @@ pub fn validate(path: &str) -> Result<(), PathError> {
     if rest.ends_with('/') {
         return Err(PathError::TrailingSlash(path.into()));
     }
+    // Nearly all paths are printable ASCII, and have no name that begins with a dot. One pass without branches finds out.
+    let is_unusual =
+        |(before, byte): (u8, u8)| !(b' '..=b'~').contains(&byte) | ((before == b'/') & matches!(byte, b'.' | b'/'));
+    if !path.bytes().zip(rest.bytes()).fold(false, |found, pair| found | is_unusual(pair)) {
+        return Ok(());
+    }
     for element in rest.split('/') {
         if matches!(element, "" | "." | "..") {
             return Err(PathError::Element(path.into()));
@@ -91,7 +97,7 @@ pub fn is_under(path: &str, root: &str) -> bool {
 
 /// Appends one name (or several joined by `/`) to a valid path's text.
 pub fn join(parent: &str, name: &str) -> String {
-    if parent == "/" { format!("/{name}") } else { format!("{parent}/{name}") }
+    if parent == "/" { ["/", name].concat() } else { [parent, "/", name].concat() }
 }
 
 impl ZnodePath {
@@ -190,6 +196,16 @@ mod tests {
             assert!(validate(bad).is_err(), "{bad:?}");
         }
         assert_eq!(validate(&long), Err(PathError::TooLong(PATH_MAX_BYTES + 1)));
+    }
+
+    #[test]
+    fn all_short_paths_follow_the_rules() {
+        let letters = ['/', '.', 'a', ' ', '~', '\u{1f}', '\u{7f}', 'ä'];
+        for number in 0..8_usize.pow(5) {
+            let rest: String = (0..5).map(|at| letters[(number >> (3 * at)) % 8]).collect();
+            let is_valid = !rest.contains(forbidden) && rest.split('/').all(|name| !matches!(name, "" | "." | ".."));
+            assert_eq!(validate(&format!("/{rest}")).is_ok(), is_valid, "{rest:?}");
+        }
     }
 
     #[test]

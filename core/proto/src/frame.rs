@@ -11,7 +11,7 @@
 use std::{io, marker::PhantomData};
 
 use bytes::{Buf, BufMut, BytesMut};
-use prost::Message;
+use prost::{DecodeError, Message};
 use tokio_util::codec::{Decoder, Encoder};
 
 use crate::FRAME_MAX_BYTES;
@@ -24,6 +24,20 @@ const HEAD_BYTES: usize = 5;
 
 /// A buffer that has grown beyond this is freed when it is empty, because most connections are idle.
 const KEEP_BYTES: usize = 64 * 1024;
+
+/// What a frame can be decoded into.
+pub trait Decode: Sized {
+    /// Decodes the message in a frame.
+    ///
+    /// Errors: the bytes are no such message.
+    fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError>;
+}
+
+impl<T: Message + Default> Decode for T {
+    fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Self::decode(bytes)
+    }
+}
 
 /// Decodes frames that contain an `In`, and encodes any message as a frame.
 #[derive(Debug)]
@@ -46,7 +60,7 @@ impl<In> Frames<In> {
     }
 }
 
-impl<In: Message + Default> Decoder for Frames<In> {
+impl<In: Decode> Decoder for Frames<In> {
     type Item = In;
     type Error = io::Error;
 
@@ -66,7 +80,7 @@ impl<In: Message + Default> Decoder for Frames<In> {
         }
         let Some(message) = input.get(HEAD_BYTES..HEAD_BYTES + length) else { return Ok(None) };
         // From a slice, so that values are copied: a part of the buffer would keep all of it alive.
-        let decoded = In::decode(message).map_err(|error| refused(error.to_string()))?;
+        let decoded = In::from_bytes(message).map_err(|error| refused(error.to_string()))?;
         input.advance(HEAD_BYTES + length);
         give_back(input);
         Ok(Some(decoded))
@@ -101,6 +115,20 @@ pub fn put(message: &impl Message, output: &mut BytesMut) {
     unwritten.put_u8(FIRST_BYTE);
     unwritten.put_u32(u32::try_from(length).expect("no message has 4 GiB"));
     message.encode(&mut unwritten).expect("room was made for it");
+}
+
+/// Appends a frame with the message that `encode` appends. An empty message makes no frame. Returns whether there is one.
+pub fn put_with(output: &mut BytesMut, encode: impl FnOnce(&mut BytesMut)) -> bool {
+    give_back(output);
+    let at = output.len();
+    output.extend_from_slice(&[FIRST_BYTE, 0, 0, 0, 0]);
+    encode(output);
+    let length = u32::try_from(output.len() - at - HEAD_BYTES).expect("no message has 4 GiB");
+    output[at + 1..at + HEAD_BYTES].copy_from_slice(&length.to_be_bytes());
+    if length == 0 {
+        output.truncate(at);
+    }
+    length > 0
 }
 
 /// Returns how many bytes of the frame at the beginning of the input have not arrived yet; `None` if its length has not

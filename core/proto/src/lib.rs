@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 pub mod convert;
+pub mod direct;
 pub mod frame;
 
 /// Messages and services as generated from the .proto files, where their documentation is.

@@ -12,15 +12,17 @@ use std::{
     collections::VecDeque,
     pin::Pin,
     sync::{Arc, atomic::Ordering},
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
+use bytes::BytesMut;
 use futures::{Stream, StreamExt, TryStreamExt};
-use quorate_model::{Code, Event, EventKind, SessionId, Xid, Zxid, limits};
+use quorate_model::{Answer, Code, Event, EventKind, Reply, SessionId, Xid, Zxid, limits};
 use quorate_proto::{
     convert::{self, Body, Completed, Refused, Replied},
-    v1,
+    direct::{self, Frequent},
+    frame, v1,
 };
 use quorate_tree::{access::TOKEN, watch::event_path};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -243,6 +245,7 @@ impl Native {
         } else if frame.ping != 0 {
             connection.outbox.push(Out::Pong(frame.ping));
         }
+        let mut reads = services.reads.batch(connection, now);
         for request in frame.requests {
             if !request.trace.is_empty() {
                 connection.trace(request.xid, &request.trace);
@@ -250,9 +253,10 @@ impl Native {
             let (Xid(xid), op) = convert::decode_request(request).map_err(|m| Trouble::new(m.code(), m.to_string()))?;
             match op {
                 convert::Op::Read { read, local, min_zxid } => {
-                    services.reads.submit(connection, xid, read, local, min_zxid, now);
+                    reads.submit(xid, read, local, min_zxid);
                 }
                 convert::Op::Write { seq, write } => {
+                    reads = services.reads.batch(connection, now);
                     match connection.submit(services.registry.proposer(), xid, seq, frame.acked, &write) {
                         Ok(()) => {}
                         Err(trouble) if trouble.code == Code::TooLarge => return Err(trouble),
@@ -383,7 +387,46 @@ impl Outgoing {
         Self { connection, services, welcome, queue: VecDeque::new(), ended: false }
     }
 
+    /// Waits until there is something to send. Returns `false` if there will be nothing more.
+    fn poll_messages(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
+        if self.ended {
+            return Poll::Ready(false);
+        }
+        if self.welcome.is_some() || !self.queue.is_empty() {
+            return Poll::Ready(true);
+        }
+        let has_more = ready!(self.connection.outbox.poll_drain(cx, &mut self.queue));
+        if has_more && self.connection.outbox.behind.swap(false, Ordering::Relaxed) {
+            let (watches, connection) = (self.services.watches.clone(), self.connection.clone());
+            self.services.handle.on_state(Box::new(move |state| {
+                watches.lock().drained(state, connection.id);
+                connection.wake();
+            }));
+        }
+        Poll::Ready(has_more)
+    }
+
+    /// Appends the next frame. If the queue begins with frequent replies, they are encoded directly, as a frame of their
+    /// own.
+    fn put_frame(&mut self, output: &mut BytesMut) {
+        if self.queue.front().and_then(frequent).is_none() {
+            return frame::put(&self.frame(), output);
+        }
+        frame::put_with(output, |output| {
+            let goal = output.len() + FRAME_GOAL_BYTES;
+            while output.len() < goal
+                && let Some((xid, zxid, content)) = self.queue.front().and_then(frequent)
+            {
+                direct::put_reply(xid, zxid, content, output);
+                self.queue.pop_front();
+            }
+        });
+    }
+
     fn frame(&mut self) -> v1::ServerFrame {
+        if let Some(welcome) = self.welcome.take() {
+            return welcome;
+        }
         let mut frame = v1::ServerFrame::default();
         let mut bytes = 0;
         while let Some(out) = self.queue.pop_front() {
@@ -436,6 +479,19 @@ impl Outgoing {
     }
 }
 
+/// Returns the parts of a reply that can be encoded directly.
+fn frequent(out: &Out) -> Option<(Xid, Zxid, Frequent<'_>)> {
+    match out {
+        Out::Answered { xid, zxid, result: Ok(Answer::Node { data, stat }), .. } => {
+            Some((Xid(*xid), *zxid, Frequent::Node(data.as_deref(), stat)))
+        }
+        Out::Written { xid, zxid, result: Ok(Reply::Set { stat }), .. } => {
+            Some((Xid(*xid), *zxid, Frequent::Set(stat)))
+        }
+        _ => None,
+    }
+}
+
 fn too_large(xid: u64, zxid: Zxid, length: usize) -> v1::Reply {
     let detail = format!("answer too large: {length} bytes, limit {ANSWER_MAX_BYTES}; request less at once");
     let refusal = quorate_model::Refusal::from(Code::TooLarge);
@@ -468,28 +524,6 @@ impl Stream for Outgoing {
     type Item = v1::ServerFrame;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let this = &mut *self;
-        if let Some(welcome) = this.welcome.take() {
-            return Poll::Ready(Some(welcome));
-        }
-        if this.ended {
-            return Poll::Ready(None);
-        }
-        if this.queue.is_empty() {
-            match this.connection.outbox.poll_drain(cx, &mut this.queue) {
-                Poll::Pending => return Poll::Pending,
-                Poll::Ready(false) => return Poll::Ready(None),
-                Poll::Ready(true) => {
-                    if this.connection.outbox.behind.swap(false, Ordering::Relaxed) {
-                        let (watches, connection) = (this.services.watches.clone(), this.connection.clone());
-                        this.services.handle.on_state(Box::new(move |state| {
-                            watches.lock().drained(state, connection.id);
-                            connection.wake();
-                        }));
-                    }
-                }
-            }
-        }
-        Poll::Ready(Some(this.frame()))
+        self.poll_messages(cx).map(|has_more| has_more.then(|| self.frame()))
     }
 }

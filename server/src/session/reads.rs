@@ -8,12 +8,13 @@
 //! Not here: permissions and semantics (core/tree `query.rs`), the barrier itself (`read.rs`).
 
 use std::{
+    cell::OnceCell,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use quorate_model::{Answer, Code, Read, Refusal, Zxid};
-use quorate_tree::{Access, access::needs_of_read};
+use quorate_tree::{Access, Subject, View, access::needs_of_read};
 use tokio::{sync::mpsc, time::Instant};
 
 use super::{
@@ -92,6 +93,11 @@ impl Reads {
         &self.reader
     }
 
+    /// Begins to admit reads that have arrived together at `since`, with no write of their session between them.
+    pub fn batch<'a>(&'a self, connection: &'a Arc<Connection>, since: Instant) -> Batch<'a> {
+        Batch { reads: self, connection, since, local: OnceCell::new() }
+    }
+
     /// Admits a read; its answer is put into the connection's outbox. `local`: with `session` consistency instead of
     /// linearizable. `since`: when the read arrived. The caller wakes the outbox after the last read of a batch.
     pub fn submit(
@@ -126,7 +132,7 @@ impl Reads {
         } else if job.unblocked()
             && let Some(view) = self.reader.view_at(job.min_zxid)
         {
-            if let Some(trouble) = self.out_of_contact(&job) {
+            if let Some(trouble) = self.out_of_contact(&job.connection) {
                 refuse_job(&job, trouble);
             } else {
                 self.serve(&view, job, None);
@@ -141,8 +147,8 @@ impl Reads {
 
     /// Returns an error if this node has had no contact with a leader for longer than the session's timeout: on other
     /// nodes, the session may have ended and its locks may have new owners.
-    fn out_of_contact(&self, job: &Job) -> Option<Trouble> {
-        let timeout_ms = u64::from(job.connection.attached()?.timeout_ms);
+    fn out_of_contact(&self, connection: &Connection) -> Option<Trouble> {
+        let timeout_ms = u64::from(connection.attached()?.timeout_ms);
         let age_ms = self.reader.contact().age_ms();
         (age_ms > timeout_ms).then(|| {
             Trouble::new(
@@ -156,7 +162,7 @@ impl Reads {
     }
 
     /// Answers a read, or passes a query to its recipe. `now`: taken once for a batch, before its first answer.
-    fn serve(&self, view: &quorate_tree::View, job: Job, now: Option<Instant>) {
+    fn serve(&self, view: &View, job: Job, now: Option<Instant>) {
         let subject = job.connection.subject();
         let Read::Query(query) = &job.read else {
             let result = view.query(&subject, &job.read);
@@ -178,7 +184,7 @@ impl Reads {
 
     /// Answers a read and then marks its connection. The order matters: another thread may wake the connection and
     /// clear its mark at any time. An answer that is queued after that would not be sent.
-    fn serve_and_mark(&self, view: &quorate_tree::View, job: Job, now: Instant, dirty: &mut Vec<Arc<Connection>>) {
+    fn serve_and_mark(&self, view: &View, job: Job, now: Instant, dirty: &mut Vec<Arc<Connection>>) {
         let connection = job.connection.clone();
         self.serve(view, job, Some(now));
         if connection.mark_dirty() {
@@ -241,7 +247,7 @@ impl Reads {
             for mut job in std::mem::take(&mut waiting) {
                 let unblocked = job.unblocked();
                 if unblocked && let Some(view) = self.reader.view_at(job.min_zxid) {
-                    match self.out_of_contact(&job) {
+                    match self.out_of_contact(&job.connection) {
                         Some(trouble) => fail(job, trouble, &mut dirty),
                         None => {
                             self.serve_and_mark(&view, job, now, &mut dirty);
@@ -267,6 +273,49 @@ impl Reads {
             }
             wake(&mut dirty);
         }
+    }
+}
+
+/// Reads of one connection that have arrived together. The local ones share one view, and the checks before it.
+pub struct Batch<'a> {
+    reads: &'a Reads,
+    connection: &'a Arc<Connection>,
+    since: Instant,
+    /// `None` if local reads have to wait, or are refused.
+    local: OnceCell<Option<LocalView>>,
+}
+
+struct LocalView {
+    view: arc_swap::Guard<Arc<View>>,
+    subject: Subject,
+    /// The time until the first answer, which is recorded for all.
+    took: Duration,
+}
+
+impl Batch<'_> {
+    /// As [`Reads::submit`], which also gets all reads that don't succeed at once.
+    pub fn submit(&self, xid: u64, read: Read, local: bool, min_zxid: Zxid) {
+        let connection = self.connection;
+        if local
+            && matches!(read, Read::Get(_) | Read::Exists(_))
+            && let Some(LocalView { view, subject, took }) = self.local.get_or_init(|| self.local_view())
+            && view.zxid() >= min_zxid.max(connection.outbox.delivered_up_to())
+            && let result @ Ok(_) = view.query(subject, &read)
+        {
+            connection.ended(xid, view.zxid(), Op::from(&read), Outcome::Done, None, *took);
+            connection.outbox.push(Out::Answered { xid, zxid: view.zxid(), result, detail: String::new() });
+        } else {
+            self.reads.submit(connection, xid, read, local, min_zxid, self.since);
+        }
+    }
+
+    fn local_view(&self) -> Option<LocalView> {
+        let Self { reads, connection, since, .. } = self;
+        if !connection.answered_through(connection.submitted()) || reads.out_of_contact(connection).is_some() {
+            return None;
+        }
+        let view = reads.reader.view_at(reads.reader.zxid())?;
+        Some(LocalView { view, subject: connection.subject(), took: since.elapsed() })
     }
 }
 

@@ -6,13 +6,12 @@
 
 use std::collections::VecDeque;
 
-use prost::Message;
 use quorate_model::{
     Code, Reply, Retry, Write, Zxid,
     limits::{SESSION_CALLS_MAX, SESSION_WINDOW},
 };
 use quorate_proto::{
-    convert::{Body, Refused, Replied},
+    convert::{Body, Malformed, Refused, Replied},
     v1,
 };
 
@@ -88,8 +87,8 @@ impl<C> Default for Calls<C> {
 
 /// One call: waiting for its turn, or in flight.
 pub(super) struct Pending<C> {
-    pub(super) request: v1::Request,
-    pub(super) size: usize,
+    /// Boxed, because a call passes several queues.
+    pub(super) request: Box<v1::Request>,
     /// `None` if no caller waits, but the number must still be answered.
     pub(super) call: Option<C>,
     pub(super) deadline: u64,
@@ -148,7 +147,7 @@ impl<C: Call> Session<C> {
     }
 
     /// As [`Session::submit`]; [`Session::withdraw`] cancels it by `handle`, if that is not 0.
-    pub(crate) fn submit_call(&mut self, request: v1::Request, call: C, deadline: u64, handle: u64) {
+    pub(crate) fn submit_call(&mut self, request: impl Into<Box<v1::Request>>, call: C, deadline: u64, handle: u64) {
         let pending = Pending { handle, ..pending(request, Some(call), deadline) };
         let error = match &self.end_reason {
             Some(end_reason) => Some(end_reason.clone().map_about(|_| Some(about(&pending.request)))),
@@ -180,11 +179,11 @@ impl<C: Call> Session<C> {
     }
 
     /// Adds requests to a frame: first those to be sent again, then those that wait.
-    pub(super) fn fill(&mut self, frame: &mut v1::ClientFrame) {
-        let mut size = 0;
-        let full =
-            |frame: &v1::ClientFrame, size| frame.requests.len() >= FRAME_MAX_REQUESTS || size >= FRAME_FULL_BYTES;
-        while !full(frame, size)
+    /// `add` returns the size of a request. Returns the number of requests.
+    pub(super) fn fill(&mut self, mut add: impl FnMut(&v1::Request) -> usize) -> usize {
+        let (mut count, mut size) = (0, 0);
+        let full = |count, size| count >= FRAME_MAX_REQUESTS || size >= FRAME_FULL_BYTES;
+        while !full(count, size)
             && let Some(xid) = self.calls.resend.pop_front()
         {
             let zxid = self.last_zxid;
@@ -193,11 +192,11 @@ impl<C: Call> Session<C> {
                 continue;
             };
             pending.refused = None;
-            size += pending.size;
-            frame.requests.push(prepare_request(&mut pending.request, zxid));
+            size += add(prepare_request(&mut pending.request, zxid));
+            count += 1;
         }
         while self.calls.resend.is_empty()
-            && !full(frame, size)
+            && !full(count, size)
             && let Some(next) = self.calls.queue.front()
         {
             if next.call.as_ref().is_some_and(Call::is_abandoned) && !next.is_close() {
@@ -220,20 +219,19 @@ impl<C: Call> Session<C> {
                 (acks.notices_zxid, acks.notices_index) = (self.parked.noticed.0.0, self.parked.noticed.1);
                 self.parked.noticed_acked = self.parked.noticed;
                 self.parked.acking = false;
-                size += 10 * acks.calls.len();
             }
             if next.is_write() {
                 self.calls.last_seq += 1;
                 next.request.seq = self.calls.last_seq;
             }
-            size += next.size;
-            frame.requests.push(prepare_request(&mut next.request, self.last_zxid));
+            size += add(prepare_request(&mut next.request, self.last_zxid));
+            count += 1;
             self.calls.slots[slot] = Some(next);
         }
+        count
     }
 
-    pub(super) fn reply(&mut self, now: u64, reply: v1::Reply) {
-        let (xid, zxid) = (reply.xid, reply.zxid);
+    pub(super) fn reply(&mut self, now: u64, xid: u64, zxid: u64, reply: Result<Replied, Malformed>) {
         let slot = slot_of(xid);
         // Nothing is found for a read that was given up, or that was answered before the connection was lost.
         let Some(pending) = self.calls.slots.get_mut(slot).and_then(Option::as_mut) else { return };
@@ -241,7 +239,7 @@ impl<C: Call> Session<C> {
             return;
         }
         let is_write = pending.is_write();
-        let result = match Replied::try_from(reply) {
+        let result = match reply {
             Ok(Replied { result: Ok(body), .. }) => Ok(Done { zxid: Zxid(zxid), body }),
             Ok(Replied { result: Err(Refused { refusal, detail }), .. }) => match refusal.code {
                 Code::SessionMoved => {
@@ -422,10 +420,9 @@ pub(super) fn own_write(write: Write) -> v1::Request {
     v1::Request { op: Some(v1::request::Op::Write(write.into())), ..Default::default() }
 }
 
-pub(super) fn pending<C>(request: v1::Request, call: Option<C>, deadline: u64) -> Pending<C> {
+pub(super) fn pending<C>(request: impl Into<Box<v1::Request>>, call: Option<C>, deadline: u64) -> Pending<C> {
     Pending {
-        size: request.encoded_len() + 16,
-        request,
+        request: request.into(),
         call,
         deadline,
         refused: None,
@@ -445,11 +442,11 @@ pub(super) fn closed() -> Done {
 }
 
 /// Returns a request as it is sent now: a local read must not show older state than this client has seen.
-pub(super) fn prepare_request(request: &mut v1::Request, last_zxid: Zxid) -> v1::Request {
+pub(super) fn prepare_request(request: &mut v1::Request, last_zxid: Zxid) -> &v1::Request {
     if request.local {
         request.min_zxid = last_zxid.0;
     }
-    request.clone()
+    request
 }
 
 /// What a code alone doesn't say about this request; empty where it says enough.

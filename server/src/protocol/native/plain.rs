@@ -252,9 +252,9 @@ impl Driver<'_> {
     /// Encodes the messages of the outbox. Returns `true` if there are no more.
     fn encode_messages(&mut self, cx: &mut Context<'_>) -> bool {
         while self.line.write_buffer().len() < OUTPUT_HIGH_BYTES {
-            match self.outgoing.poll_next_unpin(cx) {
-                Poll::Ready(Some(frame)) => frame::put(&frame, self.line.write_buffer_mut()),
-                Poll::Ready(None) => {
+            match self.outgoing.poll_messages(cx) {
+                Poll::Ready(true) => self.outgoing.put_frame(self.line.write_buffer_mut()),
+                Poll::Ready(false) => {
                     self.over = true;
                     return true;
                 }

@@ -27,7 +27,7 @@ impl Scope {
         if relative.starts_with('@') {
             return Err(TreeError::OutOfScope);
         }
-        let full = format!("{}/{relative}", self.instance.core.root);
+        let full = [&self.instance.core.root, "/", relative].concat();
         path::validate(&full).map_err(|_| TreeError::BadPath)?;
         Ok(full)
     }
