@@ -9,11 +9,14 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use quorate_model::PluginId;
 pub use quorate_plugin_host::{Admitted, Refused, STACK_BYTES};
 use quorate_plugin_host::{Cache, Host};
 use quorate_seam::{Disk, Open};
 
 use crate::printable;
+
+pub mod precompiled;
 
 static HOST: OnceLock<Result<Host, String>> = OnceLock::new();
 
@@ -95,6 +98,10 @@ impl Cache for Compiled {
 
     fn remove(&self, name: &str) {
         self.log_failure("a compiled recipe cannot be removed", self.disk.remove(&self.dir.join(name)));
+    }
+
+    fn precompiled(&self, plugin: PluginId) -> Option<Vec<u8>> {
+        precompiled::find(plugin)
     }
 
     fn retain(&self, suffix: &str) {

@@ -55,6 +55,16 @@ pub(crate) fn shipped() -> Result<PathBuf> {
     Ok(target().join("release/quorate"))
 }
 
+/// Writes a copy of the server that contains the compiled standard recipes, as in the packages.
+pub(crate) fn precompile(server: &Path, copy: &Path) -> Result<()> {
+    if copy.exists() {
+        std::fs::remove_file(copy)?;
+    }
+    let mut precompile = Command::new(server);
+    precompile.args(["debug", "precompile"]).arg(copy);
+    read(precompile).map(drop)
+}
+
 /// Whether this machine has a program.
 pub(crate) fn has(tool: &str) -> bool {
     let found = Command::new(tool).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();

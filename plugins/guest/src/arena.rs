@@ -1,10 +1,9 @@
 //! The allocator of a recipe: a pointer that only moves forward.
 //!
-//! An instance serves one call and is dropped, so freeing memory is useless. There is no set-up either: the first
-//! mebibyte is zeroed memory of the module (`.bss`), which costs nothing until it is used and needs no `memory.grow`.
-//! This halves the time of a call, compared with Rust's usual allocator. The newest allocation can grow and shrink in
-//! place, so a growing vector doesn't leave its old copies behind. A call that needs more memory gets more pages, up to
-//! the host's limit. Beyond the limit, the call traps.
+//! Nothing in memory outlives a call, so freeing memory is useless. There is no set-up either: the first block is zeroed
+//! memory of the module (`.bss`), which needs no `memory.grow`. This halves the time of a call, compared with Rust's
+//! usual allocator. The newest allocation can grow and shrink in place, so a growing vector doesn't leave its old copies
+//! behind. A call that needs more memory gets more pages, up to the host's limit. Beyond the limit, the call traps.
 //!
 //! Not here: support for threads, because a component has only one.
 
@@ -13,8 +12,9 @@ use std::{
     cell::UnsafeCell,
 };
 
-/// Size of the first block of memory. It is sufficient for nearly every call.
-const ARENA_BYTES: usize = 1024 * 1024;
+/// Size of the first block of memory. It is sufficient for nearly every call. It is small because the host
+/// overwrites the whole memory after each call, to use the instance again.
+const ARENA_BYTES: usize = 40 * 1024;
 const PAGE_BYTES: usize = 65536;
 /// Minimum number of pages that are requested at a time.
 const GROW_PAGES: usize = 16;

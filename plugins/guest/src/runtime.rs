@@ -83,7 +83,7 @@ pub fn run_ctors_once() {
     }
 }
 
-/// Memory for a value that is passed to the host. It is never freed, because the instance is dropped after the call.
+/// Memory for a value that is passed to the host. It is never freed, because all memory is reset after the call.
 pub struct Cleanup;
 
 impl Cleanup {

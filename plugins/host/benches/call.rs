@@ -1,6 +1,6 @@
 //! Measures the cost of one call of a recipe: `cargo bench -p quorate-plugin-host`.
 //!
-//! Each run creates a new instance and calls one export, through the whole of `State::apply`. The output has p50 and
+//! Each run calls one export and resets the instance, through the whole of `State::apply`. The output has p50 and
 //! p99 of runs one after the other on one thread: for a guest that makes no host call, for one that makes six, and for
 //! the committed lock, which one session acquires and releases, or two sessions in turns. The results are for people;
 //! nothing is asserted.
@@ -26,11 +26,7 @@ const SIX: &str = "(drop (call $now)) (drop (call $now)) (call $caller (i32.cons
     (call $reply (i32.const 140) (i32.const 1))";
 
 fn main() {
-    let call = "(func (export \"quorate:recipe/handler@1.0.0#call\")";
-    let at = common::BASIC.find(call).expect("it has one");
-    let end = common::BASIC[at..].find("    unreachable)\n").expect("it ends so") + at + "    unreachable)\n".len();
-    let own = format!("{call} (param i32 i32 i32 i32) (result i32) {SIX})\n");
-    let six = format!("{}{own}{}", &common::BASIC[..at], &common::BASIC[end..]);
+    let six = common::with_call(SIX, "");
     for (name, text) in [("no host call", common::BASIC), ("six host calls", six.as_str())] {
         let mut bench = common::Bench::quick();
         let plugin = bench.install(&common::component(text)).plugin;

@@ -24,12 +24,17 @@ pub trait Cache: Send + Sync {
     fn remove(&self, name: &str);
     /// Removes all stored files whose names don't end with `suffix`.
     fn retain(&self, suffix: &str);
+    /// Returns what [`crate::precompile`] has returned for a component in this same build, if the program contains it.
+    fn precompiled(&self, _plugin: PluginId) -> Option<Vec<u8>> {
+        None
+    }
 }
 
 /// Returns the suffix of file names for this engine. Another build, processor or setting has a different one.
 pub(crate) fn suffix(engine: &Engine) -> String {
     let mut hasher = DefaultHasher::new();
     engine.precompile_compatibility_hash().hash(&mut hasher);
+    crate::reset::VERSION.hash(&mut hasher);
     format!("-{:016x}.compiled", hasher.finish())
 }
 
@@ -41,21 +46,27 @@ pub(crate) fn name(engine: &Engine, plugin: PluginId) -> String {
 pub(crate) fn store(cache: &dyn Cache, engine: &Engine, plugin: PluginId, component: &Component) {
     // The cache is optional: without this file, the component is compiled again.
     let Ok(compiled) = component.serialize() else { return };
-    let mut bytes = Sha256::digest(&compiled).to_vec();
-    bytes.extend_from_slice(&compiled);
-    cache.store(&name(engine, plugin), &bytes);
+    cache.store(&name(engine, plugin), &with_checksum(&compiled));
 }
 
-/// Loads a compiled component if its file is undamaged.
+pub(crate) fn with_checksum(compiled: &[u8]) -> Vec<u8> {
+    [Sha256::digest(compiled).as_slice(), compiled].concat()
+}
+
+/// Loads a compiled component from its file or from the program, if it is undamaged and fits this engine.
 pub(crate) fn load(cache: &dyn Cache, engine: &Engine, plugin: PluginId) -> Option<Component> {
-    let bytes = cache.load(&name(engine, plugin))?;
+    let stored = cache.load(&name(engine, plugin)).and_then(|bytes| deserialize(engine, &bytes));
+    stored.or_else(|| deserialize(engine, &cache.precompiled(plugin)?))
+}
+
+fn deserialize(engine: &Engine, bytes: &[u8]) -> Option<Component> {
     let (sum, compiled) = bytes.split_first_chunk::<32>()?;
     if Sha256::digest(compiled).as_slice() != sum {
         return None;
     }
-    // SAFETY: the engine requires bytes that `serialize` has returned. Only this node can write to the cache, the
-    // checksum shows that the bytes are unchanged, and the engine itself refuses those of another version or with other
-    // settings.
+    // SAFETY: the engine requires bytes that `serialize` has returned. They come from the program's own file or from a
+    // cache that only this node can write to. The checksum shows that they are unchanged, and the engine itself refuses
+    // those of another version or with other settings.
     #[allow(unsafe_code)]
     let component = unsafe { Component::deserialize(engine, compiled) };
     component.ok()

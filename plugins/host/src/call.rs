@@ -1,5 +1,5 @@
-//! Runs one export of a recipe: with a new store and instance, limited fuel and memory, and a decision about who is to
-//! blame for an error.
+//! Runs one export of a recipe: with an instance in its initial state, limited fuel and memory, and a decision about who
+//! is to blame for an error.
 //!
 //! Nothing of a run is kept except its scope. The next run begins with the component's initial memory.
 //!
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorate_model::Failure;
 use quorate_tree::recipe::{self, CloseReason, Done, Export, LostReason, NodeFault, Park, RUN_FUEL, Ran, Scope, Stop};
 use wasmtime::{
-    Engine, ResourceLimiter, Result, Store,
+    Engine, Result, Store,
     component::{Component, ComponentExportIndex, ComponentNamedList, Instance, InstancePre, Lift, Lower},
 };
 
@@ -22,19 +22,11 @@ use crate::{
         exports::quorate::recipe::handler::{self, Outcome, Progress},
         quorate::recipe::types,
     },
-    engine::{HOST_CALL_MAX_BYTES, MEMORY_MAX_BYTES, TABLE_MAX_ELEMENTS},
-    error::{self, Capped, NoMemory, Part},
+    error::{self, Part},
     imports,
+    instances::{CallExport, Guest, Idle, Sandbox},
+    reset,
 };
-
-/// The data of the host for a running guest.
-pub(crate) struct Guest {
-    scope: Scope,
-    caps: Caps,
-    log: Arc<Log>,
-    /// How many more lines it may log.
-    lines: u32,
-}
 
 /// A component that is ready to run.
 ///
@@ -50,13 +42,15 @@ pub(crate) struct Ready {
     call_lost: ComponentExportIndex,
     timer: ComponentExportIndex,
     migrate: ComponentExportIndex,
+    /// The export that resets an instance, and its argument.
+    reset: Option<(ComponentExportIndex, Vec<u8>)>,
 }
 
 impl Ready {
-    /// Looks up the exports of a component.
+    /// Looks up the exports of a component. `reset_data` is given if the host has added its own export.
     ///
     /// Errors: an export of a recipe is missing.
-    pub(crate) fn new(component: &Component, pre: InstancePre<Guest>) -> Result<Self> {
+    pub(crate) fn new(component: &Component, pre: InstancePre<Guest>, reset_data: Option<Vec<u8>>) -> Result<Self> {
         let recipe = RecipePre::new(pre)?;
         let handler = component.get_export_index(None, HANDLER);
         let find = |name: &str| {
@@ -72,6 +66,7 @@ impl Ready {
             call_lost: find("on-call-lost")?,
             timer: find("on-timer")?,
             migrate: find("migrate")?,
+            reset: component.get_export_index(None, reset::EXPORT).zip(reset_data),
         })
     }
 }
@@ -79,78 +74,38 @@ impl Ready {
 /// The interface that a recipe exports.
 const HANDLER: &str = "quorate:recipe/handler@1.0.0";
 
-/// Maximum number of log lines in one run.
-const LOG_MAX_LINES: u32 = 32;
-
-impl Guest {
-    pub(crate) fn scope(&mut self) -> &mut Scope {
-        &mut self.scope
-    }
-
-    /// Writes a line to this node's log. Lines above the limit are dropped.
-    pub(crate) fn log(&mut self, level: u8, text: &str) {
-        if let Some(left) = self.lines.checked_sub(1) {
-            self.lines = left;
-            (self.log)(self.scope.instance_name(), level, text);
-        }
-    }
-}
-
-/// Growth above the limits is a trap. If the guest got an error instead, it could behave differently on machines with
-/// less memory.
-struct Caps;
-
-impl ResourceLimiter for Caps {
-    fn memory_growing(&mut self, _: usize, desired: usize, _: Option<usize>) -> Result<bool> {
-        if desired > MEMORY_MAX_BYTES { Err(Capped.into()) } else { Ok(true) }
-    }
-
-    fn memory_grow_failed(&mut self, error: wasmtime::Error) -> Result<()> {
-        Err(NoMemory(error.to_string()).into())
-    }
-
-    fn table_growing(&mut self, _: usize, desired: usize, maximum: Option<usize>) -> Result<bool> {
-        if desired > TABLE_MAX_ELEMENTS || maximum.is_some_and(|maximum| desired > maximum) {
-            return Err(Capped.into());
-        }
-        Ok(true)
-    }
-
-    fn table_grow_failed(&mut self, error: wasmtime::Error) -> Result<()> {
-        Err(NoMemory(error.to_string()).into())
-    }
-}
-
-fn store(engine: &Engine, scope: Scope, fuel: u64, log: &Arc<Log>) -> Result<Store<Guest>> {
-    let guest = Guest { scope, caps: Caps, log: Arc::clone(log), lines: LOG_MAX_LINES };
-    let mut store = Store::new(engine, guest);
-    store.limiter(|guest| &mut guest.caps);
-    store.set_hostcall_fuel(HOST_CALL_MAX_BYTES);
-    store.set_fuel(fuel)?;
-    Ok(store)
-}
-
 /// Runs one export.
 pub(crate) fn run(
-    engine: &Engine,
+    idle: &Idle,
     recipe: &Ready,
     export: &Export,
     scope: Scope,
     log: &Arc<Log>,
 ) -> (Scope, Result<Ran, NodeFault>) {
-    let limit = export.fuel();
-    let mut store = match store(engine, scope, limit, log) {
-        Ok(store) => store,
-        // Fuel is enabled in every engine of this crate.
-        Err(error) => panic!("a store takes fuel: {error}"),
+    let (component, limit) = (recipe.recipe.instance_pre().component(), export.fuel());
+    let mut sandbox = idle.take(component).unwrap_or_else(|| Sandbox::new(component.engine(), log));
+    sandbox.begin(scope, limit);
+    let returned = match sandbox.instance(recipe.recipe.instance_pre()) {
+        Ok(instance) => call(&mut sandbox, instance, recipe, export).map_err(|error| (error, Part::Call)),
+        Err(error) => Err((error, Part::Instantiate)),
     };
-    let result = call(&mut store, recipe, export);
-    let left = store.get_fuel().unwrap_or_default();
+    let (scope, left) = sandbox.end();
+    // An instance that has trapped can't be entered again.
+    if returned.is_ok()
+        && let Some((reset, data)) = &recipe.reset
+        && let Some(sandbox) = sandbox.reset(reset, data)
+    {
+        idle.put(component, sandbox);
+    }
+    let result = match returned {
+        Ok(answer) => Ok(answer.map_err(error::failure)),
+        Err((error, part)) => error::classify(&error, part).map(Err),
+    };
     let fuel = match &result {
         Ok(Err(Stop::Fuel)) => limit,
         _ => limit - left.min(limit),
     };
-    (store.into_data().scope, result.map(|result| Ran { result, fuel }))
+    (scope, result.map(|result| Ran { result, fuel }))
 }
 
 /// The result of an export.
@@ -174,17 +129,17 @@ where
     Ok(answer)
 }
 
-fn call(store: &mut Store<Guest>, recipe: &Ready, export: &Export) -> Result<Result<Done, Stop>, NodeFault> {
-    let instance = match recipe.recipe.instance_pre().instantiate(&mut *store) {
-        Ok(instance) => instance,
-        Err(error) => return error::classify(&error, Part::Instantiate).map(Err),
-    };
+fn call(sandbox: &mut Sandbox, instance: Instance, recipe: &Ready, export: &Export) -> Result<Answer<Done>> {
+    let store = &mut sandbox.store;
     let through = |result: Result<Answer<()>>| result.map(|answer| answer.map(|()| Done::Through));
-    let result = match export {
+    match export {
         Export::Init => through(call_export(store, &instance, &recipe.init, ())),
         Export::Call { method, args } => {
-            let called = call_export(store, &instance, &recipe.call, (method.as_str(), args.as_ref()));
-            called.map(|answer: Answer<Outcome>| {
+            let function: CallExport<'_> = match sandbox.call {
+                Some(function) => function,
+                None => *sandbox.call.insert(instance.get_typed_func(&mut *store, recipe.call)?),
+            };
+            function.call(store, (method.as_str(), args.as_ref())).map(|(answer,)| {
                 answer.map(|outcome| match outcome {
                     Outcome::Reply(reply) => Done::Reply(reply.into()),
                     Outcome::Park(park) => {
@@ -224,10 +179,6 @@ fn call(store: &mut Store<Guest>, recipe: &Ready, export: &Export) -> Result<Res
                 })
             })
         }
-    };
-    match result {
-        Ok(result) => Ok(result.map_err(error::failure)),
-        Err(error) => error::classify(&error, Part::Call).map(Err),
     }
 }
 
@@ -251,7 +202,9 @@ pub(crate) fn describe(
     recipe: &Ready,
     log: &Arc<Log>,
 ) -> Result<Result<recipe::Descriptor, Failure>, NodeFault> {
-    let mut store = store(engine, Scope::describe(), RUN_FUEL, log).map_err(|error| NodeFault(error.to_string()))?;
+    let mut sandbox = Sandbox::new(engine, log);
+    sandbox.begin(Scope::describe(), RUN_FUEL);
+    let mut store = sandbox.store;
     let described = match recipe.recipe.instantiate(&mut store) {
         Ok(instance) => {
             instance.quorate_recipe_handler().call_describe(&mut store).map_err(|error| (error, Part::Call))

@@ -28,6 +28,9 @@ pub(crate) const HOST_CALL_MAX_BYTES: usize = 2 * 1024 * 1024;
 /// Maximum number of simultaneous runs in one process: those of apply, and queries.
 pub const RUNS_MAX: u32 = 32;
 
+/// Maximum number of instances that are kept for further runs. Each has one memory.
+pub(crate) const IDLE_MAX: u32 = 12;
+
 /// Size of the native stack for a run. `module.rs` limits the depth of calls and the size of frames so that the stack
 /// never overflows. Threads that run recipes need a stack of [`crate::STACK_BYTES`].
 const WASM_STACK_BYTES: usize = 8 * 1024 * 1024;
@@ -37,7 +40,7 @@ const WASM_STACK_BYTES: usize = 8 * 1024 * 1024;
 const GUARD_SMALL_BYTES: u64 = 64 * 1024;
 
 /// The allowed features of WebAssembly: only what rustc and clang use for `wasm32-unknown-unknown`, without newer
-/// additions.
+/// additions. A feature that adds state to an instance also needs a rule in `reset.rs`.
 pub(crate) fn features() -> WasmFeatures {
     WasmFeatures::FLOATS
         | WasmFeatures::MUTABLE_GLOBAL
@@ -53,10 +56,10 @@ pub(crate) fn features() -> WasmFeatures {
 /// how much fuel it needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reserve {
-    /// 4 GiB for each memory, about 270 GiB in total, so that memory accesses need no checks. This is only address
+    /// 4 GiB for each memory, about 320 GiB in total, so that memory accesses need no checks. This is only address
     /// space, not memory.
     Ample,
-    /// The maximum size of each memory, 1 GiB in total. Every access is checked, which is slower.
+    /// The maximum size of each memory, 1.2 GiB in total. Every access is checked, which is slower.
     Small,
 }
 
@@ -72,6 +75,16 @@ pub(crate) fn engine() -> Result<Engine> {
             )
         })
     })
+}
+
+/// Creates an engine whose compiled code runs on every processor of this architecture, under Linux.
+///
+/// Errors: the architecture isn't supported.
+pub(crate) fn portable_engine() -> Result<Engine> {
+    let mut config = config(Reserve::Ample);
+    // With a target, the compiler doesn't use the extensions of this processor.
+    config.target(&format!("{}-unknown-linux-gnu", std::env::consts::ARCH))?;
+    Engine::new(&config)
 }
 
 fn config(reserve: Reserve) -> Config {
@@ -109,13 +122,13 @@ fn config(reserve: Reserve) -> Config {
     let mut pool = PoolingAllocationConfig::new();
     pool.max_memory_size(MEMORY_MAX_BYTES);
     pool.table_elements(TABLE_MAX_ELEMENTS);
-    pool.total_component_instances(RUNS_MAX);
+    pool.total_component_instances(RUNS_MAX + IDLE_MAX);
     pool.max_core_instances_per_component(2 * MODULES_MAX as u32);
     pool.max_memories_per_component(MODULES_MAX as u32);
     pool.max_tables_per_component(2 * MODULES_MAX as u32);
-    pool.total_core_instances(RUNS_MAX * 2 * MODULES_MAX as u32);
-    pool.total_memories(RUNS_MAX * 2);
-    pool.total_tables(RUNS_MAX * 2 * MODULES_MAX as u32);
+    pool.total_core_instances((RUNS_MAX + IDLE_MAX) * 2 * MODULES_MAX as u32);
+    pool.total_memories(RUNS_MAX * 2 + IDLE_MAX);
+    pool.total_tables((RUNS_MAX + IDLE_MAX) * 2 * MODULES_MAX as u32);
     // Keeps the pages of a slot mapped between runs, and clears only those that were written. This halves the cost of a
     // run.
     pool.linear_memory_keep_resident(1024 * 1024);

@@ -13,8 +13,8 @@ use wasmtime::{Error, Result, StoreContextMut, Trap, component::Linker};
 
 use crate::{
     bindings::quorate::recipe::{calls, context, timers, types},
-    call::Guest,
     error,
+    instances::Guest,
 };
 
 /// Fuel for a host call.

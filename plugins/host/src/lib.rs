@@ -8,6 +8,7 @@
 //! |---|---|
 //! | know what keeps nodes equal | `engine.rs`, `module.rs` |
 //! | follow a run | `call.rs`, then `imports.rs` |
+//! | know when an instance serves another run | `reset.rs`, `instances.rs` |
 //! | know who is responsible for an error | `error.rs` |
 //! | see which compiled components a node stores | `cache.rs` |
 //!
@@ -20,7 +21,9 @@ mod call;
 mod engine;
 mod error;
 mod imports;
+mod instances;
 mod module;
+mod reset;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -38,7 +41,7 @@ use wasmtime::{
     component::{Component, Linker},
 };
 
-use crate::call::Guest;
+use crate::instances::{Guest, Idle};
 pub use cache::Cache;
 pub use engine::RUNS_MAX;
 pub use module::Refused;
@@ -90,6 +93,9 @@ struct Inner {
     log: Arc<Log>,
     components: Mutex<Components>,
     compiled: Condvar,
+    idle: Idle,
+    /// Whether instances are reset and used again.
+    reuses: bool,
     /// Number of running queries. It is limited, so that apply can always run.
     queries: Mutex<u32>,
     /// The cache for compiled components, if one was set.
@@ -111,19 +117,18 @@ impl Host {
     ///
     /// Errors: this machine can't run it, with the engine's reason.
     pub fn new(log: Arc<Log>) -> Result<Self, NodeFault> {
-        let fault = |error: wasmtime::Error| NodeFault(format!("no engine: {error:#}"));
-        let engine = engine::engine().map_err(fault)?;
-        let mut linker = Linker::new(&engine);
-        imports::link(&mut linker).map_err(fault)?;
-        Ok(Self(Arc::new(Inner {
-            engine,
-            linker,
-            log,
-            components: Mutex::default(),
-            compiled: Condvar::new(),
-            queries: Mutex::default(),
-            cache: OnceLock::new(),
-        })))
+        Ok(Self(Arc::new(Inner::new(log)?)))
+    }
+
+    /// As [`Host::new`], but components are compiled as they are, and each run creates an instance. This gives the same
+    /// results more slowly; tests compare the two.
+    pub fn without_reuse(log: Arc<Log>) -> Result<Self, NodeFault> {
+        Ok(Self(Arc::new(Inner { reuses: false, ..Inner::new(log)? })))
+    }
+
+    /// Returns the number of instances that were reset and wait for another run.
+    pub fn idle_instances(&self) -> usize {
+        self.0.idle.count()
     }
 
     /// Uses this cache for compiled components from now on, and removes files of other engines from it. Only the first
@@ -173,6 +178,19 @@ impl Host {
     }
 }
 
+/// Compiles a component from an author for all processors of this architecture. Returns the id that it has when it is
+/// admitted, and the bytes for [`Cache::precompiled`].
+///
+/// Errors: why the component is refused.
+pub fn precompile(author: &[u8]) -> Result<(PluginId, Vec<u8>), Refused> {
+    let component = module::admit(author)?;
+    let plugin = PluginId(Sha256::digest(&component).into());
+    let component = reset::add_export(&component).map_or(component, |resettable| resettable.component);
+    let compiled = engine::portable_engine().and_then(|engine| engine.precompile_component(&component));
+    let compiled = compiled.map_err(|error| Refused(format!("it does not compile: {error:#}")))?;
+    Ok((plugin, cache::with_checksum(&compiled)))
+}
+
 fn check_descriptor(descriptor: &Descriptor) -> Result<(), Refused> {
     let refuse = |why: String| Err(Refused(format!("its `describe` says {why}")));
     if descriptor.min_state_version > descriptor.state_version {
@@ -210,12 +228,33 @@ const METHODS_MAX: usize = 256;
 const DOCS_MAX_BYTES: usize = 64 * 1024;
 
 impl Inner {
+    fn new(log: Arc<Log>) -> Result<Self, NodeFault> {
+        let fault = |error: wasmtime::Error| NodeFault(format!("no engine: {error:#}"));
+        let engine = engine::engine().map_err(fault)?;
+        let mut linker = Linker::new(&engine);
+        imports::link(&mut linker).map_err(fault)?;
+        Ok(Self {
+            engine,
+            linker,
+            log,
+            components: Mutex::default(),
+            compiled: Condvar::new(),
+            idle: Idle::default(),
+            reuses: true,
+            queries: Mutex::default(),
+            cache: OnceLock::new(),
+        })
+    }
+
     fn compile(&self, plugin: PluginId, component: &[u8]) -> Result<call::Ready, String> {
         let cache = self.cache.get().map(|cache| &**cache);
+        let resettable = self.reuses.then(|| reset::add_export(component)).flatten();
         let component = match cache.and_then(|cache| cache::load(cache, &self.engine, plugin)) {
             Some(component) => component,
             None => {
-                let component = Component::new(&self.engine, component);
+                // The added export can exceed a limit, or have a name that is taken. That must not refuse a component.
+                let extended = resettable.as_ref().and_then(|it| Component::new(&self.engine, &it.component).ok());
+                let component = extended.map_or_else(|| Component::new(&self.engine, component), Ok);
                 let component = component.map_err(|error| format!("it does not compile: {error:#}"))?;
                 if let Some(cache) = cache {
                     cache::store(cache, &self.engine, plugin, &component);
@@ -225,7 +264,7 @@ impl Inner {
         };
         let pre =
             self.linker.instantiate_pre(&component).map_err(|error| format!("it does not fit this host: {error:#}"))?;
-        call::Ready::new(&component, pre)
+        call::Ready::new(&component, pre, resettable.map(|resettable| resettable.data))
             .map_err(|error| format!("it does not export what a recipe exports: {error:#}"))
     }
 
@@ -311,6 +350,7 @@ impl Recipes for Host {
         if let Some(cache) = self.0.cache.get() {
             cache.remove(&cache::name(&self.0.engine, plugin));
         }
+        self.0.idle.clear();
         let mut components = self.0.components.lock();
         components.known.remove(&plugin);
         components.waiting.retain(|(waiting, _)| *waiting != plugin);
@@ -338,10 +378,10 @@ impl Recipes for Host {
             }
             *queries += 1;
             drop(queries);
-            let ran = call::run(&self.0.engine, &pre, export, scope, &self.0.log);
+            let ran = call::run(&self.0.idle, &pre, export, scope, &self.0.log);
             *self.0.queries.lock() -= 1;
             return ran;
         }
-        call::run(&self.0.engine, &pre, export, scope, &self.0.log)
+        call::run(&self.0.idle, &pre, export, scope, &self.0.log)
     }
 }

@@ -4,58 +4,12 @@
 
 mod common;
 
-use std::{fmt::Write as _, fs, ops::RangeInclusive, path::Path, sync::Arc, sync::Mutex};
+use std::{fs, path::Path, sync::Arc, sync::Mutex};
 
 use bytes::Bytes;
-use common::Bench;
-use quorate_model::{PluginId, Query, Write};
-use quorate_plugin_host::Host;
-use quorate_tree::{
-    Body, RecipeOrder, Subject,
-    recipe::{Export, NodeFault, Ran, Recipes, Scope},
-};
-
-/// Runs recipes on the host and records the results.
-struct Recorder {
-    host: Host,
-    lines: Mutex<String>,
-}
-
-impl Recipes for Recorder {
-    fn epochs(&self) -> RangeInclusive<u32> {
-        self.host.epochs()
-    }
-    fn prepare(&self, plugin: PluginId, component: &Arc<[u8]>) {
-        self.host.prepare(plugin, component);
-    }
-    fn forget(&self, plugin: PluginId) {
-        self.host.forget(plugin);
-    }
-    fn run(
-        &self,
-        plugin: PluginId,
-        bytes: &Arc<[u8]>,
-        export: &Export,
-        scope: Scope,
-    ) -> (Scope, Result<Ran, NodeFault>) {
-        let (scope, ran) = self.host.run(plugin, bytes, export, scope);
-        let outcome = ran.as_ref().expect("this node is well");
-        let mut lines = self.lines.lock().expect("one thread");
-        let what = match export {
-            Export::Call { method, args } => format!("call {method}({})", args.len()),
-            Export::Query { method, .. } | Export::Plan { method, .. } => format!("query {method}"),
-            Export::SessionClosed { session, removed, lost, .. } => {
-                format!("session {session} closed, {} removed, {} lost", removed.len(), lost.len())
-            }
-            Export::CallLost(lost) => format!("lost {} {:?}", lost.id, lost.reason),
-            Export::Timer { name, .. } => format!("timer {name}"),
-            Export::Init | Export::Migrate { .. } => format!("{export:?}"),
-        };
-        writeln!(lines, "{what}: {:?}, fuel {}, {:?}", outcome.result, outcome.fuel, scope.effects()).expect("memory");
-        drop(lines);
-        (scope, ran)
-    }
-}
+use common::{Bench, recorder::Recorder};
+use quorate_model::{Query, Write};
+use quorate_tree::{Body, RecipeOrder, Subject};
 
 #[test]
 fn effects_and_fuel_are_frozen() {

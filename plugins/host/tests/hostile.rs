@@ -13,13 +13,8 @@ use quorate_tree::{
     recipe::{Export, NodeFault, RUN_FUEL, Ran, Recipes, Scope, Stop},
 };
 
-/// Returns `basic` with another body of `call`.
 fn calling(body: &str, more: &str) -> Vec<u8> {
-    let call = "(func (export \"quorate:recipe/handler@1.0.0#call\")";
-    let at = BASIC.find(call).expect("it has one");
-    let end = BASIC[at..].find("    unreachable)\n").expect("it ends so") + at + "    unreachable)\n".len();
-    let own = format!("{more}\n{call} (param i32 i32 i32 i32) (result i32) {body})\n");
-    component(&format!("{}{own}{}", &BASIC[..at], &BASIC[end..]))
+    component(&common::with_call(body, more))
 }
 
 fn refusal(bytes: &[u8]) -> String {

@@ -1,13 +1,14 @@
-//! `debug bundle`: one archive with what is needed to find a fault.
+//! `debug bundle`: one archive with what is needed to find a fault. `debug precompile`: a step of packaging.
 //!
-//! It has the state of the cluster, and of each node the settings, the newest events of its log and its metrics. It has
-//! no data, credentials or keys. Not here: collecting this on a node (`cluster/debug.rs`).
+//! A bundle has the state of the cluster, and of each node the settings, the newest events of its log and its metrics.
+//! It has no data, credentials or keys. Not here: collecting this on a node (`cluster/debug.rs`).
 
 use std::{
     collections::BTreeSet,
     fs::File,
     io::{self, Write},
-    path::PathBuf,
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
@@ -24,7 +25,7 @@ use super::{
     context,
     exit::{Exit, Failure, Outcome},
 };
-use crate::json::status_value;
+use crate::{engine::precompiled, json::status_value, standard::STANDARD};
 
 /// Commands of `debug`.
 #[derive(Clone, Debug, Subcommand)]
@@ -38,22 +39,53 @@ pub enum Commands {
         /// The archive; by default quorate-debug-TIME.tar.gz in this folder.
         file: Option<PathBuf>,
     },
+    /// Write a copy of this program that contains the standard recipes as machine code.
+    ///
+    /// Its nodes need not compile them at their first start. The program in Quorate's packages is such a copy. Run
+    /// `strip` before this command, because it removes the code again.
+    ///
+    /// Example: quorate debug precompile quorate-packaged
+    Precompile {
+        /// The new program.
+        file: PathBuf,
+    },
 }
 
 /// Runs a `debug` command.
 ///
 /// Errors: Unreachable if no node answers; Denied; Conflict if the file exists.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
-    let Commands::Bundle { file } = command;
+    match command {
+        Commands::Bundle { file } => bundle(globals, file).await,
+        Commands::Precompile { file } => {
+            precompile(&file).map_err(|error| write_failure(&file, &error))?;
+            globals.output().show(&json!({"file": file.display().to_string(), "recipes": STANDARD.len()}))
+        }
+    }
+}
+
+fn write_failure(file: &Path, error: &io::Error) -> Failure {
+    match error.kind() {
+        io::ErrorKind::AlreadyExists => {
+            Failure::new(Exit::Conflict, format!("{}: {error}; choose another name", file.display()))
+        }
+        _ => Failure::failed(format!("{}: {error}", file.display())),
+    }
+}
+
+fn precompile(file: &Path) -> io::Result<()> {
+    let mut program = File::options().write(true).create_new(true).mode(0o755).open(file)?;
+    let written = precompiled::write_program(&mut program, STANDARD.iter().map(|(_, component)| *component));
+    written.inspect_err(|_| drop(std::fs::remove_file(file)))
+}
+
+async fn bundle(globals: &Globals, file: Option<PathBuf>) -> Outcome {
     let now_ms = SystemClock.wall_ms();
     let file = file.unwrap_or_else(|| format!("quorate-debug-{}.tar.gz", now_ms / 1_000).into());
     let nodes = collect(globals).await?;
     let findings = check::rows(&check::of_cluster(globals).await?);
     let written = write_archive(&file, now_ms / 1_000, &nodes, &findings);
-    written.map_err(|error| {
-        let exit = if error.kind() == io::ErrorKind::AlreadyExists { Exit::Conflict } else { Exit::Failed };
-        Failure::new(exit, format!("{}: {error}", file.display()))
-    })?;
+    written.map_err(|error| write_failure(&file, &error))?;
     let answered = nodes.iter().filter(|(_, report)| report.is_ok()).count();
     globals.output().show(&json!({"file": file.display().to_string(), "nodes": answered, "asked": nodes.len()}))?;
     globals

@@ -28,7 +28,7 @@ pub(super) struct Needs {
     pub(super) loader: String,
 }
 
-/// Writes the symbols of a program to a file, and the program without them to `work`.
+/// Writes the symbols of a program to a file, and the program without them, but with compiled recipes, to `work`.
 pub(super) fn split(built: &Path, work: &Path, symbols: &Path, effort: Effort) -> Result<Binary> {
     ensure!(
         built.is_file(),
@@ -36,7 +36,7 @@ pub(super) fn split(built: &Path, work: &Path, symbols: &Path, effort: Effort) -
         built.display()
     );
     ensure!(step::has("objcopy") && step::has("readelf"), "`objcopy` or `readelf` is missing: install binutils");
-    let path = work.join("quorate");
+    let (stripped, path) = (work.join("stripped"), work.join("quorate"));
     let mut keep = Command::new("objcopy");
     keep.arg("--only-keep-debug");
     if effort == Effort::Small {
@@ -47,12 +47,13 @@ pub(super) fn split(built: &Path, work: &Path, symbols: &Path, effort: Effort) -
     let mut strip = Command::new("objcopy");
     let mut link = std::ffi::OsString::from("--add-gnu-debuglink=");
     link.push(symbols);
-    strip.arg("--strip-all").arg(link).arg(built).arg(&path);
+    strip.arg("--strip-all").arg(link).arg(built).arg(&stripped);
     step::run(strip)?;
     let mut readelf = Command::new("readelf");
-    readelf.env("LC_ALL", "C").args(["--wide", "--dynamic", "--program-headers", "--version-info"]).arg(&path);
+    readelf.env("LC_ALL", "C").args(["--wide", "--dynamic", "--program-headers", "--version-info"]).arg(&stripped);
     let needs = needs(&String::from_utf8_lossy(&step::read(readelf)?))
         .with_context(|| format!("{} is no program for Linux with glibc", built.display()))?;
+    step::precompile(&stripped, &path)?;
     let bytes = fs::read(&path)?.into();
     Ok(Binary { path, bytes, needs })
 }

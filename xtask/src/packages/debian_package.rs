@@ -33,6 +33,7 @@ pub(super) fn check(place: &Place) -> Result<()> {
     quiet(root.command("quorate:quorate", &["quorate", "--version"]))?;
     let service = Service { root: &root, ports: free_ports()? };
     service.run(&place.work.join("service.log"), |endpoint, command| try_value(endpoint, command))?;
+    ensure!(!exists(&format!("{DATA}/compiled")), "the node has compiled recipes, although the program contains them");
 
     let changed = format!("{}\n# changed\n", fs::read_to_string(root.path.join(CONFIGURATION))?);
     fs::write(root.path.join(CONFIGURATION), &changed)?;

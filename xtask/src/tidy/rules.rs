@@ -119,7 +119,7 @@ pub(super) const CRATES: &[Crate] = &[
     Crate {
         name: "quorate-plugin-host",
         internal: &["quorate-model", "quorate-tree"],
-        external: Some(&["bytes", "parking_lot", "sha2", "thiserror", "wasmparser", "wasmtime"]),
+        external: Some(&["bytes", "parking_lot", "sha2", "thiserror", "wasm-encoder", "wasmparser", "wasmtime"]),
         never: &["tokio", "openraft", "redb"],
     },
     // Everything to simulate a recipe, without sockets and without a server.
@@ -400,6 +400,7 @@ pub(super) const MODULES: &[Module] = &[
         may: &["printable"],
         never: &["quorate_tree", "quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
     },
+    Module { place: "server/src/engine/", may: &[], never: NO_STATE },
     Module {
         place: "server/src/signature.rs",
         may: &["engine"],
@@ -428,6 +429,7 @@ pub(super) const MODULES: &[Module] = &[
         place: "server/src/cli/",
         may: &[
             "descriptors",
+            "engine::precompiled",
             "http",
             "log_filter",
             "node",

@@ -1,6 +1,8 @@
 //! Builds components from text, and runs them on a state machine with the real engine.
 #![allow(dead_code)] // each test takes its part
 
+pub(crate) mod recorder;
+
 use std::{path::Path, sync::Arc};
 
 use bytes::Bytes;
@@ -28,6 +30,14 @@ pub(crate) fn moving(traps: bool) -> String {
     let newer = text.replacen(&versions(1), &versions(2), 1);
     assert_ne!(newer, text, "its descriptor says the versions");
     newer + &migrate
+}
+
+/// Returns `basic` with another body of `call`, and `more` items in its module.
+pub(crate) fn with_call(body: &str, more: &str) -> String {
+    let call = "(func (export \"quorate:recipe/handler@1.0.0#call\")";
+    let at = BASIC.find(call).expect("it has one");
+    let end = BASIC[at..].find("    unreachable)\n").expect("it ends so") + at + "    unreachable)\n".len();
+    format!("{}{more}\n{call} (param i32 i32 i32 i32) (result i32) {body})\n{}", &BASIC[..at], &BASIC[end..])
 }
 
 /// Builds a component from a core module in the text format.
