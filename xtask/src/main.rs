@@ -10,6 +10,7 @@
 mod console;
 mod debian;
 mod dist;
+mod etcd;
 mod fix;
 mod limits;
 mod packages;
@@ -71,7 +72,7 @@ enum Command {
     Gaps(runs::Gaps),
     /// Measures an assignment with a thousand members that join at the same time, and a tenth of which is killed.
     MemberBench(runs::Members),
-    /// Compares the original ZooKeeper with Quorate, with the same client in alternating rounds, and prints the table.
+    /// Compares Quorate with ZooKeeper and etcd under the same loads in alternating rounds, and prints the tables.
     Peers(peers::Args),
     /// Compares the SDKs with the Rust client, kazoo and the packages etcd3, and prints the tables.
     SdkBench(sdk::bench::Args),

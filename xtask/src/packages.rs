@@ -31,11 +31,14 @@ use crate::{
     sdk, step,
 };
 
+pub(crate) use running::free_ports;
+
 /// Installs the system in which the tests run, if this machine can run it.
 pub(crate) fn install_tools() -> Result<()> {
     if debian::can_run() {
         base::install()?;
         monitoring::install()?;
+        chart::install()?;
     }
     Ok(())
 }

@@ -19,7 +19,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 
 use crate::{
-    console, packages, plugins, reuse, sdk,
+    console, packages, peers, plugins, reuse, sdk,
     step::{self, cargo_command},
     tidy, tools,
 };
@@ -28,7 +28,7 @@ use crate::{
 type Step = fn(&mut Suites) -> Result<()>;
 
 /// All steps, in their order.
-const STEPS: [(&str, Step); 13] = [
+const STEPS: [(&str, Step); 14] = [
     ("fmt", |_| step::run(cargo_command(&["fmt", "--all", "--check"]))),
     ("tidy", |_| tidy::run()),
     ("deny", |_| deny()),
@@ -43,6 +43,7 @@ const STEPS: [(&str, Step); 13] = [
     ("console", |_| console::verify()),
     ("swift", |_| sdk::swift::verify()),
     ("packages", |_| packages::verify()),
+    ("etcd", |_| peers::verify()),
     ("mutants", |_| {
         // The whole workspace is given, so that the features are the same as in `tests`, and nothing is compiled again.
         let features = "quorate-sim/mutants,quorate-recipe-sim/mutants";
@@ -59,8 +60,8 @@ const STEPS: [(&str, Step); 13] = [
 /// Arguments of `cargo xtask verify`.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Args {
-    /// Run only these steps: fmt, tidy, deny, clippy, plugins, tests, python, node, console, swift, packages, mutants,
-    /// docs.
+    /// Run only these steps: fmt, tidy, deny, clippy, plugins, tests, python, node, console, swift, packages, etcd,
+    /// mutants, docs.
     steps: Vec<String>,
 }
 
@@ -290,7 +291,8 @@ mod tests {
     #[test]
     fn the_messages_of_failed_tests_are_kept() {
         let mut suites = Suites::default();
-        let output = "---- a stdout ----\n\nthread 'a' (7) panicked at a.rs:1:2:\nno leader\nnote: run with\n\nfailures:";
+        let output =
+            "---- a stdout ----\n\nthread 'a' (7) panicked at a.rs:1:2:\nno leader\nnote: run with\n\nfailures:";
         output.lines().for_each(|line| suites.line(line));
         assert_eq!(suites.failures, ["thread 'a' (7) panicked at a.rs:1:2:", "no leader"]);
     }
@@ -301,7 +303,7 @@ mod tests {
         assert_eq!(
             error.to_string(),
             "no step `test`; there are: fmt, tidy, deny, clippy, plugins, tests, python, node, console, swift, packages, \
-             mutants, docs"
+             etcd, mutants, docs"
         );
     }
 

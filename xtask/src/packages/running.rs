@@ -116,9 +116,7 @@ pub(super) const DEV: [&str; 7] = ["dev", "--nodes", "1", "--random-ports", "--c
 
 /// Uses `quorate dev`: starts a cluster of one node, writes a value, reads it, and ends the cluster. `client` runs
 /// `quorate` with other arguments.
-pub(super) fn try_dev(log: &Path, mut dev: Command, client: impl Fn(&[&str]) -> Command) -> Result<()> {
-    // Compiling the standard recipes takes most of the time. The test of the Debian package does it.
-    dev.env("QUORATE_RECIPES__STANDARD", "false");
+pub(super) fn try_dev(log: &Path, dev: Command, client: impl Fn(&[&str]) -> Command) -> Result<()> {
     let mut dev = Running::start(dev, log)?;
     let mut line = String::new();
     BufReader::new(dev.child.stdout.take().context("its output is read")?).read_line(&mut line)?;
@@ -141,9 +139,10 @@ fn page(address: &str, path: &str) -> Result<String> {
     Ok(body.into())
 }
 
-/// Writes a value and reads it.
+/// Writes a value, calls a recipe, and reads the value.
 pub(super) fn try_value(endpoint: &str, command: impl Fn(&[&str]) -> Command) -> Result<()> {
     quiet(command(&["--endpoints", endpoint, "create", "/greeting", "hello"]))?;
+    quiet(command(&["--endpoints", endpoint, "counter", "add", "visits", "1"]))?;
     expect_value(endpoint, command)
 }
 
@@ -155,7 +154,7 @@ pub(super) fn expect_value(endpoint: &str, command: impl Fn(&[&str]) -> Command)
 }
 
 /// Returns free ports of 127.0.0.1.
-pub(super) fn free_ports<const N: usize>() -> Result<[String; N]> {
+pub(crate) fn free_ports<const N: usize>() -> Result<[String; N]> {
     let listeners = (0..N).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
     let addresses = listeners.iter().map(|listener| Ok(listener.local_addr()?.to_string())).collect::<Result<Vec<_>>>();
     addresses?.try_into().ok().context("there are as many addresses as listeners")

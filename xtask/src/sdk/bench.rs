@@ -25,7 +25,7 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
-use crate::{debian, step, zookeeper};
+use crate::{etcd, step, zookeeper};
 
 /// How long a server may take to start.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -122,7 +122,7 @@ struct Setup {
 pub(crate) fn run(args: &Args) -> Result<()> {
     ensure!(step::has("node") && step::has("npm"), "`node` or `npm` is missing: the Node SDK is measured, too");
     zookeeper::install()?;
-    let (etcd, python, node_modules) = (install_etcd()?, install_python_clients()?, install_node_clients()?);
+    let (etcd, python, node_modules) = (etcd::install()?, install_python_clients()?, install_node_clients()?);
     let built = args.built.clone().map_or_else(build, |folder| Ok(folder.canonicalize()?))?;
 
     let home = step::target().join("sdk-bench");
@@ -301,22 +301,6 @@ fn copy_sdks(built: &Path, home: &Path) -> Result<PathBuf> {
     Ok(sdks)
 }
 
-/// Installs etcd from Debian's package, and returns the program.
-fn install_etcd() -> Result<PathBuf> {
-    let home = step::target().join("tools/etcd-1");
-    let (list, program) = (home.join("packages.txt"), home.join("usr/bin/etcd"));
-    if !list.is_file() {
-        println!("installing etcd into {}", home.display());
-        if home.exists() {
-            fs::remove_dir_all(&home)?;
-        }
-        fs::create_dir_all(&home)?;
-        let installed = debian::unpack(&home, &home, &["etcd-server"]);
-        fs::write(list, installed.context("can't install etcd; apt needs its mirror once")?)?;
-    }
-    Ok(program)
-}
-
 /// Installs kazoo and etcd3 into an environment of their own, and returns its Python.
 fn install_python_clients() -> Result<PathBuf> {
     let (home, wanted) =
@@ -393,12 +377,7 @@ fn start_zookeeper(home: &Path) -> Result<Server> {
 
 fn start_etcd(program: &Path, home: &Path) -> Result<Server> {
     let address = free_address()?;
-    let (clients, peers) = (format!("http://{address}"), format!("http://{}", free_address()?));
-    let mut command = Command::new(program);
-    command.args(["--log-level", "warn", "--data-dir"]).arg(home.join("etcd"));
-    command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
-    command.args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers]);
-    command.args(["--initial-cluster", &format!("default={peers}")]);
+    let command = etcd::command(program, &home.join("etcd"), &address, &[free_address()?], 0);
     start(command, address, &home.join("etcd.log"))
 }
 

@@ -98,7 +98,8 @@ impl Etcd<'_> {
             run.listen(&mut part, watches, &tally).await;
         } else if args.load == Load::Lock {
             part.begin().await;
-            let loops: FuturesUnordered<_> = slots.map(|(client, number, _)| self.contend(client, number, &tally)).collect();
+            let loops: FuturesUnordered<_> =
+                slots.map(|(client, number, _)| self.contend(client, number, &tally)).collect();
             loops.try_collect::<()>().await?;
         } else {
             part.begin().await;

@@ -6,7 +6,7 @@
 //! time and memory of the servers are read from /proc.
 //!
 //! The loads of recipes use the same client API as programs do; for comparison, there is also ZooKeeper's own lock
-//! recipe. The other loads work with both protocols. The client for ZooKeeper's protocol does so little work that the
+//! recipe. The other loads work with all protocols. The client for ZooKeeper's protocol does so little work that the
 //! servers are measured, a real ZooKeeper included, and not the client. Not here: several benchmarking processes, open
 //! loops, verdicts.
 
@@ -22,6 +22,7 @@ use crate::cli::{
 
 mod contend;
 mod devices;
+mod etcd;
 mod floor;
 mod grants;
 mod native;
@@ -66,6 +67,9 @@ pub enum Protocol {
     /// ZooKeeper's protocol, for any server that supports it. Reads return the state of the connected server, as in
     /// ZooKeeper, except with --linearizable.
     Zookeeper,
+    /// The API v3 of etcd, without TLS, to compare a cluster of etcd with one of Quorate. Reads are linearizable, except
+    /// with --local.
+    Etcd,
 }
 
 /// Default time of the load before the measurement.
@@ -81,7 +85,7 @@ pub struct Args {
     #[arg(long, value_enum, default_value_t)]
     protocol: Protocol,
     /// The servers, separated by commas; clients are spread over them. Takes precedence over --endpoints. Required for
-    /// ZooKeeper's protocol.
+    /// the protocols of ZooKeeper and etcd.
     #[arg(long, value_name = "HOST:PORT,...")]
     target: Option<String>,
     /// Number of connections.
@@ -171,6 +175,7 @@ pub fn run(globals: &Globals, args: Args) -> Outcome {
             return Err(Failure::usage("recipes are called by the native protocol only; leave out --protocol"));
         }
         Protocol::Zookeeper => zookeeper::run(globals, &args)?,
+        Protocol::Etcd => etcd::run(globals, &args)?,
         Protocol::Native if args.load == Load::Hold => {
             return Err(Failure::usage(
                 "`hold` speaks ZooKeeper's protocol only; add --protocol zookeeper --target HOSTS",

@@ -2,22 +2,15 @@
 //!
 //! Not here: any optimization that other users of the client library don't have.
 
-use std::{
-    cell::{Cell, RefCell},
-    time::Duration,
-};
+use std::cell::RefCell;
 
-use futures::{
-    StreamExt,
-    future::{join_all, pending},
-    stream::FuturesUnordered,
-};
+use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use quorate_client::{Client, Error, Watch, WatchItem, recipes::queue::Item};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::{
     Args, Load,
-    run::{CONNECTS_AT_ONCE, Part, Phase, REPLY_TIMEOUT, Run, Tally, until},
+    run::{CONNECTS_AT_ONCE, Part, Run, Tally},
 };
 use crate::cli::{Globals, block_on, connect, context, exit::Outcome};
 
@@ -111,7 +104,8 @@ impl Native<'_> {
             let watches = clients.iter().map(|(_, client)| client.watch(&run.watched()).into_future());
             let watches = all(watches).await?;
             part.begin().await;
-            self.listen(&mut part, watches, &tally).await;
+            let events = |watch: Watch| watch.map(|item| usize::from(matches!(item, Ok(WatchItem::Event { .. }))));
+            run.listen(&mut part, watches.into_iter().map(events).collect(), &tally).await;
         } else {
             let loops: FuturesUnordered<_> = part
                 .connections(args)
@@ -147,8 +141,8 @@ impl Native<'_> {
     async fn run_loop(&self, client: Option<&Client>, number: usize, slot: u32, tally: &RefCell<Tally>) {
         let (run, path, key) = (self.run, self.run.slot(number, slot), self.key(number));
         let mut turn = 0u32;
+        let mut started = Instant::now();
         while run.next() {
-            let started = Instant::now();
             let done = match (run.args.load, client) {
                 (Load::Put, Some(client)) => self.put(client, &path).await,
                 (Load::Get, Some(client)) => self.get(client, &path).await,
@@ -164,14 +158,10 @@ impl Native<'_> {
                 (Load::Session | Load::Watch | Load::Hold, _) | (_, None) => Box::pin(self.session(number)).await,
             };
             turn = turn.wrapping_add(1);
-            if run.measuring() {
-                run.count(1);
-                let mut tally = tally.borrow_mut();
-                match done {
-                    Ok(()) => tally.succeeded(started.elapsed()),
-                    Err(error) => tally.failed(error),
-                }
-            }
+            // One operation begins when the last one ends, so the clock is read once for both.
+            let ended = Instant::now();
+            run.record(done, ended - started, tally);
+            started = ended;
         }
     }
 
@@ -204,39 +194,6 @@ impl Native<'_> {
                 tally.borrow_mut().failed(error);
             }
         }
-    }
-
-    /// Counts the events of all watches, until each has received one for every set. Missing events count as failed.
-    async fn listen(&self, part: &mut Part, mut watches: Vec<Watch>, tally: &RefCell<Tally>) {
-        let run = self.run;
-        let (watch_count, events_received) = (watches.len(), Cell::new(0));
-        let listening: FuturesUnordered<_> = watches
-            .iter_mut()
-            .map(|watch| async {
-                let mut received = 0;
-                while let Some(Ok(item)) = watch.next().await {
-                    if matches!(item, WatchItem::Event { .. }) && run.count_events(received, 1, &mut tally.borrow_mut())
-                    {
-                        received += 1;
-                        events_received.set(events_received.get() + 1);
-                    }
-                }
-            })
-            .collect();
-        let ending = async {
-            until(&mut part.phase, Phase::Over).await;
-            let deadline = Instant::now() + REPLY_TIMEOUT;
-            // Polls rarely enough to cost nothing. The event of the last set may still be on its way.
-            while events_received.get() < run.sets() * watch_count && Instant::now() < deadline {
-                sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::select! {
-            // If all watches end early, wait for the end of the run anyway: the sets that follow are counted as missed.
-            () = async { listening.count().await; pending().await } => {}
-            () = ending => {}
-        }
-        tally.borrow_mut().failed += (run.sets() * watch_count).saturating_sub(events_received.get()) as u64;
     }
 }
 

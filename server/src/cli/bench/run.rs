@@ -1,9 +1,10 @@
 //! One run: threads that start together, send requests until the run ends, and count the results.
 //!
 //! Each thread has its own connections and its own runtime. During the measurement the threads share only a few flags
-//! and counters. Not here: which requests are sent (`native.rs`, `zookeeper.rs`).
+//! and counters. Not here: which requests are sent (`native.rs`, `zookeeper.rs`, `etcd.rs`).
 
 use std::{
+    cell::{Cell, RefCell},
     sync::{
         Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -14,8 +15,9 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::{Stream, StreamExt, future::pending, stream::FuturesUnordered};
 use hdrhistogram::Histogram;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::sleep};
 
 use super::{Args, Load, floor::Usage};
 use crate::cli::exit::{Failure, Outcome};
@@ -214,6 +216,17 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Counts a completed operation, unless this is the warm-up.
+    pub(super) fn record(&self, done: Result<(), impl ToString>, took: Duration, tally: &RefCell<Tally>) {
+        if self.measuring() {
+            self.count(1);
+            match done {
+                Ok(()) => tally.borrow_mut().succeeded(took),
+                Err(error) => tally.borrow_mut().failed(error),
+            }
+        }
+    }
+
     /// Records that the watched znode is being set.
     pub(super) fn set(&self) {
         self.sets.lock().expect("no one panics with it").push(Instant::now());
@@ -235,6 +248,43 @@ impl<'a> Run<'a> {
         tally.last_event = Some(now);
         self.count(more as u64);
         true
+    }
+
+    /// Counts the events of all watches, until each has received one for every set. Missing events count as failed. The
+    /// items of a watch are numbers of events.
+    pub(super) async fn listen(
+        &self,
+        part: &mut Part,
+        mut watches: Vec<impl Stream<Item = usize> + Unpin>,
+        tally: &RefCell<Tally>,
+    ) {
+        let (watch_count, events_received) = (watches.len(), Cell::new(0));
+        let listening: FuturesUnordered<_> = watches
+            .iter_mut()
+            .map(|watch| async {
+                let mut received = 0;
+                while let Some(more) = watch.next().await {
+                    if more > 0 && self.count_events(received, more, &mut tally.borrow_mut()) {
+                        received += more;
+                        events_received.set(events_received.get() + more);
+                    }
+                }
+            })
+            .collect();
+        let ending = async {
+            until(&mut part.phase, Phase::Over).await;
+            let deadline = Instant::now() + REPLY_TIMEOUT;
+            // Polls rarely enough to cost nothing. The event of the last set may still be on its way.
+            while events_received.get() < self.sets() * watch_count && Instant::now() < deadline {
+                sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::select! {
+            // If all watches end early, wait for the end of the run anyway: the sets that follow are counted as missed.
+            () = async { listening.count().await; pending().await } => {}
+            () = ending => {}
+        }
+        tally.borrow_mut().failed += (self.sets() * watch_count).saturating_sub(events_received.get()) as u64;
     }
 
     /// Starts the threads, begins and ends the measurement, and adds up the results. `work` runs in each thread.

@@ -210,13 +210,7 @@ async fn sessions(run: &Run<'_>, number: usize, tally: &RefCell<Tally>) {
             }
         });
         let done = done.await.unwrap_or_else(|timed_out| Err(timed_out.into()));
-        if run.measuring() {
-            run.count(1);
-            match done {
-                Ok(()) => tally.borrow_mut().succeeded(started.elapsed()),
-                Err(error) => tally.borrow_mut().failed(error),
-            }
-        }
+        run.record(done, started.elapsed(), tally);
     }
 }
 

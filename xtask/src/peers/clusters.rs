@@ -1,0 +1,200 @@
+//! [`Cluster`]: starts nodes of ZooKeeper, etcd or Quorate on loopback, and runs `quorate bench` against them.
+//!
+//! Not here: which loads run (`loads.rs`).
+
+use std::{
+    fs,
+    io::{BufRead, BufReader, Read, Write},
+    net::TcpStream,
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use crate::{etcd, step, zookeeper};
+
+/// Time limit for starting a cluster. Starting a JVM three times on a busy machine takes long.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// A running node.
+pub(super) struct Node {
+    pub(super) pid: u32,
+    /// The address for ZooKeeper's protocol; `None` for etcd.
+    zookeeper: Option<String>,
+    /// The address for the system's own protocol.
+    own: String,
+}
+
+impl Node {
+    /// Returns whether the node is the leader; `None` if it doesn't serve clients.
+    fn leads(&self) -> Option<bool> {
+        let (answer, serves, leads) = match &self.zookeeper {
+            Some(address) => (ask(address, "srvr")?, "\nMode: ", "\nMode: leader"),
+            None => {
+                let metrics = ask(&self.own, "GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
+                (metrics, "\netcd_server_has_leader 1", "\netcd_server_is_leader 1")
+            }
+        };
+        answer.contains(serves).then(|| answer.contains(leads))
+    }
+}
+
+/// Sends a request, and returns everything up to the end of the connection.
+fn ask(address: &str, request: &str) -> Option<String> {
+    let mut stream = TcpStream::connect(address).ok()?;
+    stream.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
+    stream.write_all(request.as_bytes()).ok()?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).ok()?;
+    Some(answer)
+}
+
+/// A cluster that is killed when this value is dropped.
+pub(super) struct Cluster {
+    children: Vec<Child>,
+    pub(super) nodes: Vec<Node>,
+    /// The binary of Quorate that measures this cluster.
+    client: PathBuf,
+    data: PathBuf,
+}
+
+impl Cluster {
+    fn empty(client: &Path, data: &Path) -> Result<Self> {
+        if data.exists() {
+            fs::remove_dir_all(data)?;
+        }
+        fs::create_dir_all(data)?;
+        Ok(Self { children: Vec::new(), nodes: Vec::new(), client: client.into(), data: data.into() })
+    }
+
+    fn start_node(&mut self, mut command: Command, own: String, zookeeper: Option<String>) -> Result<()> {
+        let log = fs::File::create(self.data.join(format!("{}.log", self.nodes.len() + 1)))?;
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let child = command.spawn().with_context(|| format!("cannot start `{}`", step::show(&command)))?;
+        self.nodes.push(Node { pid: child.id(), zookeeper, own });
+        self.children.push(child);
+        Ok(())
+    }
+
+    /// Starts the original ZooKeeper on ports from `base` on.
+    pub(super) fn zookeeper(client: &Path, data: &Path, nodes: u16, base: u16) -> Result<Self> {
+        let mut cluster = Self::empty(client, data)?;
+        for node in 1..=nodes {
+            let (dir, port) = (data.join(node.to_string()), base + node);
+            fs::create_dir_all(&dir)?;
+            fs::write(dir.join("myid"), node.to_string())?;
+            // The limits are longer than the nodes are stopped while other systems are measured.
+            let mut config = format!(
+                "tickTime=2000\ninitLimit=60\nsyncLimit=60\ndataDir={}\nclientPort={port}\n\
+                 clientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n4lw.commands.whitelist=*\n",
+                dir.display()
+            );
+            for peer in (1..=nodes).filter(|_| nodes > 1) {
+                config += &format!("server.{peer}=127.0.0.1:{}:{}\n", base + 10 + peer, base + 20 + peer);
+            }
+            fs::write(dir.join("zoo.cfg"), config)?;
+            let mut java = Command::new("java");
+            java.args(["-Xmx2g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp"]).arg(zookeeper::class_path());
+            java.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain").arg(dir.join("zoo.cfg"));
+            let address = format!("127.0.0.1:{port}");
+            cluster.start_node(java, address.clone(), Some(address))?;
+        }
+        cluster.wait_until_ready()
+    }
+
+    /// Starts etcd with these addresses for clients and for other nodes.
+    pub(super) fn etcd(client: &Path, data: &Path, addresses: &[String], peers: &[String]) -> Result<Self> {
+        let (mut cluster, program) = (Self::empty(client, data)?, etcd::install()?);
+        for (number, address) in addresses.iter().enumerate() {
+            let command = etcd::command(&program, &data.join(number.to_string()), address, peers, number);
+            cluster.start_node(command, address.clone(), None)?;
+        }
+        cluster.wait_until_ready()
+    }
+
+    /// Starts Quorate.
+    pub(super) fn quorate(program: &Path, data: &Path, nodes: u16) -> Result<Self> {
+        let mut cluster = Self::empty(program, data)?;
+        let mut dev = Command::new(program);
+        dev.args(["dev", "--random-ports", "-o", "json", "--nodes", &nodes.to_string(), "--data"]).arg(data.join("q"));
+        // The original ZooKeeper has the same setting.
+        dev.env("QUORATE_ZOOKEEPER__MAX_CLIENT_CNXNS", "0");
+        dev.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(fs::File::create(data.join("log"))?);
+        let mut child = dev.spawn().with_context(|| format!("cannot start {}", program.display()))?;
+        let out = child.stdout.take().context("it has no output")?;
+        cluster.children.push(child);
+        let mut line = String::new();
+        BufReader::new(out).read_line(&mut line)?;
+        let ready: Value = serde_json::from_str(&line).unwrap_or_default();
+        let node = |at: usize| {
+            Some(Node {
+                pid: ready["pids"][at].as_u64()?.try_into().ok()?,
+                zookeeper: Some(ready["zookeeper"][at].as_str()?.into()),
+                own: ready["endpoints"][at].as_str()?.into(),
+            })
+        };
+        let all = (0..nodes.into()).map(node).collect::<Option<_>>();
+        cluster.nodes = all.with_context(|| format!("`quorate dev` printed {line:?}"))?;
+        cluster.wait_until_ready()
+    }
+
+    fn wait_until_ready(self) -> Result<Self> {
+        let deadline = Instant::now() + PATIENCE;
+        while let Some(node) = self.nodes.iter().find(|node| node.leads().is_none()) {
+            let (address, seconds, logs) = (&node.own, PATIENCE.as_secs(), self.data.display());
+            ensure!(Instant::now() < deadline, "{address} does not serve within {seconds} s; see the logs in {logs}");
+            thread::sleep(Duration::from_millis(100));
+        }
+        Ok(self)
+    }
+
+    /// Sends a signal to all nodes, to stop or continue them.
+    pub(super) fn signal(&self, name: &str) -> Result<()> {
+        self.nodes.iter().try_for_each(|node| signal(name, node.pid))
+    }
+
+    /// Kills a node that is not the leader. It stays a member.
+    pub(super) fn kill_follower(&mut self) -> Result<()> {
+        let at = self.nodes.iter().position(|node| node.leads() == Some(false)).context("there is no follower")?;
+        signal("KILL", self.nodes.remove(at).pid)
+    }
+
+    /// Runs `quorate bench`, and returns its report.
+    pub(super) fn bench(&self, protocol: &str, flags: &str) -> Result<Value> {
+        let address =
+            |node: &Node| node.zookeeper.clone().filter(|_| protocol == "zookeeper").unwrap_or(node.own.clone());
+        let list = |item: &dyn Fn(&Node) -> String| self.nodes.iter().map(item).collect::<Vec<_>>().join(",");
+        let mut command = Command::new(&self.client);
+        command.arg("bench").args(flags.split_whitespace()).args(["-o", "json", "--timeout", "60s"]);
+        command.args([
+            "--protocol",
+            protocol,
+            "--target",
+            &list(&address),
+            "--pids",
+            &list(&|node| node.pid.to_string()),
+        ]);
+        command.arg("--dir").arg(&self.data).stdin(Stdio::null());
+        serde_json::from_slice(&step::read(command)?).context("the benchmark's report is no JSON")
+    }
+}
+
+fn signal(name: &str, pid: u32) -> Result<()> {
+    let status = Command::new("sh").args(["-c", &format!("kill -{name} {pid}")]).status()?;
+    ensure!(status.success(), "the node with process id {pid} has exited");
+    Ok(())
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for child in &mut self.children {
+            // The data aren't needed any more, and the processes may have exited by themselves.
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}
