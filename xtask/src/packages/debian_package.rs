@@ -59,7 +59,7 @@ struct Service<'a> {
 }
 
 impl Service<'_> {
-    /// Starts the service as its unit says, uses it, and stops it.
+    /// Starts the service as its unit says, reloads it, uses it, and stops it.
     fn run(&self, log: &Path, using: impl FnOnce(&str, &dyn Fn(&[&str]) -> Command) -> Result<()>) -> Result<()> {
         let unit = settings(&fs::read_to_string(self.root.path.join(UNIT))?);
         let setting = |key: &str| unit.get(key).map(String::as_str).with_context(|| format!("the unit has no {key}"));
@@ -72,6 +72,7 @@ impl Service<'_> {
         }
         let service = Running::start(command, log)?;
         notifications.wait_for("READY=1", &service)?;
+        self.root.run(&["sh", "-c", &format!("export MAINPID={}; {}", service.pid(), setting("ExecReload")?)])?;
         // An ordinary user of the machine, with the installed command line.
         using(&self.ports[0], &|arguments| self.root.command("nobody:nogroup", &[&["quorate"], arguments].concat()))
             .with_context(|| service.messages())?;

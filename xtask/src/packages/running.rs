@@ -73,6 +73,10 @@ impl Running {
         Ok(Self { child: command.spawn().context("cannot start it")?, log: log.to_path_buf() })
     }
 
+    pub(super) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Sends SIGTERM.
     pub(super) fn terminate(&self) -> Result<()> {
         let mut kill = Command::new("sh");
