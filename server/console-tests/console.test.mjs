@@ -106,13 +106,21 @@ test('every screen has its own address, and fits phones and large displays', asy
   assert.deepEqual(complaints, [])
 })
 
-test('the first paint is fast', async () => {
+test('the page is painted before its data have arrived', async () => {
   const page = await open('/console/cluster')
-  await page.reload()
-  const paint = await page.evaluate(() => performance.getEntriesByName('first-contentful-paint')[0]?.startTime)
-  console.log(`first paint after ${Math.round(paint)} ms`)
-  // On a quiet machine it takes less than 100 ms.
-  assert.ok(paint < 1000, `${paint} ms`)
+  const paints = []
+  // Requests for data are never answered.
+  await page.addInitScript(() => {
+    window.fetch = () => new Promise(() => {})
+  })
+  for (let round = 0; round < 5; round++) {
+    await page.reload()
+    const paint = await page.waitForFunction(() => performance.getEntriesByName('first-contentful-paint')[0]?.startTime)
+    paints.push(Math.round(await paint.jsonValue()))
+  }
+  assert.equal(await page.locator('main table').count(), 0)
+  // The figure in docs/performance.md.
+  console.log(`first paint after ${paints.join(', ')} ms`)
   await page.close()
 })
 

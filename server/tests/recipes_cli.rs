@@ -30,9 +30,7 @@ struct Running(Child);
 
 impl Running {
     fn start(cluster: &Dev, arguments: &[&str]) -> Self {
-        // A shell without job control starts background jobs with SIGINT ignored, and `quorate` would keep that.
-        let mut command = Command::new("env");
-        command.args(["--default-signal", BINARY]);
+        let mut command = dev::with_default_signals();
         command.args(["--endpoints", &cluster.endpoints]).args(arguments).env_remove("QUORATE_AUTH");
         Self(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("the binary runs"))
     }

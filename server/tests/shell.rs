@@ -108,7 +108,7 @@ impl Drop for Background {
 impl Background {
     /// Starts a command, and waits for its first line.
     fn start(cluster: &Dev, arguments: &[&str]) -> (Self, String) {
-        let mut command = Command::new(BINARY);
+        let mut command = dev::with_default_signals();
         command.args(["--endpoints", &cluster.endpoints]).args(arguments);
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the binary runs");
         let mut line = String::new();

@@ -107,3 +107,12 @@ pub fn wait(deadline: Instant, what: &str, mut condition: impl FnMut() -> bool) 
         std::thread::sleep(Duration::from_millis(10));
     }
 }
+
+/// Returns a command that runs `quorate` with no signal ignored. `nohup` and background jobs of scripts ignore some, and
+/// `quorate` would keep that.
+#[allow(dead_code)] // not every test sends signals
+pub fn with_default_signals() -> Command {
+    let mut command = Command::new("env");
+    command.args(["--default-signal", BINARY]);
+    command
+}

@@ -177,7 +177,7 @@ fn a_signal_ends_a_verb_that_is_still_connecting() {
         for arguments in
             [&["lock", "run", "a", "--", "true"][..], &["queue", "put", "a", "x"], &["barrier", "pass", "a"]]
         {
-            let mut command = Command::new(BINARY);
+            let mut command = dev::with_default_signals();
             let child = command.args(["--endpoints", &address]).args(arguments).stdin(Stdio::null()).spawn();
             let running = Running(child.expect("the binary runs"));
             let _connection = silent.accept().expect("the command connects");
