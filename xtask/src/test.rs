@@ -5,7 +5,7 @@
 
 use anyhow::Result;
 
-use crate::{console, packages, plugins, sdk, strace, tools, verify, zookeeper};
+use crate::{console, etcd, packages, plugins, sdk, step, strace, tools, verify, zookeeper};
 
 /// Installs the tools, then runs every step of `verify`.
 pub(crate) fn run() -> Result<()> {
@@ -21,5 +21,8 @@ pub(crate) fn tools() -> Result<()> {
     zookeeper::install()?;
     sdk::install_tools()?;
     console::install_tools()?;
+    if step::has("apt-get") {
+        etcd::install()?;
+    }
     packages::install_tools()
 }
