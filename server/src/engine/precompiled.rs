@@ -1,6 +1,6 @@
 //! Compiled recipes at the end of the program's own file, so that the first start of a node compiles nothing.
 //!
-//! Each one is followed by its id (32 bytes), its length (8 bytes, little-endian) and [`MARK`], so they are found from
+//! Each one is followed by its id (32 bytes), its length (8 bytes, little-endian) and `MARK`, so they are found from
 //! the end. The system's loader ignores all of this. Not here: checking the code, which the engine does.
 
 use std::{
