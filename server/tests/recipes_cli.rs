@@ -16,11 +16,11 @@ use std::{
     fs,
     io::Write,
     path::{Path, PathBuf},
-    process::{Child, Command, ExitStatus, Stdio},
+    process::{Child, ExitStatus, Stdio},
     time::Instant,
 };
 
-use dev::{BINARY, Dev, PATIENCE, pid, wait};
+use dev::{Dev, PATIENCE, pid, wait};
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
