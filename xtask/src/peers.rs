@@ -2,9 +2,9 @@
 //!
 //! Three nodes of each run on loopback, and are warmed up first. Each load runs on all clusters within seconds, round
 //! after round, and the order alternates, because the speed of a shared machine changes from minute to minute. The
-//! processes of ZooKeeper and etcd are stopped while another system is measured. The idle processes of Quorate need
-//! about a hundredth of a processor. The client is always `quorate bench`. The complete results of all runs are written
-//! as JSON lines, with the limits of the machine before and after each.
+//! processes of ZooKeeper and etcd are stopped while another system is measured. Those of Quorate finish their
+//! snapshots first, and then need about a hundredth of a processor. The client is always `quorate bench`. The complete
+//! results of all runs are written as JSON lines, with the limits of the machine before and after each.
 //!
 //! Not here: a quiet machine. The measured limits show how quiet it was.
 
@@ -59,6 +59,9 @@ pub(crate) struct Args {
     /// Also measure this other binary of Quorate, to see what a change has gained or lost.
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
+    /// Leave out ZooKeeper and etcd, to have time for more rounds.
+    #[arg(long)]
+    quorate_only: bool,
 }
 
 /// Runs all measurements and prints the tables.
@@ -104,7 +107,11 @@ impl Comparison<'_> {
     }
 
     fn has(&self, side: Side) -> bool {
-        side.system() != System::Baseline || self.args.baseline.is_some()
+        match side.system() {
+            System::Quorate => true,
+            System::Baseline => self.args.baseline.is_some(),
+            System::ZooKeeper | System::Etcd => !self.args.quorate_only,
+        }
     }
 
     /// Runs a load once, and stores its report.
@@ -113,6 +120,9 @@ impl Comparison<'_> {
         println!("{flags}: {side:?}: {} per second, {} failed", report["ops_per_second"], report["failed"]);
         let line = json!({"side": format!("{side:?}"), "nodes": cluster.nodes.len(), "flags": flags, "result": report});
         writeln!(&self.results, "{line}")?;
+        if side.system() >= System::Quorate {
+            cluster.wait_until_idle()?;
+        }
         Ok(report)
     }
 
@@ -174,7 +184,7 @@ impl Comparison<'_> {
         let mut figures: BTreeMap<_, Vec<f64>> = BTreeMap::new();
         for _ in 0..self.args.rounds {
             for &side in &sides {
-                let seconds = cpu_seconds(self.start(side.system(), 1)?.nodes[0].pid)?;
+                let seconds = self.start(side.system(), 1)?.cpu_seconds()?;
                 figures.entry(("first start, s", side)).or_default().push(seconds);
                 let cluster = self.start(side.system(), 3)?;
                 for (name, flags, calls) in CALLS {
@@ -198,7 +208,7 @@ impl Comparison<'_> {
              |---|--:|--:|--:|\n",
             sessions * 10
         );
-        for side in [Side::ZooKeeper, Side::Port] {
+        for side in [Side::ZooKeeper, Side::Port].into_iter().filter(|side| self.has(*side)) {
             let cluster = self.start(side.system(), 1)?;
             let before = rss(cluster.nodes[0].pid)? / 1_000_000;
             let report = self.measure(&cluster, side, &format!("hold --clients {sessions} --watches 10"))?;
@@ -214,13 +224,6 @@ fn rss(pid: u32) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
     Ok(line.split_whitespace().next().context("no number")?.parse::<u64>()? * 1024)
-}
-
-/// Returns the CPU time that a process has used. Linux reports it in hundredths of a second.
-fn cpu_seconds(pid: u32) -> Result<f64> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    let fields = stat.rsplit_once(") ").context("no name")?.1.split(' ');
-    Ok(fields.skip(11).take(2).map(str::parse::<f64>).sum::<Result<f64, _>>()? / 100.0)
 }
 
 /// The step `etcd` of `cargo xtask verify`: each load of `quorate bench` completes on a real etcd, and others are refused.

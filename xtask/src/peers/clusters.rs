@@ -152,6 +152,24 @@ impl Cluster {
         Ok(self)
     }
 
+    /// Returns the CPU time that all nodes have used.
+    pub(super) fn cpu_seconds(&self) -> Result<f64> {
+        self.nodes.iter().map(|node| cpu_seconds(node.pid)).sum()
+    }
+
+    /// Waits until the nodes use about a tenth of a processor at most, so that they don't slow down the next measurement.
+    pub(super) fn wait_until_idle(&self) -> Result<()> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let before = self.cpu_seconds()?;
+            thread::sleep(Duration::from_millis(200));
+            if self.cpu_seconds()? - before < 0.025 {
+                return Ok(());
+            }
+            ensure!(Instant::now() < deadline, "the nodes are still busy {} s after a load", PATIENCE.as_secs());
+        }
+    }
+
     /// Sends a signal to all nodes, to stop or continue them.
     pub(super) fn signal(&self, name: &str) -> Result<()> {
         self.nodes.iter().try_for_each(|node| signal(name, node.pid))
@@ -181,6 +199,13 @@ impl Cluster {
         command.arg("--dir").arg(&self.data).stdin(Stdio::null());
         serde_json::from_slice(&step::read(command)?).context("the benchmark's report is no JSON")
     }
+}
+
+/// Returns the CPU time that a process has used. Linux reports it in hundredths of a second.
+fn cpu_seconds(pid: u32) -> Result<f64> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    let fields = stat.rsplit_once(") ").context("no name")?.1.split(' ');
+    Ok(fields.skip(11).take(2).map(str::parse::<f64>).sum::<Result<f64, _>>()? / 100.0)
 }
 
 fn signal(name: &str, pid: u32) -> Result<()> {

@@ -55,7 +55,7 @@ pub(super) fn comparison(part: Part, reports: &Reports) -> String {
         for (_, theirs) in others {
             table += &format!(" {:.0} ({:.2}x) |", median(theirs.clone()), ratio(theirs));
         }
-        let is_missed = others.first().is_some_and(|(_, theirs)| ratio(theirs) < target);
+        let is_missed = others.iter().any(|(side, theirs)| *side == part.sides()[1] && ratio(theirs) < target);
         table += &format!(" {target}x{} |\n", if is_missed { " **missed**" } else { "" });
     }
     table
