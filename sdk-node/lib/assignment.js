@@ -117,7 +117,9 @@ class PartitionMembership extends Lease {
   }
 
   async #next() {
-    while (this.#received.length === 0) {
+    while (this.#received.length === 0 || !this.isHeld) {
+      // Orders that were read ahead are void after a loss or a release, which ends the stream.
+      this.#received.length = 0
       if (this.#ended) return { done: true, value: undefined }
       this.#reading ??= this.#read().finally(() => {
         this.#reading = undefined

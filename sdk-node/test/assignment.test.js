@@ -125,6 +125,16 @@ test('a lost session ends the iteration', async (t) => {
   assert.equal(await next(member), undefined)
 })
 
+test('a lost member gets no unread orders', async (t) => {
+  const [a, b] = [await open(t), await open(t)]
+  await a.assignment('unread').create('orders', { partitions: 8 })
+  const member = await a.assignment('unread').join('w1')
+  assert.equal((await next(member)).kind, 'acquire')
+  await b.admin.closeSession(a.session)
+  await until(() => member.signal.aborted)
+  await assert.rejects(next(member), quorate.LeaseLostError)
+})
+
 test('a planner of your own moves partitions', async (t) => {
   const client = await open(t)
   const group = client.assignment('planned')

@@ -145,6 +145,17 @@ async def test_a_lost_session_ends_the_iteration(endpoints, key):
                     await other.admin.close_session(client.session_id)
 
 
+async def test_a_lost_member_gets_no_unread_orders(endpoints, key):
+    async with quorate.connect(endpoints) as client, quorate.connect(endpoints) as other:
+        await client.assignment(key).create("orders", partitions=8)
+        member = await client.assignment(key).member("w1").acquire()
+        assert (await anext(member)).kind == "acquire"
+        await other.admin.close_session(client.session_id)
+        await member.lost()
+        with pytest.raises(LeaseLostError, match="session"):
+            await anext(member)
+
+
 async def test_a_loss_that_nobody_waits_for_is_reported_to_the_next_reader(endpoints, key):
     problems = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: problems.append(context))

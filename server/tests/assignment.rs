@@ -204,3 +204,16 @@ async fn a_table_that_is_read_again_takes_nothing_back() {
 fn epochs(state: &TableState) -> Vec<u64> {
     state.resource("r").expect("it is there").partitions().map(|entry| entry.epoch).collect()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_member_gets_no_unread_orders() {
+    let cluster = cluster(1).await;
+    let client = client(&cluster).await;
+    let group = client.assignment("g");
+    group.create("r", &settings(8, 1)).await.expect("created");
+    let member = group.member("a").join().await.expect("joins");
+    timeout(PATIENCE, member.next()).await.expect("in time").expect("a member").expect("the first of eight orders");
+    client.close().await;
+    timeout(PATIENCE, member.guard().lost()).await.expect("lost with the session");
+    assert_eq!(member.next().await.expect_err("no further order").code(), Code::SessionExpired);
+}

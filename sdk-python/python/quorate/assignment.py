@@ -49,7 +49,11 @@ class PartitionMembership(Lease):
     async def __anext__(self) -> Order:
         if self._orders is None:
             self._orders = Reader(self._lease.orders())
-        return Order.read(from_json(await self._orders.next()))
+        while True:
+            order = await self._orders.next()
+            # Orders that were read ahead are void after a loss or a release, which ends the stream.
+            if self._lease.is_held():
+                return Order.read(from_json(order))
 
     async def _ask(self, name: str, **args: Any) -> Any:
         return from_json(await result(self._client.lease_request(self._lease, name, to_json(args))))

@@ -106,16 +106,21 @@ public struct PartitionMembership: AsyncSequence, Sendable {
     let orders: NativeItems
 
     public struct Iterator: AsyncIteratorProtocol, Sendable {
+        let lease: Lease
         let orders: NativeItems
 
         public mutating func next() async throws -> PartitionOrder? {
-            // One by one, so that leaving the loop loses none.
-            let batch = try await nextBatch { [orders] in try await orders.nextBatch(max: 1, cancellation: $0) }
-            return try batch.first.map { try decoded($0) }
+            while true {
+                // One by one, so that leaving the loop loses none.
+                let batch = try await nextBatch { [orders] in try await orders.nextBatch(max: 1, cancellation: $0) }
+                guard let order = batch.first else { return nil }
+                // Orders that were read ahead are void after a loss or a release, which ends the stream.
+                if lease.isHeld { return try decoded(order) as PartitionOrder }
+            }
         }
     }
 
-    public func makeAsyncIterator() -> Iterator { Iterator(orders: orders) }
+    public func makeAsyncIterator() -> Iterator { Iterator(lease: lease, orders: orders) }
 
     /// Whether it was a member before, and came back within its grace period.
     public var rejoined: Bool { lease.native.rejoined() }

@@ -142,6 +142,17 @@ private actor Owned {
         await #expect { _ = try await waiting.value } throws: { ($0 as? QuorateError)?.code == .leaseLost }
     }
 
+    @Test func aLostMemberGetsNoUnreadOrders() async throws {
+        let (one, two) = (try await connect(), try await connect())
+        let group = one.assignment("unread")
+        try await group.create("orders", ResourceSettings(partitions: 8))
+        let member = try await group.join(JoiningMember("w1"))
+        _ = try await next(member)
+        try await two.admin().closeSession(try #require(one.session))
+        try await wait(for: "the membership is lost") { !member.lease.isHeld }
+        await #expect { _ = try await next(member) } throws: { ($0 as? QuorateError)?.code == .leaseLost }
+    }
+
     @Test func aPlannerOfYourOwnMovesPartitions() async throws {
         let client = try await connect()
         let group = client.assignment("planned")

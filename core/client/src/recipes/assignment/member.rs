@@ -232,9 +232,10 @@ impl Membership {
         &self.guard
     }
 
-    /// Returns the next order; `None` after the client was closed. Dropping the future loses nothing.
+    /// Returns the next order; `None` if the client's runtime has shut down. Dropping the future loses nothing.
     ///
-    /// Errors: `SessionExpired`: the membership is lost, and all partitions with it.
+    /// Errors: `SessionExpired`: the membership is lost, and all partitions with it, for instance because the client
+    /// was closed. Unread orders are dropped.
     pub async fn next(&self) -> Result<Option<Order>> {
         let mut table = self.table.clone();
         loop {
@@ -247,14 +248,15 @@ impl Membership {
                 }
                 work.orders.pop_front()
             };
-            if order.is_some() {
+            // After a loss, the partitions may have other owners already.
+            if order.is_some() && !self.guard.is_lost() {
                 return Ok(order);
             }
             tokio::select! { biased;
                 loss = self.guard.lost() => {
                     return Err(Error::never(Code::SessionExpired, self.id.as_str(), loss.to_string()));
                 }
-                changed = table.changed() => if !changed { return Ok(None) },
+                changed = table.changed() => if !changed && !self.guard.is_lost() { return Ok(None) },
             }
         }
     }
