@@ -98,13 +98,21 @@ impl Drop for Shell {
     }
 }
 
+/// Returns a command that prints a text and then waits. `echo` followed by `sleep` would not do: `sh` delays a SIGINT that
+/// arrives while it starts a program until that program has ended.
+fn print_and_wait(stage: &Stage, text: &str) -> String {
+    let file = stage.file("printed");
+    fs::write(&file, format!("{text}\n")).expect("writable");
+    format!("tail -f {}", file.display())
+}
+
 #[test]
 fn ctrl_z_stops_the_job_and_fg_continues_it() {
     let stage = Stage::new(&["--nodes", "1"]);
     let mut shell = Shell::start(&stage);
     // Once alone, and once with input from a pipe.
     for prefix in ["", "echo | "] {
-        shell.command(&format!("{prefix}$QUORATE lock run a -- sh -c 'echo rea''dy; exec sleep 600'"));
+        shell.command(&format!("{prefix}$QUORATE lock run a -- {}", print_and_wait(&stage, "ready")));
         shell.shows("ready");
         shell.press(CTRL_Z);
         shell.shows("Stopped");
@@ -147,7 +155,8 @@ fn a_script_can_ask_and_be_interrupted_after_a_command() {
     shell.shows("answer: yes");
     // The shell also gets the terminal back after a command that can't be executed, or that was killed.
     let killed = "$QUORATE lock run a -- /no/such/command\n$QUORATE lock run a -- sh -c 'kill -9 $$'\n";
-    shell.command(&script("interrupt", &format!("{killed}echo waiting; sleep 600; echo not interrupted\n")));
+    let waiting = print_and_wait(&stage, "waiting");
+    shell.command(&script("interrupt", &format!("{killed}{waiting}; echo not interrupted\n")));
     shell.shows("waiting");
     shell.press(CTRL_C);
     shell.command("echo code=$?");
