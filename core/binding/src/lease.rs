@@ -156,8 +156,8 @@ impl Lease {
     /// Returns the orders of a member of an assignment as JSON. The stream ends when the lease is released. If it is
     /// lost, the stream ends with the error `LeaseLost`.
     ///
-    /// Call this once: orders that a stream has read ahead are lost with it. They can also be older than a loss, so pass an
-    /// order to the application only if [`Lease::is_held`].
+    /// Call this once: orders that a stream has read ahead are lost with it. The lease can be lost while orders are
+    /// buffered, so check [`Lease::is_held`] before you pass one to the application.
     pub fn orders(&self) -> Result<Batches<String>> {
         let state = self.state()?.clone();
         let (sender, orders) = mpsc::channel(ORDERS_AHEAD);

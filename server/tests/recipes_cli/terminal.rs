@@ -98,8 +98,8 @@ impl Drop for Shell {
     }
 }
 
-/// Returns a command that prints a text and then waits. `echo` followed by `sleep` would not do: `sh` delays a SIGINT that
-/// arrives while it starts a program until that program has ended.
+/// Returns a command that prints a text and then waits. `echo` followed by `sleep` has a race: if SIGINT arrives while
+/// `sh` is starting `sleep`, `sh` handles it only after `sleep` has ended.
 fn print_and_wait(stage: &Stage, text: &str) -> String {
     let file = stage.file("printed");
     fs::write(&file, format!("{text}\n")).expect("writable");
