@@ -2,8 +2,8 @@
 //!
 //! There are commands to run before a commit (`fix`, `verify`), the command for fresh machines and CI (`test`), the one
 //! that builds the committed components (`plugins`), the one that makes the packages (`dist`), and long runs that are
-//! started by hand (`torture`, `sim`, `gaps`, `peers`, `sdk-bench`, `planner-bench`, `member-bench`). Every command
-//! works in any folder of the repository.
+//! started by hand (`torture`, `sim`, `gaps`, `peers`, `compare`, `sdk-bench`, `planner-bench`, `member-bench`). Every
+//! command works in any folder of the repository.
 //!
 //! Not here: anything for users of Quorate, who have the `quorate` binary.
 
@@ -74,6 +74,8 @@ enum Command {
     MemberBench(runs::Members),
     /// Compares Quorate with ZooKeeper and etcd under the same loads in alternating rounds, and prints the tables.
     Peers(peers::Args),
+    /// Compares two builds or settings of Quorate under the same loads at the same time, and prints the table.
+    Compare(peers::compare::Args),
     /// Compares the SDKs with the Rust client, kazoo and the packages etcd3, and prints the tables.
     SdkBench(sdk::bench::Args),
     /// Compares the partition planner with the assignor of Kafka's group coordinator, and prints the tables.
@@ -96,6 +98,7 @@ fn main() -> ExitCode {
         Command::Gaps(args) => runs::gaps(&args),
         Command::MemberBench(args) => runs::members(&args),
         Command::Peers(args) => peers::run(&args),
+        Command::Compare(args) => peers::compare::run(&args),
         Command::SdkBench(args) => sdk::bench::run(&args),
         Command::PlannerBench(args) => planner_bench::run(&args),
     };

@@ -9,6 +9,7 @@
 //! Not here: a quiet machine. The measured limits show how quiet it was.
 
 mod clusters;
+pub(crate) mod compare;
 mod loads;
 mod tables;
 
@@ -101,8 +102,10 @@ impl Comparison<'_> {
         match system {
             System::ZooKeeper => Cluster::zookeeper(&self.program, &data, nodes, base),
             System::Etcd => Cluster::etcd(&self.program, &data, &addresses(30), &addresses(40)),
-            System::Quorate => Cluster::quorate(&self.program, &data, nodes),
-            System::Baseline => Cluster::quorate(self.args.baseline.as_ref().context("no baseline")?, &data, nodes),
+            System::Quorate => Cluster::quorate(&self.program, &data, nodes, &[]),
+            System::Baseline => {
+                Cluster::quorate(self.args.baseline.as_ref().context("no baseline")?, &data, nodes, &[])
+            }
         }
     }
 

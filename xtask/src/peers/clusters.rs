@@ -116,13 +116,13 @@ impl Cluster {
         cluster.wait_until_ready()
     }
 
-    /// Starts Quorate.
-    pub(super) fn quorate(program: &Path, data: &Path, nodes: u16) -> Result<Self> {
+    /// Starts Quorate with these environment variables.
+    pub(super) fn quorate(program: &Path, data: &Path, nodes: u16, variables: &[(String, String)]) -> Result<Self> {
         let mut cluster = Self::empty(program, data)?;
         let mut dev = Command::new(program);
         dev.args(["dev", "--random-ports", "-o", "json", "--nodes", &nodes.to_string(), "--data"]).arg(data.join("q"));
         // The original ZooKeeper has the same setting.
-        dev.env("QUORATE_ZOOKEEPER__MAX_CLIENT_CNXNS", "0");
+        dev.env("QUORATE_ZOOKEEPER__MAX_CLIENT_CNXNS", "0").envs(variables.iter().cloned());
         dev.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(fs::File::create(data.join("log"))?);
         let mut child = dev.spawn().with_context(|| format!("cannot start {}", program.display()))?;
         let out = child.stdout.take().context("it has no output")?;
@@ -138,7 +138,7 @@ impl Cluster {
             })
         };
         let all = (0..nodes.into()).map(node).collect::<Option<_>>();
-        cluster.nodes = all.with_context(|| format!("`quorate dev` printed {line:?}"))?;
+        cluster.nodes = all.with_context(|| format!("`quorate dev` printed {line:?}; see {}/log", data.display()))?;
         cluster.wait_until_ready()
     }
 

@@ -26,7 +26,8 @@ pub(super) fn servers_cpu_us(report: &Value) -> f64 {
     1e6 * nodes.map(|node| number(&node["cpu_seconds"])).sum::<f64>() / number(&report["ops"])
 }
 
-fn client_cpu_us(report: &Value) -> f64 {
+/// Returns the CPU time of the client for one operation, in microseconds.
+pub(super) fn client_cpu_us(report: &Value) -> f64 {
     1e6 * number(&report["bench_cpu_seconds"]) / number(&report["ops"])
 }
 
