@@ -1,7 +1,8 @@
 //! Compiled recipes at the end of the program's own file, so that the first start of a node compiles nothing.
 //!
-//! Each one is followed by its id (32 bytes), its length (8 bytes, little-endian) and `MARK`, so they are found from
-//! the end. The system's loader ignores all of this. Not here: checking the code, which the engine does.
+//! Each one is compressed with zstd and followed by its id (32 bytes), its length (8 bytes, little-endian) and `MARK`,
+//! so they are found from the end. The system's loader ignores all of this. Not here: checking the code, which the
+//! engine does.
 
 use std::{
     fs::File,
@@ -16,6 +17,9 @@ const PROGRAM: &str = "/proc/self/exe";
 
 const MARK: [u8; 16] = *b"quorate recipe 1";
 const TRAILER_BYTES: usize = 32 + 8 + MARK.len();
+
+/// A high level takes longer to write, but not to read.
+const ZSTD_LEVEL: i32 = 19;
 
 /// Writes a copy of this program that contains these components as machine code.
 ///
@@ -32,7 +36,8 @@ pub fn write_program<'a>(out: &mut File, components: impl IntoIterator<Item = &'
 }
 
 fn append(out: &mut File, plugin: PluginId, code: &[u8]) -> io::Result<()> {
-    out.write_all(&[code, &plugin.0, &(code.len() as u64).to_le_bytes(), &MARK].concat())
+    let compressed = zstd::bulk::compress(code, ZSTD_LEVEL)?;
+    out.write_all(&[&compressed[..], &plugin.0, &(compressed.len() as u64).to_le_bytes(), &MARK].concat())
 }
 
 /// Returns the machine code of a component, if this program contains it.
@@ -50,8 +55,9 @@ fn find_in(file: &File, plugin: PluginId) -> Option<Vec<u8>> {
         let length = u64::from_le_bytes(*length);
         at = at.checked_sub(length)?;
         if id == plugin.0 {
-            let mut code = vec![0; usize::try_from(length).ok()?];
-            return file.read_exact_at(&mut code, at).ok().map(|()| code);
+            let mut compressed = vec![0; usize::try_from(length).ok()?];
+            file.read_exact_at(&mut compressed, at).ok()?;
+            return zstd::decode_all(&compressed[..]).ok();
         }
     }
 }
