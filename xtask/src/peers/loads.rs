@@ -95,10 +95,12 @@ pub(super) struct Load {
     pub(super) flags: &'static str,
     /// The parts that have this load, each with the lowest acceptable ratio.
     targets: &'static [(Part, f64)],
+    /// Whether the targets are operations per second instead of ratios.
+    pub(super) targets_are_rates: bool,
 }
 
 impl Load {
-    /// Returns the lowest acceptable ratio; `None` if the part doesn't have this load.
+    /// Returns the lowest acceptable ratio or rate; `None` if the part doesn't have this load.
     pub(super) fn target(&self, part: Part) -> Option<f64> {
         self.targets.iter().find(|(of, _)| *of == part).map(|(_, target)| *target)
     }
@@ -110,7 +112,7 @@ impl Load {
 }
 
 const fn load(name: &'static str, flags: &'static str, targets: &'static [(Part, f64)]) -> Load {
-    Load { name, flags, targets }
+    Load { name, flags, targets, targets_are_rates: false }
 }
 
 /// Creating comes last, because it leaves more data in the faster systems.
@@ -140,7 +142,10 @@ pub(super) const LOADS: &[Load] = &[
     load("one lock, 1 contender, cycles/s", "lock --clients 1", &[(Locks, 2.0)]),
     load("one lock, 8 contenders, cycles/s", "lock --clients 8", &[(Locks, 2.0)]),
     load("one lock, 64 contenders, cycles/s", "lock --clients 64", &[(Locks, 2.0)]),
-    load("64 locks, 64 clients, cycles/s", "lock --clients 64 --keys 64", &[(Locks, 1.0)]),
+    Load {
+        targets_are_rates: true,
+        ..load("64 locks, 64 clients, cycles/s", "lock --clients 64 --keys 64", &[(Locks, 7800.0)])
+    },
     load("create 64x1, ops/s", "create --clients 64", &[(Port, 1.5)]),
     load("create 64x16, ops/s", "create --clients 64 --outstanding 16 --threads 2", &[(Port, 3.0), (Native, 3.0)]),
 ];

@@ -56,8 +56,12 @@ pub(super) fn comparison(part: Part, reports: &Reports) -> String {
         for (_, theirs) in others {
             table += &format!(" {:.0} ({:.2}x) |", median(theirs.clone()), ratio(theirs));
         }
-        let is_missed = others.iter().any(|(side, theirs)| *side == part.sides()[1] && ratio(theirs) < target);
-        table += &format!(" {target}x{} |\n", if is_missed { " **missed**" } else { "" });
+        let (unit, is_missed) = if load.targets_are_rates {
+            ("/s", median(ours.clone()) < target)
+        } else {
+            ("x", others.iter().any(|(side, theirs)| *side == part.sides()[1] && ratio(theirs) < target))
+        };
+        table += &format!(" {target}{unit}{} |\n", if is_missed { " **missed**" } else { "" });
     }
     table
 }
@@ -94,6 +98,15 @@ mod tests {
         assert!((median(vec![3.0, 1.0, 2.0]) - 2.0).abs() < 1e-9);
         assert!((median(vec![4.0, 1.0]) - 2.5).abs() < 1e-9);
         assert!(median(Vec::new()).is_nan());
+    }
+
+    #[test]
+    fn the_target_for_many_locks_is_a_rate() {
+        for (rate, end) in [(7799, " 7800/s **missed** |\n"), (7800, " 7800/s |\n")] {
+            let rounds = vec![serde_json::json!({"ops_per_second": rate})];
+            let table = comparison(Part::Locks, &[(("64 locks, 64 clients, cycles/s", Side::Native), rounds)].into());
+            assert!(table.ends_with(end), "{table}");
+        }
     }
 
     #[test]
