@@ -127,7 +127,7 @@ test('numbers in JSON keep their digits, and text that looks like a number stays
   assert.equal(parse('"\\"12345678901234567890"'), '"12345678901234567890')
 })
 
-test('without a server, the error names the address and the reason, without retries', async () => {
+test('without a server, the error names the address and the reason within a second', async () => {
   const server = net.createServer().listen(0, '127.0.0.1')
   await new Promise((resolve) => server.once('listening', resolve))
   const address = `127.0.0.1:${server.address().port}`
@@ -138,7 +138,7 @@ test('without a server, the error names the address and the reason, without retr
     assert.match(error.message, new RegExp(`${address}.*refused`, 'i'))
     return true
   })
-  assert(Date.now() - start < 29_000, 'retries go on for 30 s')
+  assert(Date.now() - start < 1000)
   await assert.rejects(quorate.connect('http://x'), quorate.BadArgumentsError)
 })
 

@@ -144,13 +144,14 @@ def test_an_event_loop_that_closes_first_leaks_nothing(observer, endpoints, key)
 
 
 def test_a_garbage_collected_client_closes_its_session(observer, endpoints, key):
-    # The session can't time out while the test waits.
-    client = sync.connect(endpoints, timeout=120)
+    client = sync.connect(endpoints)
     client.create(f"/{key}", ephemeral=True)
     assert observer.exists(f"/{key}")
     del client
     gc.collect()
+    began = time.monotonic()
     wait_until(lambda: not observer.exists(f"/{key}"))
+    assert time.monotonic() - began < 5, "it was closed, and didn't time out"
 
 
 def test_a_program_ends_while_calls_are_pending(endpoints, key):
@@ -219,7 +220,7 @@ def test_without_a_server_the_error_names_address_and_reason():
     # Nothing listens on port 1 of this machine.
     with pytest.raises(errors.ConnectionLossError, match=r"127\.0\.0\.1:1\b.*refused") as caught:
         sync.connect("127.0.0.1:1")
-    assert time.monotonic() - began < 29, "retries go on for 30 s"
+    assert time.monotonic() - began < 1
     assert isinstance(caught.value, ConnectionError)
 
 

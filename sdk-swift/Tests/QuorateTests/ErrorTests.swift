@@ -47,7 +47,7 @@ import Testing
             #expect(error.code == .connectionLoss && error.message.contains("127.0.0.1:\(port)"), "\(error)")
             #expect(error.message.contains("refused"), "\(error)")
         }
-        #expect(ContinuousClock.now - start < .seconds(29), "retries go on for 30 s")
+        #expect(ContinuousClock.now - start < .seconds(1))
     }
 
     @Test func wrongArgumentsAreNamed() async throws {
