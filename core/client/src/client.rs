@@ -31,14 +31,17 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::Stream;
+use futures::{Stream, channel::oneshot};
 use quorate_model::{
     Answer, Code, Read, Reply, SessionId, Write, Xid, Zxid,
     limits::{COMMAND_MAX_BYTES, NOTICES_MAX, SESSION_TIMEOUT_DEFAULT_MS},
     path::{self, PathError},
 };
-use quorate_proto::convert::{Op, encode_request};
-use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use quorate_proto::{
+    convert::{Op, encode_request},
+    direct,
+};
+use tokio::sync::{broadcast, mpsc, watch};
 use tokio_stream::wrappers::WatchStream;
 
 use crate::{
@@ -498,8 +501,10 @@ impl Client {
             Op::Read { .. } => Ok(()),
         };
         let mut request = Box::new(encode_request(Xid(0), op));
-        request.trace = self.trace.map(TraceParent::to_bytes).unwrap_or_default();
-        let size = prost::Message::encoded_len(&request);
+        if let Some(trace) = self.trace {
+            request.trace = trace.to_bytes();
+        }
+        let size = direct::request_size(&request);
         let checked = checked.and_then(|()| match size {
             0..=COMMAND_MAX_BYTES => Ok(()),
             _ => Err(format!("the request takes {size} bytes, the limit is {COMMAND_MAX_BYTES}; store it in parts")),
@@ -570,7 +575,7 @@ impl Client {
 }
 
 /// Returns an error if the client's task has ended without an answer.
-pub(crate) fn result_of<T>(answered: Result<Result<T>, oneshot::error::RecvError>) -> Result<T> {
+pub(crate) fn result_of<T>(answered: Result<Result<T>, oneshot::Canceled>) -> Result<T> {
     answered.unwrap_or_else(|_| Err(Error::unknown(Code::ConnectionLoss, "", "the client's runtime has ended")))
 }
 

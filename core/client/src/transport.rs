@@ -25,6 +25,7 @@ use std::{
 use bytes::{Buf, BytesMut};
 use futures::{
     StreamExt,
+    channel::oneshot,
     future::{BoxFuture, poll_fn},
 };
 use quorate_model::{Code, Notice, SessionId};
@@ -36,7 +37,7 @@ use quorate_proto::{
 use quorate_resolver::Resolver;
 use tokio::{
     io::AsyncWrite,
-    sync::{broadcast, mpsc, oneshot, watch},
+    sync::{broadcast, mpsc, watch},
     time::{Instant, sleep_until},
 };
 use tokio_util::codec::Framed;
@@ -149,12 +150,13 @@ pub(crate) enum Command {
     Resume,
 }
 
-/// Receives the result of a call.
+/// Receives the result of a call. Tokio's channel would hold back results after a task has taken 128 of them, so a task
+/// with many calls would poll most of them in vain, and their next requests would be spread over more frames.
 pub(crate) type Waiter = oneshot::Sender<Result<Done, Error>>;
 
 impl Call for Waiter {
     fn is_abandoned(&self) -> bool {
-        self.is_closed()
+        self.is_canceled()
     }
 }
 
@@ -421,9 +423,9 @@ fn publish(
             }
         }
     }
-    let mut trouble = lock(&shared.trouble);
-    if trouble.0 != session.trouble() {
-        trouble.0 = session.trouble().into();
+    // It never becomes empty again.
+    if !session.trouble().is_empty() {
+        session.trouble().clone_into(&mut lock(&shared.trouble).0);
     }
 }
 

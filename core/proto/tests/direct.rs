@@ -1,19 +1,30 @@
-//! Compares the direct encoding of frequent replies with the generated code, for random values and damaged bytes.
+//! Compares the direct encoding of frequent messages with the generated code, for random values and damaged bytes.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
-use quorate_model::{Answer, Read, Reply, SessionId, Stat, Xid, Zxid};
+use quorate_model::{Answer, Read, Reply, SessionId, Stat, Write, Xid, Zxid};
 use quorate_proto::{
-    convert::{Body, Op, Replied, encode_request},
-    direct::{self, Frequent, Received},
+    convert::{Body, Op, Replied, decode_request, encode_request},
+    direct::{self, Frequent, Received, Requested},
     frame::Decode,
     v1,
 };
 use quorate_seam::sim::SimRandom;
 
+/// Returns a number of up to `bits` bits. Short numbers are as likely as long ones.
+fn random_number(random: &SimRandom, bits: u32) -> u64 {
+    random.below(u64::MAX).checked_shr(64 - bits + random.below(72) as u32).unwrap_or(0)
+}
+
+fn random_data(random: &SimRandom) -> Option<Bytes> {
+    // Around the sizes at which a length takes another byte.
+    let sizes = [None, Some(0), Some(random.below(140)), Some(16_250 + random.below(140))];
+    sizes[random.below(4) as usize].map(|size| (0..size).map(|at| at as u8).collect())
+}
+
 /// Returns a reply whose numbers have up to `bits` bits, and appends its direct encoding.
 fn random_reply(random: &SimRandom, bits: u32, out: &mut BytesMut) -> Replied {
-    let number = || random.below(u64::MAX).checked_shr(64 - bits + random.below(72) as u32).unwrap_or(0);
+    let number = || random_number(random, bits);
     let stat = Stat {
         czxid: Zxid(number()),
         mzxid: Zxid(number()),
@@ -27,9 +38,7 @@ fn random_reply(random: &SimRandom, bits: u32, out: &mut BytesMut) -> Replied {
         data_length: number() as u32,
         num_children: number() as u32,
     };
-    // Around the sizes at which a length takes another byte.
-    let sizes = [None, Some(0), Some(random.below(140)), Some(16_250 + random.below(140))];
-    let data = sizes[random.below(4) as usize].map(|size| (0..size).map(|at| at as u8).collect::<Bytes>());
+    let data = random_data(random);
     let (content, body) = match random.below(4) {
         0 => (Frequent::Set(&stat), Body::Write(Reply::Set { stat })),
         _ => (Frequent::Node(data.as_deref(), &stat), Body::Read(Answer::Node { data: data.clone(), stat })),
@@ -72,22 +81,92 @@ fn changed_and_cut_frames_mean_the_same_as_for_the_generated_code() {
             random_reply(&random, 64, &mut bytes);
         }
         v1::ServerFrame { pong: 5, ..Default::default() }.encode(&mut bytes).expect("it grows");
-        for at in 0..bytes.len().min(300) {
-            assert_same_meaning(&bytes[..at]);
-            for bit in 0..8 {
-                bytes[at] ^= 1 << bit;
-                assert_same_meaning(&bytes);
-                bytes[at] ^= 1 << bit;
-            }
+        for_each_damaged(bytes, assert_same_meaning);
+    }
+}
+
+/// Calls `check` with the bytes cut at each place, and with each bit changed.
+fn for_each_damaged(mut bytes: BytesMut, check: impl Fn(&[u8])) {
+    for at in 0..bytes.len().min(300) {
+        check(&bytes[..at]);
+        for bit in 0..8 {
+            bytes[at] ^= 1 << bit;
+            check(&bytes);
+            bytes[at] ^= 1 << bit;
+        }
+    }
+}
+
+/// Returns a `get` or a `set` whose numbers have up to `bits` bits.
+fn random_request(random: &SimRandom, bits: u32) -> v1::Request {
+    let (number, path) = (|| random_number(random, bits), format!("/{}", "ä".repeat(random.below(70) as usize)));
+    let op = if random.below(2) == 0 {
+        Op::Read { read: Read::Get(path), local: random.below(2) == 0, min_zxid: Zxid(number()) }
+    } else {
+        Op::Write {
+            seq: number().max(1),
+            write: Write::Set { path, data: random_data(random), version: number() as i32 },
+        }
+    };
+    encode_request(Xid(number()), op)
+}
+
+fn encode_directly(requests: &[v1::Request]) -> BytesMut {
+    let mut bytes = BytesMut::new();
+    requests.iter().for_each(|request| direct::put_request(request, &mut bytes));
+    bytes
+}
+
+/// Compares what the node makes of a frame.
+fn assert_same_requests(bytes: &[u8]) {
+    let direct = Requested::from_bytes(bytes).map(|Requested { first_requests, mut rest }| {
+        let first = first_requests.into_iter().map(|(xid, op)| Ok((xid, op.into())));
+        let later = std::mem::take(&mut rest.requests).into_iter().map(decode_request);
+        (first.chain(later).collect::<Vec<_>>(), rest)
+    });
+    let generated = v1::ClientFrame::decode(bytes)
+        .map(|mut frame| (std::mem::take(&mut frame.requests).into_iter().map(decode_request).collect(), frame));
+    assert_eq!(direct, generated, "{bytes:?}");
+}
+
+#[test]
+fn requests_have_the_bytes_of_the_generated_code() {
+    let random = SimRandom::new(3);
+    for bits in [63, 64].repeat(1_000) {
+        let requests: Vec<_> = (0..3).map(|_| random_request(&random, bits)).collect();
+        requests.iter().for_each(|request| assert_eq!(direct::request_size(request), request.encoded_len()));
+        let bytes = encode_directly(&requests);
+        assert_eq!(bytes, v1::ClientFrame { requests, ..Default::default() }.encode_to_vec());
+        assert_same_requests(&bytes);
+        if bits == 63 {
+            assert_eq!(Requested::from_bytes(&bytes).expect("valid").first_requests.len(), 3, "they are read directly");
         }
     }
 }
 
 #[test]
-fn requests_have_the_bytes_of_the_generated_code() {
-    let read = |length| Op::Read { read: Read::Get("a".repeat(length)), local: true, min_zxid: Zxid(9) };
-    let requests: Vec<_> = (0..300).map(|length| encode_request(Xid(length as u64), read(length))).collect();
-    let mut bytes = BytesMut::new();
-    requests.iter().for_each(|request| direct::put_request(request, &mut bytes));
-    assert_eq!(bytes, v1::ClientFrame { requests, ..Default::default() }.encode_to_vec());
+fn other_requests_keep_their_bytes_and_their_place_in_the_frame() {
+    let random = SimRandom::new(4);
+    let read = |read| encode_request(Xid(1), Op::Read { read, local: true, min_zxid: Zxid(9) });
+    let set = |seq, path: &str| {
+        encode_request(Xid(1), Op::Write { seq, write: Write::Set { path: path.into(), data: None, version: 0 } })
+    };
+    let traced = v1::Request { trace: vec![1; 25].into(), ..read(Read::Get("/a".into())) };
+    for other in [traced, read(Read::Exists("/a".into())), read(Read::Get(String::new())), set(1, ""), set(0, "/a")] {
+        assert_eq!(direct::request_size(&other), other.encoded_len());
+        let requests = vec![random_request(&random, 63), other, random_request(&random, 63)];
+        let bytes = encode_directly(&requests);
+        assert_eq!(bytes, v1::ClientFrame { requests, ..Default::default() }.encode_to_vec());
+        assert_same_requests(&bytes);
+    }
+}
+
+#[test]
+fn changed_and_cut_requests_mean_the_same_as_for_the_generated_code() {
+    let random = SimRandom::new(5);
+    for _ in 0..100 {
+        let mut bytes = encode_directly(&[random_request(&random, 64), random_request(&random, 64)]);
+        v1::ClientFrame { acked: 5, ..Default::default() }.encode(&mut bytes).expect("it grows");
+        for_each_damaged(bytes, assert_same_requests);
+    }
 }

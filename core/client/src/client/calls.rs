@@ -517,8 +517,7 @@ impl Client {
     /// Errors: `NoNode`, `NoAuth`.
     pub fn get(&self, path: impl Into<String>) -> ReadCall<Node> {
         ReadCall::new(self, Read::Get(path.into()), |answer, _| match answer {
-            // A copy: the slice would keep the whole receive buffer alive for as long as the caller keeps it.
-            Answer::Node { data, stat } => Some(Node { data: data.map(|data| Bytes::copy_from_slice(&data)), stat }),
+            Answer::Node { data, stat } => Some(Node { data, stat }),
             _ => None,
         })
     }

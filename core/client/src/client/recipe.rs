@@ -136,11 +136,7 @@ impl Drop for RecipeCall {
 }
 
 fn called(answer: quorate_model::CallAnswer, about: &str) -> Result<Bytes> {
-    match answer {
-        // A copy: the slice would keep the whole receive buffer alive for as long as the caller keeps it.
-        Ok(reply) => Ok(Bytes::copy_from_slice(&reply)),
-        Err(failure) => Err(Error::refused(failure.code.into(), about.into(), failure.detail)),
-    }
+    answer.map_err(|failure| Error::refused(failure.code.into(), about.into(), failure.detail))
 }
 
 /// A query to a recipe; nothing is sent until it is awaited.
@@ -211,7 +207,7 @@ impl Client {
         let call = Call { instance: instance.into(), method: method.into(), args: args.into(), ..Call::default() };
         RecipeCall {
             client: self.clone(),
-            about: format!("{instance}.{method}"),
+            about: [instance, ".", method].concat(),
             progress: Progress::New(Box::new(call)),
             timeout: self.inner.operation_timeout,
             handle: self.inner.calls.fetch_add(1, Ordering::Relaxed),

@@ -145,13 +145,14 @@ pub(crate) async fn obtain<T: Send + 'static>(
     limit: Option<Duration>,
     make: impl FnOnce(Called) -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    struct Withdraw(Canceller);
+    /// Cancels the call when it is dropped.
+    struct Withdraw(Option<Canceller>);
     impl Drop for Withdraw {
         fn drop(&mut self) {
-            self.0.cancel();
+            self.0.iter().for_each(Canceller::cancel);
         }
     }
-    let withdraw = Withdraw(call.canceller());
+    let mut withdraw = Withdraw(Some(call.canceller()));
     // Sent right here, to keep the order of the calls, and before it can be cancelled.
     if let Poll::Ready(answered) = std::future::poll_fn(|context| Poll::Ready(call.poll_unpin(context))).await {
         return answered.and_then(make);
@@ -164,11 +165,15 @@ pub(crate) async fn obtain<T: Send + 'static>(
     let flattened = |answered: Result<Result<T>, oneshot::error::RecvError>| {
         answered.unwrap_or_else(|_| Err(Error::unknown(Code::ConnectionLoss, "", "the client's runtime has ended")))
     };
-    let Some(limit) = limit else { return flattened(receiver.await) };
-    if let Ok(answered) = tokio::time::timeout(limit, &mut receiver).await {
+    let in_time = match limit {
+        None => Ok((&mut receiver).await),
+        Some(limit) => tokio::time::timeout(limit, &mut receiver).await,
+    };
+    if let Ok(answered) = in_time {
+        withdraw.0 = None;
         return flattened(answered);
     }
-    withdraw.0.cancel();
+    drop(withdraw);
     match tokio::time::timeout(WITHDRAW_GRACE, receiver).await.map(flattened) {
         Ok(Err(error)) if error.code() == Code::Cancelled => Err(Error::not_done(Code::OperationTimeout, about, "")),
         Ok(answered) => answered,
@@ -251,7 +256,8 @@ impl Shared {
             if let Some(loss) = self.check_loss() {
                 return loss;
             }
-            let on_drop = self.lease_until.load(Ordering::Acquire).saturating_sub(now_ms(&self.client));
+            let lease_until = self.lease_until.load(Ordering::Acquire);
+            let left_ms = lease_until.saturating_sub(now_ms(&self.client)).min(u32::MAX.into());
             tokio::select! {
                 // The stream ends when the client is closed.
                 state = states.next() => if state.is_none() { return Loss::Session },
@@ -266,7 +272,7 @@ impl Shared {
                         return loss;
                     },
                 },
-                () = tokio::time::sleep(Duration::from_millis(on_drop.min(u64::from(u32::MAX)))) => {}
+                () = tokio::time::sleep(Duration::from_millis(left_ms)), if lease_until != u64::MAX => {}
             }
         }
     }

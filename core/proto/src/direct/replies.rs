@@ -1,0 +1,145 @@
+//! The replies to `get` and `set`.
+
+use bytes::BytesMut;
+use prost::{DecodeError, Message};
+use quorate_model::{Answer, Reply, SessionId, Stat, Xid, Zxid};
+
+use super::fields::{
+    Fields, Reader, data_size, field_size, from_zigzag, length_key, number_key, number_size, read_first, to_zigzag,
+};
+use crate::{
+    convert::{Body, Replied},
+    frame::Decode,
+    v1,
+};
+
+// The fields in session.proto, named after their messages.
+const FRAME_REPLIES: u8 = length_key(2);
+const REPLY_XID: u8 = number_key(1);
+const REPLY_ZXID: u8 = number_key(2);
+const REPLY_WRITE: u8 = length_key(6);
+const REPLY_READ: u8 = length_key(7);
+const WRITE_REPLY_SET: u8 = length_key(3);
+const ANSWER_NODE: u8 = length_key(1);
+const NODE_DATA: u8 = length_key(1);
+const NODE_STAT: u8 = length_key(2);
+
+/// Number of fields of a stat. They are numbered from 1.
+const STAT_FIELDS: usize = 11;
+
+/// The content of a frequent reply.
+#[derive(Clone, Copy, Debug)]
+pub enum Frequent<'a> {
+    /// The data and the stat of a znode that was read.
+    Node(Option<&'a [u8]>, &'a Stat),
+    /// The stat of a znode that was set.
+    Set(&'a Stat),
+}
+
+/// Appends a reply to an encoded `ServerFrame`.
+pub fn put_reply(Xid(xid): Xid, Zxid(zxid): Zxid, content: Frequent<'_>, out: &mut BytesMut) {
+    let (stat_key, stat, data) = match content {
+        Frequent::Node(data, stat) => (NODE_STAT, stat, data),
+        Frequent::Set(stat) => (WRITE_REPLY_SET, stat, None),
+    };
+    let mut tail = Fields::new();
+    tail.short_message(stat_key, |fields| {
+        for (field, number) in (1..).zip(stat_numbers(stat)) {
+            fields.number(number_key(field), number);
+        }
+    });
+    let inner_size = data_size(data) + tail.bytes().len();
+
+    let mut head = Fields::new();
+    let mut begin_reply = |key: u8, body: usize| {
+        head.length(FRAME_REPLIES, number_size(xid) + number_size(zxid) + field_size(body));
+        head.number(REPLY_XID, xid);
+        head.number(REPLY_ZXID, zxid);
+        head.length(key, body);
+    };
+    match content {
+        Frequent::Set(_) => begin_reply(REPLY_WRITE, inner_size),
+        Frequent::Node(..) => {
+            begin_reply(REPLY_READ, field_size(inner_size));
+            head.length(ANSWER_NODE, inner_size);
+            head.begin_data(NODE_DATA, data);
+        }
+    }
+    out.extend_from_slice(head.bytes());
+    if let Some(data @ [_, ..]) = data {
+        out.extend_from_slice(data);
+    }
+    out.extend_from_slice(tail.bytes());
+}
+
+fn stat_numbers(stat: &Stat) -> [u64; STAT_FIELDS] {
+    let Stat {
+        czxid,
+        mzxid,
+        pzxid,
+        ctime,
+        mtime,
+        version,
+        cversion,
+        aversion,
+        ephemeral_owner,
+        data_length,
+        num_children,
+    } = *stat;
+    let [version, cversion, aversion] = [version, cversion, aversion].map(to_zigzag);
+    let (owner, length, children) = (ephemeral_owner.0, data_length.into(), num_children.into());
+    [czxid.0, mzxid.0, pzxid.0, ctime, mtime, version, cversion, aversion, owner, length, children]
+}
+
+/// A decoded `ServerFrame`.
+#[derive(Debug, Default, PartialEq)]
+pub struct Received {
+    /// The frequent replies at the beginning of the frame.
+    pub first_replies: Vec<Replied>,
+    /// Everything else, including later replies.
+    pub rest: v1::ServerFrame,
+}
+
+impl From<v1::ServerFrame> for Received {
+    fn from(rest: v1::ServerFrame) -> Self {
+        Self { first_replies: Vec::new(), rest }
+    }
+}
+
+impl Decode for Received {
+    fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let (first_replies, rest) = read_first(bytes, FRAME_REPLIES, read_reply);
+        Ok(Self { first_replies, rest: v1::ServerFrame::decode(rest)? })
+    }
+}
+
+#[inline]
+fn read_reply(mut reply: Reader<'_>) -> Option<Replied> {
+    let (xid, zxid) = (Xid(reply.number(REPLY_XID)?), Zxid(reply.number(REPLY_ZXID)?));
+    let body = if reply.is_at(REPLY_WRITE) {
+        Body::Write(Reply::Set { stat: read_stat(reply.last_field(REPLY_WRITE)?.last_field(WRITE_REPLY_SET)?)? })
+    } else {
+        let mut node = reply.last_field(REPLY_READ)?.last_field(ANSWER_NODE)?;
+        let data = node.data(NODE_DATA)?;
+        Body::Read(Answer::Node { data, stat: read_stat(node.last_field(NODE_STAT)?)? })
+    };
+    Some(Replied { xid, zxid, result: Ok(body) })
+}
+
+#[inline(always)]
+fn read_stat(mut fields: Reader<'_>) -> Option<Stat> {
+    let stat = Stat {
+        czxid: Zxid(fields.number(number_key(1))?),
+        mzxid: Zxid(fields.number(number_key(2))?),
+        pzxid: Zxid(fields.number(number_key(3))?),
+        ctime: fields.number(number_key(4))?,
+        mtime: fields.number(number_key(5))?,
+        version: from_zigzag(fields.number(number_key(6))?)?,
+        cversion: from_zigzag(fields.number(number_key(7))?)?,
+        aversion: from_zigzag(fields.number(number_key(8))?)?,
+        ephemeral_owner: SessionId(fields.number(number_key(9))?),
+        data_length: fields.number(number_key(10))?.try_into().ok()?,
+        num_children: fields.number(number_key(11))?.try_into().ok()?,
+    };
+    fields.end().map(|()| stat)
+}
