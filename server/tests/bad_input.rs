@@ -3,119 +3,24 @@
 //!
 //! Not here: fuzzing of single decoders (in their crates), the ZooKeeper port.
 
-use std::time::Duration;
+mod frames;
 
 use bytes::Bytes;
-use futures::{StreamExt, stream::BoxStream};
+use frames::{PATIENCE, Raw, TRANSPORTS, Transport, address, frame, hello, opening, set};
 use quorate_client::Client;
 use quorate_model::Code;
-use quorate_proto::{CLIENT_FRAME_MAX_BYTES, HELLO_MAX_BYTES, PROTOCOL, frame::Frames, v1};
+use quorate_proto::{CLIENT_FRAME_MAX_BYTES, HELLO_MAX_BYTES, PROTOCOL, v1};
 use quorate_server::testing::LocalCluster;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    sync::mpsc,
     time::timeout,
 };
-use tokio_stream::wrappers::ReceiverStream;
-use tokio_util::codec::Framed;
-use tonic::transport::Endpoint;
-
-/// Longer than any time limit of the server in these tests.
-const PATIENCE: Duration = Duration::from_secs(20);
-
-/// The two protocols on the client port: plain frames, and a gRPC stream.
-#[derive(Clone, Copy, Debug)]
-enum Transport {
-    Plain,
-    Grpc,
-}
-
-const TRANSPORTS: [Transport; 2] = [Transport::Plain, Transport::Grpc];
-
-struct Raw {
-    frames: mpsc::Sender<v1::ClientFrame>,
-    replies: BoxStream<'static, Option<v1::ServerFrame>>,
-}
-
-impl Raw {
-    async fn open(address: &str, first: v1::ClientFrame) -> Self {
-        Self::open_by(Transport::Plain, address, first).await
-    }
-
-    async fn open_by(transport: Transport, address: &str, first: v1::ClientFrame) -> Self {
-        let (frames, outgoing) = mpsc::channel(16);
-        frames.send(first).await.expect("is queued");
-        let outgoing = ReceiverStream::new(outgoing);
-        let replies = match transport {
-            Transport::Plain => {
-                let stream = TcpStream::connect(address).await.expect("connects");
-                let (sink, replies) = Framed::new(stream, Frames::<v1::ServerFrame>::default()).split();
-                // Sending fails after the node has closed the connection. The reason is in the replies.
-                tokio::spawn(outgoing.map(Ok).forward(sink));
-                replies.map(Result::ok).boxed()
-            }
-            Transport::Grpc => {
-                let channel = Endpoint::from_shared(format!("http://{address}")).expect("an address").connect().await;
-                let mut client = v1::session_client::SessionClient::new(channel.expect("connects"))
-                    .max_encoding_message_size(usize::MAX)
-                    .max_decoding_message_size(usize::MAX);
-                client.attach(outgoing).await.expect("answers").into_inner().map(Result::ok).boxed()
-            }
-        };
-        Self { frames, replies }
-    }
-
-    async fn next(&mut self) -> Option<v1::ServerFrame> {
-        timeout(PATIENCE, self.replies.next()).await.expect("answers in time").flatten()
-    }
-
-    /// Reads until the goodbye, and returns its code.
-    async fn goodbye(&mut self) -> Code {
-        while let Some(frame) = self.next().await {
-            if let Some(goodbye) = frame.goodbye {
-                assert!(!goodbye.message.is_empty(), "says why");
-                return Code::from_number(goodbye.code).expect("a known code");
-            }
-        }
-        panic!("closed without a goodbye");
-    }
-}
-
-fn hello(kind: v1::hello::Kind) -> v1::Hello {
-    v1::Hello { protocol: PROTOCOL, client: "test".into(), kind: Some(kind), ..Default::default() }
-}
-
-fn opening() -> v1::hello::Kind {
-    v1::hello::Kind::Open(v1::OpenSession {
-        nonce: Bytes::from_static(&[7; 16]),
-        secret: Bytes::from_static(&[8; 32]),
-        timeout_ms: 5_000,
-    })
-}
-
-fn frame(hello: v1::Hello) -> v1::ClientFrame {
-    v1::ClientFrame { hello: Some(hello), ..Default::default() }
-}
-
-fn set(xid: u64, seq: u64, data: Bytes) -> v1::Request {
-    let write = v1::Set { path: "/a".into(), data: Some(v1::Data { bytes: data }), version: -1 };
-    v1::Request {
-        xid,
-        seq,
-        op: Some(v1::request::Op::Write(v1::Write { write: Some(v1::write::Write::Set(write)) })),
-        ..Default::default()
-    }
-}
 
 async fn alive(cluster: &LocalCluster) {
     let client = Client::connect(&cluster.target()).await.expect("others still connect");
     client.exists("/").await.expect("and are served");
     client.close().await;
-}
-
-fn address(cluster: &LocalCluster) -> String {
-    cluster.node(0).expect("runs").shell().address().client
 }
 
 #[tokio::test]

@@ -16,12 +16,12 @@ use std::{
     time::Duration,
 };
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt, TryStreamExt};
 use quorate_model::{Answer, Code, Event, EventKind, Reply, SessionId, Xid, Zxid, limits};
 use quorate_proto::{
-    convert::{self, Body, Completed, Refused, Replied},
-    direct::{self, Frequent},
+    convert::{self, Body, Completed, Op, Refused, Replied},
+    direct::{self, Frequent, Requested},
     frame, v1,
 };
 use quorate_tree::{access::TOKEN, watch::event_path};
@@ -39,8 +39,8 @@ use crate::{
     raft,
     session::{
         handle::Connection,
-        outbox::{Out, WatchMessage},
-        reads::refuse,
+        outbox::{Nodes, Out, WatchMessage},
+        reads::{Batch, refuse},
         tokens,
         watches::Order,
     },
@@ -177,7 +177,7 @@ impl Native {
             };
             match frame {
                 Ok(Some(frame)) => {
-                    if let Err(trouble) = self.handle_frame(&connection, frame) {
+                    if let Err(trouble) = self.handle_frame(&connection, frame.into()) {
                         connection.outbox.close(trouble.code, trouble.detail);
                         break;
                     }
@@ -229,7 +229,8 @@ impl Native {
     /// wakes its writer.
     ///
     /// Errors: the reason why the connection has to be closed.
-    fn handle_frame(&self, connection: &Arc<Connection>, frame: v1::ClientFrame) -> Result<(), Trouble> {
+    fn handle_frame(&self, connection: &Arc<Connection>, frame: Requested) -> Result<(), Trouble> {
+        let Requested { first_requests, rest: frame } = frame;
         let (services, now) = (&self.services, Instant::now());
         if connection.is_over(services.clock.wall_ms()) {
             return Err(expired());
@@ -246,28 +247,17 @@ impl Native {
             connection.outbox.push(Out::Pong(frame.ping));
         }
         let mut reads = services.reads.batch(connection, now);
+        for (Xid(xid), op) in first_requests {
+            self.admit(connection, &mut reads, xid, op.into(), frame.acked)?;
+        }
         for request in frame.requests {
             if !request.trace.is_empty() {
                 connection.trace(request.xid, &request.trace);
             }
             let (Xid(xid), op) = convert::decode_request(request).map_err(|m| Trouble::new(m.code(), m.to_string()))?;
-            match op {
-                convert::Op::Read { read, local, min_zxid } => {
-                    reads.submit(xid, read, local, min_zxid);
-                }
-                convert::Op::Write { seq, write } => {
-                    reads = services.reads.batch(connection, now);
-                    match connection.submit(services.registry.proposer(), xid, seq, frame.acked, &write) {
-                        Ok(()) => {}
-                        Err(trouble) if trouble.code == Code::TooLarge => return Err(trouble),
-                        Err(trouble) => {
-                            connection.turned_away(xid, &write, &trouble);
-                            refuse(connection, xid, trouble);
-                        }
-                    }
-                }
-            }
+            self.admit(connection, &mut reads, xid, op, frame.acked)?;
         }
+        reads.flush();
         for order in frame.watches {
             let order = convert::Order::try_from(order).map_err(|m| Trouble::new(m.code(), m.to_string()))?;
             self.watch(connection, order);
@@ -275,6 +265,35 @@ impl Native {
         for watch in frame.unwatch {
             let (watches, id) = (services.watches.clone(), connection.id);
             services.handle.on_state(Box::new(move |_| watches.lock().remove(id, watch)));
+        }
+        Ok(())
+    }
+
+    /// Admits a write, or adds a read to the batch.
+    ///
+    /// Errors: the reason why the connection has to be closed.
+    #[inline]
+    fn admit(
+        &self,
+        connection: &Connection,
+        reads: &mut Batch<'_>,
+        xid: u64,
+        op: Op,
+        acked: u64,
+    ) -> Result<(), Trouble> {
+        match op {
+            Op::Read { read, local, min_zxid } => reads.add(xid, read, local, min_zxid),
+            Op::Write { seq, write } => {
+                reads.flush();
+                match connection.submit(self.services.registry.proposer(), xid, seq, acked, &write) {
+                    Ok(()) => {}
+                    Err(trouble) if trouble.code == Code::TooLarge => return Err(trouble),
+                    Err(trouble) => {
+                        connection.turned_away(xid, &write, &trouble);
+                        refuse(connection, xid, trouble);
+                    }
+                }
+            }
         }
         Ok(())
     }
@@ -415,9 +434,9 @@ impl Outgoing {
         frame::put_with(output, |output| {
             let goal = output.len() + FRAME_GOAL_BYTES;
             while output.len() < goal
-                && let Some((xid, zxid, content)) = self.queue.front().and_then(frequent)
+                && let Some(replies) = self.queue.front().and_then(frequent)
             {
-                direct::put_reply(xid, zxid, content, output);
+                replies.put(output);
                 self.queue.pop_front();
             }
         });
@@ -450,6 +469,10 @@ impl Outgoing {
                     }
                     frame.replies.push(reply);
                 }
+                Out::Nodes(nodes) => frame.replies.extend(nodes.iter().map(|(xid, data, stat)| {
+                    let node = Answer::Node { data: data.map(Bytes::copy_from_slice), stat: *stat };
+                    v1::Reply::from(Replied { xid: Xid(xid), zxid: nodes.zxid, result: Ok(Body::Read(node)) })
+                })),
                 Out::Watch { watch, message } => {
                     frame.events.push(convert::encode_event(watch, watch_message(message)));
                 }
@@ -479,14 +502,33 @@ impl Outgoing {
     }
 }
 
-/// Returns the parts of a reply that can be encoded directly.
-fn frequent(out: &Out) -> Option<(Xid, Zxid, Frequent<'_>)> {
+/// The replies in a message that can be encoded directly.
+enum DirectReplies<'a> {
+    One(Xid, Zxid, Frequent<'a>),
+    Nodes(&'a Nodes),
+}
+
+impl DirectReplies<'_> {
+    fn put(self, output: &mut BytesMut) {
+        match self {
+            Self::One(xid, zxid, content) => direct::put_reply(xid, zxid, content, output),
+            Self::Nodes(nodes) => {
+                for (xid, data, stat) in nodes.iter() {
+                    direct::put_reply(Xid(xid), nodes.zxid, Frequent::Node(data, stat), output);
+                }
+            }
+        }
+    }
+}
+
+fn frequent(out: &Out) -> Option<DirectReplies<'_>> {
     match out {
+        Out::Nodes(nodes) => Some(DirectReplies::Nodes(nodes)),
         Out::Answered { xid, zxid, result: Ok(Answer::Node { data, stat }), .. } => {
-            Some((Xid(*xid), *zxid, Frequent::Node(data.as_deref(), stat)))
+            Some(DirectReplies::One(Xid(*xid), *zxid, Frequent::Node(data.as_deref(), stat)))
         }
         Out::Written { xid, zxid, result: Ok(Reply::Set { stat }), .. } => {
-            Some((Xid(*xid), *zxid, Frequent::Set(stat)))
+            Some(DirectReplies::One(Xid(*xid), *zxid, Frequent::Set(stat)))
         }
         _ => None,
     }

@@ -31,6 +31,9 @@ pub const EVENTS_MAX_BYTES: usize = 1024 * 1024;
 /// Size of waiting replies at which no further request is read from the connection, in bytes.
 pub const REPLIES_HIGH_BYTES: usize = 4 * 1024 * 1024;
 
+/// Approximate size of a message without its paths and values, in bytes.
+const MESSAGE_BYTES: usize = 128;
+
 /// A message to a watch.
 #[derive(Clone, Debug)]
 pub enum WatchMessage {
@@ -62,6 +65,57 @@ pub struct EventDetails {
     pub value: Option<Value>,
 }
 
+/// Values above this size are not copied into [`Nodes`], in bytes.
+const NODES_VALUE_MAX_BYTES: usize = 1024;
+
+/// The answers to several `get`s of small values. The values share one buffer, so that none needs an allocation.
+#[derive(Clone, Debug)]
+pub struct Nodes {
+    /// Zxid of the state that was read.
+    pub zxid: Zxid,
+    /// The id of each request, the length of its value unless that is null, and the stat.
+    answers: Vec<(u64, Option<u32>, Stat)>,
+    values: Vec<u8>,
+    /// Number of answers for which the first one makes room.
+    expected: usize,
+}
+
+impl Nodes {
+    /// Returns an empty list that expects this many answers.
+    pub fn new(zxid: Zxid, expected: usize) -> Self {
+        Self { zxid, answers: Vec::new(), values: Vec::new(), expected }
+    }
+
+    /// Adds an answer. Returns `false` instead if its value is large.
+    #[inline]
+    pub fn add(&mut self, xid: u64, value: Option<&[u8]>, stat: Stat) -> bool {
+        let bytes = value.unwrap_or_default();
+        if bytes.len() > NODES_VALUE_MAX_BYTES {
+            return false;
+        }
+        if self.answers.is_empty() {
+            self.answers.reserve_exact(self.expected);
+            self.values.reserve_exact(self.expected * bytes.len());
+        }
+        self.answers.push((xid, value.map(|value| value.len() as u32), stat));
+        self.values.extend_from_slice(bytes);
+        true
+    }
+
+    /// Returns the number of answers.
+    pub fn count(&self) -> usize {
+        self.answers.len()
+    }
+
+    /// Returns the id of each request, with the value and the stat.
+    pub fn iter(&self) -> impl Iterator<Item = (u64, Option<&[u8]>, &Stat)> {
+        let mut values = &self.values[..];
+        self.answers
+            .iter()
+            .map(move |(xid, length, stat)| (*xid, length.and_then(|length| values.split_off(..length as usize)), stat))
+    }
+}
+
 /// One message to the client.
 #[derive(Clone, Debug)]
 pub enum Out {
@@ -87,6 +141,8 @@ pub enum Out {
         /// Details of the error or refusal, if there are any besides its code; else empty.
         detail: String,
     },
+    /// The answers to several reads.
+    Nodes(Nodes),
     /// An event of a watch.
     Watch {
         /// The client's id of the watch.
@@ -124,6 +180,7 @@ impl Out {
             Out::Written { .. } | Out::Pong(_) | Out::Goodbye { .. } => 0,
             Out::Answered { result: Ok(answer), .. } => answer_weight(answer),
             Out::Answered { .. } => 0,
+            Out::Nodes(nodes) => nodes.values.capacity() + nodes.answers.capacity() * MESSAGE_BYTES,
             Out::Completed { answer, .. } => answer.as_ref().map_or(0, |reply| reply.len()),
             Out::Notice(notice) => notice.payload.as_ref().map_or(0, |payload| payload.len()),
             Out::Watch { message: WatchMessage::Changed { change, details, .. }, .. } => {
@@ -133,7 +190,7 @@ impl Out {
             }
             Out::Watch { .. } => 0,
         };
-        body + 128
+        body + MESSAGE_BYTES
     }
 }
 

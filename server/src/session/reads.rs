@@ -3,23 +3,23 @@
 //!
 //! One task takes all linearizable reads that wait, passes one barrier for them and serves them; those that arrive
 //! meanwhile form the next round. Another task keeps the reads that cannot be served yet. A `session` read is served at
-//! once if it doesn't have to wait for anything.
+//! once if it doesn't have to wait for anything. Reads that arrive in one frame take these steps together ([`Batch`]).
 //!
 //! Not here: permissions and semantics (core/tree `query.rs`), the barrier itself (`read.rs`).
 
 use std::{
-    cell::OnceCell,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
-use quorate_model::{Answer, Code, Read, Refusal, Zxid};
-use quorate_tree::{Access, Subject, View, access::needs_of_read};
+use quorate_model::{Answer, Code, Query, Read, Refusal, Zxid};
+use quorate_tree::{Access, View, access::needs_of_read};
+use smallvec::SmallVec;
 use tokio::{sync::mpsc, time::Instant};
 
 use super::{
     handle::{Connection, READS_MAX},
-    outbox::Out,
+    outbox::{Nodes, Out},
     queries::Queries,
 };
 use crate::{
@@ -33,11 +33,20 @@ pub const READ_DEADLINE: Duration = Duration::from_secs(10);
 
 const DRAIN_MAX: usize = 8192;
 
+/// Maximum number of reads in one job, which bounds the size of the message that answers them.
+const JOB_MAX_READS: usize = 256;
+
+/// Number of reads for which a job with more than one makes room at once.
+const JOB_USUAL_READS: usize = 16;
+
+/// Reads with their xids.
+type Requests = SmallVec<[(u64, Read); 1]>;
+
+/// Reads of one connection that wait for the same things, and are answered from the same view.
 #[derive(Debug)]
 struct Job {
     connection: Arc<Connection>,
-    xid: u64,
-    read: Read,
+    requests: Requests,
     /// The session's writes up to this number have to be answered first; 0 if they are.
     after_seq: u64,
     /// The read must not show an older state than this.
@@ -49,9 +58,7 @@ impl Job {
     fn deadline(&self) -> Instant {
         self.since + READ_DEADLINE
     }
-}
 
-impl Job {
     /// Whether the session's earlier writes are answered. A reply may have been sent before the view of its state was
     /// published, so the read then has to wait for that view, too.
     fn unblocked(&mut self) -> bool {
@@ -93,9 +100,9 @@ impl Reads {
         &self.reader
     }
 
-    /// Begins to admit reads that have arrived together at `since`, with no write of their session between them.
+    /// Begins to admit reads that have arrived together at `since`.
     pub fn batch<'a>(&'a self, connection: &'a Arc<Connection>, since: Instant) -> Batch<'a> {
-        Batch { reads: self, connection, since, local: OnceCell::new() }
+        Batch { reads: self, connection, since, requests: Requests::new(), consistency: (false, Zxid(0)) }
     }
 
     /// Admits a read; its answer is put into the connection's outbox. `local`: with `session` consistency instead of
@@ -109,24 +116,25 @@ impl Reads {
         min_zxid: Zxid,
         since: Instant,
     ) {
-        if connection.reads.fetch_add(1, Ordering::Relaxed) >= READS_MAX {
-            connection.reads.fetch_sub(1, Ordering::Relaxed);
-            connection.meters().throttle(Bound::Reads);
-            let detail = format!("too many reads under way on this connection: limit {READS_MAX}");
-            let op = Op::from(&read);
-            connection.ended(xid, Zxid(0), op, Outcome::Trouble, Some(Code::Overloaded), Duration::ZERO);
-            refuse(connection, xid, Trouble::new(Code::Overloaded, detail));
-            return;
-        }
+        self.admit(connection, [(xid, read)].into(), (local, min_zxid), since);
+    }
+
+    #[inline]
+    fn admit(&self, connection: &Arc<Connection>, requests: Requests, (local, min_zxid): (bool, Zxid), since: Instant) {
+        let count = requests.len() as u64;
         let mut job = Job {
             connection: connection.clone(),
-            xid,
-            read,
+            requests,
             after_seq: connection.submitted(),
             // A read must at least show what was applied when it arrived.
             min_zxid: min_zxid.max(self.reader.zxid()),
             since,
         };
+        if connection.reads.fetch_add(count, Ordering::Relaxed) + count > READS_MAX {
+            connection.meters().throttle(Bound::Reads);
+            let detail = format!("too many reads under way on this connection: limit {READS_MAX}");
+            return refuse_job(&job, Trouble::new(Code::Overloaded, detail));
+        }
         let queue = if !local {
             &self.linear
         } else if job.unblocked()
@@ -135,7 +143,7 @@ impl Reads {
             if let Some(trouble) = self.out_of_contact(&job.connection) {
                 refuse_job(&job, trouble);
             } else {
-                self.serve(&view, job, None);
+                self.serve(&view, &job, Instant::now());
             }
             return;
         } else {
@@ -161,34 +169,50 @@ impl Reads {
         })
     }
 
-    /// Answers a read, or passes a query to its recipe. `now`: taken once for a batch, before its first answer.
-    fn serve(&self, view: &View, job: Job, now: Option<Instant>) {
-        let subject = job.connection.subject();
-        let Read::Query(query) = &job.read else {
-            let result = view.query(&subject, &job.read);
-            return answer(job, (view.zxid(), view.access()), result, now.unwrap_or_else(Instant::now));
-        };
-        if let Err(what) = query.check_limits() {
-            return refuse_job(&job, Trouble::new(Code::TooLarge, what));
+    /// Answers the reads of a job, and passes queries to their recipes. `now` is recorded as the end of all these reads.
+    fn serve(&self, view: &View, job: &Job, now: Instant) {
+        let Job { connection, requests, since, .. } = job;
+        let (subject, took) = (connection.subject(), now - *since);
+        let mut nodes = Nodes::new(view.zxid(), requests.len());
+        for (xid, read) in requests {
+            if let Read::Get(path) = read
+                && requests.len() > 1
+                && view.with_data(&subject, path, |data, stat| nodes.add(*xid, data, stat)) == Ok(true)
+            {
+                continue;
+            }
+            // The answers keep the order of the reads.
+            answer_gets(connection, &mut nodes, took);
+            match read {
+                Read::Query(query) => self.query(view, job, *xid, query),
+                _ => answer(connection, (*xid, read), (view.zxid(), view.access()), view.query(&subject, read), took),
+            }
         }
-        let (query, zxid, access) = (query.clone(), view.zxid(), view.access().clone());
-        self.queries.submit(view.clone(), subject, query, move |result| {
-            let connection = job.connection.clone();
+        answer_gets(connection, &mut nodes, took);
+    }
+
+    /// Passes a query to its recipe, which answers on another thread.
+    fn query(&self, view: &View, job: &Job, xid: u64, query: &Query) {
+        let (connection, read, since) = (job.connection.clone(), Read::Query(query.clone()), job.since);
+        if let Err(what) = query.check_limits() {
+            return refuse_read(&connection, (xid, &read), Trouble::new(Code::TooLarge, what), since.elapsed());
+        }
+        let (zxid, access) = (view.zxid(), view.access().clone());
+        self.queries.submit(view.clone(), connection.subject(), query.clone(), move |result| {
             match result {
-                Ok(result) => answer(job, (zxid, &access), result, Instant::now()),
-                Err(trouble) => refuse_job(&job, trouble),
+                Ok(result) => answer(&connection, (xid, &read), (zxid, &access), result, since.elapsed()),
+                Err(trouble) => refuse_read(&connection, (xid, &read), trouble, since.elapsed()),
             }
             connection.wake();
         });
     }
 
-    /// Answers a read and then marks its connection. The order matters: another thread may wake the connection and
+    /// Answers a job and then marks its connection. The order matters: another thread may wake the connection and
     /// clear its mark at any time. An answer that is queued after that would not be sent.
     fn serve_and_mark(&self, view: &View, job: Job, now: Instant, dirty: &mut Vec<Arc<Connection>>) {
-        let connection = job.connection.clone();
-        self.serve(view, job, Some(now));
-        if connection.mark_dirty() {
-            dirty.push(connection);
+        self.serve(view, &job, now);
+        if job.connection.mark_dirty() {
+            dirty.push(job.connection);
         }
     }
 
@@ -276,69 +300,90 @@ impl Reads {
     }
 }
 
-/// Reads of one connection that have arrived together. The local ones share one view, and the checks before it.
+/// Collects the reads of one connection that have arrived together. Reads in a row with the same consistency share one
+/// view, the checks before it, and one place in the queues. Dropping the batch admits the reads that are left.
 pub struct Batch<'a> {
     reads: &'a Reads,
     connection: &'a Arc<Connection>,
     since: Instant,
-    /// `None` if local reads have to wait, or are refused.
-    local: OnceCell<Option<LocalView>>,
-}
-
-struct LocalView {
-    view: arc_swap::Guard<Arc<View>>,
-    subject: Subject,
-    /// The time until the first answer, which is recorded for all.
-    took: Duration,
+    requests: Requests,
+    /// `local` and `min_zxid` of all these requests.
+    consistency: (bool, Zxid),
 }
 
 impl Batch<'_> {
-    /// As [`Reads::submit`], which also gets all reads that don't succeed at once.
-    pub fn submit(&self, xid: u64, read: Read, local: bool, min_zxid: Zxid) {
-        let connection = self.connection;
-        if local
-            && matches!(read, Read::Get(_) | Read::Exists(_))
-            && let Some(LocalView { view, subject, took }) = self.local.get_or_init(|| self.local_view())
-            && view.zxid() >= min_zxid.max(connection.outbox.delivered_up_to())
-            && let result @ Ok(_) = view.query(subject, &read)
-        {
-            connection.ended(xid, view.zxid(), Op::from(&read), Outcome::Done, None, *took);
-            connection.outbox.push(Out::Answered { xid, zxid: view.zxid(), result, detail: String::new() });
-        } else {
-            self.reads.submit(connection, xid, read, local, min_zxid, self.since);
+    /// Adds a read; the arguments are those of [`Reads::submit`].
+    #[inline]
+    pub fn add(&mut self, xid: u64, read: Read, local: bool, min_zxid: Zxid) {
+        // A job is admitted as a whole, so it ends at the connection's limit. Reads beyond that are refused one by one.
+        let is_at_limit = self.requests.len() as u64 + self.connection.reads.load(Ordering::Relaxed) >= READS_MAX;
+        if self.consistency != (local, min_zxid) || self.requests.len() == JOB_MAX_READS || is_at_limit {
+            self.flush();
+            self.consistency = (local, min_zxid);
         }
+        if self.requests.len() == 1 {
+            self.requests.reserve(JOB_USUAL_READS - 1);
+        }
+        self.requests.push((xid, read));
     }
 
-    fn local_view(&self) -> Option<LocalView> {
-        let Self { reads, connection, since, .. } = self;
-        if !connection.answered_through(connection.submitted()) || reads.out_of_contact(connection).is_some() {
-            return None;
+    /// Admits the reads that were added. Call it before a write of the session is admitted, because a read waits for all
+    /// writes that were admitted before it.
+    pub fn flush(&mut self) {
+        if !self.requests.is_empty() {
+            self.reads.admit(self.connection, std::mem::take(&mut self.requests), self.consistency, self.since);
         }
-        let view = reads.reader.view_at(reads.reader.zxid())?;
-        Some(LocalView { view, subject: connection.subject(), took: since.elapsed() })
     }
 }
 
-fn answer(job: Job, (zxid, access): (Zxid, &Access), result: Result<Answer, Refusal>, now: Instant) {
-    job.connection.reads.fetch_sub(1, Ordering::Relaxed);
+impl Drop for Batch<'_> {
+    fn drop(&mut self) {
+        self.flush();
+    }
+}
+
+/// Answers one read. `took`: the time since it arrived.
+fn answer(
+    connection: &Connection,
+    (xid, read): (u64, &Read),
+    (zxid, access): (Zxid, &Access),
+    result: Result<Answer, Refusal>,
+    took: Duration,
+) {
+    connection.reads.fetch_sub(1, Ordering::Relaxed);
     let (outcome, code) = match &result {
         Ok(_) => (Outcome::Done, None),
         Err(refusal) => (Outcome::Refused, Some(refusal.code)),
     };
-    let took = now - job.since;
-    job.connection.ended(job.xid, zxid, Op::from(&job.read), outcome, code, took);
+    connection.ended(xid, zxid, Op::from(read), outcome, code, took);
     let detail = match code {
-        Some(Code::NoAuth) => job.connection.refused(Op::from(&job.read), &needs_of_read(&job.read), access, zxid),
+        Some(Code::NoAuth) => connection.refused(Op::from(read), &needs_of_read(read), access, zxid),
         _ => String::new(),
     };
-    job.connection.outbox.push(Out::Answered { xid: job.xid, zxid, result, detail });
+    connection.outbox.push(Out::Answered { xid, zxid, result, detail });
+}
+
+/// Answers the `get`s that were collected with one message, and leaves the list empty.
+fn answer_gets(connection: &Connection, nodes: &mut Nodes, took: Duration) {
+    if nodes.count() > 0 {
+        let nodes = std::mem::replace(nodes, Nodes::new(nodes.zxid, 0));
+        connection.reads.fetch_sub(nodes.count() as u64, Ordering::Relaxed);
+        nodes.iter().for_each(|(xid, ..)| connection.ended(xid, nodes.zxid, Op::Get, Outcome::Done, None, took));
+        connection.outbox.push(Out::Nodes(nodes));
+    }
+}
+
+fn refuse_read(connection: &Connection, (xid, read): (u64, &Read), trouble: Trouble, took: Duration) {
+    connection.reads.fetch_sub(1, Ordering::Relaxed);
+    connection.ended(xid, Zxid(0), Op::from(read), Outcome::Trouble, Some(trouble.code), took);
+    refuse(connection, xid, trouble);
 }
 
 fn refuse_job(job: &Job, trouble: Trouble) {
-    job.connection.reads.fetch_sub(1, Ordering::Relaxed);
-    let (op, took) = (Op::from(&job.read), job.since.elapsed());
-    job.connection.ended(job.xid, Zxid(0), op, Outcome::Trouble, Some(trouble.code), took);
-    refuse(&job.connection, job.xid, trouble);
+    let took = job.since.elapsed();
+    for (xid, read) in &job.requests {
+        refuse_read(&job.connection, (*xid, read), trouble.clone(), took);
+    }
 }
 
 fn fail(job: Job, trouble: Trouble, dirty: &mut Vec<Arc<Connection>>) {

@@ -22,6 +22,7 @@ use futures::{SinkExt, StreamExt, TryStreamExt};
 use quorate_model::{Code, limits};
 use quorate_proto::{
     CLIENT_FRAME_MAX_BYTES, HELLO_MAX_BYTES,
+    direct::Requested,
     frame::{self, Frames},
     v1,
 };
@@ -122,7 +123,7 @@ struct Driver<'a> {
     native: Native,
     /// `None` if the connection was refused: then the client only gets the reason.
     connection: Option<RegisteredConnection>,
-    codec: Frames<v1::ClientFrame>,
+    codec: Frames<Requested>,
     /// Data that have arrived and are not a complete frame yet.
     input: BytesMut,
     /// When the incomplete frame began; `None` if there is none.
@@ -163,7 +164,7 @@ impl Driver<'_> {
     }
 
     /// Returns the next frame; `None`: the client has disconnected.
-    fn next(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<v1::ClientFrame>>> {
+    fn next(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<Requested>>> {
         loop {
             if let Some(frame) = self.codec.decode(&mut self.input).transpose() {
                 (self.frame_started, self.partial) = (None, None);

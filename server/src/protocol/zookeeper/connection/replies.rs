@@ -72,8 +72,8 @@ impl<'a> Driver<'a> {
                     put_event(&mut self.output, change.zxid.as_i64(), number, path);
                 }
             }
-            // ZooKeeper's protocol has none of these messages.
-            Out::Watch { .. } | Out::Completed { .. } | Out::Notice(_) => {}
+            // A ZooKeeper connection asks for none of these messages.
+            Out::Nodes(_) | Out::Watch { .. } | Out::Completed { .. } | Out::Notice(_) => {}
             Out::Pong(_) => {
                 let zxid = self.floor.max(self.applied);
                 self.floor = zxid;
