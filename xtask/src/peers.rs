@@ -18,6 +18,7 @@ use std::{
     fs,
     io::Write,
     path::PathBuf,
+    time::Duration,
 };
 
 use anyhow::{Context, Result, bail, ensure};
@@ -76,6 +77,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let comparison = Comparison { args, program, home, results: fs::File::create(&results)? };
     let (degraded, whole): (Vec<Part>, _) = args.parts.iter().partition(|part| **part == Part::Degraded);
     let mut tables = comparison.compare(&whole)? + &comparison.compare(&degraded)?;
+    if args.parts.contains(&Part::Failover) {
+        tables += &comparison.failover()?;
+    }
     if args.parts.contains(&Part::Recipes) {
         tables += &comparison.recipes()?;
     }
@@ -120,13 +124,17 @@ impl Comparison<'_> {
     /// Runs a load once, and stores its report.
     fn measure(&self, cluster: &Cluster, side: Side, flags: &str) -> Result<Value> {
         let report = cluster.bench(side.protocol(), &format!("{flags} --seconds {} --keep", self.args.seconds))?;
-        println!("{flags}: {side:?}: {} per second, {} failed", report["ops_per_second"], report["failed"]);
-        let line = json!({"side": format!("{side:?}"), "nodes": cluster.nodes.len(), "flags": flags, "result": report});
-        writeln!(&self.results, "{line}")?;
+        self.store(side, cluster.nodes.len(), flags, &report)?;
         if side.system() >= System::Quorate {
             cluster.wait_until_idle()?;
         }
         Ok(report)
+    }
+
+    fn store(&self, side: Side, nodes: usize, flags: &str, report: &Value) -> Result<()> {
+        println!("{flags}: {side:?}: {} per second, {} failed", report["ops_per_second"], report["failed"]);
+        let line = json!({"side": format!("{side:?}"), "nodes": nodes, "flags": flags, "result": report});
+        Ok(writeln!(&self.results, "{line}")?)
     }
 
     /// Returns the sides that run a load in any of these parts.
@@ -170,6 +178,29 @@ impl Comparison<'_> {
             _ => tables::comparison(*part, &reports),
         };
         Ok(parts.iter().map(table).collect())
+    }
+
+    /// Measures the longest time without an acknowledged write while the leader is killed, on a new cluster each time.
+    fn failover(&self) -> Result<String> {
+        let mut sides: Vec<Side> = Part::Failover.sides().iter().copied().filter(|side| self.has(*side)).collect();
+        let mut gaps: BTreeMap<Side, Vec<f64>> = BTreeMap::new();
+        for _ in 0..self.args.rounds {
+            for &side in &sides {
+                // etcd answers a write that was forwarded to the killed leader only after its own timeout of seconds.
+                let timeout = if side == Side::Etcd { "200ms" } else { "60s" };
+                let flags = format!("put --clients 1 --seconds 7 --keep --timeout {timeout}");
+                let cluster = self.start(side.system(), 3)?;
+                if side.system() >= System::Quorate {
+                    cluster.wait_until_idle()?;
+                }
+                let report = cluster.bench_failover(side.protocol(), &flags, Duration::from_secs(4))?;
+                self.store(side, 3, &flags, &report)?;
+                let gap_us = report["longest_gap_us"].as_f64().context("this binary reports no gaps")?;
+                gaps.entry(side).or_default().push(gap_us / 1e3);
+            }
+            sides.reverse();
+        }
+        Ok(tables::gaps(&gaps))
     }
 
     /// Measures the CPU time of a node for calls of recipes and for plain writes under the same load, and for its first

@@ -181,13 +181,35 @@ impl Cluster {
         signal("KILL", self.nodes.remove(at).pid)
     }
 
+    /// Runs `quorate bench` through one follower, and kills the leader `after` its start. Returns the report.
+    pub(super) fn bench_failover(mut self, protocol: &str, flags: &str, after: Duration) -> Result<Value> {
+        let leader = self.nodes.iter().position(|node| node.leads() == Some(true)).context("there is no leader")?;
+        let leader = self.nodes.remove(leader).pid;
+        self.nodes.truncate(1);
+        let started = Instant::now();
+        let (report, killed) = thread::scope(|scope| {
+            let bench = scope.spawn(|| self.bench(protocol, flags));
+            thread::sleep(after);
+            let killed = signal("KILL", leader);
+            (bench.join().expect("measuring doesn't panic"), killed)
+        });
+        let report = killed.and(report)?;
+        // Everything but the measurement could have come before it.
+        let latest_start = started.elapsed().as_secs_f64() - report["seconds"].as_f64().context("no duration")?;
+        ensure!(latest_start < after.as_secs_f64(), "the leader may have been killed before the measurement began");
+        Ok(report)
+    }
+
     /// Runs `quorate bench`, and returns its report.
     pub(super) fn bench(&self, protocol: &str, flags: &str) -> Result<Value> {
         let address =
             |node: &Node| node.zookeeper.clone().filter(|_| protocol == "zookeeper").unwrap_or(node.own.clone());
         let list = |item: &dyn Fn(&Node) -> String| self.nodes.iter().map(item).collect::<Vec<_>>().join(",");
         let mut command = Command::new(&self.client);
-        command.arg("bench").args(flags.split_whitespace()).args(["-o", "json", "--timeout", "60s"]);
+        command.arg("bench").args(flags.split_whitespace()).args(["-o", "json"]);
+        if !flags.contains("--timeout") {
+            command.args(["--timeout", "60s"]);
+        }
         command.args([
             "--protocol",
             protocol,

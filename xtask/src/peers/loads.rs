@@ -18,6 +18,8 @@ pub(super) enum Part {
     Locks,
     /// One follower of each cluster has failed.
     Degraded,
+    /// How long writes stop when the leader is killed.
+    Failover,
     /// CPU time of Quorate for calls of recipes, and for its first start.
     Recipes,
     /// Sessions and watches that are only kept open.
@@ -30,6 +32,7 @@ impl Part {
         match self {
             Port => &[Side::Port, Side::ZooKeeper, Side::Etcd, Side::BaselinePort],
             Native | Degraded => &[Side::Native, Side::ZooKeeper, Side::Etcd, Side::Baseline],
+            Self::Failover => &[Side::Native, Side::ZooKeeper, Side::Etcd],
             Client => &[Side::Native, Side::Port],
             Locks => &[Side::Native, Side::Port, Side::ZooKeeper, Side::Etcd, Side::Baseline],
             Self::Recipes | Self::Hold => &[],

@@ -79,6 +79,16 @@ pub(super) fn cpu_times(part: Part, reports: &Reports) -> String {
     table
 }
 
+/// Returns a table of the gaps in each round, in ms.
+pub(super) fn gaps(gaps: &BTreeMap<Side, Vec<f64>>) -> String {
+    let row = |(side, rounds): (&Side, &Vec<f64>)| {
+        let [shortest, longest] = [f64::min, f64::max].map(|pick| rounds.iter().copied().fold(f64::NAN, pick));
+        format!("| {} | {:.0} | {shortest:.0} | {longest:.0} |\n", side.name(), median(rounds.clone()))
+    };
+    let rows: String = gaps.iter().map(row).collect();
+    format!("\n| gap when the leader is killed, ms | median | shortest | longest |\n|---|--:|--:|--:|\n{rows}")
+}
+
 pub(super) fn median(figures: impl IntoIterator<Item = f64>) -> f64 {
     let mut figures: Vec<f64> = figures.into_iter().collect();
     figures.sort_by(f64::total_cmp);
@@ -98,6 +108,12 @@ mod tests {
         assert!((median(vec![3.0, 1.0, 2.0]) - 2.0).abs() < 1e-9);
         assert!((median(vec![4.0, 1.0]) - 2.5).abs() < 1e-9);
         assert!(median(Vec::new()).is_nan());
+    }
+
+    #[test]
+    fn gaps_are_shown_with_their_range() {
+        let table = gaps(&[(Side::Etcd, vec![1200.0, 900.0, 1800.4])].into());
+        assert!(table.ends_with("| etcd | 1200 | 900 | 1800 |\n"), "{table}");
     }
 
     #[test]

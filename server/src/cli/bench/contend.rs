@@ -50,7 +50,7 @@ pub(super) async fn run(run: &Run<'_>, number: usize, client: &mut Client, tally
         // A client that was still waiting when the run ended has no complete cycle to count.
         if let (true, Some(done)) = (run.measuring(), done.transpose()) {
             match done {
-                Ok(()) => tally.borrow_mut().succeeded(begun.elapsed()),
+                Ok(()) => tally.borrow_mut().succeeded(begun, Instant::now()),
                 Err(error) => tally.borrow_mut().failed(error),
             }
             run.count(1);

@@ -119,7 +119,7 @@ impl Etcd<'_> {
                 (Load::Put, _) | (Load::Mixed, 9) => client.put(&key, &run.data).await,
                 _ => client.get(&key, run.args.local).await,
             };
-            run.record(done, started.elapsed(), tally);
+            run.record(done, started, tally);
         }
     }
 
@@ -136,7 +136,7 @@ impl Etcd<'_> {
             let release = try_join_all(held.take().map(|key| client.unlock(key)));
             let (released, acquired) = tokio::join!(release, client.lock(&name, *lease));
             let acquired = acquired.map(|key| held = Some(key));
-            run.record(released.and(acquired), started.elapsed(), tally);
+            run.record(released.and(acquired), started, tally);
         }
         try_join_all(leases.map(|lease| client.revoke_lease(lease))).await.map(drop)
     }

@@ -202,6 +202,7 @@ pub fn run(globals: &Globals, args: Args) -> Outcome {
         "p99_us": rounded(micros(0.99)),
         "p999_us": rounded(micros(0.999)),
         "max_us": rounded(tally.latency.max() as f64 / 1e3),
+        "longest_gap_us": rounded(tally.longest_gap.as_secs_f64() * 1e6),
         "floor_before": before,
         "floor_after": after,
         "bench_cpu_seconds": rounded(tally.own_cpu),

@@ -2,11 +2,11 @@
 //!
 //! Not here: any optimization that other users of the client library don't have.
 
-use std::cell::RefCell;
+use std::{cell::RefCell, time::Instant};
 
+use bytes::Bytes;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use quorate_client::{Client, Error, Watch, WatchItem, recipes::queue::Item};
-use tokio::time::Instant;
 
 use super::{
     Args, Load,
@@ -14,10 +14,12 @@ use super::{
 };
 use crate::cli::{Globals, block_on, connect, context, exit::Outcome};
 
-/// What all threads share.
+/// What the loops of one thread share.
 struct Native<'a> {
     globals: &'a Globals,
     run: &'a Run<'a>,
+    /// A copy of the data of each znode. Every write changes its reference count, which threads must not compete for.
+    data: Bytes,
 }
 
 /// The connections of one thread, with their numbers.
@@ -38,11 +40,11 @@ pub(super) fn run_during(globals: &Globals, args: &Args, meanwhile: Option<&(dyn
     let mut run = Run::new(args, &hosts, format!("/bench-{}", std::process::id()));
     run.meanwhile = meanwhile;
     let run = &run;
-    let native = Native { globals, run };
-    block_on(native.prepare())?;
-    let tally = run.measure(|part| block_on(native.work(part)));
+    let native = || Native { globals, run, data: Bytes::copy_from_slice(&run.data) };
+    block_on(native().prepare())?;
+    let tally = run.measure(|part| block_on(native().work(part)));
     if !args.keep {
-        block_on(native.clean_up())?;
+        block_on(native().clean_up())?;
     }
     tally
 }
@@ -62,7 +64,7 @@ impl Native<'_> {
                 let parents = (0..run.args.parents).map(|number| client.create(run.parent(number.into()), ""));
                 all(parents.map(IntoFuture::into_future)).await?;
             }
-            Load::Watch => drop(client.create(run.watched(), run.data.clone()).await?),
+            Load::Watch => drop(client.create(run.watched(), self.data.clone()).await?),
             _ => {}
         }
         client.close().await;
@@ -130,7 +132,7 @@ impl Native<'_> {
         let clients = opened.into_iter().collect::<Outcome<Clients>>()?;
         if matches!(args.load, Load::Put | Load::Get | Load::Mixed) {
             let slots = clients.iter().flat_map(|(number, client)| {
-                (0..args.outstanding).map(|slot| client.create(run.slot(*number, slot), run.data.clone()))
+                (0..args.outstanding).map(|slot| client.create(run.slot(*number, slot), self.data.clone()))
             });
             all(slots.map(IntoFuture::into_future)).await?;
         }
@@ -148,7 +150,7 @@ impl Native<'_> {
                 (Load::Get, Some(client)) => self.get(client, &path).await,
                 (Load::Mixed, Some(client)) if turn % 10 == 9 => self.put(client, &path).await,
                 (Load::Mixed, Some(client)) => self.get(client, &path).await,
-                (Load::Create, Some(client)) => client.create(run.next_path(), run.data.clone()).await.map(drop),
+                (Load::Create, Some(client)) => client.create(run.next_path(), self.data.clone()).await.map(drop),
                 // Boxed, because otherwise every loop would have the size of the largest of these futures, and a
                 // thousand loops should fit into the CPU caches.
                 (Load::Lock, Some(client)) => Box::pin(lock(client, &key)).await,
@@ -159,14 +161,12 @@ impl Native<'_> {
             };
             turn = turn.wrapping_add(1);
             // One operation begins when the last one ends, so the clock is read once for both.
-            let ended = Instant::now();
-            run.record(done, ended - started, tally);
-            started = ended;
+            started = run.record(done, started, tally);
         }
     }
 
     async fn put(&self, client: &Client, path: &str) -> Result<(), Error> {
-        client.set(path, self.run.data.clone()).await.map(drop)
+        client.set(path, self.data.clone()).await.map(drop)
     }
 
     async fn get(&self, client: &Client, path: &str) -> Result<(), Error> {

@@ -37,8 +37,10 @@ pub(super) struct Tally {
     pub(super) failed: u64,
     /// The error of the first failed operation.
     pub(super) first_error: Option<String>,
-    /// When the last event arrived.
-    last_event: Option<Instant>,
+    /// When the last operation succeeded.
+    last_success: Option<Instant>,
+    /// The longest time for which no operation of a thread succeeded, after its first one.
+    pub(super) longest_gap: Duration,
     /// Duration of the measurement, in seconds.
     pub(super) seconds: f64,
     /// CPU time of this process during the measurement, in seconds.
@@ -54,18 +56,29 @@ impl Tally {
             latency: Histogram::new(3).map_err(|error| Failure::failed(error.to_string()))?,
             failed: 0,
             first_error: None,
-            last_event: None,
+            last_success: None,
+            longest_gap: Duration::ZERO,
             seconds: 0.0,
             own_cpu: 0.0,
             processes: Vec::new(),
         })
     }
 
-    /// Counts an operation that succeeded, with its latency.
-    pub(super) fn succeeded(&mut self, after: Duration) {
-        let nanos = u64::try_from(after.as_nanos()).unwrap_or(u64::MAX);
+    /// Counts an operation that succeeded.
+    pub(super) fn succeeded(&mut self, started: Instant, ended: Instant) {
+        // Operations that end together have no gap between them.
+        if self.last_success != Some(ended) {
+            self.extend_gap_to(ended);
+            self.last_success = Some(ended);
+        }
+        let nanos = u64::try_from(ended.saturating_duration_since(started).as_nanos()).unwrap_or(u64::MAX);
         // The histogram resizes itself and accepts any u64 except 0.
         self.latency.record(nanos.max(1)).expect("the histogram grows");
+    }
+
+    fn extend_gap_to(&mut self, now: Instant) {
+        let gap = self.last_success.map(|last| now.saturating_duration_since(last));
+        self.longest_gap = self.longest_gap.max(gap.unwrap_or_default());
     }
 
     /// Counts an operation that failed.
@@ -74,11 +87,14 @@ impl Tally {
         self.first_error.get_or_insert_with(|| why.to_string());
     }
 
-    fn add(&mut self, part: Self) -> Outcome {
+    /// Adds the results of a thread whose measurement ended at `end`.
+    fn add(&mut self, mut part: Self, end: Instant) -> Outcome {
+        part.extend_gap_to(end);
+        self.longest_gap = self.longest_gap.max(part.longest_gap);
         self.latency.add(&part.latency).map_err(|error| Failure::failed(error.to_string()))?;
         self.failed += part.failed;
         self.first_error = self.first_error.take().or(part.first_error);
-        self.last_event = self.last_event.max(part.last_event);
+        self.last_success = self.last_success.max(part.last_success);
         Ok(())
     }
 }
@@ -216,15 +232,17 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Counts a completed operation, unless this is the warm-up.
-    pub(super) fn record(&self, done: Result<(), impl ToString>, took: Duration, tally: &RefCell<Tally>) {
+    /// Counts an operation that has just ended, unless this is the warm-up. Returns the time of its end.
+    pub(super) fn record(&self, done: Result<(), impl ToString>, started: Instant, tally: &RefCell<Tally>) -> Instant {
+        let ended = Instant::now();
         if self.measuring() {
             self.count(1);
             match done {
-                Ok(()) => tally.borrow_mut().succeeded(took),
+                Ok(()) => tally.borrow_mut().succeeded(started, ended),
                 Err(error) => tally.borrow_mut().failed(error),
             }
         }
+        ended
     }
 
     /// Records that the watched znode is being set.
@@ -243,9 +261,8 @@ impl<'a> Run<'a> {
         let now = Instant::now();
         let sets = self.sets.lock().expect("no one panics with it");
         let Some(sent) = sets.get(before..before + more) else { return false };
-        sent.iter().for_each(|at| tally.succeeded(now.saturating_duration_since(*at)));
+        sent.iter().for_each(|at| tally.succeeded(*at, now));
         drop(sets);
-        tally.last_event = Some(now);
         self.count(more as u64);
         true
     }
@@ -338,16 +355,40 @@ impl<'a> Run<'a> {
                     tally.seconds = opened.as_secs_f64();
                 }
             }
+            let end = Instant::now();
             self.running.store(false, Relaxed);
             let _ = phase.send(Phase::Over);
             for worker in workers {
                 let part = worker.join().map_err(|_| Failure::failed("a thread of the benchmark ended early"))??;
-                tally.add(part)?;
+                tally.add(part, end)?;
             }
-            if let Some(last) = tally.last_event {
+            if let Some(last) = tally.last_success.filter(|_| args.load == Load::Watch) {
                 tally.seconds = last.saturating_duration_since(started).as_secs_f64();
             }
             Ok(tally)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the longest gap of a run of one second, in ms. Each thread has successes at these times.
+    fn longest_gap(threads: &[&[u64]]) -> Outcome<u128> {
+        let (start, mut all) = (Instant::now(), Tally::new()?);
+        for successes in threads {
+            let mut part = Tally::new()?;
+            successes.iter().for_each(|ms| part.succeeded(start, start + Duration::from_millis(*ms)));
+            all.add(part, start + Duration::from_secs(1))?;
+        }
+        Ok(all.longest_gap.as_millis())
+    }
+
+    #[test]
+    fn a_gap_lasts_from_a_success_to_the_next_one_or_to_the_end() {
+        assert_eq!(longest_gap(&[&[600, 600, 900, 990]]).ok(), Some(300));
+        assert_eq!(longest_gap(&[&[10, 20]]).ok(), Some(980), "the cluster has never recovered");
+        assert_eq!(longest_gap(&[&[100, 900], &[500, 990]]).ok(), Some(800));
     }
 }

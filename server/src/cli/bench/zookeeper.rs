@@ -210,7 +210,7 @@ async fn sessions(run: &Run<'_>, number: usize, tally: &RefCell<Tally>) {
             }
         });
         let done = done.await.unwrap_or_else(|timed_out| Err(timed_out.into()));
-        run.record(done, started.elapsed(), tally);
+        run.record(done, started, tally);
     }
 }
 
@@ -287,7 +287,7 @@ impl<'a> Lane<'a> {
                 out.put_i32(add_watch::PERSISTENT);
             }),
             Load::Hold => {
-                tally.borrow_mut().succeeded(started.elapsed());
+                tally.borrow_mut().succeeded(started, Instant::now());
                 for watch in 0..args.watches {
                     let name = (number as u64 * u64::from(args.watches) + u64::from(watch)) % u64::from(args.parents);
                     let path = format!("{}/{name}", run.root);
@@ -309,7 +309,7 @@ impl<'a> Lane<'a> {
                         return Err(io::Error::other(error_text(header.error)));
                     }
                     if args.load == Load::Hold {
-                        tally.borrow_mut().succeeded(sent.at.elapsed());
+                        tally.borrow_mut().succeeded(sent.at, Instant::now());
                     }
                 }
             }
@@ -405,7 +405,7 @@ impl<'a> Lane<'a> {
                 match if header.error == 0 { self.sync_error } else { header.error } {
                     // Setting a watched znode isn't an operation; its events are.
                     0 if self.run.args.load == Load::Watch => {}
-                    0 => tally.succeeded(now.saturating_duration_since(sent.at)),
+                    0 => tally.succeeded(sent.at, now),
                     error => tally.failed(error_text(error)),
                 }
             }
