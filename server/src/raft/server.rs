@@ -4,12 +4,12 @@
 //! Guarantees: requests from a node of another cluster, or meant for another node, are refused, and the refusal names
 //! both ids. With TLS, a peer's certificate must be valid for the node that it claims to be. Requests of one line are
 //! answered in order; a snapshot is installed only after it was verified. When a line of the current leader closes and
-//! its port refuses connections, the other nodes agree on the lowest other voter and elect it at once. Silence alone
-//! never causes that.
+//! its port refuses connections, the other nodes agree on the lowest other voter and elect it at once, or one with a
+//! longer log. Silence alone never causes that.
 //!
 //! Not here: certificates (`tls/`), retries, the sending side (`network.rs`).
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -43,13 +43,16 @@ use super::line::Line;
 use super::network::{FIRST_FREE_KIND, Identity, MESSAGE_MAX_BYTES, Peers, frame, kind};
 use super::snapshot_store::Store;
 use super::state_machine::Published;
-use super::types::{AppendRequest, LogId, Seeded, TransferRequest, Vote};
+use super::types::{AppendRequest, LogId, Seeded, TransferRequest, Vote, VoteRequest};
 use super::{Consensus, as_snapshot};
 use crate::tls::{self, ApplicationProtocol, Certificate, Handshakes, Secured, TlsEndpoint};
 
 /// Number of attempts to find the port of a failed leader closed: it closes a moment after the streams do.
 const HINT_TRIES: u32 = 4;
 const HINT_PAUSE: Duration = Duration::from_millis(5);
+
+/// Time for one election after a leader has failed: a round trip, and a sync of the vote on both sides.
+const ELECTION_TURN: Duration = Duration::from_millis(25);
 
 /// Maximum time for a connection's first byte, and for a line's first frame.
 const GREETING_LIMIT: Duration = Duration::from_secs(10);
@@ -345,7 +348,11 @@ impl Peer for PeerService {
         let data = match kind {
             kind::VOTE => {
                 let request = codec::decode_vote(body).map_err(invalid)?;
-                codec::encode_vote_reply(&node.raft.vote(request).await.map_err(unavailable)?)
+                let reply = node.raft.vote(request.clone()).await.map_err(unavailable)?;
+                if request.leadership_transfer && reply.last_log_id > request.last_log_id {
+                    tokio::spawn(node.clone().replace_successor(request.vote, reply.last_log_id));
+                }
+                codec::encode_vote_reply(&reply)
             }
             kind::PRE_VOTE => {
                 let request = codec::decode_vote(body).map_err(invalid)?;
@@ -477,6 +484,10 @@ impl Node {
         self.raft.server_metrics().borrow_watched().vote
     }
 
+    fn voters(&self) -> BTreeSet<NodeId> {
+        self.raft.server_metrics().borrow_watched().membership_config.voter_ids().collect()
+    }
+
     /// Starts an election if `leader` leads and its port refuses connections. Every node that notices this proposes the
     /// same successor and drops the lease, and the successor starts an election at once. It still needs a quorum and
     /// the longest log, so a wrong conclusion costs an election, never safety: no read relies on a lease, and sessions
@@ -507,9 +518,7 @@ impl Node {
             }
             tokio::time::sleep(HINT_PAUSE).await;
         }
-        let voters: std::collections::BTreeSet<NodeId> =
-            self.raft.server_metrics().borrow_watched().membership_config.voter_ids().collect();
-        for to in voters.into_iter().filter(|&id| id != leader) {
+        for to in self.voters().into_iter().filter(|&id| id != leader) {
             if to != me && self.peers.refuses(to).await == Some(true) {
                 continue;
             }
@@ -518,6 +527,30 @@ impl Node {
             // Fails only while this node stops.
             let _ = self.raft.handle_transfer_leader(TransferRequest::new(vote, to, None)).await;
             return;
+        }
+    }
+
+    /// Starts an election after this node has refused its vote to a failed leader's successor, whose log is shorter
+    /// than `last`. Otherwise the cluster would wait for the election timeout. The successor may still win with other
+    /// votes, so it gets one turn, and so does each voter with a lower id, which may be doing the same.
+    async fn replace_successor(self: Arc<Self>, refused: Vote, last: Option<LogId>) {
+        let (me, before, successor) = (self.peers.identity().id, self.vote(), refused.leader_id().voted_for);
+        let leader = before.leader_id().voted_for;
+        let earlier = self.voters().range(..me).filter(|id| ![leader, successor].contains(id)).count();
+        tokio::time::sleep(ELECTION_TURN * (1 + earlier as u32)).await;
+        let has_failed = before.is_committed() && leader != me && self.peers.refuses(leader).await == Some(true);
+        if !has_failed || self.vote() != before {
+            return;
+        }
+        // The successor has voted for itself in its term, so this node needs the one after it. It enters the successor's
+        // term with a vote that is never sent: the successor's own requests are still refused for their shorter log.
+        let mut request = VoteRequest::new(refused, last);
+        request.leadership_transfer = true;
+        if self.raft.vote(request).await.is_ok_and(|reply| reply.vote_granted) {
+            tracing::info!(%leader, %successor, "the successor's log is shorter; this node starts an election");
+            // With a round of pre-votes, so that a node that leads by now is not disturbed. Fails only while this node
+            // stops.
+            let _ = self.raft.trigger().elect(true).await;
         }
     }
 }

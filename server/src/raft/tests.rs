@@ -451,6 +451,33 @@ async fn a_refused_port_of_the_leader_elects_its_successor_at_once() {
     assert_eq!(second.facts().await.2, 20);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_successor_with_a_shorter_log_is_replaced_at_once() {
+    // The number of nodes, and the followers that have the last entries. Node 2 is the successor.
+    for (count, complete) in [(3, vec![3]), (5, vec![3, 4]), (5, vec![4, 5]), (5, vec![3, 4, 5])] {
+        let net = SimNet::new(1);
+        let timing = Timing { heartbeat_ms: 1000, election_min_ms: 60_000, election_max_ms: 120_000 };
+        let world = World { lanes: LaneKind::task(), timing, ..World::real() };
+        let mut nodes = Vec::new();
+        for id in 1..=count {
+            let (host, disk) = (format!("n{id}"), Arc::new(SimDisk::new(id)));
+            nodes.push(Node::start(&world, id, "/data".into(), disk, net.host(&host), &format!("{host}:1")).await);
+        }
+        begin(&nodes).await;
+        let last = write(&nodes[0], 0..5).await;
+        same_facts(&nodes.iter().collect::<Vec<_>>(), last).await;
+        (2..=count).filter(|id| !complete.contains(id)).for_each(|id| net.partition_one_way("n1", &format!("n{id}")));
+        write(&nodes[0], 5..10).await;
+        net.kill_host("n1");
+        net.heal_all();
+        nodes[0].stop().await;
+        let second = leader(&nodes).await;
+        assert!(complete.contains(&second.id.0), "node {} leads", second.id);
+        write(second, 10..20).await;
+        assert_eq!(second.facts().await.2, 20);
+    }
+}
+
 #[tokio::test]
 async fn leadership_is_handed_over_and_members_change() {
     let dir = tempfile::tempdir().unwrap();
