@@ -31,7 +31,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{Stream, channel::oneshot};
+use futures::Stream;
 use quorate_model::{
     Answer, Code, Read, Reply, SessionId, Write, Xid, Zxid,
     limits::{COMMAND_MAX_BYTES, NOTICES_MAX, SESSION_TIMEOUT_DEFAULT_MS},
@@ -41,6 +41,7 @@ use quorate_proto::{
     convert::{Op, encode_request},
     direct,
 };
+use sync_wrapper::SyncFuture;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio_stream::wrappers::WatchStream;
 
@@ -328,8 +329,14 @@ impl std::fmt::Debug for Client {
     }
 }
 
-/// The result of a request that was sent or waits to be sent.
-pub(crate) type Awaited = oneshot::Receiver<Result<crate::session::Done>>;
+/// The result of a request that was sent or waits to be sent. The wrapper makes the public types of calls `Sync`.
+pub(crate) type Awaited = SyncFuture<oneshot::AsyncReceiver<Result<crate::session::Done>>>;
+
+// Programs rely on these traits, which the calls get from their fields.
+const _: () = {
+    const fn is_thread_safe<T: Send + Sync + Unpin>() {}
+    is_thread_safe::<(calls::ReadCall<()>, calls::WriteCall<()>, recipe::RecipeCall)>();
+};
 
 impl Client {
     /// Connects with all defaults: [`Builder::connect`].
@@ -432,7 +439,7 @@ impl Client {
     /// Watches end, and later calls are refused. Without a connection it waits at most 5 s; then the cluster ends the
     /// session by its timeout.
     pub async fn close(&self) {
-        let (call, done) = oneshot::channel();
+        let (call, done) = oneshot::async_channel();
         let wait = self.inner.operation_timeout.min(Duration::from_secs(5));
         if self.send(Command::Close { call, deadline: self.deadline(wait) }).is_ok() {
             // An error means that it is closed, or being closed by another handle.
@@ -494,7 +501,7 @@ impl Client {
         handle: u64,
         session: Option<SessionId>,
     ) -> Result<Awaited> {
-        let (call, awaited) = oneshot::channel();
+        let (call, awaited) = oneshot::async_channel();
         let checked = match &op {
             Op::Write { write, .. } => write.check_limits(),
             Op::Read { read: Read::Query(query), .. } => query.check_limits(),
@@ -518,7 +525,7 @@ impl Client {
             return Err(Error::never(Code::TooLarge, self.inner.namespace.short(&about).unwrap_or(about), what));
         }
         self.send(Command::Submit { request, call, deadline: self.deadline(timeout), handle, session })?;
-        Ok(awaited)
+        Ok(SyncFuture::new(awaited))
     }
 
     pub(crate) fn send(&self, command: Command) -> Result<()> {
@@ -575,7 +582,7 @@ impl Client {
 }
 
 /// Returns an error if the client's task has ended without an answer.
-pub(crate) fn result_of<T>(answered: Result<Result<T>, oneshot::Canceled>) -> Result<T> {
+pub(crate) fn result_of<T>(answered: Result<Result<T>, oneshot::RecvError>) -> Result<T> {
     answered.unwrap_or_else(|_| Err(Error::unknown(Code::ConnectionLoss, "", "the client's runtime has ended")))
 }
 

@@ -201,6 +201,7 @@ impl<C: Call> Session<C> {
             if frame.pong != 0 {
                 self.pong(frame.pong);
             }
+            self.prefetch(&first_replies);
             for reply in first_replies {
                 self.reply(now, reply.xid.0, reply.zxid.0, Ok(reply));
             }

@@ -25,7 +25,6 @@ use std::{
 use bytes::{Buf, BytesMut};
 use futures::{
     StreamExt,
-    channel::oneshot,
     future::{BoxFuture, poll_fn},
 };
 use quorate_model::{Code, Notice, SessionId};
@@ -136,7 +135,7 @@ pub(crate) enum Command {
     Withdraw(u64),
     Watch {
         id: u64,
-        request: WatchRequest,
+        request: Box<WatchRequest>,
         queue: Arc<Queue>,
     },
     Unwatch(u64),
@@ -151,12 +150,13 @@ pub(crate) enum Command {
 }
 
 /// Receives the result of a call. Tokio's channel would hold back results after a task has taken 128 of them, so a task
-/// with many calls would poll most of them in vain, and their next requests would be spread over more frames.
+/// with many calls would poll most of them in vain, and their next requests would be spread over more frames. The
+/// channel of `futures` needs several times as many atomic operations.
 pub(crate) type Waiter = oneshot::Sender<Result<Done, Error>>;
 
 impl Call for Waiter {
     fn is_abandoned(&self) -> bool {
-        self.is_canceled()
+        self.is_closed()
     }
 }
 
@@ -359,7 +359,7 @@ fn perform(session: &mut Session<Waiter>, command: Command, now: u64, watches: &
         Command::Withdraw(handle) => session.withdraw(handle),
         Command::Watch { id, request, queue } => {
             watches.insert(id, queue);
-            session.watch(id, request);
+            session.watch(id, *request);
         }
         Command::Unwatch(id) => {
             watches.remove(&id);

@@ -320,7 +320,8 @@ impl<R> IntoFuture for VersionedCall<R> {
     type IntoFuture = WriteCall<R>;
 
     fn into_future(self) -> WriteCall<R> {
-        WriteCall::new(&self.client, self.write, self.take).timeout(self.timeout)
+        let Self { client, write, timeout, take } = self;
+        WriteCall { client, progress: Progress::New(write), timeout, take }
     }
 }
 

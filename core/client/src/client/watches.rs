@@ -121,7 +121,7 @@ impl IntoFuture for Watching {
             let id = client.inner.watches.fetch_add(1, Ordering::Relaxed);
             let queue = Arc::new(Queue::new(request.from));
             let commands = client.inner.commands.clone();
-            let command = Command::Watch { id, request, queue: queue.clone() };
+            let command = Command::Watch { id, request: Box::new(request), queue: queue.clone() };
             commands.send(command).map_err(|_| Error::never(Code::ClientClosed, path.as_str(), ""))?;
             let watch = Watch { queue, id, commands, _client: client };
             let armed = std::future::poll_fn(|context| {

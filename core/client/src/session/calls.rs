@@ -4,7 +4,7 @@
 //! again until its deadline. Otherwise its number is given to an empty multi, because later writes wait for it. Not
 //! here: parked calls (`parked.rs`).
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, hint::black_box};
 
 use quorate_model::{
     Code, Reply, Retry, Write, Zxid,
@@ -229,6 +229,16 @@ impl<C: Call> Session<C> {
             self.calls.slots[slot] = Some(next);
         }
         count
+    }
+
+    /// Loads the calls of these replies into the processor's cache, which they have left while they waited. In this
+    /// short loop the loads overlap; [`Session::reply`] would wait for each in turn.
+    pub(super) fn prefetch(&self, replies: &[Replied]) {
+        for reply in replies {
+            if let Some(Some(Pending { request, call, .. })) = self.calls.slots.get(slot_of(reply.xid.0)) {
+                black_box((request.xid, request.op.is_some(), call.as_ref().is_some_and(Call::is_abandoned)));
+            }
+        }
     }
 
     pub(super) fn reply(&mut self, now: u64, xid: u64, zxid: u64, reply: Result<Replied, Malformed>) {
