@@ -115,14 +115,14 @@ impl Proposer {
     /// Checks whether a write may be admitted now. A refused write has not happened and does not use up its number.
     ///
     /// Errors: `DiskLow`, `DigestSplit`; `LimitExceeded` beyond `limits.data_bytes`.
-    pub fn admits(&self, write: &Write) -> Result<(), Trouble> {
+    pub fn admits(&self, effect: Effect) -> Result<(), Trouble> {
         if let Some(code) = self.write_refusal() {
-            let passes = matches!(write, Write::CloseSession) || code == Code::DiskLow && only_frees(write);
+            let passes = effect == Effect::Closes || code == Code::DiskLow && effect == Effect::Frees;
             return if passes { Ok(()) } else { Err(code.into()) };
         }
         let full = self.inner.full.lock();
         match &*full {
-            Some(reason) if !only_frees(write) => Err(Trouble::new(Code::LimitExceeded, reason.clone())),
+            Some(reason) if effect == Effect::MayAdd => Err(Trouble::new(Code::LimitExceeded, reason.clone())),
             _ => Ok(()),
         }
     }
@@ -169,24 +169,40 @@ impl Proposer {
     }
 }
 
-/// Whether a write can only make the state smaller.
-fn only_frees(write: &Write) -> bool {
-    match write {
-        Write::CloseSession | Write::Delete { .. } | Write::DeleteTree { .. } => true,
-        // Cancelling and acknowledging remove calls and answers from the state.
-        Write::Cancel { .. } | Write::Acknowledge(_) => true,
-        Write::Multi(steps) => steps.iter().all(|step| {
-            matches!(
-                step,
-                Step::Delete { .. }
-                    | Step::DeleteIfUnchanged { .. }
-                    | Step::Check { .. }
-                    | Step::CheckAbsent { .. }
-                    | Step::Guard { .. }
-            )
-        }),
-        _ => false,
+/// What a write can do to the size of the state. If one effect is refused, all later ones in this list are refused too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Effect {
+    /// It closes its session.
+    Closes,
+    /// It can only make the state smaller.
+    Frees,
+    /// It can make the state larger.
+    MayAdd,
+}
+
+impl From<&Write> for Effect {
+    fn from(write: &Write) -> Self {
+        match write {
+            Write::CloseSession => Self::Closes,
+            Write::Delete { .. } | Write::DeleteTree { .. } => Self::Frees,
+            // Cancelling and acknowledging remove calls and answers from the state.
+            Write::Cancel { .. } | Write::Acknowledge(_) => Self::Frees,
+            Write::Multi(steps) if steps.iter().all(only_frees) => Self::Frees,
+            _ => Self::MayAdd,
+        }
     }
+}
+
+/// Whether a step can only make the state smaller.
+fn only_frees(step: &Step) -> bool {
+    matches!(
+        step,
+        Step::Delete { .. }
+            | Step::DeleteIfUnchanged { .. }
+            | Step::Check { .. }
+            | Step::CheckAbsent { .. }
+            | Step::Guard { .. }
+    )
 }
 
 /// Replicated time as this node knows it: the last applied tick plus the time that the boot clock has advanced since.

@@ -4,38 +4,15 @@
 
 mod frames;
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
-use frames::{Raw, TRANSPORTS, Transport, address, frame, hello, opening, set};
+use frames::{Results, TRANSPORTS, Transport, connect, opening, set};
 use quorate_client::Client;
 use quorate_model::{Acl, Answer, Code, Create, Identity, Permissions, Query, Read, Write, Xid, Zxid};
 use quorate_proto::{
-    convert::{Body, Op, Refused, Replied, encode_request},
+    convert::{Body, Op, encode_request},
     v1,
 };
 use quorate_server::{session::handle::READS_MAX, testing::LocalCluster};
-
-type Results = BTreeMap<u64, Result<Body, Refused>>;
-
-async fn connect(cluster: &LocalCluster, transport: Transport, kind: v1::hello::Kind) -> Raw {
-    let mut raw = Raw::open_by(transport, &address(cluster), frame(hello(kind))).await;
-    assert!(raw.next().await.and_then(|frame| frame.welcome).is_some());
-    raw
-}
-
-/// Sends the requests in one frame, and returns their results by xid.
-async fn exchange(raw: &mut Raw, requests: Vec<v1::Request>) -> Results {
-    let (count, mut results) = (requests.len(), Results::new());
-    raw.frames.send(v1::ClientFrame { requests, ..Default::default() }).await.expect("is sent");
-    while results.len() < count {
-        for reply in raw.next().await.expect("the connection stays open").replies {
-            let Replied { xid, result, .. } = reply.try_into().expect("is valid");
-            assert!(results.insert(xid.0, result).is_none(), "{xid:?} is answered twice");
-        }
-    }
-    results
-}
 
 fn request(xid: u64, read: Read, local: bool) -> v1::Request {
     encode_request(Xid(xid), Op::Read { read, local, min_zxid: Zxid(0) })
@@ -72,7 +49,7 @@ async fn reads_in_one_frame_get_the_same_answers_as_single_ones() {
         let mut raw = connect(&cluster, transport, v1::hello::Kind::Sessionless(true)).await;
         let mut alone = Vec::new();
         for read in &reads {
-            alone.extend(exchange(&mut raw, vec![request(1, read.clone(), false)]).await.into_values());
+            alone.extend(raw.exchange(vec![request(1, read.clone(), false)]).await.into_values());
         }
         let refusals: Vec<_> = alone.iter().filter_map(|result| Some(result.as_ref().err()?.refusal.code)).collect();
         assert_eq!(refusals, [Code::NoAuth, Code::NoNode]);
@@ -82,7 +59,7 @@ async fn reads_in_one_frame_get_the_same_answers_as_single_ones() {
             let requests = (0..600).zip(reads.iter().cycle());
             let requests = requests.map(|(xid, read)| request(xid, read.clone(), is_local(xid))).collect();
             let expected: Results = (0..600).zip(alone.iter().cloned().cycle()).collect();
-            assert!(exchange(&mut raw, requests).await == expected, "{transport:?}, {in_a_row}, {first_is_local}");
+            assert!(raw.exchange(requests).await == expected, "{transport:?}, {in_a_row}, {first_is_local}");
         }
     }
     client.close().await;
@@ -101,7 +78,7 @@ async fn reads_show_the_writes_before_them_in_their_frame() {
         requests.push(set(xid, seq.into(), vec![seq].into()));
         requests.extend((1..4).map(|more| request(xid + more, get("/a"), seq <= 10)));
     }
-    let results = exchange(&mut raw, requests).await;
+    let results = raw.exchange(requests).await;
     for (xid, result) in results.into_iter().filter(|(xid, _)| xid % 10 != 0) {
         let Ok(Body::Read(Answer::Node { data: Some(data), .. })) = result else { panic!("{xid}: {result:?}") };
         assert!(u64::from(data[0]) >= xid / 10, "read {xid} shows write {}", data[0]);
@@ -116,7 +93,7 @@ async fn only_reads_beyond_the_limit_of_waiting_ones_are_refused() {
     // The second round shows that all reads of the first one have left the count.
     for _ in 0..2 {
         let requests = (0..READS_MAX + 30).map(|xid| request(xid, get("/"), false)).collect();
-        let results = exchange(&mut raw, requests).await;
+        let results = raw.exchange(requests).await;
         let refused = results.into_iter().filter_map(|(xid, result)| Some((xid, result.err()?.refusal.code)));
         assert_eq!(Vec::from_iter(refused), Vec::from_iter((0..30).map(|more| (READS_MAX + more, Code::Overloaded))));
     }

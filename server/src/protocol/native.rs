@@ -21,7 +21,7 @@ use futures::{Stream, StreamExt, TryStreamExt};
 use quorate_model::{Answer, Code, Event, EventKind, Reply, SessionId, Xid, Zxid, limits};
 use quorate_proto::{
     convert::{self, Body, Completed, Op, Refused, Replied},
-    direct::{self, Frequent, Requested},
+    direct::{self, Frequent, FrequentOp, Requested},
     frame, v1,
 };
 use quorate_tree::{access::TOKEN, watch::event_path};
@@ -40,9 +40,9 @@ use crate::{
     session::{
         handle::Connection,
         outbox::{Nodes, Out, WatchMessage},
-        reads::{Batch, refuse},
-        tokens,
+        reads, tokens,
         watches::Order,
+        writes,
     },
 };
 
@@ -246,18 +246,15 @@ impl Native {
         } else if frame.ping != 0 {
             connection.outbox.push(Out::Pong(frame.ping));
         }
-        let mut reads = services.reads.batch(connection, now);
-        for (Xid(xid), op) in first_requests {
-            self.admit(connection, &mut reads, xid, op.into(), frame.acked)?;
-        }
-        for request in frame.requests {
-            if !request.trace.is_empty() {
-                connection.trace(request.xid, &request.trace);
-            }
-            let (Xid(xid), op) = convert::decode_request(request).map_err(|m| Trouble::new(m.code(), m.to_string()))?;
-            self.admit(connection, &mut reads, xid, op, frame.acked)?;
-        }
-        reads.flush();
+        let mut requests = Requests {
+            reads: services.reads.batch(connection, now),
+            writes: writes::Batch::new(connection, services.registry.proposer(), frame.acked, now),
+        };
+        let added = requests.add_all(connection, first_requests, frame.requests);
+        // The requests before an invalid one are carried out.
+        requests.reads.flush();
+        requests.writes.flush();
+        added?;
         for order in frame.watches {
             let order = convert::Order::try_from(order).map_err(|m| Trouble::new(m.code(), m.to_string()))?;
             self.watch(connection, order);
@@ -265,35 +262,6 @@ impl Native {
         for watch in frame.unwatch {
             let (watches, id) = (services.watches.clone(), connection.id);
             services.handle.on_state(Box::new(move |_| watches.lock().remove(id, watch)));
-        }
-        Ok(())
-    }
-
-    /// Admits a write, or adds a read to the batch.
-    ///
-    /// Errors: the reason why the connection has to be closed.
-    #[inline]
-    fn admit(
-        &self,
-        connection: &Connection,
-        reads: &mut Batch<'_>,
-        xid: u64,
-        op: Op,
-        acked: u64,
-    ) -> Result<(), Trouble> {
-        match op {
-            Op::Read { read, local, min_zxid } => reads.add(xid, read, local, min_zxid),
-            Op::Write { seq, write } => {
-                reads.flush();
-                match connection.submit(self.services.registry.proposer(), xid, seq, acked, &write) {
-                    Ok(()) => {}
-                    Err(trouble) if trouble.code == Code::TooLarge => return Err(trouble),
-                    Err(trouble) => {
-                        connection.turned_away(xid, &write, &trouble);
-                        refuse(connection, xid, trouble);
-                    }
-                }
-            }
         }
         Ok(())
     }
@@ -326,6 +294,51 @@ impl Native {
                 });
             }
             _ => arm(&handle, order),
+        }
+    }
+}
+
+/// The requests of one frame. At most one of the two batches has any, so that reads and writes keep their order.
+struct Requests<'a> {
+    reads: reads::Batch<'a>,
+    writes: writes::Batch<'a>,
+}
+
+impl Requests<'_> {
+    /// Adds the requests up to the first invalid one.
+    ///
+    /// Errors: the reason why the connection has to be closed.
+    fn add_all(
+        &mut self,
+        connection: &Connection,
+        first: Vec<(Xid, FrequentOp)>,
+        rest: Vec<v1::Request>,
+    ) -> Result<(), Trouble> {
+        for (Xid(xid), op) in first {
+            self.add(xid, op.into())?;
+        }
+        for request in rest {
+            if !request.trace.is_empty() {
+                connection.trace(request.xid, &request.trace);
+            }
+            let (Xid(xid), op) = convert::decode_request(request).map_err(|m| Trouble::new(m.code(), m.to_string()))?;
+            self.add(xid, op)?;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn add(&mut self, xid: u64, op: Op) -> Result<(), Trouble> {
+        match op {
+            Op::Read { read, local, min_zxid } => {
+                self.writes.flush();
+                self.reads.add(xid, read, local, min_zxid);
+                Ok(())
+            }
+            Op::Write { seq, write } => {
+                self.reads.flush();
+                self.writes.add(xid, seq, &write)
+            }
         }
     }
 }

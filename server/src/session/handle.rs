@@ -8,7 +8,7 @@
 //! Not here: what a write does (core/tree), when to propose again (`registry.rs`), the protocols.
 
 use std::{
-    collections::BTreeMap,
+    collections::VecDeque,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -33,7 +33,7 @@ use crate::{
     auth::Certificate,
     error::Trouble,
     meters::{Bound, Meters, Op, Outcome, Proto},
-    propose::Proposer,
+    propose::{Effect, Proposer},
     traces::{self, Contexts},
 };
 
@@ -106,19 +106,76 @@ pub struct Attached {
 /// The writes of one attached session.
 #[derive(Debug, Default)]
 struct Lane {
-    unanswered: BTreeMap<u64, Pending>,
+    /// Sorted by their numbers.
+    unanswered: VecDeque<Pending>,
     /// The highest number of a write that was sent on this connection.
     submitted: u64,
     /// When the oldest unanswered write was last proposed, or the last answer came.
     progress: Option<Instant>,
 }
 
+impl Lane {
+    /// Returns the index of the first unanswered write with this number or a higher one.
+    fn index_from(&self, seq: u64) -> usize {
+        // Nearly always, a new write is the last one and an answered write is the first one.
+        match (self.unanswered.front(), self.unanswered.back()) {
+            (Some(first), _) if seq <= first.seq => 0,
+            (_, Some(last)) if seq <= last.seq => self.unanswered.partition_point(|pending| pending.seq < seq),
+            _ => self.unanswered.len(),
+        }
+    }
+
+    /// Returns the index of the unanswered write with this number.
+    fn index_of(&self, seq: u64) -> Option<usize> {
+        let index = self.index_from(seq);
+        (self.unanswered.get(index)?.seq == seq).then_some(index)
+    }
+}
+
 #[derive(Debug)]
 struct Pending {
+    seq: u64,
     xid: u64,
     op: Op,
     since: Instant,
     body: Bytes,
+}
+
+/// What admission needs to know about a write whose command is encoded.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Encoded {
+    pub(super) xid: u64,
+    seq: u64,
+    pub(super) op: Op,
+    effect: Effect,
+    /// Size of the command.
+    pub(super) bytes: usize,
+}
+
+impl Encoded {
+    pub(super) fn new(xid: u64, seq: u64, write: &Write, bytes: usize) -> Self {
+        Self { xid, seq, op: write.into(), effect: write.into(), bytes }
+    }
+
+    /// Returns the number of the write that follows this one.
+    pub(super) fn next_seq(&self) -> Option<u64> {
+        self.seq.checked_add(1)
+    }
+}
+
+/// Why writes were not admitted.
+#[derive(Debug)]
+pub(super) enum NotAdmitted {
+    /// One of them was admitted before, and is not answered yet.
+    Duplicate,
+    /// They would exceed a limit for unanswered writes.
+    Throttled(Bound, Trouble),
+    Refused(Trouble),
+}
+
+/// Returns the error for a write on a connection without a session.
+pub(super) fn no_session() -> Trouble {
+    Trouble::new(Code::UnknownSession, "a write needs a session: this connection has none")
 }
 
 impl Connection {
@@ -288,39 +345,69 @@ impl Connection {
     /// number is not used up, and the client is broken), `Overloaded` if too many writes of the session or the node are
     /// unanswered, `DiskLow` or `DigestSplit` while the node refuses writes (none of these uses up the number).
     pub fn submit(&self, proposer: &Proposer, xid: u64, seq: u64, acked: u64, write: &Write) -> Result<(), Trouble> {
-        let Some(attached) = self.attached() else {
-            return Err(Trouble::new(Code::UnknownSession, "a write needs a session: this connection has none"));
-        };
+        let attached = self.attached().ok_or_else(no_session)?;
         write.check_limits().map_err(|what| Trouble::new(Code::TooLarge, what))?;
-        let identities = self.logged();
-        let body = command::encode_write(attached.session, attached.generation, seq, acked, &identities, write);
+        let body = command::encode_write(attached.session, attached.generation, seq, acked, &self.logged(), write);
+        self.admit(proposer, Encoded::new(xid, seq, write, body.len()), body, Instant::now())
+    }
+
+    /// As [`Connection::submit`], for a write that is encoded.
+    pub(super) fn admit(
+        &self,
+        proposer: &Proposer,
+        write: Encoded,
+        body: Bytes,
+        since: Instant,
+    ) -> Result<(), Trouble> {
+        match self.admit_all(proposer, &[write], body, since) {
+            Ok(()) | Err(NotAdmitted::Duplicate) => Ok(()),
+            Err(NotAdmitted::Refused(trouble)) => Err(trouble),
+            Err(NotAdmitted::Throttled(bound, trouble)) => {
+                self.meters.throttle(bound);
+                Err(trouble)
+            }
+        }
+    }
+
+    /// Admits and proposes writes with consecutive numbers: all or none. `bodies` has their commands, one after another.
+    pub(super) fn admit_all(
+        &self,
+        proposer: &Proposer,
+        writes: &[Encoded],
+        mut bodies: Bytes,
+        since: Instant,
+    ) -> Result<(), NotAdmitted> {
+        let attached = self.attached().ok_or_else(|| NotAdmitted::Refused(no_session()))?;
+        let (Some(first), Some(last)) = (writes.first(), writes.last()) else { return Ok(()) };
         let mut lane = attached.lane.lock();
-        if lane.unanswered.contains_key(&seq) {
-            return Ok(());
+        let index = lane.index_from(first.seq);
+        if lane.unanswered.get(index).is_some_and(|pending| pending.seq <= last.seq) {
+            return Err(NotAdmitted::Duplicate);
         }
         // Checked before the order of numbers: writes after a refused one skip its number, and must get the same error.
-        proposer.admits(write)?;
+        let effect = writes.iter().fold(first.effect, |effect, write| effect.max(write.effect));
+        proposer.admits(effect).map_err(NotAdmitted::Refused)?;
         let next = lane.submitted.max(attached.last_seq) + 1;
-        if seq > next {
-            return Err(Trouble::new(Code::OutOfOrder, format!("write number {seq} skips {next}; send {next} first")));
+        if first.seq > next {
+            let detail = format!("write number {} skips {next}; send {next} first", first.seq);
+            return Err(NotAdmitted::Refused(Trouble::new(Code::OutOfOrder, detail)));
         }
-        if lane.unanswered.len() >= limits::SESSION_WINDOW {
-            self.meters.throttle(Bound::Window);
-            return Err(Trouble::new(
-                Code::Overloaded,
-                format!("too many unanswered writes: limit {}", limits::SESSION_WINDOW),
-            ));
+        if lane.unanswered.len() + writes.len() > limits::SESSION_WINDOW {
+            let detail = format!("too many unanswered writes: limit {}", limits::SESSION_WINDOW);
+            return Err(NotAdmitted::Throttled(Bound::Window, Trouble::new(Code::Overloaded, detail)));
         }
-        proposer.reserve(body.len()).inspect_err(|_| self.meters.throttle(Bound::Bytes))?;
-        self.meters.write_bytes.add(body.len() as u64);
-        let since = Instant::now();
+        proposer.reserve(bodies.len()).map_err(|trouble| NotAdmitted::Throttled(Bound::Bytes, trouble))?;
+        self.meters.write_bytes.add(bodies.len() as u64);
         if lane.unanswered.is_empty() {
             lane.progress = Some(since);
         }
-        lane.submitted = lane.submitted.max(seq);
-        lane.unanswered.insert(seq, Pending { xid, op: write.into(), since, body: body.clone() });
-        // Under the lock, so that a concurrent re-proposal cannot put a later number in front of this one for good.
-        proposer.send(body);
+        lane.submitted = lane.submitted.max(last.seq);
+        for (index, &Encoded { xid, seq, op, bytes, .. }) in (index..).zip(writes) {
+            let body = bodies.split_to(bytes);
+            lane.unanswered.insert(index, Pending { seq, xid, op, since, body: body.clone() });
+            // Under the lock, so that a concurrent re-proposal cannot put a later number in front of this one for good.
+            proposer.send(body);
+        }
         Ok(())
     }
 
@@ -331,13 +418,13 @@ impl Connection {
         let mut lane = attached.lane.lock();
         let (zxid, result) = match verdict {
             Verdict::Answered { zxid, result } => (zxid, result.map_err(Ok)),
-            Verdict::Ignored(Code::OutOfOrder) => return lane.unanswered.contains_key(&seq),
+            Verdict::Ignored(Code::OutOfOrder) => return lane.index_of(seq).is_some(),
             // A late copy of a write from the session's previous connection. If the session had been taken from this
             // connection, the attach that took it would have closed the connection.
             Verdict::Ignored(Code::SessionMoved) => return false,
             Verdict::Ignored(code) => (applied, Err(Err(code))),
         };
-        let Some(pending) = lane.unanswered.remove(&seq) else { return false };
+        let Some(pending) = lane.index_of(seq).and_then(|index| lane.unanswered.remove(index)) else { return false };
         let now = Instant::now();
         lane.progress = Some(now);
         drop(lane);
@@ -386,16 +473,16 @@ impl Connection {
     }
 
     /// Counts a write that [`Connection::submit`] refused as finished.
-    pub fn turned_away(&self, xid: u64, write: &Write, trouble: &Trouble) {
-        self.ended(xid, Zxid(0), write.into(), Outcome::Trouble, Some(trouble.code), Duration::ZERO);
+    pub fn turned_away(&self, xid: u64, op: Op, trouble: &Trouble) {
+        self.ended(xid, Zxid(0), op, Outcome::Trouble, Some(trouble.code), Duration::ZERO);
     }
 
     /// Whether all writes up to a number are answered.
     pub fn answered_through(&self, seq: u64) -> bool {
         seq == 0
-            || self.attached().is_none_or(|attached| {
-                attached.lane.lock().unanswered.first_key_value().is_none_or(|(&first, _)| first > seq)
-            })
+            || self
+                .attached()
+                .is_none_or(|attached| attached.lane.lock().unanswered.front().is_none_or(|first| first.seq > seq))
     }
 
     /// Proposes all unanswered writes again, in order. With `stale`, only if nothing was answered since then.
@@ -406,7 +493,7 @@ impl Connection {
             return;
         }
         lane.progress = Some(Instant::now());
-        for pending in lane.unanswered.values() {
+        for pending in &lane.unanswered {
             proposer.send(pending.body.clone());
         }
     }
@@ -419,7 +506,9 @@ impl Connection {
 
     /// Returns the numbers of the unanswered writes, in order.
     pub fn unanswered(&self) -> Vec<u64> {
-        self.attached().map_or_else(Vec::new, |attached| attached.lane.lock().unanswered.keys().copied().collect())
+        self.attached().map_or_else(Vec::new, |attached| {
+            attached.lane.lock().unanswered.iter().map(|pending| pending.seq).collect()
+        })
     }
 
     /// Drops the unanswered writes of a closed connection. The state keeps their results for the client's next
@@ -427,7 +516,7 @@ impl Connection {
     pub fn release(&self, proposer: &Proposer) {
         self.outbox.drop_all();
         if let Some(attached) = self.attached() {
-            for pending in std::mem::take(&mut attached.lane.lock().unanswered).into_values() {
+            for pending in std::mem::take(&mut attached.lane.lock().unanswered) {
                 proposer.release(pending.body.len());
             }
         }

@@ -19,3 +19,4 @@ pub mod reads;
 pub mod registry;
 pub mod tokens;
 pub mod watches;
+pub mod writes;

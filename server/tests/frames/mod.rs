@@ -2,12 +2,17 @@
 
 #![allow(unreachable_pub, dead_code)] // a module of several tests: no crate is above it, and none uses all of it
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
 use quorate_model::Code;
-use quorate_proto::{PROTOCOL, frame::Frames, v1};
+use quorate_proto::{
+    PROTOCOL,
+    convert::{Body, Refused, Replied},
+    frame::Frames,
+    v1,
+};
 use quorate_server::testing::LocalCluster;
 use tokio::{net::TcpStream, sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -25,6 +30,9 @@ pub enum Transport {
 }
 
 pub const TRANSPORTS: [Transport; 2] = [Transport::Plain, Transport::Grpc];
+
+/// The results of requests, by xid.
+pub type Results = BTreeMap<u64, Result<Body, Refused>>;
 
 pub struct Raw {
     pub frames: mpsc::Sender<v1::ClientFrame>,
@@ -63,6 +71,19 @@ impl Raw {
         timeout(PATIENCE, self.replies.next()).await.expect("answers in time").flatten()
     }
 
+    /// Sends the requests in one frame, and returns their results.
+    pub async fn exchange(&mut self, requests: Vec<v1::Request>) -> Results {
+        let (count, mut results) = (requests.len(), Results::new());
+        self.frames.send(v1::ClientFrame { requests, ..Default::default() }).await.expect("is sent");
+        while results.len() < count {
+            for reply in self.next().await.expect("the connection stays open").replies {
+                let Replied { xid, result, .. } = reply.try_into().expect("is valid");
+                assert!(results.insert(xid.0, result).is_none(), "{xid:?} is answered twice");
+            }
+        }
+        results
+    }
+
     /// Reads until the goodbye, and returns its code.
     pub async fn goodbye(&mut self) -> Code {
         while let Some(frame) = self.next().await {
@@ -73,6 +94,13 @@ impl Raw {
         }
         panic!("closed without a goodbye");
     }
+}
+
+/// Connects to the first node, and waits for its welcome.
+pub async fn connect(cluster: &LocalCluster, transport: Transport, kind: v1::hello::Kind) -> Raw {
+    let mut raw = Raw::open_by(transport, &address(cluster), frame(hello(kind))).await;
+    assert!(raw.next().await.and_then(|frame| frame.welcome).is_some());
+    raw
 }
 
 pub fn hello(kind: v1::hello::Kind) -> v1::Hello {

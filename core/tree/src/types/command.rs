@@ -380,13 +380,25 @@ pub fn encode_write(
     identities: &[Identity],
     write: &Write,
 ) -> Bytes {
-    let mut bytes = BytesMut::with_capacity(HEADER_BYTES + 192);
-    bytes.put_u8(COMMAND_VERSION);
-    bytes.put_bytes(0, HEADER_BYTES - 1);
-    let mut writer = bytes.writer();
+    let mut bytes = Vec::with_capacity(HEADER_BYTES + 192);
+    put_write(session, generation, seq, acked, identities, write, &mut bytes);
+    bytes.into()
+}
+
+/// Appends what [`encode_write`] returns.
+pub fn put_write(
+    session: SessionId,
+    generation: u32,
+    seq: u64,
+    acked: u64,
+    identities: &[Identity],
+    write: &Write,
+    out: &mut Vec<u8>,
+) {
+    out.push(COMMAND_VERSION);
+    out.extend_from_slice(&[0; HEADER_BYTES - 1]);
     let body = BorrowedBody::Write { caller: BorrowedCaller { session, generation, seq, acked, identities }, write };
-    postcard::to_io(&body, &mut writer).expect("writing into memory cannot fail");
-    writer.into_inner().freeze()
+    postcard::to_io(&body, out).expect("writing into memory cannot fail");
 }
 
 /// The first variant of [`Body`], borrowed. A test checks that both have the same encoding.

@@ -196,7 +196,7 @@ impl<'a> Driver<'a> {
                 self.again = Some(Box::pin(sleep_until(Instant::now() + TRY_AGAIN)));
             }
             Err(trouble) => {
-                self.connection.turned_away(seq, write, &trouble);
+                self.connection.turned_away(seq, write.into(), &trouble);
                 match codes::number(trouble.code) {
                     Some(error) => self.queue_up(Slot::Error { xid: header.xid, error }, view),
                     None => self.end(),
