@@ -26,7 +26,7 @@ const FULL_BYTES: usize = 16 * 1024;
 /// Space for the commands of a typical frame, in bytes.
 const TYPICAL_BYTES: usize = 4096;
 
-/// Writes of one connection that arrived together. They are admitted by [`Batch::flush`] at the latest.
+/// Writes of one connection that arrived together. Call [`Batch::flush`] after adding the last one.
 #[derive(Debug)]
 pub struct Batch<'a> {
     connection: &'a Connection,
