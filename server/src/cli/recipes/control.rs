@@ -9,16 +9,14 @@ use std::{
     io,
     os::{linux::net::SocketAddrExt, unix::net},
     sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
 };
 
 use quorate_client::transport::{BootClock, Clock};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Pid;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{UnixListener, UnixStream, unix::OwnedWriteHalf},
     sync::watch,
-    time::sleep,
 };
 
 use super::process_group;
@@ -32,9 +30,6 @@ pub(super) const COMMAND_VARIABLE: &str = "QUORATE_COMMAND_ID";
 
 /// Number of commands that this process has started.
 static COMMANDS: AtomicU64 = AtomicU64::new(0);
-
-/// How often to check whether killed processes have exited.
-const CHECK_EVERY: Duration = Duration::from_millis(10);
 
 /// Smallest change of a deadline that is sent, in ms. Deadlines vary by a few ms, because they are calculated from two
 /// readings of a clock.
@@ -110,17 +105,8 @@ impl ToKeeper {
         if let Ok(group) = self.stream.read_u64().await {
             return Pid::from_raw(i32::try_from(group).ok()?);
         }
-        loop {
-            let processes = process_group::with_environment(&self.name);
-            let left: Vec<Pid> = processes.into_iter().filter(|pid| *pid != self.keeper).collect();
-            if left.is_empty() {
-                return None;
-            }
-            for pid in left {
-                let _ = kill_process(pid, Signal::KILL);
-            }
-            sleep(CHECK_EVERY).await;
-        }
+        process_group::kill_with_environment(&self.name, self.keeper).await;
+        None
     }
 
     /// Returns how the command ended; `None` if the keeper was killed before.
@@ -179,6 +165,8 @@ impl ToParent {
 mod tests {
     use std::os::unix::process::ExitStatusExt;
 
+    use rustix::process::{Signal, kill_process};
+
     use super::*;
 
     #[tokio::test]
@@ -210,14 +198,20 @@ mod tests {
 
     #[tokio::test]
     async fn a_command_of_which_the_keeper_told_nothing_is_killed() {
-        let listener = Listener::bind().expect("a name");
-        let name = listener.name().to_owned();
-        let mut command = std::process::Command::new("sleep");
-        let mut command = command.arg("600").env(COMMAND_VARIABLE, &name).spawn().expect("it runs");
-        let connected = async { net::UnixStream::connect_addr(&net::SocketAddr::from_abstract_name(&name)?).map(drop) };
-        let (keeper, connected) = tokio::join!(listener.accept(rustix::process::getpid()), connected);
-        connected.expect("a parent");
-        assert_eq!(keeper.expect("a keeper").group().await, None);
-        assert_eq!(command.wait().expect("ours").signal(), Some(Signal::KILL.as_raw()));
+        // Each `env` starts the next program in the same process, so that searches often meet it during `execve`.
+        for programs in (0..100).step_by(2) {
+            let listener = Listener::bind().expect("a name");
+            let name = listener.name().to_owned();
+            let address = net::SocketAddr::from_abstract_name(&name).expect("short enough");
+            drop(net::UnixStream::connect_addr(&address).expect("a parent"));
+            let mut keeper = listener.accept(rustix::process::getpid()).await.expect("a keeper");
+            let mut command = std::process::Command::new("env");
+            command.args(std::iter::repeat_n("env", programs)).args(["sleep", "600"]).env(COMMAND_VARIABLE, &name);
+            let mut command = command.spawn().expect("it runs");
+            assert_eq!(keeper.group().await, None);
+            // This ends a command that has survived, so that the test fails at once.
+            kill_process(Pid::from_child(&command), Signal::TERM).expect("ours");
+            assert_eq!(command.wait().expect("ours").signal(), Some(Signal::KILL.as_raw()), "{programs} programs");
+        }
     }
 }
