@@ -12,6 +12,7 @@
 
 #[cfg(feature = "admin")]
 pub mod admin;
+pub(crate) mod awaited;
 pub(crate) mod cache_key;
 pub(crate) mod calls;
 pub(crate) mod claims;
@@ -33,22 +34,23 @@ use std::{
 use bytes::Bytes;
 use futures::Stream;
 use quorate_model::{
-    Answer, Code, Read, Reply, SessionId, Write, Xid, Zxid,
-    limits::{COMMAND_MAX_BYTES, NOTICES_MAX, SESSION_TIMEOUT_DEFAULT_MS},
+    Answer, Code, Read, Reply, SessionId, Write, Zxid,
+    limits::{NOTICES_MAX, SESSION_TIMEOUT_DEFAULT_MS},
     path::{self, PathError},
 };
-use quorate_proto::{
-    convert::{Op, encode_request},
-    direct,
-};
-use sync_wrapper::SyncFuture;
-use tokio::sync::{broadcast, mpsc, watch};
+use tokio::sync::{broadcast, watch};
 use tokio_stream::wrappers::WatchStream;
 
 use crate::{
-    client::{cache_key::CacheKey, claims::Claims, watches::Watching},
-    session::{Config, Entropy, Session, State},
-    transport::{BootClock, Clock, Command, Driver, SessionStatus, Shared, Tcp},
+    client::{
+        awaited::{Awaited, task_ended},
+        cache_key::CacheKey,
+        calls::{ReadCall, WriteCall},
+        claims::Claims,
+        watches::Watching,
+    },
+    session::{Config, Done, Entropy, State},
+    transport::{BootClock, Clock, Command, Driver, SessionStatus, Shared, Tcp, mailbox},
     types::{
         connect::Connect,
         error::{Error, Result},
@@ -260,7 +262,7 @@ impl Builder {
         let host_count = target.hosts.len();
         let hosts = Hosts::new(target.hosts, u64::from_le_bytes(seed));
         let namespace = Namespace::new(&target.namespace);
-        let (commands, receiver) = mpsc::unbounded_channel();
+        let (mailbox, task_end) = mailbox::ends();
         let shared = Arc::new(Shared {
             status: watch::Sender::new(SessionStatus { state: State::Connecting, losses: 0 }),
             last_zxid: AtomicU64::new(0),
@@ -273,18 +275,19 @@ impl Builder {
             clock: self.clock,
             unreachable: watch::Sender::new(false),
         });
-        let session = Session::new(config, hosts, self.entropy, shared.clock.now_ms());
         let driver = Driver {
-            session,
+            config,
+            entropy: self.entropy,
             shared: shared.clone(),
-            commands: receiver,
+            mailbox: task_end,
             connector,
             namespace: namespace.clone(),
-            hosts: host_count,
+            hosts,
+            host_count,
         };
         tokio::spawn(driver.run());
         let inner = Inner {
-            commands,
+            mailbox,
             shared,
             namespace,
             operation_timeout: self.operation_timeout,
@@ -299,7 +302,7 @@ impl Builder {
 }
 
 pub(crate) struct Inner {
-    pub(crate) commands: mpsc::UnboundedSender<Command>,
+    pub(crate) mailbox: mailbox::HandleEnd<Command, Result<Done>>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) namespace: Namespace,
     pub(crate) operation_timeout: Duration,
@@ -329,13 +332,10 @@ impl std::fmt::Debug for Client {
     }
 }
 
-/// The result of a request that was sent or waits to be sent. The wrapper makes the public types of calls `Sync`.
-pub(crate) type Awaited = SyncFuture<oneshot::AsyncReceiver<Result<crate::session::Done>>>;
-
 // Programs rely on these traits, which the calls get from their fields.
 const _: () = {
     const fn is_thread_safe<T: Send + Sync + Unpin>() {}
-    is_thread_safe::<(calls::ReadCall<()>, calls::WriteCall<()>, recipe::RecipeCall)>();
+    is_thread_safe::<(ReadCall<()>, WriteCall<()>, recipe::RecipeCall)>();
 };
 
 impl Client {
@@ -439,9 +439,8 @@ impl Client {
     /// Watches end, and later calls are refused. Without a connection it waits at most 5 s; then the cluster ends the
     /// session by its timeout.
     pub async fn close(&self) {
-        let (call, done) = oneshot::async_channel();
-        let wait = self.inner.operation_timeout.min(Duration::from_secs(5));
-        if self.send(Command::Close { call, deadline: self.deadline(wait) }).is_ok() {
+        let mut done = Awaited::new(self.clone());
+        if done.start_close(self.inner.operation_timeout.min(Duration::from_secs(5))).is_ok() {
             // An error means that it is closed, or being closed by another handle.
             let _ = done.await;
         }
@@ -456,86 +455,19 @@ impl Client {
     ///
     /// Errors: see [`Error::retry`]. An invalid path or a write beyond the limits is refused here, before it is sent.
     pub async fn submit_write(&self, write: Write) -> Result<(Reply, Zxid)> {
-        let (mut reply, zxid) = result_of(self.start_write(write, self.inner.operation_timeout)?.await)?.write()?;
-        self.inner.namespace.leave_reply(&mut reply);
-        Ok((reply, zxid))
+        WriteCall::new(self, write, |reply, zxid| Some((reply, zxid))).await
     }
 
     /// Sends any read; the namespace applies. The typed methods do the same.
     ///
     /// Errors: as [`Client::submit_write`]; a read that failed never changed anything.
     pub async fn submit_read(&self, read: Read, consistency: Consistency) -> Result<(Answer, Zxid)> {
-        let awaited = self.start_read(read, consistency, self.inner.operation_timeout)?;
-        let (mut answer, zxid) = result_of(awaited.await)?.read()?;
-        self.inner.namespace.leave_answer(&mut answer);
-        Ok((answer, zxid))
+        ReadCall::new(self, read, |answer, zxid| Some((answer, zxid))).consistency(consistency).await
     }
 
-    pub(crate) fn start_write(&self, mut write: Write, timeout: Duration) -> Result<Awaited> {
-        self.check_write(&write)?;
-        self.inner.namespace.enter_write(&mut write);
-        self.start(Op::Write { seq: 0, write }, timeout)
-    }
-
-    pub(crate) fn start_read(&self, mut read: Read, consistency: Consistency, timeout: Duration) -> Result<Awaited> {
-        self.check_read(&read)?;
-        self.inner.namespace.enter_read(&mut read);
-        let local = consistency == Consistency::Local;
-        self.start(Op::Read { read, local, min_zxid: Zxid(0) }, timeout)
-    }
-
-    /// Sends a request as it is, without applying the namespace.
-    ///
-    /// Errors: `TooLarge` beyond the limits. They apply to what the cluster receives, because a node closes the
-    /// connection of a client that sends more.
-    pub(crate) fn start(&self, op: Op, timeout: Duration) -> Result<Awaited> {
-        self.start_call(op, timeout, 0, None)
-    }
-
-    /// As [`Client::start`]. A `handle` other than 0 can cancel the call later. With `session`, the call is valid
-    /// in that session only.
-    pub(crate) fn start_call(
-        &self,
-        op: Op,
-        timeout: Duration,
-        handle: u64,
-        session: Option<SessionId>,
-    ) -> Result<Awaited> {
-        let (call, awaited) = oneshot::async_channel();
-        let checked = match &op {
-            Op::Write { write, .. } => write.check_limits(),
-            Op::Read { read: Read::Query(query), .. } => query.check_limits(),
-            Op::Read { .. } => Ok(()),
-        };
-        let mut request = Box::new(encode_request(Xid(0), op));
-        if let Some(trace) = self.trace {
-            request.trace = trace.to_bytes();
-        }
-        let size = direct::request_size(&request);
-        let checked = checked.and_then(|()| match size {
-            0..=COMMAND_MAX_BYTES => Ok(()),
-            _ => Err(format!("the request takes {size} bytes, the limit is {COMMAND_MAX_BYTES}; store it in parts")),
-        });
-        if let Err(mut what) = checked {
-            let space = self.inner.namespace.full("/");
-            if space != "/" {
-                what += &format!("; paths count with the namespace {space}");
-            }
-            let about = crate::session::about(&request);
-            return Err(Error::never(Code::TooLarge, self.inner.namespace.short(&about).unwrap_or(about), what));
-        }
-        self.send(Command::Submit { request, call, deadline: self.deadline(timeout), handle, session })?;
-        Ok(SyncFuture::new(awaited))
-    }
-
+    /// Passes a command that has no result to the client's task.
     pub(crate) fn send(&self, command: Command) -> Result<()> {
-        // The task ends before its handles only if its runtime ends.
-        self.inner.commands.send(command).map_err(|_| Error::never(Code::ClientClosed, "", "its runtime has ended"))
-    }
-
-    fn deadline(&self, timeout: Duration) -> u64 {
-        let timeout = timeout.as_millis().try_into().unwrap_or(u64::MAX);
-        self.inner.shared.clock.now_ms().saturating_add(timeout)
+        if self.inner.mailbox.send(command) { Ok(()) } else { Err(task_ended()) }
     }
 
     /// Refuses a path that no node could accept, with the reason.
@@ -579,11 +511,6 @@ impl Client {
             Read::Multi(_) | Read::Query(_) | Read::WhoAmI | Read::Sync => Ok(()),
         }
     }
-}
-
-/// Returns an error if the client's task has ended without an answer.
-pub(crate) fn result_of<T>(answered: Result<Result<T>, oneshot::RecvError>) -> Result<T> {
-    answered.unwrap_or_else(|_| Err(Error::unknown(Code::ConnectionLoss, "", "the client's runtime has ended")))
 }
 
 /// Changes of state, as a stream.

@@ -7,11 +7,8 @@
 //! Feature `machine`; this API is not stable. Not here: watches, reads, sockets, TLS.
 
 use bytes::Bytes;
-use quorate_model::{Call as RecipeCall, Notice, Reply, SessionId, Write, Xid, Zxid};
-use quorate_proto::{
-    convert::{Op, encode_request},
-    v1,
-};
+use quorate_model::{Call as RecipeCall, Notice, Reply, SessionId, Write, Zxid};
+use quorate_proto::v1;
 
 use crate::{
     session::{Action, Call, Config, Output, Session, State, mismatch},
@@ -73,8 +70,7 @@ impl Machine {
 
     /// Makes a call that must be answered until `deadline`. `number` must not be 0, and must be new.
     pub fn call(&mut self, number: u64, call: RecipeCall, deadline: u64) {
-        let request = encode_request(Xid(0), Op::Write { seq: 0, write: Write::Call(call) });
-        self.0.submit_call(request, Caller(number), deadline, number);
+        self.0.submit_call(Write::Call(call), Caller(number), deadline, number);
     }
 
     /// Cancels a call. It still gets a result: that it was cancelled, or its answer if that was faster.

@@ -25,7 +25,7 @@ use prost::Message;
 use quorate_model::{Acks, Code, SessionId, Write, Zxid};
 use quorate_proto::{
     convert,
-    direct::{self, Received},
+    direct::{Answered, Received},
     v1,
 };
 
@@ -34,16 +34,17 @@ use crate::types::{error::Error, hosts::Hosts};
 mod calls;
 mod connection;
 mod parked;
+mod request;
 #[cfg(test)]
 mod tests;
 mod types;
 mod watches;
 
 pub use calls::IN_FLIGHT_MAX;
-pub(crate) use calls::about;
-use calls::{Calls, FRAME_MAX_REQUESTS, Pending, closed, own_write, pending};
+use calls::{Calls, FRAME_MAX_REQUESTS, Pending, closed, pending};
 use connection::{Connection, DIAL_MAX_MS, Identity, Link};
 use parked::ParkedCalls;
+pub(crate) use request::Request;
 pub use types::State;
 pub(crate) use types::{Action, Call, Config, Done, Entropy, Output, Position, WatchRequest, WatchUpdate, mismatch};
 use watches::Watches;
@@ -130,22 +131,23 @@ impl<C: Call> Session<C> {
     }
 
     /// Ends the session, after all earlier calls; `call` gets its result when it has ended, or at `deadline`.
-    pub(crate) fn close(&mut self, call: C, deadline: u64) {
+    pub(crate) fn close(&mut self, call: impl Into<Option<C>>, deadline: u64) {
+        let call = call.into();
         if self.end_reason.is_some() {
-            self.outputs.push_back(Output::Done { call, result: Ok(closed()) });
+            self.finish(call, Ok(closed()));
             if self.state != State::Closed {
                 self.end_reason = Some(Error::never(Code::ClientClosed, "", ""));
                 self.set_state(State::Closed);
             }
         } else if self.closing {
             let error = Error::never(Code::ClientClosed, "", "it is being closed already");
-            self.outputs.push_back(Output::Done { call, result: Err(error) });
+            self.finish(call, Err(error));
         } else if self.identity.live.is_none() {
             self.closing = true;
             self.end(State::Closed, Error::never(Code::ClientClosed, "", ""));
-            self.outputs.push_back(Output::Done { call, result: Ok(closed()) });
+            self.finish(call, Ok(closed()));
         } else {
-            self.submit(own_write(Write::CloseSession), call, deadline);
+            self.calls.add(pending(Write::CloseSession, call, deadline));
             self.closing = true;
         }
     }
@@ -187,9 +189,24 @@ impl<C: Call> Session<C> {
         }
     }
 
-    /// Processes a frame from the node.
-    pub(crate) fn receive(&mut self, now: u64, frame: impl Into<Received>) {
-        let Received { first_replies, rest: frame } = frame.into();
+    /// As [`Session::receive_frame`], but all results come as outputs.
+    #[cfg(any(test, feature = "machine"))]
+    pub(crate) fn receive(&mut self, now: u64, frame: v1::ServerFrame) {
+        use quorate_proto::frame::Decode;
+        let frame = Received::from_bytes(&frame.encode_to_vec()).expect("it was encoded just now");
+        for (call, done) in self.receive_frame(now, frame).rev() {
+            self.outputs.push_front(Output::Done { call, result: Ok(done) });
+        }
+    }
+
+    /// Processes a frame from the node. Returns the results of `get` and `set` that come before all outputs.
+    pub(crate) fn receive_frame(
+        &mut self,
+        now: u64,
+        frame: Received,
+    ) -> impl ExactSizeIterator<Item = (C, Done)> + DoubleEndedIterator + use<C> {
+        let Received { mut first_replies, rest: frame } = frame;
+        let mut callers = Vec::new();
         if let Some(welcome) = frame.welcome {
             self.welcome(now, welcome);
         }
@@ -201,9 +218,11 @@ impl<C: Call> Session<C> {
             if frame.pong != 0 {
                 self.pong(frame.pong);
             }
-            self.prefetch(&first_replies);
-            for reply in first_replies {
-                self.reply(now, reply.xid.0, reply.zxid.0, Ok(reply));
+            if self.outputs.is_empty() {
+                callers = self.take_frequent(&first_replies);
+            }
+            for reply in first_replies.drain(callers.len()..) {
+                self.reply(now, reply.xid.0, reply.zxid.0, Ok(reply.into()));
             }
             for reply in frame.replies {
                 self.reply(now, reply.xid, reply.zxid, reply.try_into());
@@ -222,6 +241,7 @@ impl<C: Call> Session<C> {
         {
             self.goodbye(now, goodbye);
         }
+        callers.into_iter().zip(first_replies).map(|(call, Answered { zxid, body, .. })| (call, Done { zxid, body }))
     }
 
     pub(crate) fn action(&mut self) -> Option<Action> {
@@ -251,28 +271,20 @@ impl<C: Call> Session<C> {
     /// Returns the next frame for the connection.
     #[cfg(any(test, feature = "machine"))]
     pub(crate) fn frame(&mut self, now: u64) -> Option<v1::ClientFrame> {
-        let mut requests = Vec::new();
-        let rest = self.next_frame(now, |request| {
-            requests.push(request.clone());
-            request.encoded_len()
-        })?;
-        Some(v1::ClientFrame { requests, ..rest })
+        let mut bytes = BytesMut::new();
+        self.encode_frame(now, &mut bytes);
+        (!bytes.is_empty()).then(|| v1::ClientFrame::decode(bytes).expect("it was encoded just now"))
     }
 
-    /// Appends the message of the next frame, if there is one, without copying its requests first.
+    /// Appends the message of the next frame, if there is one.
     pub(crate) fn encode_frame(&mut self, now: u64, out: &mut BytesMut) {
-        let rest = self.next_frame(now, |request| {
-            let before = out.len();
-            direct::put_request(request, out);
-            out.len() - before
-        });
-        if let Some(rest) = rest {
+        if let Some(rest) = self.next_frame(now, out) {
             rest.encode(out).expect("the buffer grows");
         }
     }
 
-    /// Passes the requests of the next frame to `add`, which returns their size, and returns the rest of the frame.
-    fn next_frame(&mut self, now: u64, add: impl FnMut(&v1::Request) -> usize) -> Option<v1::ClientFrame> {
+    /// Appends the requests of the next frame, and returns the rest of that frame.
+    fn next_frame(&mut self, now: u64, out: &mut BytesMut) -> Option<v1::ClientFrame> {
         if let Link::Greeting { hello_at: hello_at @ None, .. } = &mut self.connection.link {
             *hello_at = Some(now);
             return Some(v1::ClientFrame { hello: Some(self.hello(now)), ..Default::default() });
@@ -287,7 +299,7 @@ impl<C: Call> Session<C> {
             && (now >= up.next_ping || self.parked.arrived.len() >= ACKS_WAITING)
         {
             self.parked.acking = true;
-            self.calls.queue.push_back(pending(own_write(Write::Acknowledge(Acks::default())), None, u64::MAX));
+            self.calls.queue.push_back(pending(Write::Acknowledge(Acks::default()), None, u64::MAX));
         }
         if now >= up.next_ping {
             self.connection.last_ping += 1;
@@ -301,7 +313,7 @@ impl<C: Call> Session<C> {
         {
             frame.watches.extend(self.order(watch));
         }
-        if self.fill(add) == 0 && frame == v1::ClientFrame::default() {
+        if self.fill(out) == 0 && frame == v1::ClientFrame::default() {
             return None;
         }
         frame.acked = self.calls.acked;
@@ -397,10 +409,10 @@ impl<C: Call> Session<C> {
         let slots = std::mem::take(&mut self.calls.slots);
         self.calls.free.clear();
         let mut sent: Vec<Pending<C>> = slots.into_iter().flatten().collect();
-        sent.sort_unstable_by_key(|pending| pending.request.xid);
+        sent.sort_unstable_by_key(|pending| pending.request.xid());
         for pending in sent {
-            let about = about(&pending.request);
-            let result = match (pending.is_close(), pending.is_write()) {
+            let about = pending.request.about();
+            let result = match (pending.request.is_close(), pending.request.is_write()) {
                 (true, _) if error.code() == Code::ClientClosed => Ok(closed()),
                 (_, true) => Err(Error::unknown(Code::Unknown, about, error.to_string())),
                 (_, false) => Err(Error::not_done(error.code(), about, error.detail())),
@@ -408,10 +420,10 @@ impl<C: Call> Session<C> {
             self.finish(pending.call, result);
         }
         for pending in queue {
-            let result = if pending.is_close() && error.code() == Code::ClientClosed {
+            let result = if pending.request.is_close() && error.code() == Code::ClientClosed {
                 Ok(closed())
             } else {
-                Err(Error::not_done(error.code(), about(&pending.request), error.detail()))
+                Err(Error::not_done(error.code(), pending.request.about(), error.detail()))
             };
             self.finish(pending.call, result);
         }

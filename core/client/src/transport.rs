@@ -1,9 +1,9 @@
 //! The I/O of a session: one task per client, one connection at a time, over a pluggable [`Connect`]. It speaks plain
 //! frames (`quorate_proto::frame`). The administrative services use gRPC (`transport/grpc.rs`).
 //!
-//! Calls reach the task through one channel and are combined into one frame per wake-up, so batches grow with the load
-//! and no call waits for a batch to fill. A call needs no task and no timer. The task ends when the client is closed
-//! and its last handle is dropped. Dropping the last handle closes the session if possible.
+//! Calls reach the task through its mailbox (`transport/mailbox.rs`) and are combined into one frame per wake-up, so
+//! batches grow with the load and no call waits for a batch to fill. A call needs no task and no timer. The task ends
+//! when the client is closed and its last handle is dropped. Dropping the last handle closes the session if possible.
 //!
 //! [`Connect`], [`Clock`] and the entropy of `Builder::entropy` are the only access to the outside, so that a
 //! simulation can run the client as it ships. Sleeping is tokio's, which a simulation pauses.
@@ -31,24 +31,29 @@ use quorate_model::{Code, Notice, SessionId};
 use quorate_proto::{
     direct::Received,
     frame::{self, Frames},
-    v1,
 };
 use quorate_resolver::Resolver;
 use tokio::{
     io::AsyncWrite,
-    sync::{broadcast, mpsc, watch},
+    sync::{broadcast, watch},
     time::{Instant, sleep_until},
 };
 use tokio_util::codec::Framed;
 
 use crate::{
-    session::{Action, Call, Done, Output, Session, State, WatchRequest, about},
-    transport::queue::Queue,
-    types::{error::Error, hosts::UNIX, namespace::Namespace, sync::lock},
+    session::{Action, Call, Config, Done, Entropy, Output, Request, Session, State, WatchRequest},
+    transport::{mailbox::TaskKey, queue::Queue},
+    types::{
+        error::Error,
+        hosts::{Hosts, UNIX},
+        namespace::Namespace,
+        sync::lock,
+    },
 };
 
 #[cfg(feature = "admin")]
 mod grpc;
+pub(crate) mod mailbox;
 pub(crate) mod queue;
 #[cfg(feature = "admin")]
 pub use grpc::{Node, dial, dial_within};
@@ -58,9 +63,6 @@ pub use crate::types::connect::{Connect, Io};
 /// No further frame is built while this many bytes wait for the connection, so that waiting calls can still be
 /// combined.
 const OUTPUT_HIGH_BYTES: usize = 64 * 1024;
-
-/// Maximum number of calls taken from the channel at once.
-const COMMANDS_AT_ONCE: usize = 1024;
 
 /// How often a host may accept a connection and stay silent before it counts as unreachable.
 const SILENT_MAX: usize = 2;
@@ -121,14 +123,15 @@ impl Clock for BootClock {
     }
 }
 
-/// A request of a handle to the task.
+/// A request of a handle to the task. A timeout begins when the task takes the command, so that the clock is read only
+/// once for many calls.
 pub(crate) enum Command {
     /// `handle`: cancels a recipe's call later; 0 for everything else. `session`: if given, the call is valid in that
     /// session only.
     Submit {
-        request: Box<v1::Request>,
-        call: Waiter,
-        deadline: u64,
+        request: Request,
+        key: TaskKey,
+        timeout_ms: u64,
         handle: u64,
         session: Option<SessionId>,
     },
@@ -141,22 +144,22 @@ pub(crate) enum Command {
     Unwatch(u64),
     ResumeWatch(u64),
     Close {
-        call: Waiter,
-        deadline: u64,
+        key: TaskKey,
+        timeout_ms: u64,
     },
     Reopen,
     Pause,
     Resume,
 }
 
-/// Receives the result of a call. Tokio's channel would hold back results after a task has taken 128 of them, so a task
-/// with many calls would poll most of them in vain, and their next requests would be spread over more frames. The
-/// channel of `futures` needs several times as many atomic operations.
-pub(crate) type Waiter = oneshot::Sender<Result<Done, Error>>;
+type Mailbox = mailbox::TaskEnd<Command, Result<Done, Error>>;
 
-impl Call for Waiter {
+/// Receives the result of a call.
+type Waiter<'a> = mailbox::Waiter<'a, Command, Result<Done, Error>>;
+
+impl Call for Waiter<'_> {
     fn is_abandoned(&self) -> bool {
-        self.is_closed()
+        self.has_left()
     }
 }
 
@@ -190,13 +193,15 @@ pub(crate) struct Shared {
 
 /// The task of one client.
 pub(crate) struct Driver {
-    pub(crate) session: Session<Waiter>,
+    pub(crate) config: Config,
+    pub(crate) entropy: Entropy,
     pub(crate) shared: Arc<Shared>,
-    pub(crate) commands: mpsc::UnboundedReceiver<Command>,
+    pub(crate) mailbox: Mailbox,
     pub(crate) connector: Arc<dyn Connect>,
     pub(crate) namespace: Namespace,
+    pub(crate) hosts: Hosts,
     /// Number of hosts in the connection string.
-    pub(crate) hosts: usize,
+    pub(crate) host_count: usize,
 }
 
 /// The connection to a node, in each of its stages.
@@ -244,7 +249,8 @@ fn poll_send(io: &mut Box<dyn Io>, output: &mut BytesMut, cx: &mut Context<'_>) 
 
 #[allow(clippy::large_enum_variant)] // one at a time, on the stack, for as long as it takes to look at it
 enum Wake {
-    Commands(usize),
+    Commands,
+    NoHandles,
     Dialed(io::Result<Box<dyn Io>>),
     Frame(Option<io::Result<Received>>),
     Writable,
@@ -253,10 +259,11 @@ enum Wake {
 
 impl Driver {
     pub(crate) async fn run(self) {
-        let Self { mut session, shared, mut commands, connector, namespace, hosts } = self;
+        let Self { config, entropy, shared, mailbox, connector, namespace, hosts, host_count } = self;
+        let mut session = Session::new(config, hosts, entropy, shared.clock.now_ms());
         let mut wire = Wire::default();
         let mut watches: HashMap<u64, Arc<Queue>> = HashMap::new();
-        let mut batch = Vec::with_capacity(COMMANDS_AT_ONCE);
+        let mut batch = Vec::new();
         let mut handles_left = true;
         let mut armed = u64::MAX;
         // Attempts since a node last answered, and how many connected to a silent one.
@@ -282,7 +289,7 @@ impl Driver {
                 };
             }
             publish(&mut session, &shared, &namespace, &mut watches);
-            if (attempts >= hosts || silent >= SILENT_MAX * hosts) && matches!(wire, Wire::None) {
+            if (attempts >= host_count || silent >= SILENT_MAX * host_count) && matches!(wire, Wire::None) {
                 shared.unreachable.send_if_modified(|unreachable| !std::mem::replace(unreachable, true));
             }
             if !handles_left && session.state() == State::Closed {
@@ -307,19 +314,21 @@ impl Driver {
                 timer.as_mut().reset(Instant::now() + Duration::from_millis(wake_at.saturating_sub(now)));
             }
             let wake = tokio::select! {
-                taken = commands.recv_many(&mut batch, COMMANDS_AT_ONCE), if handles_left => Wake::Commands(taken),
+                taken = poll_fn(|cx| mailbox.poll_commands(cx, &mut batch)), if handles_left => {
+                    if taken { Wake::Commands } else { Wake::NoHandles }
+                }
                 wake = poll_fn(|cx| wire.poll(cx, full)) => wake,
                 () = &mut timer, if armed != u64::MAX => Wake::Time,
             };
             let now = shared.clock.now_ms();
             match wake {
-                Wake::Commands(0) => {
+                Wake::NoHandles => {
                     handles_left = false;
-                    session.close(oneshot::channel().0, now.saturating_add(LINGER_MS));
+                    session.close(None, now.saturating_add(LINGER_MS));
                 }
-                Wake::Commands(_) => {
+                Wake::Commands => {
                     for command in batch.drain(..) {
-                        perform(&mut session, command, now, &mut watches);
+                        perform(&mut session, &mailbox, command, now, &mut watches);
                     }
                 }
                 Wake::Dialed(Ok(io)) => {
@@ -328,7 +337,9 @@ impl Driver {
                 }
                 Wake::Frame(Some(Ok(frame))) => {
                     (attempts, silent) = (0, 0);
-                    session.receive(now, frame);
+                    let results = session.receive_frame(now, frame);
+                    update_shared(&session, &shared);
+                    mailbox.deliver(results.map(|(call, done)| (call, Ok(done))));
                 }
                 Wake::Dialed(Err(error)) | Wake::Frame(Some(Err(error))) => {
                     wire = Wire::None;
@@ -348,14 +359,21 @@ impl Driver {
     }
 }
 
-fn perform(session: &mut Session<Waiter>, command: Command, now: u64, watches: &mut HashMap<u64, Arc<Queue>>) {
+fn perform<'a>(
+    session: &mut Session<Waiter<'a>>,
+    mailbox: &'a Mailbox,
+    command: Command,
+    now: u64,
+    watches: &mut HashMap<u64, Arc<Queue>>,
+) {
     match command {
-        Command::Submit { request, call, session: wanted @ Some(_), .. } if session.id() != wanted => {
-            let error = Error::never(Code::SessionExpired, about(&request), "");
-            // An error means that the caller has stopped waiting.
-            let _ = call.send(Err(error));
+        Command::Submit { request, key, session: wanted @ Some(_), .. } if session.id() != wanted => {
+            let error = Error::never(Code::SessionExpired, request.about(), "");
+            mailbox.waiter(key).send(Err(error));
         }
-        Command::Submit { request, call, deadline, handle, .. } => session.submit_call(request, call, deadline, handle),
+        Command::Submit { request, key, timeout_ms, handle, .. } => {
+            session.submit_call(request, mailbox.waiter(key), now.saturating_add(timeout_ms), handle);
+        }
         Command::Withdraw(handle) => session.withdraw(handle),
         Command::Watch { id, request, queue } => {
             watches.insert(id, queue);
@@ -370,24 +388,29 @@ fn perform(session: &mut Session<Waiter>, command: Command, now: u64, watches: &
                 session.resume_watch(id, queue.resume());
             }
         }
-        Command::Close { call, deadline } => session.close(call, deadline),
+        Command::Close { key, timeout_ms } => session.close(Some(mailbox.waiter(key)), now.saturating_add(timeout_ms)),
         Command::Reopen => session.reopen(now),
         Command::Pause => session.pause(),
         Command::Resume => session.resume(now),
     }
 }
 
-/// Passes on everything that the session has for its callers: a change of state before the results that follow it.
-fn publish(
-    session: &mut Session<Waiter>,
-    shared: &Shared,
-    namespace: &Namespace,
-    watches: &mut HashMap<u64, Arc<Queue>>,
-) {
+/// Stores the numbers that handles read. Call it before passing on a result, so that they are at least as new.
+fn update_shared(session: &Session<Waiter<'_>>, shared: &Shared) {
     shared.last_zxid.store(session.last_zxid().0, Ordering::Release);
     shared.session.store(session.id().map_or(0, |id| id.0), Ordering::Release);
     shared.timeout_ms.store(session.timeout_ms(), Ordering::Release);
     shared.deadline.store(session.deadline().unwrap_or(u64::MAX), Ordering::Release);
+}
+
+/// Passes on everything that the session has for its callers: a change of state before the results that follow it.
+fn publish(
+    session: &mut Session<Waiter<'_>>,
+    shared: &Shared,
+    namespace: &Namespace,
+    watches: &mut HashMap<u64, Arc<Queue>>,
+) {
+    update_shared(session, shared);
     while let Some(output) = session.output() {
         match output {
             Output::State(state) => {
@@ -407,8 +430,7 @@ fn publish(
                 });
             }
             Output::Done { call, result } => {
-                // An error means that the caller has stopped waiting.
-                let _ = call.send(result.map_err(|error| error.map_about(|about| namespace.short(about))));
+                call.send(result.map_err(|error| error.map_about(|about| namespace.short(about))));
             }
             Output::Notice(notice) => {
                 // An error means that there is no listener.

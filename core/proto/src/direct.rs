@@ -8,5 +8,5 @@ mod fields;
 mod replies;
 mod requests;
 
-pub use replies::{Frequent, Received, put_reply};
-pub use requests::{FrequentOp, Requested, put_request, request_size};
+pub use replies::{Answered, Frequent, Received, put_reply};
+pub use requests::{FrequentOp, Requested, put_request};

@@ -58,13 +58,11 @@ impl<In> Frames<In> {
     pub fn limit(&mut self, max_bytes: usize) {
         self.max_bytes = max_bytes;
     }
-}
 
-impl<In: Decode> Decoder for Frames<In> {
-    type Item = In;
-    type Error = io::Error;
-
-    fn decode(&mut self, input: &mut BytesMut) -> io::Result<Option<In>> {
+    /// Returns the frame at the beginning of the input if it has arrived completely, without decoding it.
+    ///
+    /// Errors: `InvalidData` for another protocol, and for a length beyond the limit.
+    pub fn whole_frame(&self, input: &[u8]) -> io::Result<Option<WholeFrame>> {
         let Some(&[first, a, b, c, d]) = input.first_chunk::<HEAD_BYTES>() else { return Ok(None) };
         if first != FIRST_BYTE {
             // Servers answer "HTTP/1.1 400", clients begin with "GET " and the like.
@@ -78,11 +76,38 @@ impl<In: Decode> Decoder for Frames<In> {
         if length > self.max_bytes {
             return Err(refused(format!("frame too large: {length} bytes, limit {}", self.max_bytes)));
         }
-        let Some(message) = input.get(HEAD_BYTES..HEAD_BYTES + length) else { return Ok(None) };
-        // From a slice, so that values are copied: a part of the buffer would keep all of it alive.
-        let decoded = In::from_bytes(message).map_err(|error| refused(error.to_string()))?;
-        input.advance(HEAD_BYTES + length);
+        Ok((input.len() >= HEAD_BYTES + length).then_some(WholeFrame { end: HEAD_BYTES + length }))
+    }
+}
+
+/// A complete frame at the beginning of an input. Its methods take that input.
+#[derive(Debug)]
+pub struct WholeFrame {
+    end: usize,
+}
+
+impl WholeFrame {
+    /// Returns its encoded message.
+    pub fn message<'a>(&self, input: &'a [u8]) -> &'a [u8] {
+        &input[HEAD_BYTES..self.end]
+    }
+
+    /// Removes it from the input.
+    pub fn remove(self, input: &mut BytesMut) {
+        input.advance(self.end);
         give_back(input);
+    }
+}
+
+impl<In: Decode> Decoder for Frames<In> {
+    type Item = In;
+    type Error = io::Error;
+
+    fn decode(&mut self, input: &mut BytesMut) -> io::Result<Option<In>> {
+        let Some(frame) = self.whole_frame(input)? else { return Ok(None) };
+        // From a slice, so that values are copied: a part of the buffer would keep all of it alive.
+        let decoded = In::from_bytes(frame.message(input)).map_err(|error| refused(error.to_string()))?;
+        frame.remove(input);
         Ok(Some(decoded))
     }
 
@@ -117,7 +142,8 @@ pub fn put(message: &impl Message, output: &mut BytesMut) {
     message.encode(&mut unwritten).expect("room was made for it");
 }
 
-/// Appends a frame with the message that `encode` appends. An empty message makes no frame. Returns whether there is one.
+/// Appends a frame with the message that `encode` appends. An empty message makes no frame. Returns whether there is
+/// one.
 pub fn put_with(output: &mut BytesMut, encode: impl FnOnce(&mut BytesMut)) -> bool {
     give_back(output);
     let at = output.len();

@@ -5,7 +5,7 @@ use prost::Message;
 use quorate_model::{Answer, Read, Reply, SessionId, Stat, Write, Xid, Zxid};
 use quorate_proto::{
     convert::{Body, Op, Replied, decode_request, encode_request},
-    direct::{self, Frequent, Received, Requested},
+    direct::{self, Frequent, FrequentOp, Received, Requested},
     frame::Decode,
     v1,
 };
@@ -50,7 +50,7 @@ fn random_reply(random: &SimRandom, bits: u32, out: &mut BytesMut) -> Replied {
 
 fn assert_same_meaning(bytes: &[u8]) {
     let direct = Received::from_bytes(bytes).map(|Received { first_replies, mut rest }| {
-        rest.replies.splice(..0, first_replies.into_iter().map(v1::Reply::from));
+        rest.replies.splice(..0, first_replies.into_iter().map(|reply| Replied::from(reply).into()));
         rest
     });
     assert_eq!(direct, v1::ServerFrame::decode(bytes), "{bytes:?}");
@@ -67,7 +67,8 @@ fn replies_have_the_bytes_of_the_generated_code() {
         assert_eq!(bytes, frame.encode_to_vec());
         assert_same_meaning(&bytes);
         if bits == 63 {
-            assert_eq!(Received::from_bytes(&bytes).expect("valid").first_replies, replies, "they are read directly");
+            let first = Received::from_bytes(&bytes).expect("valid").first_replies;
+            assert_eq!(first.into_iter().map(Replied::from).collect::<Vec<_>>(), replies, "they are read directly");
         }
     }
 }
@@ -98,7 +99,7 @@ fn for_each_damaged(mut bytes: BytesMut, check: impl Fn(&[u8])) {
 }
 
 /// Returns a `get` or a `set` whose numbers have up to `bits` bits.
-fn random_request(random: &SimRandom, bits: u32) -> v1::Request {
+fn random_request(random: &SimRandom, bits: u32) -> (Xid, Op) {
     let (number, path) = (|| random_number(random, bits), format!("/{}", "ä".repeat(random.below(70) as usize)));
     let op = if random.below(2) == 0 {
         Op::Read { read: Read::Get(path), local: random.below(2) == 0, min_zxid: Zxid(number()) }
@@ -108,12 +109,21 @@ fn random_request(random: &SimRandom, bits: u32) -> v1::Request {
             write: Write::Set { path, data: random_data(random), version: number() as i32 },
         }
     };
-    encode_request(Xid(number()), op)
+    (Xid(number()), op)
 }
 
-fn encode_directly(requests: &[v1::Request]) -> BytesMut {
-    let mut bytes = BytesMut::new();
-    requests.iter().for_each(|request| direct::put_request(request, &mut bytes));
+/// Encodes requests as a client does, and checks that the generated code gives the same bytes.
+fn encode_directly(requests: &[(Xid, Op)]) -> BytesMut {
+    let (mut bytes, mut frame) = (BytesMut::new(), v1::ClientFrame::default());
+    for (xid, op) in requests {
+        let generated = encode_request(*xid, op.clone());
+        match FrequentOp::try_from(op.clone()) {
+            Ok(frequent) => frequent.put_request(*xid, &mut bytes),
+            Err(_) => direct::put_request(&generated, &mut bytes),
+        }
+        frame.requests.push(generated);
+    }
+    assert_eq!(bytes, frame.encode_to_vec());
     bytes
 }
 
@@ -134,9 +144,7 @@ fn requests_have_the_bytes_of_the_generated_code() {
     let random = SimRandom::new(3);
     for bits in [63, 64].repeat(1_000) {
         let requests: Vec<_> = (0..3).map(|_| random_request(&random, bits)).collect();
-        requests.iter().for_each(|request| assert_eq!(direct::request_size(request), request.encoded_len()));
         let bytes = encode_directly(&requests);
-        assert_eq!(bytes, v1::ClientFrame { requests, ..Default::default() }.encode_to_vec());
         assert_same_requests(&bytes);
         if bits == 63 {
             assert_eq!(Requested::from_bytes(&bytes).expect("valid").first_requests.len(), 3, "they are read directly");
@@ -147,18 +155,16 @@ fn requests_have_the_bytes_of_the_generated_code() {
 #[test]
 fn other_requests_keep_their_bytes_and_their_place_in_the_frame() {
     let random = SimRandom::new(4);
-    let read = |read| encode_request(Xid(1), Op::Read { read, local: true, min_zxid: Zxid(9) });
-    let set = |seq, path: &str| {
-        encode_request(Xid(1), Op::Write { seq, write: Write::Set { path: path.into(), data: None, version: 0 } })
-    };
-    let traced = v1::Request { trace: vec![1; 25].into(), ..read(Read::Get("/a".into())) };
-    for other in [traced, read(Read::Exists("/a".into())), read(Read::Get(String::new())), set(1, ""), set(0, "/a")] {
-        assert_eq!(direct::request_size(&other), other.encoded_len());
-        let requests = vec![random_request(&random, 63), other, random_request(&random, 63)];
-        let bytes = encode_directly(&requests);
-        assert_eq!(bytes, v1::ClientFrame { requests, ..Default::default() }.encode_to_vec());
-        assert_same_requests(&bytes);
+    let read = |read| Op::Read { read, local: true, min_zxid: Zxid(9) };
+    let set = |seq, path: &str| Op::Write { seq, write: Write::Set { path: path.into(), data: None, version: 0 } };
+    for other in [read(Read::Exists("/a".into())), read(Read::Get(String::new())), set(1, ""), set(0, "/a")] {
+        let requests = [random_request(&random, 63), (Xid(1), other), random_request(&random, 63)];
+        assert_same_requests(&encode_directly(&requests));
     }
+    let traced = v1::Request { trace: vec![1; 25].into(), ..encode_request(Xid(1), read(Read::Get("/a".into()))) };
+    let mut bytes = BytesMut::new();
+    direct::put_request(&traced, &mut bytes);
+    assert_eq!(Requested::from_bytes(&bytes).expect("valid").rest.requests, [traced], "its trace is kept");
 }
 
 #[test]

@@ -229,7 +229,7 @@ impl Native {
     /// wakes its writer.
     ///
     /// Errors: the reason why the connection has to be closed.
-    fn handle_frame(&self, connection: &Arc<Connection>, frame: Requested) -> Result<(), Trouble> {
+    fn handle_frame(&self, connection: &Arc<Connection>, frame: Requested<'_>) -> Result<(), Trouble> {
         let Requested { first_requests, rest: frame } = frame;
         let (services, now) = (&self.services, Instant::now());
         if connection.is_over(services.clock.wall_ms()) {
@@ -311,11 +311,17 @@ impl Requests<'_> {
     fn add_all(
         &mut self,
         connection: &Connection,
-        first: Vec<(Xid, FrequentOp)>,
+        first: Vec<(Xid, FrequentOp<&str>)>,
         rest: Vec<v1::Request>,
     ) -> Result<(), Trouble> {
         for (Xid(xid), op) in first {
-            self.add(xid, op.into())?;
+            match op {
+                FrequentOp::Get { path, local, min_zxid } => {
+                    self.writes.flush();
+                    self.reads.add_get(xid, path, local, min_zxid);
+                }
+                FrequentOp::Set { .. } => self.add(xid, op.into())?,
+            }
         }
         for request in rest {
             if !request.trace.is_empty() {

@@ -8,6 +8,8 @@
 //! Not here: permissions and semantics (core/tree `query.rs`), the barrier itself (`read.rs`).
 
 use std::{
+    borrow::Cow,
+    ops::Range,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -39,8 +41,35 @@ const JOB_MAX_READS: usize = 256;
 /// Number of reads for which a job with more than one makes room at once.
 const JOB_USUAL_READS: usize = 16;
 
-/// Reads with their xids.
-type Requests = SmallVec<[(u64, Read); 1]>;
+/// Room for the path of each of these reads, in bytes.
+const USUAL_PATH_BYTES: usize = 32;
+
+/// Reads with their xids. The paths of `get`s share one buffer, so that none needs an allocation.
+#[derive(Debug, Default)]
+struct Requests {
+    reads: SmallVec<[(u64, Wanted); 1]>,
+    paths: String,
+}
+
+#[derive(Debug)]
+enum Wanted {
+    /// A `get` of this part of [`Requests::paths`].
+    Get(Range<usize>),
+    Other(Box<Read>),
+}
+
+impl Requests {
+    fn len(&self) -> usize {
+        self.reads.len()
+    }
+
+    fn read<'a>(&self, wanted: &'a Wanted) -> Cow<'a, Read> {
+        match wanted {
+            Wanted::Get(path) => Cow::Owned(Read::Get(self.paths[path.clone()].into())),
+            Wanted::Other(read) => Cow::Borrowed(read),
+        }
+    }
+}
 
 /// Reads of one connection that wait for the same things, and are answered from the same view.
 #[derive(Debug)]
@@ -102,7 +131,7 @@ impl Reads {
 
     /// Begins to admit reads that have arrived together at `since`.
     pub fn batch<'a>(&'a self, connection: &'a Arc<Connection>, since: Instant) -> Batch<'a> {
-        Batch { reads: self, connection, since, requests: Requests::new(), consistency: (false, Zxid(0)) }
+        Batch { reads: self, connection, since, requests: Requests::default(), consistency: (false, Zxid(0)) }
     }
 
     /// Admits a read; its answer is put into the connection's outbox. `local`: with `session` consistency instead of
@@ -116,7 +145,7 @@ impl Reads {
         min_zxid: Zxid,
         since: Instant,
     ) {
-        self.admit(connection, [(xid, read)].into(), (local, min_zxid), since);
+        self.batch(connection, since).add(xid, read, local, min_zxid);
     }
 
     #[inline]
@@ -169,23 +198,27 @@ impl Reads {
         })
     }
 
-    /// Answers the reads of a job, and passes queries to their recipes. `now` is recorded as the end of all these reads.
+    /// Answers the reads of a job, and passes queries to their recipes. `now` is recorded as the end of all these
+    /// reads.
     fn serve(&self, view: &View, job: &Job, now: Instant) {
         let Job { connection, requests, since, .. } = job;
         let (subject, took) = (connection.subject(), now - *since);
         let mut nodes = Nodes::new(view.zxid(), requests.len());
-        for (xid, read) in requests {
-            if let Read::Get(path) = read
+        for (xid, wanted) in &requests.reads {
+            if let Wanted::Get(path) = wanted
                 && requests.len() > 1
-                && view.with_data(&subject, path, |data, stat| nodes.add(*xid, data, stat)) == Ok(true)
+                && view.with_data(&subject, &requests.paths[path.clone()], |data, stat| nodes.add(*xid, data, stat))
+                    == Ok(true)
             {
                 continue;
             }
             // The answers keep the order of the reads.
             answer_gets(connection, &mut nodes, took);
-            match read {
+            match &*requests.read(wanted) {
                 Read::Query(query) => self.query(view, job, *xid, query),
-                _ => answer(connection, (*xid, read), (view.zxid(), view.access()), view.query(&subject, read), took),
+                read => {
+                    answer(connection, (*xid, read), (view.zxid(), view.access()), view.query(&subject, read), took)
+                }
             }
         }
         answer_gets(connection, &mut nodes, took);
@@ -313,8 +346,27 @@ pub struct Batch<'a> {
 
 impl Batch<'_> {
     /// Adds a read; the arguments are those of [`Reads::submit`].
-    #[inline]
     pub fn add(&mut self, xid: u64, read: Read, local: bool, min_zxid: Zxid) {
+        if let Read::Get(path) = &read {
+            return self.add_get(xid, path, local, min_zxid);
+        }
+        self.make_room(local, min_zxid);
+        self.requests.reads.push((xid, Wanted::Other(Box::new(read))));
+    }
+
+    /// As [`Batch::add`], for a `get`.
+    #[inline]
+    pub fn add_get(&mut self, xid: u64, path: &str, local: bool, min_zxid: Zxid) {
+        self.make_room(local, min_zxid);
+        let Requests { reads, paths } = &mut self.requests;
+        let start = paths.len();
+        paths.push_str(path);
+        reads.push((xid, Wanted::Get(start..paths.len())));
+    }
+
+    /// Prepares for one more read, and admits the earlier ones if it can't join them.
+    #[inline]
+    fn make_room(&mut self, local: bool, min_zxid: Zxid) {
         // A job is admitted as a whole, so it ends at the connection's limit. Reads beyond that are refused one by one.
         let is_at_limit = self.requests.len() as u64 + self.connection.reads.load(Ordering::Relaxed) >= READS_MAX;
         if self.consistency != (local, min_zxid) || self.requests.len() == JOB_MAX_READS || is_at_limit {
@@ -322,15 +374,15 @@ impl Batch<'_> {
             self.consistency = (local, min_zxid);
         }
         if self.requests.len() == 1 {
-            self.requests.reserve(JOB_USUAL_READS - 1);
+            self.requests.reads.reserve(JOB_USUAL_READS - 1);
+            self.requests.paths.reserve(JOB_USUAL_READS * USUAL_PATH_BYTES);
         }
-        self.requests.push((xid, read));
     }
 
-    /// Admits the reads that were added. Call it before a write of the session is admitted, because a read waits for all
-    /// writes that were admitted before it.
+    /// Admits the reads that were added. Call it before a write of the session is admitted, because a read waits for
+    /// all writes that were admitted before it.
     pub fn flush(&mut self) {
-        if !self.requests.is_empty() {
+        if !self.requests.reads.is_empty() {
             self.reads.admit(self.connection, std::mem::take(&mut self.requests), self.consistency, self.since);
         }
     }
@@ -381,8 +433,8 @@ fn refuse_read(connection: &Connection, (xid, read): (u64, &Read), trouble: Trou
 
 fn refuse_job(job: &Job, trouble: Trouble) {
     let took = job.since.elapsed();
-    for (xid, read) in &job.requests {
-        refuse_read(&job.connection, (*xid, read), trouble.clone(), took);
+    for (xid, wanted) in &job.requests.reads {
+        refuse_read(&job.connection, (*xid, &job.requests.read(wanted)), trouble.clone(), took);
     }
 }
 

@@ -9,21 +9,20 @@
 use std::{
     future::{Future, IntoFuture},
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, Waker, ready},
     time::Duration,
 };
 
 use bytes::Bytes;
-use futures::{FutureExt, Stream, stream};
+use futures::{Stream, stream};
 use quorate_model::{
     Acl, Answer, ChildEntry, Code, Compare, Create, CreateMode, Identity, ListChildren, Read, Reply, Stat, Step,
     StepReply, Write, Zxid,
     limits::{DELETE_TREE_MAX, MULTI_MAX_STEPS},
 };
-use quorate_proto::convert::Op;
 
 use crate::{
-    client::{Awaited, Client, Consistency, result_of},
+    client::{Client, Consistency, awaited::Awaited},
     session::mismatch,
     types::error::{Error, Result},
 };
@@ -100,27 +99,22 @@ pub struct QuotaLimits {
     pub bytes_hard: Option<u64>,
 }
 
-enum Progress<O> {
-    New(O),
-    Sent(Awaited),
-    Finished,
-}
-
 /// A read that returns an `A`.
 #[must_use = "nothing is sent until this is awaited"]
 pub struct ReadCall<A> {
-    client: Client,
-    progress: Progress<Read>,
+    awaited: Awaited,
+    /// `None` after the first poll.
+    read: Option<Read>,
     consistency: Consistency,
     timeout: Duration,
     take: fn(Answer, Zxid) -> Option<A>,
 }
 
 impl<A> ReadCall<A> {
-    fn new(client: &Client, read: Read, take: fn(Answer, Zxid) -> Option<A>) -> Self {
+    pub(super) fn new(client: &Client, read: Read, take: fn(Answer, Zxid) -> Option<A>) -> Self {
         Self {
-            client: client.clone(),
-            progress: Progress::New(read),
+            awaited: Awaited::new(client.clone()),
+            read: Some(read),
             consistency: Consistency::Linearizable,
             timeout: client.inner.operation_timeout,
             take,
@@ -150,43 +144,32 @@ impl<A> Future for ReadCall<A> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<A>> {
         let this = &mut *self;
-        loop {
-            match std::mem::replace(&mut this.progress, Progress::Finished) {
-                Progress::New(read) => match this.client.start_read(read, this.consistency, this.timeout) {
-                    Ok(awaited) => this.progress = Progress::Sent(awaited),
-                    Err(error) => return Poll::Ready(Err(error)),
-                },
-                Progress::Sent(mut awaited) => {
-                    let Poll::Ready(answered) = awaited.poll_unpin(context) else {
-                        this.progress = Progress::Sent(awaited);
-                        return Poll::Pending;
-                    };
-                    return Poll::Ready(result_of(answered).and_then(|done| {
-                        let (mut answer, zxid) = done.read()?;
-                        this.client.inner.namespace.leave_answer(&mut answer);
-                        (this.take)(answer, zxid).ok_or_else(mismatch)
-                    }));
-                }
-                // Polled after it has completed, which the rules of futures forbid.
-                Progress::Finished => return Poll::Pending,
-            }
+        if let Some(mut read) = this.read.take() {
+            this.awaited.client.check_read(&read)?;
+            this.awaited.client.inner.namespace.enter_read(&mut read);
+            this.awaited.start_read(read, this.consistency, this.timeout.into(), context.waker())?;
+            return Poll::Pending;
         }
+        let (mut answer, zxid) = ready!(this.awaited.poll_done(context))?.read()?;
+        this.awaited.client.inner.namespace.leave_answer(&mut answer);
+        Poll::Ready((this.take)(answer, zxid).ok_or_else(mismatch))
     }
 }
 
 /// A write that returns an `R`.
 #[must_use = "nothing is sent until this is awaited"]
 pub struct WriteCall<R> {
-    client: Client,
-    progress: Progress<Write>,
+    awaited: Awaited,
+    /// `None` after the first poll.
+    write: Option<Write>,
     timeout: Duration,
     take: fn(Reply, Zxid) -> Option<R>,
 }
 
 impl<R> WriteCall<R> {
-    fn new(client: &Client, write: Write, take: fn(Reply, Zxid) -> Option<R>) -> Self {
+    pub(super) fn new(client: &Client, write: Write, take: fn(Reply, Zxid) -> Option<R>) -> Self {
         let timeout = client.inner.operation_timeout;
-        Self { client: client.clone(), progress: Progress::New(write), timeout, take }
+        Self { awaited: Awaited::new(client.clone()), write: Some(write), timeout, take }
     }
 
     /// How long to wait; by default the client's operation timeout.
@@ -201,26 +184,15 @@ impl<R> Future for WriteCall<R> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<R>> {
         let this = &mut *self;
-        loop {
-            match std::mem::replace(&mut this.progress, Progress::Finished) {
-                Progress::New(write) => match this.client.start_write(write, this.timeout) {
-                    Ok(awaited) => this.progress = Progress::Sent(awaited),
-                    Err(error) => return Poll::Ready(Err(error)),
-                },
-                Progress::Sent(mut awaited) => {
-                    let Poll::Ready(answered) = awaited.poll_unpin(context) else {
-                        this.progress = Progress::Sent(awaited);
-                        return Poll::Pending;
-                    };
-                    return Poll::Ready(result_of(answered).and_then(|done| {
-                        let (mut reply, zxid) = done.write()?;
-                        this.client.inner.namespace.leave_reply(&mut reply);
-                        (this.take)(reply, zxid).ok_or_else(mismatch)
-                    }));
-                }
-                Progress::Finished => return Poll::Pending,
-            }
+        if let Some(mut write) = this.write.take() {
+            this.awaited.client.check_write(&write)?;
+            this.awaited.client.inner.namespace.enter_write(&mut write);
+            this.awaited.start_write(write, this.timeout.into(), context.waker())?;
+            return Poll::Pending;
         }
+        let (mut reply, zxid) = ready!(this.awaited.poll_done(context))?.write()?;
+        this.awaited.client.inner.namespace.leave_reply(&mut reply);
+        Poll::Ready((this.take)(reply, zxid).ok_or_else(mismatch))
     }
 }
 
@@ -321,7 +293,7 @@ impl<R> IntoFuture for VersionedCall<R> {
 
     fn into_future(self) -> WriteCall<R> {
         let Self { client, write, timeout, take } = self;
-        WriteCall { client, progress: Progress::New(write), timeout, take }
+        WriteCall { awaited: Awaited::new(client), write: Some(write), timeout, take }
     }
 }
 
@@ -716,9 +688,9 @@ impl Client {
 
     /// Sends a write to paths that are derived from this one; errors name this one.
     async fn write_for(&self, path: &str, write: Write) -> Result<()> {
-        let sent = self.start(Op::Write { seq: 0, write }, self.inner.operation_timeout);
-        let done = match sent {
-            Ok(awaited) => result_of(awaited.await),
+        let mut awaited = Awaited::new(self.clone());
+        let done = match awaited.start_write(write, self.inner.operation_timeout.into(), Waker::noop()) {
+            Ok(()) => awaited.await,
             Err(error) => Err(error),
         };
         done.map(drop).map_err(|error| error.map_about(|_| Some(path.into())))

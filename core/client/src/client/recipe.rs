@@ -14,18 +14,20 @@ use std::{
     future::Future,
     pin::Pin,
     sync::atomic::Ordering,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
 use bytes::Bytes;
-use futures::FutureExt;
 use quorate_model::{Answer, Call, Notice, Query, Read, Reply, SessionId, Write, Zxid};
-use quorate_proto::convert::Op;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 
 use crate::{
-    client::{Awaited, Client, Consistency, result_of},
+    client::{
+        Client, Consistency,
+        awaited::{Awaited, Options},
+        calls::ReadCall,
+    },
     session::mismatch,
     transport::Command,
     types::error::{Error, Result},
@@ -41,21 +43,14 @@ pub struct Called {
     pub reply: Bytes,
 }
 
-enum Progress {
-    New(Box<Call>),
-    Sent(Awaited),
-    Finished,
-}
-
 /// A call of a recipe; nothing is sent until it is awaited.
 #[must_use = "nothing is sent until this is awaited"]
 pub struct RecipeCall {
-    client: Client,
+    awaited: Awaited,
     about: String,
-    progress: Progress,
-    timeout: Duration,
-    handle: u64,
-    session: Option<SessionId>,
+    /// `None` after the first poll.
+    call: Option<Box<Call>>,
+    options: Options,
 }
 
 /// Cancels a call from another part of the program.
@@ -79,19 +74,19 @@ impl RecipeCall {
     /// cancelled: `OperationTimeout` with [`Retry::Safe`](crate::model::Retry) means that it was not answered and never
     /// will be.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = timeout;
+        self.options.timeout = timeout;
         self
     }
 
     /// Makes the call valid in this session only. It fails with `SessionExpired` if the client has another one by then.
     pub(crate) fn of(mut self, session: SessionId) -> Self {
-        self.session = Some(session);
+        self.options.session = Some(session);
         self
     }
 
     /// Returns a handle that cancels this call.
     pub fn canceller(&self) -> Canceller {
-        Canceller { client: self.client.clone(), handle: self.handle }
+        Canceller { client: self.awaited.client.clone(), handle: self.options.handle }
     }
 }
 
@@ -100,36 +95,20 @@ impl Future for RecipeCall {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<Called>> {
         let this = &mut *self;
-        loop {
-            match std::mem::replace(&mut this.progress, Progress::Finished) {
-                Progress::New(call) => {
-                    let op = Op::Write { seq: 0, write: Write::Call(*call) };
-                    match this.client.start_call(op, this.timeout, this.handle, this.session) {
-                        Ok(awaited) => this.progress = Progress::Sent(awaited),
-                        Err(error) => return Poll::Ready(Err(error)),
-                    }
-                }
-                Progress::Sent(mut awaited) => {
-                    let Poll::Ready(answered) = awaited.poll_unpin(context) else {
-                        this.progress = Progress::Sent(awaited);
-                        return Poll::Pending;
-                    };
-                    return Poll::Ready(result_of(answered).and_then(|done| match done.write()? {
-                        (Reply::Called(answer), zxid) => {
-                            called(answer, &this.about).map(|reply| Called { zxid, reply })
-                        }
-                        _ => Err(mismatch()),
-                    }));
-                }
-                Progress::Finished => return Poll::Pending,
-            }
+        if let Some(call) = this.call.take() {
+            this.awaited.start_write(Write::Call(*call), this.options, context.waker())?;
+            return Poll::Pending;
         }
+        Poll::Ready(match ready!(this.awaited.poll_done(context))?.write()? {
+            (Reply::Called(answer), zxid) => called(answer, &this.about).map(|reply| Called { zxid, reply }),
+            _ => Err(mismatch()),
+        })
     }
 }
 
 impl Drop for RecipeCall {
     fn drop(&mut self) {
-        if let Progress::Sent(_) = self.progress {
+        if self.awaited.is_under_way() {
             self.canceller().cancel();
         }
     }
@@ -170,8 +149,8 @@ impl std::future::IntoFuture for QueryCall {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             let about = format!("{}.{}", self.query.instance, self.query.method);
-            let awaited = self.client.start_read(Read::Query(self.query), self.consistency, self.timeout)?;
-            match result_of(awaited.await)?.read()? {
+            let call = ReadCall::new(&self.client, Read::Query(self.query), |answer, zxid| Some((answer, zxid)));
+            match call.consistency(self.consistency).timeout(self.timeout).await? {
                 (Answer::Queried(answer), zxid) => called(answer, &about).map(|reply| Called { zxid, reply }),
                 _ => Err(mismatch()),
             }
@@ -206,12 +185,13 @@ impl Client {
     pub fn call(&self, instance: &str, method: &str, args: impl Into<Bytes>) -> RecipeCall {
         let call = Call { instance: instance.into(), method: method.into(), args: args.into(), ..Call::default() };
         RecipeCall {
-            client: self.clone(),
+            awaited: Awaited::new(self.clone()),
             about: [instance, ".", method].concat(),
-            progress: Progress::New(Box::new(call)),
-            timeout: self.inner.operation_timeout,
-            handle: self.inner.calls.fetch_add(1, Ordering::Relaxed),
-            session: None,
+            call: Some(Box::new(call)),
+            options: Options {
+                handle: self.inner.calls.fetch_add(1, Ordering::Relaxed),
+                ..self.inner.operation_timeout.into()
+            },
         }
     }
 

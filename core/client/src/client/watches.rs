@@ -18,7 +18,6 @@ use std::{
 
 use futures::{Stream, future::BoxFuture};
 use quorate_model::{Code, WatchKind, WatchMode, Zxid};
-use tokio::sync::mpsc::UnboundedSender;
 
 use crate::{
     client::Client,
@@ -120,10 +119,9 @@ impl IntoFuture for Watching {
             request.path = client.inner.namespace.full(&path);
             let id = client.inner.watches.fetch_add(1, Ordering::Relaxed);
             let queue = Arc::new(Queue::new(request.from));
-            let commands = client.inner.commands.clone();
             let command = Command::Watch { id, request: Box::new(request), queue: queue.clone() };
-            commands.send(command).map_err(|_| Error::never(Code::ClientClosed, path.as_str(), ""))?;
-            let watch = Watch { queue, id, commands, _client: client };
+            client.send(command).map_err(|_| Error::never(Code::ClientClosed, path.as_str(), ""))?;
+            let watch = Watch { queue, id, client };
             let armed = std::future::poll_fn(|context| {
                 let mut inner = lock(&watch.queue.0);
                 if inner.established.is_some() || inner.over || !inner.items.is_empty() {
@@ -157,9 +155,8 @@ impl IntoFuture for Watching {
 pub struct Watch {
     queue: Arc<Queue>,
     id: u64,
-    commands: UnboundedSender<Command>,
     /// A watch keeps its client alive.
-    _client: Client,
+    client: Client,
 }
 
 impl Watch {
@@ -190,7 +187,7 @@ impl Watch {
         if inner.halted && !inner.resuming && roomy {
             inner.resuming = true;
             // An error means that the driver has ended, and with it all watches.
-            let _ = self.commands.send(Command::ResumeWatch(self.id));
+            let _ = self.client.send(Command::ResumeWatch(self.id));
         }
         Poll::Ready(Some(item))
     }
@@ -206,7 +203,7 @@ impl Stream for Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let _ = self.commands.send(Command::Unwatch(self.id));
+        let _ = self.client.send(Command::Unwatch(self.id));
     }
 }
 

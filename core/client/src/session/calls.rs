@@ -6,18 +6,20 @@
 
 use std::{collections::VecDeque, hint::black_box};
 
+use bytes::BytesMut;
 use quorate_model::{
-    Code, Reply, Retry, Write, Zxid,
+    Code, Reply, Retry, Zxid,
     limits::{SESSION_CALLS_MAX, SESSION_WINDOW},
 };
 use quorate_proto::{
     convert::{Body, Malformed, Refused, Replied},
-    v1,
+    direct::Answered,
 };
 
 use super::{
     Call, Session,
     parked::Withdrawing,
+    request::Request,
     types::{Done, Output, State},
 };
 use crate::types::error::Error;
@@ -85,10 +87,17 @@ impl<C> Default for Calls<C> {
     }
 }
 
+impl<C> Calls<C> {
+    /// Queues a call.
+    pub(super) fn add(&mut self, pending: Pending<C>) {
+        self.next_deadline = self.next_deadline.min(pending.deadline);
+        self.queue.push_back(pending);
+    }
+}
+
 /// One call: waiting for its turn, or in flight.
 pub(super) struct Pending<C> {
-    /// Boxed, because a call passes several queues.
-    pub(super) request: Box<v1::Request>,
+    pub(super) request: Request,
     /// `None` if no caller waits, but the number must still be answered.
     pub(super) call: Option<C>,
     pub(super) deadline: u64,
@@ -104,65 +113,28 @@ pub(super) struct Pending<C> {
     pub(super) withdrawn: bool,
 }
 
-impl<C> Pending<C> {
-    pub(super) fn is_write(&self) -> bool {
-        matches!(self.request.op, Some(v1::request::Op::Write(_)))
-    }
-
-    pub(super) fn is_close(&self) -> bool {
-        match &self.request.op {
-            Some(v1::request::Op::Write(write)) => matches!(write.write, Some(v1::write::Write::CloseSession(_))),
-            _ => false,
-        }
-    }
-
-    /// The number of the call that this write cancels.
-    pub(super) fn withdraws(&self) -> Option<u64> {
-        match &self.request.op {
-            Some(v1::request::Op::Write(write)) => match &write.write {
-                Some(v1::write::Write::Cancel(cancel)) => Some(cancel.seq),
-                _ => None,
-            },
-            _ => None,
-        }
-    }
-
-    /// The acknowledgements that it carries, or can carry.
-    pub(super) fn acks(&mut self) -> Option<&mut v1::Acks> {
-        match &mut self.request.op {
-            Some(v1::request::Op::Write(write)) => match &mut write.write {
-                Some(v1::write::Write::Call(call)) => Some(call.acks.get_or_insert_default()),
-                Some(v1::write::Write::Acknowledge(acks)) => Some(acks),
-                _ => None,
-            },
-            _ => None,
-        }
-    }
-}
-
 impl<C: Call> Session<C> {
-    /// Submits a call. Its result comes as an [`Output::Done`], now or later.
-    pub(crate) fn submit(&mut self, request: v1::Request, call: C, deadline: u64) {
+    /// As [`Session::submit_call`], without a handle.
+    #[cfg(test)]
+    pub(crate) fn submit(&mut self, request: impl Into<Request>, call: C, deadline: u64) {
         self.submit_call(request, call, deadline, 0);
     }
 
-    /// As [`Session::submit`]; [`Session::withdraw`] cancels it by `handle`, if that is not 0.
-    pub(crate) fn submit_call(&mut self, request: impl Into<Box<v1::Request>>, call: C, deadline: u64, handle: u64) {
+    /// Submits a call. Its result comes as an [`Output::Done`], now or later, or from [`Session::receive_frame`].
+    /// [`Session::withdraw`] cancels it by `handle`, if that is not 0.
+    pub(crate) fn submit_call(&mut self, request: impl Into<Request>, call: C, deadline: u64, handle: u64) {
         let pending = Pending { handle, ..pending(request, Some(call), deadline) };
         let error = match &self.end_reason {
-            Some(end_reason) => Some(end_reason.clone().map_about(|_| Some(about(&pending.request)))),
-            None if self.closing => Some(Error::never(Code::ClientClosed, about(&pending.request), "")),
-            None if self.config.sessionless && pending.is_write() => {
-                Some(Error::argument(about(&pending.request), "a client without a session only reads and watches"))
+            Some(end_reason) => Some(end_reason.clone().map_about(|_| Some(pending.request.about()))),
+            None if self.closing => Some(Error::never(Code::ClientClosed, pending.request.about(), "")),
+            None if self.config.sessionless && pending.request.is_write() => {
+                Some(Error::argument(pending.request.about(), "a client without a session only reads and watches"))
             }
             None => None,
         };
         match error {
             Some(error) => self.finish(pending.call, Err(error)),
-            None => {
-                self.calls.next_deadline = self.calls.next_deadline.min(deadline);
-                self.calls.queue.push_back(pending);
-            }
+            None => self.calls.add(pending),
         }
     }
 
@@ -174,32 +146,30 @@ impl<C: Call> Session<C> {
 
     pub(super) fn may_send(&self, next: &Pending<C>) -> bool {
         let slot = !self.calls.free.is_empty() || self.calls.slots.len() < IN_FLIGHT_MAX;
-        let window = !next.is_write() || self.calls.last_seq - self.calls.acked < SESSION_WINDOW as u64;
+        let window = !next.request.is_write() || self.calls.last_seq - self.calls.acked < SESSION_WINDOW as u64;
         slot && window && self.calls.refused_writes == 0
     }
 
-    /// Adds requests to a frame: first those to be sent again, then those that wait.
-    /// `add` returns the size of a request. Returns the number of requests.
-    pub(super) fn fill(&mut self, mut add: impl FnMut(&v1::Request) -> usize) -> usize {
-        let (mut count, mut size) = (0, 0);
-        let full = |count, size| count >= FRAME_MAX_REQUESTS || size >= FRAME_FULL_BYTES;
-        while !full(count, size)
+    /// Appends requests to a frame: first those to be sent again, then those that wait. Returns their number.
+    pub(super) fn fill(&mut self, out: &mut BytesMut) -> usize {
+        let (mut count, start) = (0, out.len());
+        let full = |count, size| count >= FRAME_MAX_REQUESTS || size - start >= FRAME_FULL_BYTES;
+        while !full(count, out.len())
             && let Some(xid) = self.calls.resend.pop_front()
         {
-            let zxid = self.last_zxid;
-            let Some(pending) = self.calls.slots[slot_of(xid)].as_mut().filter(|pending| pending.request.xid == xid)
+            let Some(pending) = self.calls.slots[slot_of(xid)].as_mut().filter(|pending| pending.request.xid() == xid)
             else {
                 continue;
             };
             pending.refused = None;
-            size += add(prepare_request(&mut pending.request, zxid));
+            pending.request.put(self.last_zxid, out);
             count += 1;
         }
         while self.calls.resend.is_empty()
-            && !full(count, size)
+            && !full(count, out.len())
             && let Some(next) = self.calls.queue.front()
         {
-            if next.call.as_ref().is_some_and(Call::is_abandoned) && !next.is_close() {
+            if next.call.as_ref().is_some_and(Call::is_abandoned) && !next.request.is_close() {
                 self.calls.queue.pop_front();
                 continue;
             }
@@ -212,43 +182,69 @@ impl<C: Call> Session<C> {
                 self.calls.slots.len() - 1
             });
             self.calls.xids += 1;
-            next.request.xid = (self.calls.xids << SLOT_BITS) | slot as u64;
-            if let Some(acks) = next.acks() {
+            if let Some(acks) = next.request.acks() {
                 acks.calls = self.parked.arrived.iter().copied().take(SESSION_CALLS_MAX).collect();
                 self.parked.arrived.retain(|seq| acks.calls.binary_search(seq).is_err());
                 (acks.notices_zxid, acks.notices_index) = (self.parked.noticed.0.0, self.parked.noticed.1);
                 self.parked.noticed_acked = self.parked.noticed;
                 self.parked.acking = false;
             }
-            if next.is_write() {
-                self.calls.last_seq += 1;
-                next.request.seq = self.calls.last_seq;
-            }
-            size += add(prepare_request(&mut next.request, self.last_zxid));
+            let is_write = next.request.is_write();
+            self.calls.last_seq += u64::from(is_write);
+            let xid = (self.calls.xids << SLOT_BITS) | slot as u64;
+            next.request.set_numbers(xid, if is_write { self.calls.last_seq } else { 0 });
+            next.request.put(self.last_zxid, out);
             count += 1;
             self.calls.slots[slot] = Some(next);
         }
         count
     }
 
-    /// Loads the calls of these replies into the processor's cache, which they have left while they waited. In this
-    /// short loop the loads overlap; [`Session::reply`] would wait for each in turn.
-    pub(super) fn prefetch(&self, replies: &[Replied]) {
-        for reply in replies {
-            if let Some(Some(Pending { request, call, .. })) = self.calls.slots.get(slot_of(reply.xid.0)) {
-                black_box((request.xid, request.op.is_some(), call.as_ref().is_some_and(Call::is_abandoned)));
+    /// Ends the calls of these replies, up to the first that is not a `get` or `set` with a caller. Returns their
+    /// callers.
+    pub(super) fn take_frequent(&mut self, replies: &[Answered]) -> Vec<C> {
+        // The calls have left the processor's cache while they waited. This short loop reads all parts of each, so that
+        // the loads overlap.
+        let is_frequent = |reply: &&Answered| match self.calls.slots.get(slot_of(reply.xid.0)) {
+            Some(Some(pending @ Pending { request: Request::Frequent(xid, _), call: Some(_), .. })) => {
+                black_box((pending.deadline, pending.withdrawn));
+                *xid == reply.xid
             }
+            _ => false,
+        };
+        let count = replies.iter().take_while(is_frequent).count();
+        let mut callers = Vec::with_capacity(count);
+        // The slot is empty if a frame has the same reply twice.
+        callers.extend(
+            replies[..count].iter().map_while(|reply| self.take_answered(slot_of(reply.xid.0), reply.zxid.0)?.call),
+        );
+        callers
+    }
+
+    /// Removes a call in flight that has its final reply.
+    #[inline(always)]
+    fn take_answered(&mut self, slot: usize, zxid: u64) -> Option<Pending<C>> {
+        self.advance_last_zxid(zxid);
+        self.connection.hosts.succeeded();
+        let pending = self.calls.slots[slot].take()?;
+        self.calls.free.push(slot);
+        if pending.request.is_write() {
+            self.calls.retry_round = 0;
+            let answered = self.calls.answered | 1 << (pending.request.seq() - self.calls.acked - 1);
+            self.calls.answered = answered.unbounded_shr(answered.trailing_ones());
+            self.calls.acked += u64::from(answered.trailing_ones());
         }
+        Some(pending)
     }
 
     pub(super) fn reply(&mut self, now: u64, xid: u64, zxid: u64, reply: Result<Replied, Malformed>) {
         let slot = slot_of(xid);
         // Nothing is found for a read that was given up, or that was answered before the connection was lost.
         let Some(pending) = self.calls.slots.get_mut(slot).and_then(Option::as_mut) else { return };
-        if pending.request.xid != xid {
+        if pending.request.xid() != xid {
             return;
         }
-        let is_write = pending.is_write();
+        let is_write = pending.request.is_write();
         let result = match reply {
             Ok(Replied { result: Ok(body), .. }) => Ok(Done { zxid: Zxid(zxid), body }),
             Ok(Replied { result: Err(Refused { refusal, detail }), .. }) => match refusal.code {
@@ -262,51 +258,40 @@ impl<C: Call> Session<C> {
                 // These conditions may last long, so the caller gets the error at once. But a cancellation waits,
                 // because otherwise a later grant would have no owner.
                 Code::DiskLow | Code::DigestSplit | Code::NotReadOnly
-                    if is_write && !pending.took_place && pending.withdraws().is_none() =>
+                    if is_write && !pending.took_place && pending.request.withdraws().is_none() =>
                 {
                     return self.give_up(now, slot, Error::not_done(refusal.code, "", detail));
                 }
                 code if code.retry() == Retry::Safe => return self.retry_later(now, slot, code),
                 // It was answered before, so the number is used.
                 code @ (Code::Stale | Code::ResultTooOld) => {
-                    Err(Error::refused(code.into(), about(&pending.request), detail))
+                    Err(Error::refused(code.into(), pending.request.about(), detail))
                 }
                 code if is_write && pending.took_place && zxid == 0 => {
-                    Err(Error::unknown(code, about(&pending.request), detail))
+                    Err(Error::unknown(code, pending.request.about(), detail))
                 }
                 code if pending.filler && zxid == 0 => return self.retry_later(now, slot, code),
                 _ if is_write && zxid == 0 => {
                     return self.give_up(now, slot, Error::refused(refusal, String::new(), detail));
                 }
                 code if code.retry() == Retry::Unknown && !is_write => {
-                    Err(Error::not_done(code, about(&pending.request), detail))
+                    Err(Error::not_done(code, pending.request.about(), detail))
                 }
                 code => {
-                    let detail = if detail.is_empty() { explanation(code, &pending.request).into() } else { detail };
-                    Err(Error::refused(refusal, about(&pending.request), detail))
+                    let detail = if detail.is_empty() { pending.request.explanation(code).into() } else { detail };
+                    Err(Error::refused(refusal, pending.request.about(), detail))
                 }
             },
-            Err(malformed) => Err(Error::unknown(malformed.code(), about(&pending.request), malformed.to_string())),
+            Err(malformed) => Err(Error::unknown(malformed.code(), pending.request.about(), malformed.to_string())),
         };
-        self.advance_last_zxid(zxid);
-        self.connection.hosts.succeeded();
-        let Some(pending) = self.calls.slots[slot].take() else { return };
-        self.calls.free.push(slot);
-        if is_write {
-            self.calls.retry_round = 0;
-            self.calls.answered |= 1 << (pending.request.seq - self.calls.acked - 1);
-            while self.calls.answered & 1 == 1 {
-                self.calls.answered >>= 1;
-                self.calls.acked += 1;
-            }
-        }
-        if let Some(seq) = pending.withdraws() {
+        let Some(pending) = self.take_answered(slot, zxid) else { return };
+        if let Some(seq) = pending.request.withdraws() {
             return self.handle_cancel_reply(seq, &result);
         }
         if let Ok(Done { body: Body::Write(Reply::Parked), .. }) = result {
             return self.park(pending);
         }
-        let closed = pending.is_close() && result.is_ok();
+        let closed = pending.request.is_close() && result.is_ok();
         self.finish(pending.call, result);
         if closed {
             self.end(State::Closed, Error::never(Code::ClientClosed, "", ""));
@@ -317,8 +302,8 @@ impl<C: Call> Session<C> {
     pub(super) fn retry_later(&mut self, now: u64, slot: usize, code: Code) {
         let Some(pending) = &mut self.calls.slots[slot] else { return };
         if pending.refused.replace(code).is_none() {
-            self.calls.refused.push(pending.request.xid);
-            self.calls.refused_writes += usize::from(pending.is_write());
+            self.calls.refused.push(pending.request.xid());
+            self.calls.refused_writes += usize::from(pending.request.is_write());
         }
         if self.calls.retry_at.is_none() {
             let wait = self.connection.hosts.jitter().backoff(self.calls.retry_round + 1);
@@ -329,17 +314,17 @@ impl<C: Call> Session<C> {
     /// Gives up a write in flight that certainly did not happen and never will; its number must still be used.
     pub(super) fn give_up(&mut self, now: u64, slot: usize, error: Error) {
         let Some(pending) = &mut self.calls.slots[slot] else { return };
-        let about = about(&pending.request);
+        let about = pending.request.about();
         let call = pending.call.take();
         pending.filler = true;
         pending.deadline = u64::MAX;
-        if let Some(acks) = pending.acks() {
+        if let Some(acks) = pending.request.acks() {
             self.parked.arrived.extend(acks.calls.iter());
             self.parked.noticed_acked = (Zxid(0), 0);
         }
         let code = error.code();
-        let withdraws = pending.withdraws();
-        pending.request.op = Some(v1::request::Op::Write(Write::Multi(Vec::new()).into()));
+        let withdraws = pending.request.withdraws();
+        pending.request.replace_by_filler();
         if let Some(seq) = withdraws {
             self.handle_cancel_reply(seq, &Err(error.clone()));
         }
@@ -365,10 +350,10 @@ impl<C: Call> Session<C> {
             }
         }
         self.calls.queue = waiting;
-        let closing = overdue.iter().any(Pending::is_close);
+        let closing = overdue.iter().any(|pending| pending.request.is_close());
         for pending in overdue {
-            let error = Error::not_done(Code::OperationTimeout, about(&pending.request), detail.clone());
-            let result = if pending.is_close() { Ok(closed()) } else { Err(error) };
+            let error = Error::not_done(Code::OperationTimeout, pending.request.about(), detail.clone());
+            let result = if pending.request.is_close() { Ok(closed()) } else { Err(error) };
             self.finish(pending.call, result);
         }
         let mut closing = closing;
@@ -378,9 +363,9 @@ impl<C: Call> Session<C> {
                 next = next.min(pending.deadline);
                 continue;
             }
-            let about = about(&pending.request);
-            match (pending.is_write(), pending.refused) {
-                _ if pending.is_close() => {
+            let about = pending.request.about();
+            match (pending.request.is_write(), pending.refused) {
+                _ if pending.request.is_close() => {
                     let call = pending.call.take();
                     closing = true;
                     self.finish(call, Ok(closed()));
@@ -425,12 +410,7 @@ impl<C: Call> Session<C> {
     }
 }
 
-/// Returns a request for a write that the session makes by itself.
-pub(super) fn own_write(write: Write) -> v1::Request {
-    v1::Request { op: Some(v1::request::Op::Write(write.into())), ..Default::default() }
-}
-
-pub(super) fn pending<C>(request: impl Into<Box<v1::Request>>, call: Option<C>, deadline: u64) -> Pending<C> {
+pub(super) fn pending<C>(request: impl Into<Request>, call: Option<C>, deadline: u64) -> Pending<C> {
     Pending {
         request: request.into(),
         call,
@@ -449,81 +429,4 @@ pub(super) fn slot_of(xid: u64) -> usize {
 
 pub(super) fn closed() -> Done {
     Done { zxid: Zxid(0), body: Body::Write(Reply::Closed) }
-}
-
-/// Returns a request as it is sent now: a local read must not show older state than this client has seen.
-pub(super) fn prepare_request(request: &mut v1::Request, last_zxid: Zxid) -> &v1::Request {
-    if request.local {
-        request.min_zxid = last_zxid.0;
-    }
-    request
-}
-
-/// What a code alone doesn't say about this request; empty where it says enough.
-fn explanation(code: Code, request: &v1::Request) -> &'static str {
-    use v1::write::Write as W;
-    let Some(v1::request::Op::Write(v1::Write { write: Some(write) })) = &request.op else { return "" };
-    match (code, write) {
-        (Code::NoNode, W::Create(_)) => "its parent doesn't exist; create that first",
-        (Code::BadArguments, W::Delete(_) | W::DeleteTree(_)) => {
-            "the root and the system's own znodes can't be deleted"
-        }
-        _ => "",
-    }
-}
-
-/// The path that a request is about; of several, the first.
-pub(crate) fn about(request: &v1::Request) -> String {
-    use v1::{read::Read as R, write::Write as W};
-    fn step(step: &v1::Step) -> &str {
-        use v1::step::Step as S;
-        match &step.step {
-            Some(S::Create(create) | S::CreateIfAbsent(create)) => &create.path,
-            Some(S::Delete(delete)) => &delete.path,
-            Some(S::DeleteIfUnchanged(delete)) => &delete.path,
-            Some(S::Set(set)) => &set.path,
-            Some(S::Check(check)) => &check.path,
-            Some(S::CheckAbsent(path)) => path,
-            Some(S::Guard(guard)) => &guard.path,
-            Some(S::RaiseCounter(raise)) => &raise.path,
-            None => "",
-        }
-    }
-    fn of_read(read: &v1::Read) -> &str {
-        match &read.read {
-            Some(
-                R::Get(path)
-                | R::Exists(path)
-                | R::GetAcl(path)
-                | R::Ephemerals(path)
-                | R::CountDescendants(path)
-                | R::Quota(path),
-            ) => path,
-            Some(R::Children(list)) => &list.path,
-            Some(R::Multi(multi)) => multi.reads.first().map_or("", of_read),
-            Some(R::Query(query)) => &query.instance,
-            Some(R::WhoAmI(_) | R::Sync(_)) | None => "",
-        }
-    }
-    let path = match &request.op {
-        Some(v1::request::Op::Write(write)) => match &write.write {
-            Some(W::Create(create)) => &create.path,
-            Some(W::Delete(delete)) => &delete.path,
-            Some(W::Set(set)) => &set.path,
-            Some(W::SetAcl(set)) => &set.path,
-            Some(W::Multi(multi)) => multi.steps.first().map_or("", step),
-            Some(W::Txn(txn)) => txn
-                .compare
-                .first()
-                .map(|compare| compare.path.as_str())
-                .or_else(|| txn.then.first().map(step))
-                .unwrap_or_default(),
-            Some(W::DeleteTree(delete)) => &delete.path,
-            Some(W::Call(call)) => return format!("{}.{}", call.instance, call.method),
-            Some(W::CloseSession(_) | W::Cancel(_) | W::Acknowledge(_)) | None => "",
-        },
-        Some(v1::request::Op::Read(read)) => of_read(read),
-        None => "",
-    };
-    path.to_owned()
 }

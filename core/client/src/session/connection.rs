@@ -235,9 +235,9 @@ impl<C: Call> Session<C> {
         for slot in 0..self.calls.slots.len() {
             let Some(pending) = &mut self.calls.slots[slot] else { continue };
             pending.refused = None;
-            pending.took_place = pending.is_write() && pending.request.seq <= welcome.last_seq;
-            if pending.is_write() || pending.call.as_ref().is_some_and(|call| !call.is_abandoned()) {
-                again.push(pending.request.xid);
+            pending.took_place = pending.request.is_write() && pending.request.seq() <= welcome.last_seq;
+            if pending.request.is_write() || pending.call.as_ref().is_some_and(|call| !call.is_abandoned()) {
+                again.push(pending.request.xid());
             } else {
                 self.calls.slots[slot] = None;
                 self.calls.free.push(slot);

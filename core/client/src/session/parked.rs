@@ -9,7 +9,7 @@ use quorate_proto::convert::{Body, Completed};
 
 use super::{
     Call, Session,
-    calls::{Pending, about, own_write, pending},
+    calls::{Pending, pending},
     types::{Done, Output},
 };
 use crate::types::error::Error;
@@ -63,7 +63,7 @@ impl<C: Call> Session<C> {
     pub(crate) fn withdraw(&mut self, handle: u64) {
         if let Some(at) = self.calls.queue.iter().position(|pending| pending.handle == handle) {
             if let Some(pending) = self.calls.queue.remove(at) {
-                let error = Error::not_done(Code::Cancelled, about(&pending.request), "");
+                let error = Error::not_done(Code::Cancelled, pending.request.about(), "");
                 self.finish(pending.call, Err(error));
             }
         } else if let Some(pending) = self.calls.slots.iter_mut().flatten().find(|pending| pending.handle == handle) {
@@ -81,7 +81,7 @@ impl<C: Call> Session<C> {
             self.calls.next_deadline = self.calls.next_deadline.min(deadline);
         }
         if parked.withdrawing.replace(why).is_none() {
-            self.calls.queue.push_back(pending(own_write(Write::Cancel { seq }), None, u64::MAX));
+            self.calls.queue.push_back(pending(Write::Cancel { seq }, None, u64::MAX));
         }
     }
 
@@ -92,7 +92,13 @@ impl<C: Call> Session<C> {
         if let Some(parked) = self.parked.calls.remove(&seq) {
             self.parked.arrived.insert(seq);
             self.finish(parked.call, Ok(Done { zxid, body: Body::Write(Reply::Called(answer)) }));
-        } else if self.calls.slots.iter().flatten().any(|pending| pending.is_write() && pending.request.seq == seq) {
+        } else if self
+            .calls
+            .slots
+            .iter()
+            .flatten()
+            .any(|pending| pending.request.is_write() && pending.request.seq() == seq)
+        {
             self.parked.early.insert(seq, (zxid, answer));
         } else {
             self.parked.arrived.insert(seq);
@@ -135,10 +141,10 @@ impl<C: Call> Session<C> {
     /// Handles the reply that a call is parked: its number is answered, its caller still waits.
     pub(super) fn park(&mut self, pending: Pending<C>) {
         let Pending { request, call, deadline, handle, withdrawn, .. } = pending;
-        let seq = request.seq;
+        let seq = request.seq();
         let unwanted = withdrawn || call.as_ref().is_none_or(Call::is_abandoned);
         self.calls.next_deadline = self.calls.next_deadline.min(deadline);
-        let parked = Parked { call, handle, about: about(&request), deadline, withdrawing: None };
+        let parked = Parked { call, handle, about: request.about(), deadline, withdrawing: None };
         self.parked.calls.insert(seq, parked);
         if let Some((zxid, answer)) = self.parked.early.remove(&seq) {
             self.complete(Completed { seq, zxid, answer });

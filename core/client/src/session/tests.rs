@@ -46,13 +46,12 @@ pub(super) fn machine(config: Config, now: u64) -> Session<Ticket> {
     Session::new(config, hosts, entropy, now)
 }
 
-pub(super) fn write(data: &'static str) -> v1::Request {
-    let write = Write::Set { path: "/w".into(), data: Some(Bytes::from_static(data.as_bytes())), version: -1 };
-    encode_request(Xid(0), Op::Write { seq: 0, write })
+pub(super) fn write(data: &'static str) -> Write {
+    Write::Set { path: "/w".into(), data: Some(Bytes::from_static(data.as_bytes())), version: -1 }
 }
 
-pub(super) fn read(local: bool) -> v1::Request {
-    encode_request(Xid(0), Op::Read { read: Read::Get("/w".into()), local, min_zxid: Zxid(0) })
+pub(super) fn read(local: bool) -> Op {
+    Op::Read { read: Read::Get("/w".into()), local, min_zxid: Zxid(0) }
 }
 
 fn welcome(last_seq: u64) -> v1::ServerFrame {
@@ -549,6 +548,43 @@ fn events_are_told_before_replies_of_the_same_frame() {
 }
 
 #[test]
+fn results_keep_the_order_of_their_frame_whatever_lies_between_them() {
+    for (between, expected) in [(0, "2 NoNode Never"), (1, "2 ok"), (2, "2 ok"), (3, "2 ok")] {
+        let mut session = up(0);
+        let other = Op::Read { read: Read::Exists("/w".into()), local: false, min_zxid: Zxid(0) };
+        session.submit(write("first"), ticket(1), u64::MAX);
+        session.submit(if between == 3 { other } else { read(false) }, ticket(2), u64::MAX);
+        session.submit(write("last"), ticket(3), u64::MAX);
+        let xids: Vec<u64> = session.frame(0).expect("frame").requests.iter().map(|request| request.xid).collect();
+        let node = reply(xids[1], 101, Ok(Body::Read(Answer::Node { data: None, stat: Stat::default() })));
+        let middle = match between {
+            0 => vec![reply(xids[1], 101, Err(Code::NoNode))],
+            1 => vec![done(xids[0], 101), node],
+            2 => vec![done(xids[2] + (1 << 20), 101), node],
+            _ => vec![node],
+        };
+        session.receive(1, replies([vec![done(xids[0], 101)], middle, vec![done(xids[2], 102)]].concat()));
+        assert_eq!(outputs(&mut session), ["1 ok", expected, "3 ok"], "case {between}");
+        session.submit(write("next"), ticket(4), u64::MAX);
+        assert_eq!((session.frame(1).expect("frame").acked, session.last_zxid()), (2, Zxid(102)));
+    }
+}
+
+#[test]
+fn a_whole_window_is_acknowledged_when_its_first_write_is_answered_last() {
+    let mut session = up(0);
+    for id in 0..=SESSION_WINDOW as u64 {
+        session.submit(write("x"), ticket(id), u64::MAX);
+    }
+    let sent = session.frame(0).expect("frame").requests;
+    session.receive(1, replies(sent.iter().rev().map(|request| done(request.xid, 101)).collect()));
+    let next = session.frame(1).expect("frame");
+    assert_eq!((next.acked, seqs(&next)), (128, vec![129]));
+    session.receive(2, replies(vec![done(next.requests[0].xid, 102)]));
+    assert_eq!(session.calls.acked, 129);
+}
+
+#[test]
 fn close_comes_after_everything_before_it() {
     let mut session = up(0);
     session.submit(write("x"), ticket(1), u64::MAX);
@@ -624,7 +660,7 @@ fn large_calls_are_spread_over_frames() {
     for id in 0..5 {
         let create = Create { path: "/big".into(), data: Some(data.clone()), acl: vec![], ..Create::default() };
         let write = Write::Create(Create { mode: CreateMode::Persistent, ..create });
-        session.submit(encode_request(Xid(0), Op::Write { seq: 0, write }), ticket(id), u64::MAX);
+        session.submit(write, ticket(id), u64::MAX);
     }
     let frames: Vec<usize> = std::iter::from_fn(|| session.frame(0)).map(|frame| frame.requests.len()).collect();
     assert_eq!(frames, [3, 2]);

@@ -75,6 +75,7 @@ pub(crate) struct Done {
 
 impl Done {
     /// The reply of a write.
+    #[inline]
     pub(crate) fn write(self) -> Result<(Reply, Zxid), Error> {
         match self.body {
             Body::Write(reply) => Ok((reply, self.zxid)),
@@ -83,6 +84,7 @@ impl Done {
     }
 
     /// The answer of a read.
+    #[inline]
     pub(crate) fn read(self) -> Result<(Answer, Zxid), Error> {
         match self.body {
             Body::Read(answer) => Ok((answer, self.zxid)),

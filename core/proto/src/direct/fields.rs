@@ -2,7 +2,7 @@
 //!
 //! Not here: which fields a message has.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 /// Returns the key of a field that is a number.
 pub(super) const fn number_key(field: u8) -> u8 {
@@ -27,7 +27,8 @@ pub(super) fn from_zigzag(number: u64) -> Option<i32> {
 }
 
 fn varint_size(number: u64) -> usize {
-    (number | 1).ilog2() as usize / 7 + 1
+    // The same as `ilog2 / 7 + 1`, without a division.
+    ((number | 1).ilog2() as usize * 9 + 73) / 64
 }
 
 /// Returns the size of a field with this number.
@@ -45,71 +46,80 @@ pub(super) fn data_size(data: Option<&[u8]>) -> usize {
     data.map_or(0, |data| field_size(if data.is_empty() { 0 } else { field_size(data.len()) }))
 }
 
-/// Encoded fields, on the stack. There is room for a stat with its key and length.
-pub(super) struct Fields {
-    bytes: [u8; 128],
-    end: usize,
+/// Writes fields into space of their exact size. The methods are always inlined, so that the position stays in a
+/// register.
+pub(super) struct Writer<'a> {
+    space: &'a mut [u8],
+    at: usize,
 }
 
-impl Fields {
-    pub(super) fn new() -> Self {
-        Self { bytes: [0; 128], end: 0 }
+impl<'a> Writer<'a> {
+    /// Appends a field whose content has this size, and returns the writer of that content.
+    #[inline(always)]
+    pub(super) fn append(key: u8, content: usize, out: &'a mut BytesMut) -> Self {
+        let at = out.len();
+        out.resize(at + field_size(content), 0);
+        let mut writer = Self { space: out, at };
+        writer.length(key, content);
+        writer
     }
 
-    #[inline]
+    #[inline(always)]
     fn put(&mut self, key: u8, mut number: u64) {
-        self.bytes[self.end] = key;
-        let mut at = self.end + 1;
+        self.byte(key);
         while number >= 0x80 {
-            self.bytes[at] = number as u8 | 0x80;
-            (at, number) = (at + 1, number >> 7);
+            self.byte(number as u8 | 0x80);
+            number >>= 7;
         }
-        self.bytes[at] = number as u8;
-        self.end = at + 1;
+        self.byte(number as u8);
+    }
+
+    #[inline(always)]
+    fn byte(&mut self, byte: u8) {
+        self.space[self.at] = byte;
+        self.at += 1;
     }
 
     /// Adds a number. Protobuf leaves out zeros.
+    #[inline(always)]
     pub(super) fn number(&mut self, key: u8, number: u64) {
         if number != 0 {
             self.put(key, number);
         }
     }
 
+    /// Begins a field whose content follows.
+    #[inline(always)]
     pub(super) fn length(&mut self, key: u8, length: usize) {
         self.put(key, length as u64);
     }
 
-    /// Adds everything of an optional `Data` that comes before its bytes.
-    pub(super) fn begin_data(&mut self, key: u8, data: Option<&[u8]>) {
+    #[inline(always)]
+    pub(super) fn bytes(&mut self, key: u8, bytes: &[u8]) {
+        self.length(key, bytes.len());
+        self.space[self.at..][..bytes.len()].copy_from_slice(bytes);
+        self.at += bytes.len();
+    }
+
+    /// Adds an optional `Data`.
+    #[inline(always)]
+    pub(super) fn data(&mut self, key: u8, data: Option<&[u8]>) {
         match data {
             None => {}
             Some([]) => self.length(key, 0),
             Some(data) => {
                 self.length(key, field_size(data.len()));
-                self.length(DATA_BYTES, data.len());
+                self.bytes(DATA_BYTES, data);
             }
         }
     }
-
-    /// Adds a message of less than 128 bytes. Its length takes one byte, which is set afterwards.
-    #[inline]
-    pub(super) fn short_message(&mut self, key: u8, add_fields: impl FnOnce(&mut Self)) {
-        self.length(key, 0);
-        let start = self.end;
-        add_fields(self);
-        self.bytes[start - 1] = (self.end - start) as u8;
-    }
-
-    pub(super) fn bytes(&self) -> &[u8] {
-        &self.bytes[..self.end]
-    }
 }
 
-/// Reads fields in the expected order. `None`: the bytes are something else. The methods are always inlined, so that the
-/// position stays in registers.
+/// Reads fields in the expected order. `None`: the bytes are something else. The methods are always inlined, so that
+/// the position stays in registers.
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
     pub(super) fn is_at(&self, key: u8) -> bool {
         self.0.first() == Some(&key)
     }
@@ -165,15 +175,19 @@ impl Reader<'_> {
         self.0.is_empty().then_some(())
     }
 
-    pub(super) fn into_text(self) -> Option<String> {
-        str::from_utf8(self.0).ok().map(str::to_owned)
+    pub(super) fn into_text(self) -> Option<&'a str> {
+        str::from_utf8(self.0).ok()
     }
 }
 
-/// Reads the items at the beginning of a frame, as long as they have this key and `read` accepts them. Returns them, and
-/// the rest of the frame.
+/// Reads the items at the beginning of a frame, as long as they have this key and `read` accepts them. Returns them,
+/// and the rest of the frame.
 #[inline]
-pub(super) fn read_first<T>(frame: &[u8], key: u8, read: impl Fn(Reader<'_>) -> Option<T>) -> (Vec<T>, &[u8]) {
+pub(super) fn read_first<'a, T>(
+    frame: &'a [u8],
+    key: u8,
+    read: impl Fn(Reader<'a>) -> Option<T>,
+) -> (Vec<T>, &'a [u8]) {
     let (mut items, mut rest, mut reader) = (Vec::new(), frame, Reader(frame));
     while let Some(item) = reader.field(key).and_then(&read) {
         if items.is_empty() {

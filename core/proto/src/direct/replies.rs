@@ -5,7 +5,7 @@ use prost::{DecodeError, Message};
 use quorate_model::{Answer, Reply, SessionId, Stat, Xid, Zxid};
 
 use super::fields::{
-    Fields, Reader, data_size, field_size, from_zigzag, length_key, number_key, number_size, read_first, to_zigzag,
+    Reader, Writer, data_size, field_size, from_zigzag, length_key, number_key, number_size, read_first, to_zigzag,
 };
 use crate::{
     convert::{Body, Replied},
@@ -42,34 +42,25 @@ pub fn put_reply(Xid(xid): Xid, Zxid(zxid): Zxid, content: Frequent<'_>, out: &m
         Frequent::Node(data, stat) => (NODE_STAT, stat, data),
         Frequent::Set(stat) => (WRITE_REPLY_SET, stat, None),
     };
-    let mut tail = Fields::new();
-    tail.short_message(stat_key, |fields| {
-        for (field, number) in (1..).zip(stat_numbers(stat)) {
-            fields.number(number_key(field), number);
-        }
-    });
-    let inner_size = data_size(data) + tail.bytes().len();
-
-    let mut head = Fields::new();
-    let mut begin_reply = |key: u8, body: usize| {
-        head.length(FRAME_REPLIES, number_size(xid) + number_size(zxid) + field_size(body));
-        head.number(REPLY_XID, xid);
-        head.number(REPLY_ZXID, zxid);
-        head.length(key, body);
+    let numbers = stat_numbers(stat);
+    let stat_size = numbers.into_iter().map(number_size).sum();
+    let inner_size = data_size(data) + field_size(stat_size);
+    let (body_key, body_size) = match content {
+        Frequent::Set(_) => (REPLY_WRITE, inner_size),
+        Frequent::Node(..) => (REPLY_READ, field_size(inner_size)),
     };
-    match content {
-        Frequent::Set(_) => begin_reply(REPLY_WRITE, inner_size),
-        Frequent::Node(..) => {
-            begin_reply(REPLY_READ, field_size(inner_size));
-            head.length(ANSWER_NODE, inner_size);
-            head.begin_data(NODE_DATA, data);
-        }
+    let mut reply = Writer::append(FRAME_REPLIES, number_size(xid) + number_size(zxid) + field_size(body_size), out);
+    reply.number(REPLY_XID, xid);
+    reply.number(REPLY_ZXID, zxid);
+    reply.length(body_key, body_size);
+    if let Frequent::Node(..) = content {
+        reply.length(ANSWER_NODE, inner_size);
+        reply.data(NODE_DATA, data);
     }
-    out.extend_from_slice(head.bytes());
-    if let Some(data @ [_, ..]) = data {
-        out.extend_from_slice(data);
+    reply.length(stat_key, stat_size);
+    for (field, number) in (1..).zip(numbers) {
+        reply.number(number_key(field), number);
     }
-    out.extend_from_slice(tail.bytes());
 }
 
 fn stat_numbers(stat: &Stat) -> [u64; STAT_FIELDS] {
@@ -91,19 +82,30 @@ fn stat_numbers(stat: &Stat) -> [u64; STAT_FIELDS] {
     [czxid.0, mzxid.0, pzxid.0, ctime, mtime, version, cversion, aversion, owner, length, children]
 }
 
+/// A frequent reply. It is never a refusal.
+#[derive(Debug, PartialEq)]
+pub struct Answered {
+    /// As in [`Replied`].
+    pub xid: Xid,
+    /// As in [`Replied`].
+    pub zxid: Zxid,
+    /// The result of the `get` or `set`.
+    pub body: Body,
+}
+
+impl From<Answered> for Replied {
+    fn from(Answered { xid, zxid, body }: Answered) -> Self {
+        Self { xid, zxid, result: Ok(body) }
+    }
+}
+
 /// A decoded `ServerFrame`.
 #[derive(Debug, Default, PartialEq)]
 pub struct Received {
     /// The frequent replies at the beginning of the frame.
-    pub first_replies: Vec<Replied>,
+    pub first_replies: Vec<Answered>,
     /// Everything else, including later replies.
     pub rest: v1::ServerFrame,
-}
-
-impl From<v1::ServerFrame> for Received {
-    fn from(rest: v1::ServerFrame) -> Self {
-        Self { first_replies: Vec::new(), rest }
-    }
 }
 
 impl Decode for Received {
@@ -114,7 +116,7 @@ impl Decode for Received {
 }
 
 #[inline]
-fn read_reply(mut reply: Reader<'_>) -> Option<Replied> {
+fn read_reply(mut reply: Reader<'_>) -> Option<Answered> {
     let (xid, zxid) = (Xid(reply.number(REPLY_XID)?), Zxid(reply.number(REPLY_ZXID)?));
     let body = if reply.is_at(REPLY_WRITE) {
         Body::Write(Reply::Set { stat: read_stat(reply.last_field(REPLY_WRITE)?.last_field(WRITE_REPLY_SET)?)? })
@@ -123,7 +125,7 @@ fn read_reply(mut reply: Reader<'_>) -> Option<Replied> {
         let data = node.data(NODE_DATA)?;
         Body::Read(Answer::Node { data, stat: read_stat(node.last_field(NODE_STAT)?)? })
     };
-    Some(Replied { xid, zxid, result: Ok(body) })
+    Some(Answered { xid, zxid, body })
 }
 
 #[inline(always)]

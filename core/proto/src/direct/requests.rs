@@ -5,9 +5,9 @@ use prost::{DecodeError, Message};
 use quorate_model::{Read, Write, Xid, Zxid};
 
 use super::fields::{
-    Fields, Reader, data_size, field_size, from_zigzag, length_key, number_key, number_size, read_first, to_zigzag,
+    Reader, Writer, data_size, field_size, from_zigzag, length_key, number_key, number_size, read_first, to_zigzag,
 };
-use crate::{convert::Op, frame::Decode, v1};
+use crate::{convert::Op, v1};
 
 // The fields in session.proto, named after their messages.
 const FRAME_REQUESTS: u8 = length_key(2);
@@ -23,139 +23,138 @@ const SET_PATH: u8 = length_key(1);
 const SET_DATA: u8 = length_key(2);
 const SET_VERSION: u8 = number_key(3);
 
-/// The operation of a request that is encoded here.
-#[derive(Clone, Copy)]
-enum Parts<'a> {
-    Get(&'a str),
-    Set { path: &'a str, data: Option<&'a [u8]>, version: u64 },
+/// The operation of a frequent request. It is much smaller than an [`Op`] or a `v1::Request`. `P` is the type of its
+/// path: a node borrows it from the frame.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FrequentOp<P = String> {
+    /// [`Read::Get`].
+    Get {
+        /// The znode.
+        path: P,
+        /// As in [`Op::Read`].
+        local: bool,
+        /// As in [`Op::Read`].
+        min_zxid: Zxid,
+    },
+    /// [`Write::Set`].
+    Set {
+        /// As in [`Op::Write`].
+        seq: u64,
+        /// The znode.
+        path: P,
+        /// Its new data.
+        data: Option<Bytes>,
+        /// The expected version; -1 for any.
+        version: i32,
+    },
 }
 
-impl<'a> Parts<'a> {
-    fn of(request: &'a v1::Request) -> Option<Self> {
-        match request.op.as_ref().filter(|_| request.trace.is_empty())? {
-            v1::request::Op::Read(v1::Read { read: Some(v1::read::Read::Get(path)) }) => Some(Self::Get(path)),
-            v1::request::Op::Write(v1::Write {
-                write: Some(v1::write::Write::Set(v1::Set { path, data, version })),
-            }) if !path.is_empty() => {
-                Some(Self::Set { path, data: data.as_ref().map(|data| &data.bytes[..]), version: to_zigzag(*version) })
-            }
-            _ => None,
-        }
-    }
-
-    /// Returns the size of the content of `Read.get` or `Write.set`.
-    fn size(self) -> usize {
+impl FrequentOp {
+    /// Appends the request to an encoded `ClientFrame`.
+    pub fn put_request(&self, Xid(xid): Xid, out: &mut BytesMut) {
         match self {
-            Self::Get(path) => path.len(),
-            Self::Set { path, data, version } => field_size(path.len()) + data_size(data) + number_size(version),
+            Self::Get { path, local, min_zxid } => {
+                let (local, read_size) = (u64::from(*local), field_size(path.len()));
+                let size = number_size(xid) + field_size(read_size) + number_size(local) + number_size(min_zxid.0);
+                let mut request = Writer::append(FRAME_REQUESTS, size, out);
+                request.number(REQUEST_XID, xid);
+                request.length(REQUEST_READ, read_size);
+                request.bytes(READ_GET, path.as_bytes());
+                request.number(REQUEST_LOCAL, local);
+                request.number(REQUEST_MIN_ZXID, min_zxid.0);
+            }
+            Self::Set { seq, path, data, version } => {
+                let (data, version) = (data.as_deref(), to_zigzag(*version));
+                let path_size = if path.is_empty() { 0 } else { field_size(path.len()) };
+                let set_size = path_size + data_size(data) + number_size(version);
+                let size = number_size(xid) + number_size(*seq) + field_size(field_size(set_size));
+                let mut request = Writer::append(FRAME_REQUESTS, size, out);
+                request.number(REQUEST_XID, xid);
+                request.number(REQUEST_SEQ, *seq);
+                request.length(REQUEST_WRITE, field_size(set_size));
+                request.length(WRITE_SET, set_size);
+                if path_size > 0 {
+                    request.bytes(SET_PATH, path.as_bytes());
+                }
+                request.data(SET_DATA, data);
+                request.number(SET_VERSION, version);
+            }
         }
     }
 }
 
-/// Returns the size of a request whose operation has a content of this size.
-fn size_with(request: &v1::Request, content: usize) -> usize {
-    let numbers = [request.xid, request.seq, request.local.into(), request.min_zxid];
-    numbers.into_iter().map(number_size).sum::<usize>() + field_size(field_size(content))
+impl TryFrom<Op> for FrequentOp {
+    /// An operation that is not frequent.
+    type Error = Op;
+
+    #[inline]
+    fn try_from(op: Op) -> Result<Self, Op> {
+        match op {
+            Op::Read { read: Read::Get(path), local, min_zxid } => Ok(Self::Get { path, local, min_zxid }),
+            Op::Write { seq, write: Write::Set { path, data, version } } => Ok(Self::Set { seq, path, data, version }),
+            other => Err(other),
+        }
+    }
 }
 
-/// Returns the size of an encoded request.
-pub fn request_size(request: &v1::Request) -> usize {
-    Parts::of(request).map_or_else(|| request.encoded_len(), |parts| size_with(request, parts.size()))
+impl From<FrequentOp<&str>> for Op {
+    #[inline]
+    fn from(op: FrequentOp<&str>) -> Self {
+        match op {
+            FrequentOp::Get { path, local, min_zxid } => Self::Read { read: Read::Get(path.into()), local, min_zxid },
+            FrequentOp::Set { seq, path, data, version } => {
+                Self::Write { seq, write: Write::Set { path: path.into(), data, version } }
+            }
+        }
+    }
 }
 
 /// Appends any request to an encoded `ClientFrame`, so that the request need not be copied into a frame first.
 pub fn put_request(request: &v1::Request, out: &mut BytesMut) {
-    let Some(parts) = Parts::of(request) else {
-        let at = out.len();
-        out.resize(at + field_size(request.encoded_len()), FRAME_REQUESTS);
-        // A slice takes single bytes faster than a buffer that could grow.
-        return request.encode_length_delimited(&mut &mut out[at + 1..]).expect("room was made for it");
-    };
-    let (content, mut head, mut tail) = (parts.size(), Fields::new(), Fields::new());
-    head.length(FRAME_REQUESTS, size_with(request, content));
-    head.number(REQUEST_XID, request.xid);
-    head.number(REQUEST_SEQ, request.seq);
-    match parts {
-        Parts::Get(path) => {
-            head.length(REQUEST_READ, field_size(content));
-            head.length(READ_GET, content);
-            out.extend_from_slice(head.bytes());
-            out.extend_from_slice(path.as_bytes());
-        }
-        Parts::Set { path, data, version } => {
-            head.length(REQUEST_WRITE, field_size(content));
-            head.length(WRITE_SET, content);
-            head.length(SET_PATH, path.len());
-            let mut before_data = Fields::new();
-            before_data.begin_data(SET_DATA, data);
-            for part in [head.bytes(), path.as_bytes(), before_data.bytes(), data.unwrap_or_default()] {
-                out.extend_from_slice(part);
-            }
-            tail.number(SET_VERSION, version);
-        }
-    }
-    tail.number(REQUEST_LOCAL, request.local.into());
-    tail.number(REQUEST_MIN_ZXID, request.min_zxid);
-    out.extend_from_slice(tail.bytes());
-}
-
-/// The operation of a frequent request. It is smaller than an [`Op`], so a list of them is cheaper.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FrequentOp(Operation);
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Operation {
-    Get { path: String, local: bool, min_zxid: Zxid },
-    Set { seq: u64, path: String, data: Option<Bytes>, version: i32 },
-}
-
-impl From<FrequentOp> for Op {
-    #[inline]
-    fn from(FrequentOp(operation): FrequentOp) -> Self {
-        match operation {
-            Operation::Get { path, local, min_zxid } => Self::Read { read: Read::Get(path), local, min_zxid },
-            Operation::Set { seq, path, data, version } => {
-                Self::Write { seq, write: Write::Set { path, data, version } }
-            }
-        }
-    }
+    let at = out.len();
+    out.resize(at + field_size(request.encoded_len()), FRAME_REQUESTS);
+    // A slice takes single bytes faster than a buffer that could grow.
+    request.encode_length_delimited(&mut &mut out[at + 1..]).expect("room was made for it");
 }
 
 /// A decoded `ClientFrame`.
 #[derive(Debug, Default, PartialEq)]
-pub struct Requested {
+pub struct Requested<'a> {
     /// The frequent requests at the beginning of the frame.
-    pub first_requests: Vec<(Xid, FrequentOp)>,
+    pub first_requests: Vec<(Xid, FrequentOp<&'a str>)>,
     /// Everything else, including later requests.
     pub rest: v1::ClientFrame,
 }
 
-impl From<v1::ClientFrame> for Requested {
+impl From<v1::ClientFrame> for Requested<'_> {
     fn from(rest: v1::ClientFrame) -> Self {
         Self { first_requests: Vec::new(), rest }
     }
 }
 
-impl Decode for Requested {
-    fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
+impl<'a> Requested<'a> {
+    /// Decodes the message in a frame.
+    ///
+    /// Errors: the bytes are no `ClientFrame`.
+    pub fn from_bytes(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let (first_requests, rest) = read_first(bytes, FRAME_REQUESTS, read_request);
         Ok(Self { first_requests, rest: v1::ClientFrame::decode(rest)? })
     }
 }
 
 #[inline]
-fn read_request(mut request: Reader<'_>) -> Option<(Xid, FrequentOp)> {
+fn read_request(mut request: Reader<'_>) -> Option<(Xid, FrequentOp<&str>)> {
     let (xid, seq) = (Xid(request.number(REQUEST_XID)?), request.number(REQUEST_SEQ)?);
-    let operation = if seq == 0 {
+    let op = if seq == 0 {
         let path = request.field(REQUEST_READ)?.last_field(READ_GET)?;
         let (local, min_zxid) = (request.number(REQUEST_LOCAL)? != 0, Zxid(request.number(REQUEST_MIN_ZXID)?));
         request.end()?;
-        Operation::Get { path: path.into_text()?, local, min_zxid }
+        FrequentOp::Get { path: path.into_text()?, local, min_zxid }
     } else {
         let mut set = request.last_field(REQUEST_WRITE)?.last_field(WRITE_SET)?;
         let (path, data, version) = (set.field(SET_PATH)?, set.data(SET_DATA)?, from_zigzag(set.number(SET_VERSION)?)?);
         set.end()?;
-        Operation::Set { seq, path: path.into_text()?, data, version }
+        FrequentOp::Set { seq, path: path.into_text()?, data, version }
     };
-    Some((xid, FrequentOp(operation)))
+    Some((xid, op))
 }

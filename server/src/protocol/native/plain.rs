@@ -23,7 +23,7 @@ use quorate_model::{Code, limits};
 use quorate_proto::{
     CLIENT_FRAME_MAX_BYTES, HELLO_MAX_BYTES,
     direct::Requested,
-    frame::{self, Frames},
+    frame::{self, Frames, WholeFrame},
     v1,
 };
 use quorate_seam::{Stream, linger};
@@ -32,7 +32,7 @@ use tokio::{
     task::JoinSet,
     time::{Instant, Sleep, sleep_until, timeout},
 };
-use tokio_util::codec::{Decoder, Framed};
+use tokio_util::codec::Framed;
 
 use super::{Native, Outgoing, hello};
 use crate::{
@@ -123,7 +123,7 @@ struct Driver<'a> {
     native: Native,
     /// `None` if the connection was refused: then the client only gets the reason.
     connection: Option<RegisteredConnection>,
-    codec: Frames<Requested>,
+    codec: Frames<v1::ClientFrame>,
     /// Data that have arrived and are not a complete frame yet.
     input: BytesMut,
     /// When the incomplete frame began; `None` if there is none.
@@ -164,9 +164,9 @@ impl Driver<'_> {
     }
 
     /// Returns the next frame; `None`: the client has disconnected.
-    fn next(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<Requested>>> {
+    fn next(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<WholeFrame>>> {
         loop {
-            if let Some(frame) = self.codec.decode(&mut self.input).transpose() {
+            if let Some(frame) = self.codec.whole_frame(&self.input).transpose() {
                 (self.frame_started, self.partial) = (None, None);
                 return Poll::Ready(Some(frame));
             }
@@ -230,7 +230,12 @@ impl Driver<'_> {
                 Poll::Ready(None) => return Err(()),
                 Poll::Ready(Some(Ok(frame))) => {
                     self.frames = self.frames.saturating_add(1);
-                    if let Err(trouble) = self.native.handle_frame(&connection, frame) {
+                    let handled = match Requested::from_bytes(frame.message(&self.input)) {
+                        Ok(requested) => self.native.handle_frame(&connection, requested),
+                        Err(error) => Err(Trouble::new(Code::MarshallingError, format!("frame refused: {error}"))),
+                    };
+                    frame.remove(&mut self.input);
+                    if let Err(trouble) = handled {
                         connection.outbox.close(trouble.code, trouble.detail);
                         self.stop_reading();
                     }

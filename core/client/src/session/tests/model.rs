@@ -213,7 +213,7 @@ impl World {
                 call.abandoned.set(true);
                 self.abandoned.insert(id);
             }
-            self.client.submit(encode_request(Xid(0), Op::Write { seq: 0, write }), call, deadline);
+            self.client.submit(write, call, deadline);
         }
     }
 

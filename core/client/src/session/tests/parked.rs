@@ -4,14 +4,14 @@ use super::*;
 
 // ---- calls of recipes
 
-fn call(args: &'static str) -> v1::Request {
+fn call(args: &'static str) -> Write {
     let call = quorate_model::Call {
         instance: "lock".into(),
         method: "acquire".into(),
         args: Bytes::from_static(args.as_bytes()),
         ..Default::default()
     };
-    encode_request(Xid(0), Op::Write { seq: 0, write: Write::Call(call) })
+    Write::Call(call)
 }
 
 fn parked(xid: u64, zxid: u64) -> v1::Reply {
