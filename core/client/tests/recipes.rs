@@ -417,7 +417,8 @@ async fn nothing_is_acquired_by_another_session_than_the_guards() {
     let clock = Arc::new(Sleeper { now: AtomicU64::new(1), asleep: Mutex::default() });
     let client = Client::builder().clock(clock.clone()).reopen().connect(&address).await.expect("it answers");
     *clock.asleep.lock().expect("whole") = Some((thread::current().id(), fake, client.clone()));
-    let error = client.lock("a").acquire().await.expect_err("the session is over");
+    // For a lease, the clock is read after the session is chosen and before the call is sent.
+    let error = client.semaphore("a").try_lease(Duration::from_secs(60)).await.expect_err("the session is over");
     assert_eq!(error.code(), Code::SessionExpired);
     assert!(methods(&calls).is_empty());
     assert!(!client.lock("a").acquire().await.expect("granted").is_lost());
