@@ -122,7 +122,8 @@ impl Builder {
         self
     }
 
-    /// How long a call may take if it sets no timeout of its own: 30 s by default.
+    /// How long a call may take if it sets no timeout of its own: 30 s by default. Every timeout starts when the
+    /// client's task receives the call, which is at once unless the runtime is blocked.
     pub fn operation_timeout(mut self, timeout: Duration) -> Self {
         self.operation_timeout = timeout;
         self

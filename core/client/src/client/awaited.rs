@@ -27,7 +27,7 @@ pub(crate) struct Awaited {
     key: Option<CallerKey>,
 }
 
-/// How a request is made.
+/// The options of a request.
 #[derive(Clone, Copy)]
 pub(crate) struct Options {
     pub(crate) timeout: Duration,
@@ -53,7 +53,7 @@ impl Awaited {
         self.key.is_some()
     }
 
-    /// Sends a write as it is, without applying the namespace. Its result wakes `waker`, or that of a later poll.
+    /// Sends a write as it is, without applying the namespace. The result wakes `waker`, unless a poll replaces it.
     ///
     /// Errors: `TooLarge` beyond the limits. They apply to what the cluster receives, because a node closes the
     /// connection of a client that sends more.
@@ -143,8 +143,7 @@ fn check_size(request: &Request) -> Result<(), String> {
     }
 }
 
-/// Returns the error for a command that the client's task can't take. It ends before its handles only if its runtime
-/// ends.
+/// Returns the error for a command that is sent after the client's runtime has ended.
 pub(super) fn task_ended() -> Error {
     Error::never(Code::ClientClosed, "", "its runtime has ended")
 }

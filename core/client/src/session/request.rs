@@ -1,4 +1,4 @@
-//! [`Request`]: what a call asks of the cluster, kept until it is answered.
+//! [`Request`]: the request of a call. It is kept until it is answered, so that it can be sent again.
 //!
 //! A `get` or a `set` needs no allocation of its own here. Not here: when a request is sent (`calls.rs`).
 
@@ -15,7 +15,7 @@ use crate::types::trace::TraceParent;
 /// A request, before or after it was sent.
 pub(crate) enum Request {
     Frequent(Xid, FrequentOp),
-    /// Boxed, because it is large, and passes several queues.
+    /// Boxed, because it is large, and is moved through several queues.
     Other(Box<v1::Request>),
 }
 

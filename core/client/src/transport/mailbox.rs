@@ -4,9 +4,10 @@
 //! table, so a call needs no channel of its own. A call's slot is freed when both its caller and the task are done with
 //! it.
 //!
-//! Commands, results and wakers are dropped, and wakers woken, only outside the lock, because each of these can run a
-//! program's code that uses the client again. Functions that a call passes are inlined, so that its values aren't
-//! copied.
+//! No value is dropped and no task is woken while the lock is held, because either can run code that uses the client
+//! again. The functions on the path of a call are inlined to avoid copying its values.
+//!
+//! Not here: the meaning of commands and results (`transport.rs`).
 
 use std::{
     mem::{self, ManuallyDrop},
@@ -108,8 +109,8 @@ impl<C, R> HandleEnd<C, R> {
         Some(key)
     }
 
-    /// Returns the result of a call, and then removes its key; `None` if the task has ended without a result. Without a
-    /// key it stays pending.
+    /// Returns the result of a call and clears `key`. The result is `None` if the task has dropped the call. Stays
+    /// pending if `key` is `None`.
     #[inline(always)]
     pub(crate) fn poll_result(&self, key: &mut Option<CallerKey>, context: &Context<'_>) -> Poll<Option<R>> {
         let Some(CallerKey(index)) = *key else { return Poll::Pending };

@@ -135,7 +135,7 @@ impl From<v1::ClientFrame> for Requested<'_> {
 impl<'a> Requested<'a> {
     /// Decodes the message in a frame.
     ///
-    /// Errors: the bytes are no `ClientFrame`.
+    /// Errors: the bytes are not a valid `ClientFrame`.
     pub fn from_bytes(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let (first_requests, rest) = read_first(bytes, FRAME_REQUESTS, read_request);
         Ok(Self { first_requests, rest: v1::ClientFrame::decode(rest)? })

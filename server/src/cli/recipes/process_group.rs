@@ -3,6 +3,8 @@
 //! The kernel can say whether a group has members, but it counts zombies, too. These are processes that have exited,
 //! but whose parent hasn't waited for them. They can stay in containers whose first process isn't an init. `/proc`
 //! shows the difference. If it isn't mounted, a group with members counts as running.
+//!
+//! If the group is unknown, [`kill_with_environment`] finds the processes by an environment variable.
 
 use std::{
     collections::HashSet,
