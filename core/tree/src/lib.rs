@@ -71,8 +71,8 @@ pub mod recipe;
 pub use types::mutants;
 pub use {
     state::{
-        FEATURE_LEVEL_FIFTH, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_FOURTH, FEATURE_LEVEL_LATEST, FEATURE_LEVEL_SECOND,
-        FEATURE_LEVEL_THIRD, State, StateStats, query::View, snapshot,
+        FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_FIFTH, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_FOURTH,
+        FEATURE_LEVEL_LATEST, FEATURE_LEVEL_SECOND, FEATURE_LEVEL_THIRD, State, StateStats, query::View, snapshot,
     },
     types::{
         access::AccessOrder,

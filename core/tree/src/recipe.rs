@@ -20,7 +20,7 @@ pub use crate::{
     },
     state::calls::InstanceInfo,
     types::{
-        effects::{CallerView, Child, Effect, Lifetime, Node, OverLimit, ParkedCall, TimerError, TreeError},
+        effects::{CallerView, Child, Effect, Lifetime, Node, OverLimit, ParkedCall, Remaining, TimerError, TreeError},
         recipe::{
             CURSOR_MAX_BYTES, CloseReason, Descriptor, Done, ENTRY_FUEL, ENTRY_RUNS, EPOCH_FIRST, Export, FAULTS_MAX,
             HOOK_PORTION, Interest, LostCall, LostReason, MIGRATION_MAX_BYTES, MIGRATION_STEPS_MAX,

@@ -153,7 +153,7 @@ pub mod events {
 
 /// Information about the current call from its log entry.
 pub mod context {
-    use crate::{host, Caller, Failure, SessionId, Zxid};
+    use crate::{host, Caller, Failure, Remaining, SessionId, Zxid};
 
     /// Returns the replicated time of this entry in ms. It never goes back, and isn't the time of day.
     #[must_use]
@@ -203,6 +203,18 @@ pub mod context {
     #[must_use]
     pub fn random() -> u64 {
         host::random()
+    }
+
+    /// Returns what this run may still do. A recipe that asks needs a cluster with feature level 6.
+    #[must_use]
+    pub fn remaining() -> Remaining {
+        host::remaining()
+    }
+
+    /// Returns the fuel of [`remaining`]. A run begins with 2,000,000.
+    #[must_use]
+    pub fn fuel_left() -> u64 {
+        host::remaining().fuel
     }
 
     /// Writes a line to the log of this node, for its operator. Levels: 0 error, 1 warning, 2 info, 3 debug.

@@ -5,8 +5,8 @@
 use std::cell::RefCell;
 
 use crate::{
-    testing::World, CallId, Caller, Child, Failure, Lifetime, Node, Parked, SessionId, Stat, TimerError, TreeError,
-    Zxid,
+    testing::World, CallId, Caller, Child, Failure, Lifetime, Node, Parked, Remaining, SessionId, Stat, TimerError,
+    TreeError, Zxid,
 };
 
 thread_local! {
@@ -119,6 +119,10 @@ pub(crate) fn session_alive(session: SessionId) -> bool {
 
 pub(crate) fn random() -> u64 {
     ask(World::random)
+}
+
+pub(crate) fn remaining() -> Remaining {
+    ask(|world| world.cost.remaining())
 }
 
 pub(crate) fn log(level: u8, text: &str) {

@@ -373,3 +373,16 @@ pub struct Descriptor {
     /// The sessions whose end is reported to the recipe. With `None`, it isn't notified of any.
     pub session_closed: Option<Interest>,
 }
+
+/// What a run may still do before the host stops it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Remaining {
+    /// Fuel: about one unit for each instruction.
+    pub fuel: u64,
+    /// Znodes that may be created, written or deleted.
+    pub writes: u32,
+    /// Events that may be sent.
+    pub events: u32,
+    /// Parked calls that may be answered.
+    pub completions: u32,
+}

@@ -7,11 +7,11 @@ use std::marker::PhantomData;
 use crate::{
     bindings::{
         exports::quorate::recipe::handler,
-        quorate::recipe::{calls, context, events, timers, tree, types},
+        quorate::recipe::{budget, calls, context, events, timers, tree, types},
     },
     dispatch::{self, Encoded},
     CallId, Caller, Child, CloseReason, Closed, Failure, FailureCode, Interest, Lifetime, LostCall, LostReason, Node,
-    Parked, Progress, Recipe, SessionId, Stat, TimerError, TreeError, Zxid,
+    Parked, Progress, Recipe, Remaining, SessionId, Stat, TimerError, TreeError, Zxid,
 };
 
 fn stat(from: types::Stat) -> Stat {
@@ -173,6 +173,11 @@ pub(crate) fn session_alive(session: SessionId) -> bool {
 
 pub(crate) fn random() -> u64 {
     context::random()
+}
+
+pub(crate) fn remaining() -> Remaining {
+    let budget::Remaining { fuel, writes, events, completions } = budget::left();
+    Remaining { fuel, writes, events, completions }
 }
 
 pub(crate) fn log(level: u8, text: &str) {

@@ -12,7 +12,7 @@ use quorate_tree::recipe::{self, OverLimit, Scope};
 use wasmtime::{Error, Result, StoreContextMut, Trap, component::Linker};
 
 use crate::{
-    bindings::quorate::recipe::{calls, context, timers, types},
+    bindings::quorate::recipe::{budget, calls, context, timers, types},
     error,
     instances::Guest,
 };
@@ -108,7 +108,8 @@ pub(crate) fn link(linker: &mut Linker<Guest>) -> Result<()> {
     link_tree(linker)?;
     link_calls(linker)?;
     link_timers(linker)?;
-    link_events(linker)
+    link_events(linker)?;
+    link_budget(linker)
 }
 
 fn link_context(linker: &mut Linker<Guest>) -> Result<()> {
@@ -266,6 +267,14 @@ fn link_events(linker: &mut Linker<Guest>) -> Result<()> {
     })?;
     events.func_wrap("notify", |mut store: Store<'_>, (session, payload): (u64, Vec<u8>)| {
         call_scope(&mut store, payload.len(), |scope| scope.notify(SessionId(session), payload.into()), free)
+    })
+}
+
+fn link_budget(linker: &mut Linker<Guest>) -> Result<()> {
+    let mut budget = linker.instance("quorate:recipe/budget@1.0.0")?;
+    budget.func_wrap("left", |mut store: Store<'_>, ()| {
+        let recipe::Remaining { writes, events, completions } = call_scope(&mut store, 0, Scope::remaining, free)?;
+        Ok((budget::Remaining { fuel: store.get_fuel()?, writes, events, completions },))
     })
 }
 

@@ -44,7 +44,7 @@ use wasmtime::{
 use crate::instances::{Guest, Idle};
 pub use cache::Cache;
 pub use engine::RUNS_MAX;
-pub use module::Refused;
+pub use module::{Refused, feature_level};
 
 /// The engine epochs that this build can run. The last one is defined by `engine.rs` and `module.rs`.
 pub const EPOCHS: RangeInclusive<u32> = EPOCH_FIRST..=EPOCH_FIRST;

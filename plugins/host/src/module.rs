@@ -10,6 +10,7 @@
 use std::ops::Range;
 
 use quorate_model::limits::PLUGIN_MAX_BYTES;
+use quorate_tree::{FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_FIRST};
 use wasmparser::{
     BinaryReader, FunctionBody, GlobalSectionReader, Operator, OperatorsReader, Parser, Payload, ValidPayload,
     Validator,
@@ -37,7 +38,7 @@ const FUNCTION_MAX_BYTES: usize = 256 * 1024;
 const NESTING_MAX: usize = 4;
 
 /// The interfaces of our own WIT that a recipe may import, besides the types of other imports.
-const IMPORTS: [&str; 6] = ["types", "context", "tree", "calls", "timers", "events"];
+const IMPORTS: [&str; 7] = ["types", "context", "tree", "calls", "timers", "events", "budget"];
 
 /// The WIT package of this host, without its version.
 const PACKAGE: &str = "quorate:recipe/";
@@ -182,6 +183,17 @@ fn of_package(name: &str) -> Option<&str> {
 
 fn import_is_ours(name: &str) -> bool {
     of_package(name).is_some_and(|interface| IMPORTS.contains(&interface))
+}
+
+/// Returns the feature level from which all nodes of a cluster can run a component that was admitted.
+pub fn feature_level(component: &[u8]) -> u32 {
+    let imports_budget = Parser::new(0).parse_all(component).flatten().any(|payload| match payload {
+        Payload::ComponentImportSection(imports) => {
+            imports.into_iter().flatten().any(|import| of_package(import.name.name) == Some("budget"))
+        }
+        _ => false,
+    });
+    if imports_budget { FEATURE_LEVEL_BOUNDED_HOOKS } else { FEATURE_LEVEL_FIRST }
 }
 
 // ---- rewriting

@@ -25,7 +25,7 @@ use quorate_model::{CallAnswer, SessionId, Zxid, limits, path};
 use crate::{
     recipes::book::{Book, Instance},
     types::{
-        effects::{CallerView, Effect, NODE_BYTES, OverLimit, ParkedCall, TimerError, TreeError},
+        effects::{CallerView, Effect, NODE_BYTES, OverLimit, ParkedCall, Remaining, TimerError, TreeError},
         recipe::clip,
     },
     znodes::{
@@ -224,6 +224,12 @@ impl Scope {
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         Ok(mixed ^ (mixed >> 31))
+    }
+
+    /// What the run may still do.
+    pub fn remaining(&mut self) -> Result<Remaining, OverLimit> {
+        self.charge_call()?;
+        Ok(Remaining { writes: self.budget.writes, events: self.budget.events, completions: self.budget.completes })
     }
 
     /// Counts a line that the guest logged as a host call.

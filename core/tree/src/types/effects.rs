@@ -174,3 +174,14 @@ pub struct CallerView {
     /// The number of its write.
     pub cxid: u64,
 }
+
+/// What a run may still do, apart from its fuel, which the host counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Remaining {
+    /// Znodes that it may create, write or delete.
+    pub writes: u32,
+    /// Events and notices that it may send.
+    pub events: u32,
+    /// Parked calls that it may answer.
+    pub completions: u32,
+}

@@ -10,8 +10,8 @@ use std::{
 };
 
 use crate::{
-    CallId, Caller, Child, Failure, Json, Lifetime, LostCall, LostReason, Node, Park, Parked, SessionId, Stat,
-    TimerError, TreeError, Zxid,
+    CallId, Caller, Child, Failure, Json, Lifetime, LostCall, LostReason, Node, Park, Parked, Remaining, SessionId,
+    Stat, TimerError, TreeError, Zxid,
 };
 
 /// How much one run has used the host.
@@ -29,6 +29,20 @@ pub struct Cost {
     pub completed: u32,
     /// Events sent.
     pub told: u32,
+}
+
+impl Cost {
+    /// Returns what a run with this cost may still do. The bench can't count instructions, so the fuel is an estimate
+    /// from the use of the host.
+    pub(crate) fn remaining(&self) -> Remaining {
+        let used = 3_000 * u64::from(self.host_calls) + 2 * self.bytes_written as u64;
+        Remaining {
+            fuel: 2_000_000_u64.saturating_sub(used),
+            writes: 256_u32.saturating_sub(self.nodes_written),
+            events: 64_u32.saturating_sub(self.told),
+            completions: 64_u32.saturating_sub(self.completed),
+        }
+    }
 }
 
 /// An event that was sent to clients.
