@@ -5,8 +5,7 @@
 //! same component, export and scope give the same result, effects and fuel on every machine.
 //!
 //! A *stop* is caused by the guest and is the same on every node; it is recorded. A [`NodeFault`] is caused by this
-//! node (no memory, an overflowing native stack, a component that does not compile): it is never recorded, and the node
-//! stops (rules.md 25).
+//! node (no memory, a component that does not compile): it is never recorded, and the node stops (rules.md 25).
 //!
 //! Part of step 8 of a write in ARCHITECTURE.md. Not here: the engine that runs code, and what a run's effects do to
 //! the state (`state/calls.rs`).

@@ -1,8 +1,15 @@
 //! Converts errors between the WIT, the model and the engine.
 //!
 //! The most important decision is whether the guest or this node has caused an error. Errors of the guest are the same
-//! on every node and are recorded. Errors of the node are never recorded (rules.md 25). In case of doubt, the node is
-//! responsible.
+//! on every node and are recorded. Errors of the node are never recorded (rules.md 25): the node stops. A guest
+//! must not be able to cause one, because it would stop every node, at every restart. These are all of them:
+//!
+//! | fault of the node | why no guest can cause it |
+//! |---|---|
+//! | a memory or table can't grow | growth beyond any limit, also the module's own, is refused before as a trap |
+//! | no instance can be created | admission has created one, and a start function can't read the state |
+//! | the component doesn't compile | admission has compiled the same bytes with the same settings |
+//! | the engine interrupts the run or fails an assertion | interruptions are off, and the assertions test the engine |
 
 use quorate_model::{Code, Failure};
 use quorate_tree::recipe::{NodeFault, Stop, TreeError};
@@ -48,25 +55,16 @@ pub(crate) fn classify(error: &Error, part: Part) -> Result<Stop, NodeFault> {
     match error.downcast_ref::<Trap>() {
         Some(Trap::OutOfFuel) => Ok(Stop::Fuel),
         Some(
-            Trap::UnreachableCodeReached
-            | Trap::MemoryOutOfBounds
-            | Trap::TableOutOfBounds
-            | Trap::IndirectCallToNull
-            | Trap::BadSignature
-            | Trap::IntegerOverflow
-            | Trap::IntegerDivisionByZero
-            | Trap::BadConversionToInteger
-            | Trap::NullReference
-            | Trap::CannotEnterComponent
-            | Trap::CannotLeaveComponent
-            | Trap::InvalidChar
-            | Trap::StringOutOfBounds
-            | Trap::ListOutOfBounds
-            | Trap::InvalidDiscriminant
-            | Trap::UnalignedPointer,
-        ) => Ok(Stop::Trap),
-        // A native stack overflow, an interrupt, or an error of the engine. Other nodes may not have the same.
-        Some(trap) => Err(NodeFault(format!("the engine stopped: {trap}"))),
+            trap @ (Trap::Interrupt
+            | Trap::DisabledOpcode
+            | Trap::DebugAssertStringEncodingFinished
+            | Trap::DebugAssertEqualCodeUnits
+            | Trap::DebugAssertPointerAligned
+            | Trap::DebugAssertUpperBitsUnset),
+        ) => Err(NodeFault(format!("the engine stopped: {trap}"))),
+        // This includes an overflow of the native stack. The depth counter ends ordinary recursion long before, but the
+        // compiler may keep more values in a frame than admission can count (docs/decisions/0034).
+        Some(_) => Ok(Stop::Trap),
         None if part == Part::Call => Ok(Stop::Trap),
         None => Err(NodeFault(format!("the component cannot be instantiated: {error}"))),
     }

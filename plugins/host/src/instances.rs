@@ -51,8 +51,8 @@ impl Guest {
 struct Caps;
 
 impl ResourceLimiter for Caps {
-    fn memory_growing(&mut self, _: usize, desired: usize, _: Option<usize>) -> Result<bool> {
-        if desired > MEMORY_MAX_BYTES { Err(Capped.into()) } else { Ok(true) }
+    fn memory_growing(&mut self, _: usize, desired: usize, maximum: Option<usize>) -> Result<bool> {
+        check_growth(desired, maximum, MEMORY_MAX_BYTES)
     }
 
     fn memory_grow_failed(&mut self, error: wasmtime::Error) -> Result<()> {
@@ -60,15 +60,21 @@ impl ResourceLimiter for Caps {
     }
 
     fn table_growing(&mut self, _: usize, desired: usize, maximum: Option<usize>) -> Result<bool> {
-        if desired > TABLE_MAX_ELEMENTS || maximum.is_some_and(|maximum| desired > maximum) {
-            return Err(Capped.into());
-        }
-        Ok(true)
+        check_growth(desired, maximum, TABLE_MAX_ELEMENTS)
     }
 
     fn table_grow_failed(&mut self, error: wasmtime::Error) -> Result<()> {
         Err(NoMemory(error.to_string()).into())
     }
+}
+
+/// Refuses growth beyond the host's limit or the maximum that the module has declared. Growth that passes this check can
+/// fail only because of the machine.
+fn check_growth(desired: usize, declared: Option<usize>, limit: usize) -> Result<bool> {
+    if desired > limit || declared.is_some_and(|declared| desired > declared) {
+        return Err(Capped.into());
+    }
+    Ok(true)
 }
 
 /// A store with at most one instance.

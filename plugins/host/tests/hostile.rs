@@ -23,8 +23,12 @@ fn refusal(bytes: &[u8]) -> String {
 
 /// Calls such a guest, returns the error code, and checks that no effects remain.
 fn code_of(body: &str, more: &str) -> Code {
+    code_of_component(&calling(body, more))
+}
+
+fn code_of_component(component: &[u8]) -> Code {
     let mut bench = Bench::new();
-    let plugin = bench.install(&calling(body, more)).plugin;
+    let plugin = bench.install(component).plugin;
     bench.done(RecipeOrder::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
     let ann = bench.open();
     let applied = bench.call(ann, "echo", "");
@@ -122,6 +126,43 @@ fn guests_that_run_away_are_ended() {
     let indirect = "(type $t (func (result i32))) (table 1 funcref) (elem (i32.const 0) $i)
         (func $i (type $t) (call_indirect (type $t) (i32.const 0)))";
     assert_eq!(code_of("(call $i)", indirect), Code::Trapped);
+}
+
+#[test]
+fn growth_beyond_the_maximum_that_a_module_declares_is_a_trap() {
+    let memory = common::with_call("(drop (memory.grow (i32.const 3))) (call $reply (i32.const 0) (i32.const 0))", "");
+    let memory = memory.replace(r#"(memory (export "memory") 2)"#, r#"(memory (export "memory") 2 4)"#);
+    assert_eq!(code_of_component(&component(&memory)), Code::Trapped);
+
+    let table = "(drop (table.grow (ref.null func) (i32.const 3))) (call $reply (i32.const 0) (i32.const 0))";
+    assert_eq!(code_of(table, "(table 1 2 funcref)"), Code::Trapped);
+
+    // The host allocates the arguments with the guest's own allocator.
+    let mut bench = Bench::new();
+    let plugin = bench.install(&component(&memory)).plugin;
+    bench.done(RecipeOrder::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
+    let ann = bench.open();
+    let answer = bench.answer(ann, "echo", &"x".repeat(500_000));
+    assert_eq!(answer.expect_err("the arguments don't fit").code, Code::Trapped);
+}
+
+#[test]
+fn frames_that_overflow_the_native_stack_are_a_trap() {
+    // Each value is computed before and after the recursive call. The compiler computes it once and keeps it in the
+    // frame, although the function never has more than three values at once.
+    let stores: String = (0..2_500_u64)
+        .map(|number| format!("(i64.store (i32.const 4096) (i64.mul (local.get 0) (i64.const {})))", 2 * number + 3))
+        .collect();
+    let loads: String = (0..2_500_u64)
+        .map(|number| format!("(i64.store (i32.const 4104) (i64.mul (local.get 0) (i64.const {})))", 2 * number + 3))
+        .collect();
+    // Only the deepest call would run this code, so the recursion needs almost no fuel.
+    let wide = format!(
+        "(func $wide (param i64)
+           (if (i64.eqz (local.get 0)) (then {stores} (call $wide (i64.const 1)) {loads}))
+           (call $wide (i64.add (local.get 0) (i64.const 1))))"
+    );
+    assert_eq!(code_of("(call $wide (i64.const 1)) unreachable", &wide), Code::Trapped);
 }
 
 #[test]
