@@ -17,13 +17,14 @@ pub use crate::{
         port::{NoRecipes, Recipes},
         scope::Scope,
     },
-    state::calls::InstanceInfo,
+    state::calls::{InstanceInfo, InstanceProblem},
     types::{
         effects::{CallerView, Child, Effect, Lifetime, Node, OverLimit, ParkedCall, Remaining, TimerError, TreeError},
         recipe::{
             CURSOR_MAX_BYTES, CloseReason, Descriptor, Done, ENTRY_FUEL, ENTRY_RUNS, EPOCH_FIRST, Export, FAULTS_MAX,
-            HOOK_PORTION, Interest, LostCall, LostReason, MIGRATION_MAX_BYTES, MIGRATION_STEPS_MAX,
-            MIGRATION_WRITES_MAX, Method, NodeFault, PLAN_FUEL, Park, RECIPES_ROOT, RUN_FUEL, Ran, Stop, Want,
+            HOOK_BUDGETS, HOOK_PORTION, HOOK_PORTION_BYTES, Interest, LostCall, LostReason, MIGRATION_MAX_BYTES,
+            MIGRATION_STEPS_MAX, MIGRATION_WRITES_MAX, Method, NodeFault, PLAN_FUEL, Park, RECIPES_ROOT, RUN_FUEL, Ran,
+            Stop, Want,
         },
     },
 };

@@ -82,7 +82,8 @@ pub(crate) fn run(
     scope: Scope,
     log: &Arc<Log>,
 ) -> (Scope, Result<Ran, NodeFault>) {
-    let (component, limit) = (recipe.recipe.instance_pre().component(), export.fuel());
+    let component = recipe.recipe.instance_pre().component();
+    let limit = scope.fuel(export);
     let mut sandbox = idle.take(component).unwrap_or_else(|| Sandbox::new(component.engine(), log));
     sandbox.begin(scope, limit);
     let returned = match sandbox.instance(recipe.recipe.instance_pre()) {

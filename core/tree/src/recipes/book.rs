@@ -40,6 +40,10 @@ pub(crate) use contents::{Restored, RestoredInstance, RestoredMigration};
 pub(crate) use records::{Instance, Note, Pending, Ticket, TicketState, Timer, Upload};
 pub use records::{InstanceFacts, Plugin, Status};
 
+/// By how much the numbers of pending runs are raised to make room before the first one. This is so much that it happens
+/// only once until all of them have run.
+const PENDING_ROOM: u64 = 1 << 32;
+
 /// The records of recipes, with their indexes; see the module documentation.
 #[derive(Clone, Default)]
 pub(crate) struct Book {
@@ -223,30 +227,39 @@ impl Book {
     /// Changes the facts of an instance.
     pub(crate) fn update(&mut self, name: &str, change: impl FnOnce(&mut InstanceFacts)) {
         let Some(instance) = self.instances.get_mut(name).map(Arc::make_mut) else { return };
+        let was_running = instance.runs();
         self.digest.sub(Self::core_term(name, &instance.core));
         change(&mut instance.core);
         self.digest.add(Self::core_term(name, &instance.core));
+
         let name: Arc<str> = name.into();
+        if instance.runs() != was_running {
+            self.index_timers(&name);
+        }
         self.index_instance(&name);
     }
 
-    /// Updates the indexes for an instance. Timers of an instance that isn't active are never due.
+    /// Updates the index of due timers for an instance. Timers of an instance that isn't active are never due.
+    fn index_timers(&mut self, name: &Arc<str>) {
+        let Some(instance) = self.instances.get(name) else { return };
+        for (timer, what) in &instance.timers {
+            let key = (what.at_ms, Arc::clone(name), Arc::clone(timer));
+            if instance.runs() {
+                self.due.insert(key);
+            } else {
+                self.due.remove(&key);
+            }
+        }
+    }
+
+    /// Updates the other indexes for an instance.
     fn index_instance(&mut self, name: &Arc<str>) {
         let Some(instance) = self.instances.get(name) else { return };
-        let runs = instance.runs();
         for (index, belongs) in [(&mut self.busy, instance.is_busy()), (&mut self.migrating, instance.migrates())] {
             if belongs {
                 index.insert(Arc::clone(name));
             } else {
                 index.remove(name);
-            }
-        }
-        for (timer, what) in &instance.timers {
-            let key = (what.at_ms, Arc::clone(name), Arc::clone(timer));
-            if runs {
-                self.due.insert(key);
-            } else {
-                self.due.remove(&key);
             }
         }
         let plugin = instance.core.plugin.and_then(|plugin| self.plugins.get(&plugin));
@@ -279,6 +292,23 @@ impl Book {
         let number = instance.pending.get_max().map_or(0, |(last, _)| last + 1);
         let name = Arc::clone(name);
         self.insert_pending(&name, number, pending);
+    }
+
+    /// Adds a run before all others of an instance.
+    pub(crate) fn push_pending_front(&mut self, name: &Arc<str>, pending: Pending) {
+        let Some(instance) = self.instances.get(name) else { return };
+        let mut first = instance.pending.get_min().map_or(PENDING_ROOM, |(first, _)| *first);
+
+        if first == 0 {
+            // The last run moves first, so that no number is used twice.
+            let waiting = instance.pending.clone();
+            for (number, run) in waiting.iter().rev() {
+                self.remove_pending(name, *number);
+                self.insert_pending(name, number + PENDING_ROOM, Pending::clone(run));
+            }
+            first = PENDING_ROOM;
+        }
+        self.insert_pending(name, first - 1, pending);
     }
 
     fn insert_pending(&mut self, name: &Arc<str>, number: u64, pending: Pending) {

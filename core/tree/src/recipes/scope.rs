@@ -26,7 +26,7 @@ use crate::{
     recipes::book::{Book, Instance},
     types::{
         effects::{CallerView, Effect, NODE_BYTES, OverLimit, ParkedCall, Remaining, TimerError, TreeError},
-        recipe::clip,
+        recipe::{Export, clip},
     },
     znodes::{
         edit::{Changed, Replaced},
@@ -36,8 +36,9 @@ use crate::{
 };
 
 pub(crate) use types::{
-    COMPLETES_MAX, EVENT_MAX_BYTES, EVENTS_MAX, Earlier, HOST_CALLS_MAX, LIST_MAX, Mode, NOTE_MAX_BYTES,
-    READ_MAX_BYTES, RunContext, TIMER_MAX_BYTES, TIMER_SETS_MAX, WRITE_MAX_BYTES, WRITES_MAX,
+    CHANGES_FACTOR_MAX, COMPLETES_MAX, EVENT_MAX_BYTES, EVENTS_MAX, Earlier, HOST_CALLS_MAX, LIST_MAX, Mode,
+    NOTE_MAX_BYTES, READ_MAX_BYTES, RunContext, TIMER_MAX_BYTES, TIMER_SETS_MAX, TIMERS_RESERVED, TimerReserve,
+    WRITE_MAX_BYTES, WRITES_MAX,
 };
 
 /// What is left of each limit.
@@ -67,6 +68,10 @@ pub struct Scope {
     completed: BTreeSet<Zxid>,
     timers: BTreeMap<Arc<str>, bool>,
     timer_count: usize,
+    /// Whether the run may use the timers that are reserved beyond the limit for work that must go on.
+    timer_reserve: TimerReserve,
+    /// The budget of this run as a multiple of the usual one.
+    budget_factor: u32,
     earlier: Earlier,
     random: u64,
     budget: Budget,
@@ -100,6 +105,8 @@ impl Scope {
             completed: BTreeSet::new(),
             timers: BTreeMap::new(),
             timer_count,
+            timer_reserve: TimerReserve::None,
+            budget_factor: 1,
             earlier: Earlier::default(),
             random,
             budget: Budget {
@@ -121,6 +128,31 @@ impl Scope {
         self.earlier = earlier;
     }
 
+    /// Gives a run that has not begun a multiple of the usual budget.
+    pub(crate) fn multiply_budget(&mut self, factor: u32) {
+        self.budget_factor = factor;
+        self.budget.calls *= factor;
+
+        // What a run reads and changes stays in memory until the entry is applied, so these limits grow less.
+        let factor = factor.min(CHANGES_FACTOR_MAX);
+        self.budget.read *= factor as usize;
+        self.budget.written *= factor as usize;
+        self.budget.writes *= factor;
+        self.budget.events *= factor;
+        self.budget.completes *= factor;
+        self.budget.timers *= factor;
+    }
+
+    /// The fuel with which a run of this export begins.
+    pub fn fuel(&self, export: &Export) -> u64 {
+        export.fuel() * u64::from(self.budget_factor)
+    }
+
+    /// Lets a run that has not begun set timers beyond the limit of its instance.
+    pub(crate) fn allow_timers(&mut self, reserve: TimerReserve) {
+        self.timer_reserve = reserve;
+    }
+
     /// Returns the scope for `describe`, which may access nothing: every host call ends the run.
     pub fn describe() -> Self {
         let moment = RunContext { zxid: Zxid(0), wall_ms: 0, tick_ms: 0, seed: 0, caller: None };
@@ -136,7 +168,7 @@ impl Scope {
 
     /// Host calls of the run so far.
     pub fn calls_made(&self) -> u32 {
-        HOST_CALLS_MAX - self.budget.calls
+        HOST_CALLS_MAX * self.budget_factor - self.budget.calls
     }
 
     /// Undoes all changes that the run made to the tree. `changes`: the number of the entry's changes before the run.
@@ -315,7 +347,13 @@ impl Scope {
             return Ok(Err(TimerError::TooSoon));
         }
         if !self.has_timer(name) {
-            if self.timer_count >= limits::TIMERS_MAX {
+            let uses_reserve = match self.timer_reserve {
+                TimerReserve::None => false,
+                TimerReserve::DueNow => at_ms == self.moment.tick_ms,
+                TimerReserve::Any => true,
+            };
+            let limit = limits::TIMERS_MAX + if uses_reserve { TIMERS_RESERVED } else { 0 };
+            if self.timer_count >= limit {
                 return Ok(Err(TimerError::TooMany));
             }
             self.timer_count += 1;

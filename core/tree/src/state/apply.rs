@@ -13,7 +13,7 @@ use quorate_model::{Code, Failure, Identity, Refusal, Reply, SessionId, Write, Z
 
 use crate::{
     recipes::port::Recipes,
-    state::{FEATURE_LEVEL_FIFTH, FEATURE_LEVEL_SECOND, Meta, State, calls::Turn},
+    state::{FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_FIFTH, FEATURE_LEVEL_SECOND, Meta, State, calls::Turn},
     types::{
         access::AccessOrder,
         applied::{Applied, OriginReply, SessionNews, Verdict},
@@ -70,7 +70,12 @@ impl State {
             Body::Tick => {}
             Body::SetFeature { level, origin } => {
                 let raised = *level > self.meta.feature_level;
+                let bounds_hooks =
+                    self.meta.feature_level < FEATURE_LEVEL_BOUNDED_HOOKS && *level >= FEATURE_LEVEL_BOUNDED_HOOKS;
                 self.meta.feature_level = self.meta.feature_level.max(*level);
+                if bounds_hooks {
+                    self.resume_instances_with_large_hooks(&mut turn);
+                }
                 let reply = if raised { OriginReply::Done } else { OriginReply::Refused(Code::BadArguments) };
                 answer(&mut applied, *origin, reply);
             }

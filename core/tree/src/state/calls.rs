@@ -8,13 +8,15 @@
 //! An activation that changes the layout of the state runs the new component's migration (`migration.rs`), in this
 //! entry and, if it doesn't fit, in later ones.
 //!
-//! A hook that fails changes nothing, stays first in its instance's queue and is tried again. After [`FAULTS_MAX`]
-//! failures in a row the instance is suspended. A call that fails affects only its caller.
+//! A hook that fails changes nothing, stays first in its instance's queue and is tried again. If it was too large for
+//! one run, it is split or gets a larger budget (`large_hooks.rs`). After [`FAULTS_MAX`] failures in a row the instance
+//! is suspended. A call that fails affects only its caller.
 //!
 //! Not here: the execution itself (the port [`Recipes`]), and the records (`recipes/book.rs`).
 
 mod execution;
 mod hooks;
+mod large_hooks;
 mod orders;
 mod queries;
 
@@ -39,7 +41,7 @@ use crate::{
 };
 use execution::{answer_of, principal};
 
-pub use queries::InstanceInfo;
+pub use queries::{InstanceInfo, InstanceProblem};
 
 /// An entry that is being applied: its changes, and what its runs have used.
 pub(crate) struct Turn<'a> {
@@ -51,11 +53,13 @@ pub(crate) struct Turn<'a> {
     seed: u64,
     /// Whether a call has run.
     called: bool,
+    /// Whether the entry is a [`crate::Body::Wake`], for which no client waits.
+    is_wake: bool,
 }
 
 impl<'a> Turn<'a> {
     pub(crate) fn new(recipes: &'a dyn Recipes, seed: u64) -> Self {
-        Self { recipes, changes: Changed::new(), fuel: ENTRY_FUEL, runs: 0, seed, called: false }
+        Self { recipes, changes: Changed::new(), fuel: ENTRY_FUEL, runs: 0, seed, called: false, is_wake: false }
     }
 
     /// Whether the entry has enough fuel for another run.

@@ -30,6 +30,14 @@ pub const ENTRY_RUNS: u32 = 4_096;
 /// Maximum number of removed znodes and lost calls in one run of `on-session-closed`.
 pub const HOOK_PORTION: usize = 32;
 
+/// Maximum size of the paths, data, tags and notes in one run of `on-session-closed`, in bytes, unless it has only one
+/// item. A recipe's work depends on these bytes more than on the number of items.
+pub const HOOK_PORTION_BYTES: usize = 16 * 1024;
+
+/// The budgets of a hook that can't be split and has exceeded its budget, as multiples of the usual one, by the number
+/// of its failures. The last one takes about half a second. The standard recipes of 0.1.0 need it at their limits.
+pub const HOOK_BUDGETS: [u32; FAULTS_MAX as usize] = [1, 4, 16, 64, 128];
+
 /// Number of hook failures in a row that suspends an instance.
 pub const FAULTS_MAX: u32 = 5;
 

@@ -44,6 +44,23 @@ pub(crate) const TIMER_SETS_MAX: u32 = 256;
 /// Maximum number of entries in one listing.
 pub(crate) const LIST_MAX: u32 = 1_000;
 
+/// Greatest multiple of the limits for reads and changes that a hook gets with a larger budget.
+pub(crate) const CHANGES_FACTOR_MAX: u32 = 16;
+
+/// Timers of an instance beyond its limit, so that calls which have used all timers can't make a hook fail.
+pub(crate) const TIMERS_RESERVED: usize = 10_000;
+
+/// Which timers of a run may use [`TIMERS_RESERVED`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TimerReserve {
+    /// No timer.
+    None,
+    /// Those that are due at once. A call continues its work with them, and they are gone soon.
+    DueNow,
+    /// All timers, because the run is a hook.
+    Any,
+}
+
 /// Children of an instance's root that only the server writes.
 pub(super) const RESERVED: [&str; 2] = ["status", "events"];
 

@@ -9,9 +9,9 @@ use super::Turn;
 use crate::{
     recipes::{
         book::{Note, Plugin, Ticket, TicketState, Timer},
-        scope::{Mode, NOTE_MAX_BYTES, Scope},
+        scope::{Mode, NOTE_MAX_BYTES, Scope, TimerReserve},
     },
-    state::State,
+    state::{FEATURE_LEVEL_BOUNDED_HOOKS, State},
     types::{
         applied::Applied,
         effects::{CallerView, Effect},
@@ -50,9 +50,12 @@ impl State {
         let (name, instance) = (Arc::clone(name), Arc::clone(instance));
         let id = instance.core.plugin.expect("an instance that runs has a component");
         turn.called |= matches!(export, Export::Call { .. });
+        let is_hook = matches!(export, Export::SessionClosed { .. } | Export::CallLost(_) | Export::Timer { .. });
+        let budget_factor = if is_hook { self.hook_budget(&instance.core) } else { 1 };
+
         let moment = turn.next_moment(&self.meta, caller);
         let before = turn.changes.len();
-        let scope = Scope::new(
+        let mut scope = Scope::new(
             Mode::Write,
             std::mem::take(&mut self.tree),
             self.sessions.clone(),
@@ -61,6 +64,11 @@ impl State {
             moment,
             std::mem::take(&mut turn.changes),
         );
+        if self.meta.feature_level >= FEATURE_LEVEL_BOUNDED_HOOKS {
+            scope.multiply_budget(budget_factor);
+            scope.allow_timers(if is_hook { TimerReserve::Any } else { TimerReserve::DueNow });
+        }
+
         let (mut scope, result) = self.launch(&name, id, export, scope, turn);
         if result.is_err() {
             scope.undo_changes(before);

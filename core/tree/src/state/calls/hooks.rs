@@ -6,6 +6,7 @@ use quorate_model::{Code, SessionId};
 
 use super::Turn;
 use super::execution::answer_of;
+use super::large_hooks::portions;
 use crate::{
     recipes::{
         book::{Component, Pending, Status, Ticket, TicketState},
@@ -15,9 +16,7 @@ use crate::{
     types::{
         applied::Applied,
         effects::Child,
-        recipe::{
-            CloseReason, Done, ENTRY_RUNS, Export, FAULTS_MAX, HOOK_PORTION, LostCall, LostReason, Park, RECIPES_ROOT,
-        },
+        recipe::{CloseReason, Done, ENTRY_RUNS, Export, FAULTS_MAX, LostCall, LostReason, Park, RECIPES_ROOT},
     },
 };
 
@@ -73,15 +72,9 @@ impl State {
                     continue;
                 }
                 lost.sort_unstable_by_key(|call| call.id);
-                let (mut removed, mut lost) = (removed.into_iter(), lost.into_iter());
-                loop {
-                    let first: Vec<Child> = removed.by_ref().take(HOOK_PORTION).collect();
-                    let rest: Vec<LostCall> = lost.by_ref().take(HOOK_PORTION - first.len()).collect();
-                    let hook = Export::SessionClosed { session, why, removed: first, lost: rest };
-                    self.book.push_pending(&name, Pending::Hook(hook));
-                    if removed.len() + lost.len() == 0 {
-                        break;
-                    }
+                let bytes_max = self.hook_portion_bytes();
+                for (removed, lost) in portions(removed, lost, bytes_max) {
+                    self.book.push_pending(&name, Pending::Hook(Export::SessionClosed { session, why, removed, lost }));
                 }
                 notified.push(name);
             }
@@ -114,17 +107,7 @@ impl State {
         self.book.restart_migration(&name);
         let Some((number, pending)) = self.book.first_pending(&name) else { return false };
         match &*pending {
-            Pending::Hook(export) => match self.run(&name, export, None, turn, applied) {
-                Ok(_) => {
-                    self.book.remove_pending(&name, number);
-                    self.clear_faults(&name, turn);
-                    true
-                }
-                Err(stop) => {
-                    self.fault(&name, stop.failure().code, turn, applied);
-                    false
-                }
-            },
+            Pending::Hook(export) => self.run_hook(&name, number, export, turn, applied),
             &Pending::Call { session, seq } => {
                 let ticket = self.book.ticket_of(session, seq).cloned();
                 let Some(TicketState::Queued { method, args, caller }) = ticket.map(|ticket| ticket.state.clone())
@@ -147,6 +130,36 @@ impl State {
                 true
             }
         }
+    }
+
+    /// Runs the hook that is first in an instance's queue, under this number. Returns `false` if the instance can do no
+    /// more in this entry.
+    fn run_hook(
+        &mut self,
+        name: &Arc<str>,
+        number: u64,
+        hook: &Export,
+        turn: &mut Turn<'_>,
+        applied: &mut Applied,
+    ) -> bool {
+        // A run with a larger budget is slow, so it doesn't happen in the entry of a client.
+        let is_large = self.book.instance(name).is_some_and(|(_, instance)| self.hook_budget(&instance.core) > 1);
+        if is_large && !turn.is_wake {
+            return false;
+        }
+
+        let Err(stop) = self.run(name, hook, None, turn, applied) else {
+            self.book.remove_pending(name, number);
+            self.clear_faults(name, turn);
+            return true;
+        };
+
+        let code = stop.failure().code;
+        if self.split_hook(name, number, hook, code) {
+            return true;
+        }
+        self.fault(name, code, turn, applied);
+        false
     }
 
     /// Counts the failure of a hook, and suspends the instance after too many.
@@ -193,6 +206,7 @@ impl State {
 
     /// Runs everything that is due: deadlines, timers, pending hooks and calls.
     pub(crate) fn wake(&mut self, turn: &mut Turn<'_>, applied: &mut Applied) {
+        turn.is_wake = true;
         let tick_ms = self.meta.tick_ms;
         for key in self.book.due_calls(tick_ms, ENTRY_RUNS as usize) {
             let Some(ticket) = self.book.ticket_of(key.0, key.1).cloned() else { continue };

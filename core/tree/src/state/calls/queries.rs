@@ -11,7 +11,7 @@ use super::execution::{answer_of, principal};
 use super::{PLAN, PLANNING, PROPOSE, callable};
 use crate::{
     recipes::{
-        book::{Instance, InstanceFacts, Plugin, Status, TicketState},
+        book::{Instance, InstanceFacts, Pending, Plugin, Status, TicketState},
         migration::MigrationFacts,
         port::Recipes,
         scope::{Mode, RunContext, Scope},
@@ -20,7 +20,7 @@ use crate::{
     types::{
         applied::Subject,
         effects::CallerView,
-        recipe::{Export, NodeFault, RECIPES_ROOT},
+        recipe::{Export, FAULTS_MAX, NodeFault, RECIPES_ROOT},
         trust::{self},
     },
     znodes::edit::Changed,
@@ -57,6 +57,11 @@ impl State {
     /// The instance with this name.
     pub fn instance(&self, name: &str) -> Option<InstanceInfo> {
         self.book.instance(name).map(|(name, instance)| InstanceInfo::of(name, instance))
+    }
+
+    /// The instances that are suspended or whose hooks fail, by name.
+    pub fn instance_problems(&self) -> Vec<InstanceProblem> {
+        self.book.instances().filter_map(|(name, instance)| InstanceProblem::of(name, instance)).collect()
     }
 
     /// Answers of a session's deferred calls that are not acknowledged: number of the call, entry, answer.
@@ -117,6 +122,38 @@ impl InstanceInfo {
             pending: instance.pending.len(),
             migration: instance.migration.as_ref().map(|migration| migration.facts.clone()),
         }
+    }
+}
+
+/// An instance that doesn't answer calls, because it is suspended or its hooks fail.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InstanceProblem {
+    /// The name of the instance.
+    pub name: String,
+    /// `suspended`, or `degraded` while a hook is tried again.
+    pub status: &'static str,
+    /// Why the hook has failed; `None` if an operator has suspended the instance.
+    pub fault: Option<Code>,
+    /// What the next hook reports, such as `the end of session 7`; `None` if no hook waits.
+    pub hook: Option<String>,
+}
+
+impl InstanceProblem {
+    fn of(name: &str, instance: &Instance) -> Option<Self> {
+        let facts = &instance.core;
+        let fault = match facts.status {
+            Status::Active if facts.faults > 0 => facts.last_fault,
+            Status::Suspended => facts.last_fault.filter(|_| facts.faults >= FAULTS_MAX),
+            Status::Active | Status::Inactive | Status::Migrating => return None,
+        };
+
+        let hook = instance.pending.get_min().and_then(|(_, pending)| match &**pending {
+            Pending::Hook(Export::SessionClosed { session, .. }) => Some(format!("the end of session {session}")),
+            Pending::Hook(Export::CallLost(call)) => Some(format!("a lost call of session {}", call.session)),
+            Pending::Hook(Export::Timer { name, .. }) => Some(format!("the timer {name:?}")),
+            _ => None,
+        });
+        Some(Self { name: name.to_owned(), status: facts.status_name(), fault, hook })
     }
 }
 
@@ -239,6 +276,11 @@ impl View {
     /// All instances, by name.
     pub fn instances(&self) -> impl Iterator<Item = InstanceInfo> {
         self.book.instances().map(|(name, instance)| InstanceInfo::of(name, instance))
+    }
+
+    /// The same as [`State::instance_problems`].
+    pub fn instance_problems(&self) -> Vec<InstanceProblem> {
+        self.book.instances().filter_map(|(name, instance)| InstanceProblem::of(name, instance)).collect()
     }
 
     /// The engine epoch that the log may require (rules.md 25); 0 while the standard recipes are not all installed.
