@@ -10,7 +10,7 @@ use std::{
 };
 
 use quorate_model::PluginId;
-pub use quorate_plugin_host::{Admitted, Refused, STACK_BYTES};
+pub use quorate_plugin_host::{Admitted, Refused, STACK_BYTES, feature_level};
 use quorate_plugin_host::{Cache, Host};
 use quorate_seam::{Disk, Open};
 

@@ -51,4 +51,5 @@ pub mod standard;
 pub mod testing;
 pub mod tls;
 pub mod traces;
+pub mod warnings;
 pub mod zoo_cfg;

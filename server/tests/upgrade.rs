@@ -1,10 +1,14 @@
-//! A rolling upgrade from release 0e1b707 under load. Sessions, locks and other recipes of native clients and of
-//! ZooKeeper's clients must survive it, and clients and nodes of both versions must work together.
+//! Upgrades from the released binaries. Sessions, locks and other recipes of native clients and of ZooKeeper's clients
+//! must survive a rolling upgrade under load, and clients and nodes of both versions must work together.
 //!
 //! Not here: the steps of the upgrade and the checks of its writes (`quorate_torture::upgrade`), files of earlier
 //! releases (`released.rs`).
 
+#[path = "upgrade/mixed.rs"]
+mod mixed;
 mod raw;
+#[path = "upgrade/stuck.rs"]
+mod stuck;
 
 use std::{
     fs,
@@ -25,15 +29,25 @@ use raw::{Raw, create};
 
 const NEW: &str = env!("CARGO_BIN_EXE_quorate");
 
-/// The released binary. It is not part of the repository, because of its size.
-const OLD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/released/0e1b707/quorate.zst");
+/// The folder with the released binaries. They are not part of the repository, because of their size.
+const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/released");
 
-fn unpack_old(dir: &Path) -> Result<PathBuf> {
-    let binary = dir.join("quorate-0e1b707");
-    let mut file = fs::File::create(&binary)?;
-    zstd::stream::copy_decode(fs::File::open(OLD)?, &mut file)?;
+/// Unpacks the binary of a release into `dir`. Returns `None` if this machine doesn't have it.
+fn unpack(release: &str, dir: &Path) -> Result<Option<PathBuf>> {
+    let packed = Path::new(RELEASED).join(release).join("quorate.zst");
+    if !packed.exists() {
+        eprintln!("skipped: {} does not exist", packed.display());
+        return Ok(None);
+    }
+
+    // Another program writes the file. If this one did, a child that another test starts meanwhile would inherit the
+    // open file, and the binary couldn't be run.
+    let binary = dir.join(format!("quorate-{release}"));
+    let unpacked = dir.join("unpacked");
+    zstd::stream::copy_decode(fs::File::open(packed)?, fs::File::create(&unpacked)?)?;
+    ensure!(Command::new("cp").arg(&unpacked).arg(&binary).status()?.success(), "cannot copy the binary");
     fs::set_permissions(&binary, fs::Permissions::from_mode(0o755))?;
-    Ok(binary)
+    Ok(Some(binary))
 }
 
 /// Runs a command of one version against one node, and returns its output.
@@ -48,12 +62,18 @@ fn output(binary: &Path, cluster: &Cluster, node: usize, arguments: &[&str]) -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_upgrade_from_0e1b707_loses_nothing() -> Result<()> {
-    if !Path::new(OLD).exists() {
-        eprintln!("skipped: {OLD} does not exist");
-        return Ok(());
-    }
+    upgrade_from("0e1b707").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rolling_upgrade_from_05db317_loses_nothing() -> Result<()> {
+    upgrade_from("05db317").await
+}
+
+async fn upgrade_from(release: &str) -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let (old, new) = (unpack_old(dir.path())?, PathBuf::from(NEW));
+    let Some(old) = unpack(release, dir.path())? else { return Ok(()) };
+    let new = PathBuf::from(NEW);
     let settings = Settings { old: old.clone(), new: new.clone(), dir: dir.path().to_path_buf() };
     let mut held = None;
     let mut zookeeper: Option<(i64, Bytes)> = None;

@@ -7,7 +7,11 @@ use std::{fs, path::Path};
 
 #[test]
 fn committed_guests_are_what_their_text_builds() {
-    for (name, text) in [("basic", common::BASIC.to_owned()), ("moving", common::moving(false))] {
+    for (name, text) in [
+        ("basic", common::BASIC.to_owned()),
+        ("moving", common::moving(false)),
+        ("capped", common::capped(common::BASIC)),
+    ] {
         let committed = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/guests/{name}.wasm"));
         let built = common::component(&text);
         if std::env::var_os("QUORATE_REBUILD").is_some() {

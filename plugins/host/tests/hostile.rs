@@ -131,7 +131,7 @@ fn guests_that_run_away_are_ended() {
 #[test]
 fn growth_beyond_the_maximum_that_a_module_declares_is_a_trap() {
     let memory = common::with_call("(drop (memory.grow (i32.const 3))) (call $reply (i32.const 0) (i32.const 0))", "");
-    let memory = memory.replace(r#"(memory (export "memory") 2)"#, r#"(memory (export "memory") 2 4)"#);
+    let memory = common::capped(&memory);
     assert_eq!(code_of_component(&component(&memory)), Code::Trapped);
 
     let table = "(drop (table.grow (ref.null func) (i32.const 3))) (call $reply (i32.const 0) (i32.const 0))";

@@ -10,6 +10,7 @@ use quorate_proto::v1;
 use serde_json::{Value, json};
 
 use super::{Globals, admin, before_init, cluster::no_leader, context, exit::Outcome};
+use crate::warnings::RELEASES_DIFFER;
 
 /// A member that lags behind by more entries gets a warning.
 const LAG_WARNING: u64 = 10_000;
@@ -159,8 +160,11 @@ fn examine(answers: &[(String, Result<v1::StatusReply, String>)]) -> Vec<Finding
     let versions: BTreeSet<&str> =
         best.members.iter().map(|member| member.version.as_str()).filter(|version| !version.is_empty()).collect();
     let versions: Vec<&str> = versions.into_iter().collect();
-    findings.push(match versions.len() {
-        0 | 1 => finding("version", Verdict::Ok, versions.first().copied().unwrap_or(best.version.as_str())),
+    // A node with an older release doesn't report this, so all answers are searched.
+    let releases_differ = warnings_of_kind(&statuses, RELEASES_DIFFER).pop_first();
+    findings.push(match (versions.len(), releases_differ) {
+        (0 | 1, None) => finding("version", Verdict::Ok, versions.first().copied().unwrap_or(best.version.as_str())),
+        (0 | 1, Some(warning)) => finding("version", Verdict::Warning, warning),
         _ => finding("version", Verdict::Warning, format!("{}; finish the upgrade", versions.join(" and "))),
     });
     let low: Vec<String> =
@@ -185,8 +189,16 @@ fn examine(answers: &[(String, Result<v1::StatusReply, String>)]) -> Vec<Finding
     } else {
         finding("lag", Verdict::Warning, slow.join(", "))
     });
-    findings.extend(best.warnings.iter().map(|warning| finding("warning", Verdict::Warning, warning.clone())));
+
+    let other = best.warnings.iter().filter(|warning| !warning.starts_with(RELEASES_DIFFER));
+    findings.extend(other.map(|warning| finding("warning", Verdict::Warning, warning.clone())));
     findings
+}
+
+/// Returns the warnings of all nodes that begin with `kind`, each of them once.
+fn warnings_of_kind<'a>(statuses: &[&'a v1::StatusReply], kind: &str) -> BTreeSet<&'a str> {
+    let warnings = statuses.iter().flat_map(|status| &status.warnings);
+    warnings.map(String::as_str).filter(|warning| warning.starts_with(kind)).collect()
 }
 
 #[cfg(test)]

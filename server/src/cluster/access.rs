@@ -155,7 +155,7 @@ async fn view(active: &Active) -> Result<Arc<View>, Trouble> {
 /// Proposes a change and waits until it is applied.
 async fn carry_out(active: &Active, order: AccessOrder, by: Arc<[Identity]>) -> Result<(), Trouble> {
     let make = |origin| Body::Access { order: order.clone(), by: by.clone(), origin };
-    match active.registry.propose_and_wait(None, Instant::now() + DEADLINE, make).await? {
+    match super::levels::propose_and_wait(active, Instant::now() + DEADLINE, make).await? {
         OriginReply::Failed(failure) => Err(Trouble::new(failure.code, failure.detail)),
         _ => Ok(()),
     }

@@ -50,11 +50,8 @@ pub(super) async fn publish(shell: &Shell, active: &Active) -> Result<(), Troubl
         tokio::time::sleep(LOOK_EVERY).await;
     }
     let Some(servers) = changed_servers(shell, active, |_| true).await else { return Ok(()) };
-    active
-        .registry
-        .propose_and_wait(None, deadline, |origin| Body::Config { servers: servers.clone(), origin })
-        .await
-        .map(drop)
+    let make = |origin| Body::Config { servers: servers.clone(), origin };
+    super::levels::propose_and_wait(active, deadline, make).await.map(drop)
 }
 
 /// Publishes a finished change of membership. If that fails now, the change is still valid and is published later.

@@ -14,6 +14,7 @@ pub mod guard;
 mod host_check;
 pub mod init;
 pub mod joining;
+mod levels;
 pub mod members;
 mod memory;
 pub mod moving;

@@ -23,6 +23,7 @@ use tokio::{task::spawn_blocking, time::Instant};
 use tonic::{Request, Response, Status};
 
 use super::{
+    levels,
     service::{about, status},
     wire,
 };
@@ -84,7 +85,7 @@ fn trouble(failure: Failure) -> Trouble {
 pub(super) async fn order(active: &Active, order: RecipeOrder) -> Result<(), Trouble> {
     let deadline = Instant::now() + ORDER_DEADLINE;
     let make = |origin| Body::Recipe { order: order.clone(), origin };
-    match active.registry.propose_and_wait(None, deadline, make).await? {
+    match levels::propose_and_wait(active, deadline, make).await? {
         OriginReply::Failed(failure) => Err(trouble(failure)),
         OriginReply::Refused(code) => Err(code.into()),
         _ => Ok(()),
@@ -101,6 +102,10 @@ pub(super) async fn admit(component: Bytes) -> Result<Admitted, Trouble> {
 
 /// Writes an accepted component to the log, piece by piece, with its signature if it has one.
 pub(super) async fn install(active: &Active, admitted: &Admitted, signature: &Bytes) -> Result<(), Trouble> {
+    // An older node would store the component, and stop at its first run.
+    let needed = engine::feature_level(&admitted.component);
+    levels::require(active, needed, Instant::now() + ORDER_DEADLINE).await?;
+
     let component = Bytes::copy_from_slice(&admitted.component);
     // Below that level, only this node's own check protects the cluster.
     let level = read_state(&active.handle, State::feature_level).await.ok_or(Code::Closing)?;

@@ -27,7 +27,9 @@ use tokio::{task::spawn_blocking, time::Instant};
 
 use super::{
     digests::{self, Verdict},
-    disk, memory,
+    disk,
+    levels::{self, next_level},
+    memory,
     status::{fault_margin, status_of},
     wire::{self, Abilities, NodeStatus},
 };
@@ -237,19 +239,9 @@ async fn lead(shell: &Shell, active: &Active, statuses: &MemberStatuses) {
     if !leadership.is_leader {
         return;
     }
-    let Some((zxid, level)) = read_state(&active.handle, |state| (state.last_zxid().0, state.feature_level())).await
-    else {
-        return;
-    };
-    let ranges: Option<Vec<(u32, u32)>> = statuses
-        .iter()
-        .map(|(_, status)| status.as_ref().map(|status| status.levels))
-        .chain([Some(super::status::LEVELS)])
-        .collect();
-    if let Some(level) = ranges.and_then(|ranges| next_level(level, &ranges)) {
-        let body = Body::SetFeature { level, origin: Origin::default() };
-        propose(&active.handle, &active.stamper, leadership.term, &body);
-    } else if active.points.newest() < zxid {
+    let Some(zxid) = read_state(&active.handle, |state| state.last_zxid().0).await else { return };
+    let supported = statuses.iter().map(|(_, status)| status.as_ref().map(|status| status.levels));
+    if !levels::raise(active, supported) && active.points.newest() < zxid {
         propose(&active.handle, &active.stamper, leadership.term, &Body::Tick);
     }
     if let Some(order) = agreed(shell, active, statuses).await {
@@ -324,12 +316,6 @@ fn next_order(epoch: u32, trusted: &[[u8; 32]], all: &[Abilities]) -> Option<Rec
     let named = &all.first()?.trusted;
     let differs = named != trusted && all.iter().all(|abilities| abilities.trusted == *named);
     differs.then(|| RecipeOrder::Trust { keys: named.clone() })
-}
-
-/// Returns the next feature level, once every member, including learners, supports it.
-fn next_level(now: u32, ranges: &[(u32, u32)]) -> Option<u32> {
-    let common = ranges.iter().map(|(_, highest)| *highest).min()?;
-    (common > now && ranges.iter().all(|(lowest, _)| *lowest <= common)).then_some(common)
 }
 
 #[cfg(test)]

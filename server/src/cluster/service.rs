@@ -268,7 +268,7 @@ pub async fn sessions(active: &Active, after: u64, limit: u32) -> Result<v1::Lis
 /// Errors: `UnknownSession`; `NoLeader` after ten seconds.
 pub async fn close_session(active: &Active, session: SessionId) -> Result<u64, Trouble> {
     let deadline = Instant::now() + ADMIN_DEADLINE;
-    match active.registry.propose_and_wait(None, deadline, |origin| Body::Kill { session, origin }).await? {
+    match super::levels::propose_and_wait(active, deadline, |origin| Body::Kill { session, origin }).await? {
         OriginReply::Refused(code) => Err(Trouble::new(code, format!("session {session}: {}", code.text()))),
         _ => Ok(active.handle.zxid().0),
     }

@@ -61,6 +61,7 @@ pub async fn status(shell: &Arc<Shell>) -> Result<v1::StatusReply, Trouble> {
             futures::future::join(status_of(&active, id), name(&active, id)).await
         };
         member.name = name;
+        let level = status.as_ref().map(|status| (id, status.levels.1));
         if let Some(status) = status {
             member.reachable = true;
             member.applied_zxid = status.applied;
@@ -71,11 +72,12 @@ pub async fn status(shell: &Arc<Shell>) -> Result<v1::StatusReply, Trouble> {
             // Only the leader tracks replication; on other nodes the difference of the zxids is about the same.
             member.lag_entries = member.lag_entries.max(zxid.0.saturating_sub(status.applied));
         }
-        member
+        (member, level)
     });
     let would_answer = active.reader.would_answer(Instant::now() + ASK_DEADLINE);
-    let (members, healthy): (Vec<v1::Member>, bool) =
-        futures::future::join(futures::future::join_all(members), would_answer).await;
+    let (members, healthy) = futures::future::join(futures::future::join_all(members), would_answer).await;
+    let levels: Vec<(NodeId, u32)> = members.iter().filter_map(|(_, level)| *level).collect();
+    let members: Vec<v1::Member> = members.into_iter().map(|(member, _)| member).collect();
     let groups = handle.voter_groups();
     let margin = fault_margin(&groups, |id| members.iter().any(|member| member.id == id.0 && member.reachable));
     let mut warnings = shell.options().warnings.clone();
@@ -95,6 +97,7 @@ pub async fn status(shell: &Arc<Shell>) -> Result<v1::StatusReply, Trouble> {
     warnings.extend(
         members.iter().filter(|member| member.disk_low).map(|member| format!("node {}: disk space is low", member.id)),
     );
+    warnings.extend(crate::warnings::of_releases(&levels));
     warnings.extend(active.alarms.lock().iter().cloned());
     warnings.extend(shell.notice());
     Ok(v1::StatusReply {

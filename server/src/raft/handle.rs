@@ -1,6 +1,9 @@
 //! [`Handle`]: the interface to consensus for the rest of the server: proposing, waiting, reading and administration.
 
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{
+    AtomicUsize,
+    Ordering::{Acquire, Relaxed},
+};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -12,7 +15,7 @@ use openraft::errors::{ClientWriteError, Fatal, LinearizableReadError, RaftError
 use openraft::{ReadPolicy, ServerState};
 use parking_lot::Mutex;
 use quorate_model::{NodeId, Zxid};
-use quorate_tree::{State, View};
+use quorate_tree::{Command, FEATURE_LEVEL_LATEST, State, View};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -128,6 +131,28 @@ impl Handle {
         self.inner.lane.on_state(f);
     }
 
+    /// Returns the feature level of what this node has applied. The cluster's level may be higher, but never lower.
+    pub fn feature_level(&self) -> u32 {
+        self.inner.published.feature_level.load(Acquire)
+    }
+
+    /// Checks that all members understand a command (rules.md 5). Every command passes here on its way into the log.
+    ///
+    /// Errors: a sentence with the level that the command needs.
+    fn check_feature_level(&self, bytes: &[u8]) -> Result<(), String> {
+        let reached = self.feature_level();
+        if reached >= FEATURE_LEVEL_LATEST {
+            return Ok(());
+        }
+
+        match Command::decode(bytes).map(|command| command.body.feature_level()) {
+            Ok(needed) if needed > reached => {
+                Err(format!("the command needs feature level {needed}, and the cluster has {reached}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Proposes commands, in order, as the leader of `term`. The replies come when this node applies them. Does not
     /// block.
     ///
@@ -141,6 +166,10 @@ impl Handle {
             // append, must not enter the log.
             if !codec::looks_like_command(&bytes) || bytes.len() > PAYLOAD_MAX_BYTES {
                 tracing::error!(bytes = bytes.len(), "a proposal is not a command; it is dropped");
+                continue;
+            }
+            if let Err(reason) = self.check_feature_level(&bytes) {
+                tracing::warn!(reason, "a proposal is dropped, because it would stop members with an older release");
                 continue;
             }
             let mut write = self.inner.raft.write(Payload(bytes)).with_leader(term);
@@ -176,11 +205,12 @@ impl Handle {
     /// Proposes one command as the leader and waits until it is applied here. For rare administrative commands.
     ///
     /// Errors: `NotLeader` (if it was proposed before, its outcome is unknown), `Refused` for bytes that are not a
-    /// command, `Closed`.
+    /// command or need a higher feature level, `Closed`.
     pub async fn propose_wait(&self, bytes: Bytes) -> Result<u64, Error> {
         if !codec::looks_like_command(&bytes) {
             return Err(Error::Refused("these bytes are no command".into()));
         }
+        self.check_feature_level(&bytes).map_err(Error::Refused)?;
         let response = self.inner.raft.client_write(Payload(bytes)).await.map_err(write_error)?;
         Ok(response.log_id.index)
     }

@@ -13,7 +13,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use futures::stream::{Stream, StreamExt};
@@ -62,6 +62,8 @@ pub(super) struct Published {
     pub(super) znodes: AtomicU64,
     /// Total size of their data, in bytes.
     pub(super) data_bytes: AtomicU64,
+    /// The feature level of the state.
+    pub(super) feature_level: AtomicU32,
     pub(super) fatal: watch::Sender<Option<String>>,
     /// The id of this node, for the log.
     pub(super) node: NodeId,
@@ -91,6 +93,7 @@ impl Published {
             bytes: AtomicU64::new(0),
             znodes: AtomicU64::new(0),
             data_bytes: AtomicU64::new(0),
+            feature_level: AtomicU32::new(FEATURE_LEVEL_FIRST),
             fatal: watch::Sender::new(None),
         })
     }
@@ -353,6 +356,7 @@ impl Worker {
         let stats = self.state.stats();
         self.published.znodes.store(stats.znodes as u64, Ordering::Relaxed);
         self.published.data_bytes.store(stats.data_bytes, Ordering::Relaxed);
+        self.published.feature_level.store(self.state.feature_level(), Ordering::Release);
         self.published.zxid.store(self.state.last_zxid().0, Ordering::Release);
         self.published.applied.send_replace(last.index);
         self.published.meters.log_replay.reached(last.index);

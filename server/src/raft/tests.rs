@@ -531,6 +531,27 @@ async fn a_command_that_does_not_decode_stops_the_node() {
 }
 
 #[tokio::test]
+async fn rule_05_a_command_above_the_feature_level_never_enters_the_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut nodes = cluster(&World::real(), 1, dir.path()).await;
+    let handle = nodes[0].handle().clone();
+    let encode = |body| Command { stamp: Stamp::default(), body }.encode();
+    let order = quorate_tree::AccessOrder::Require(false);
+    let grants = encode(Body::Access { order, by: [].into(), origin: Origin::default() });
+
+    let before = handle.propose_wait(encode(Body::Tick)).await.unwrap();
+    let refused = handle.propose_wait(grants.clone()).await;
+    assert!(matches!(&refused, Err(Error::Refused(why)) if why.contains("feature level 5")), "{refused:?}");
+    handle.propose(vec![grants.clone()], handle.leadership().borrow().term);
+    assert_eq!(handle.propose_wait(encode(Body::Tick)).await.unwrap(), before + 1, "nothing came in between");
+
+    let raise = Body::SetFeature { level: quorate_tree::FEATURE_LEVEL_FIFTH, origin: Origin::default() };
+    handle.propose_wait(encode(raise)).await.unwrap();
+    handle.propose_wait(grants).await.unwrap();
+    nodes[0].stop().await;
+}
+
+#[tokio::test]
 async fn rule_05_a_feature_level_that_this_build_does_not_know_stops_the_node() {
     let dir = tempfile::tempdir().unwrap();
     let mut nodes = cluster(&World::real(), 1, dir.path()).await;

@@ -226,7 +226,7 @@ pub(super) struct Module {
 
 /// Modules that every other module may import: values and settings without behaviour.
 pub(super) const SHARED_MODULES: &[&str] =
-    &["audit", "error", "config", "json", "meters", "metrics", "partial", "traces", "zoo_cfg"];
+    &["audit", "error", "config", "json", "meters", "metrics", "partial", "traces", "warnings", "zoo_cfg"];
 
 const NO_STATE: &[&str] =
     &["quorate_tree", "quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"];

@@ -32,6 +32,11 @@ pub(crate) fn moving(traps: bool) -> String {
     newer + &migrate
 }
 
+/// Returns a guest like `basic` whose memory has a maximum of four pages.
+pub(crate) fn capped(guest: &str) -> String {
+    guest.replacen(r#"(memory (export "memory") 2)"#, r#"(memory (export "memory") 2 4)"#, 1)
+}
+
 /// Returns `basic` with another body of `call`, and `more` items in its module.
 pub(crate) fn with_call(body: &str, more: &str) -> String {
     let call = "(func (export \"quorate:recipe/handler@1.0.0#call\")";

@@ -1,0 +1,119 @@
+//! The feature level that each command needs (rules.md 5).
+//!
+//! A node of an older release stops at a command that it can't decode. So a command may enter the log only when the
+//! cluster has reached its level; the server checks that for every proposal. The matches here have no wildcard and name
+//! every field of a variant, so a new command doesn't compile until it has a level. The structs inside the variants are
+//! frozen like all formats: a new field needs a new variant.
+//!
+//! Not here: what apply does differently from a level on. Apply reads the level from the state.
+
+#![deny(clippy::wildcard_enum_match_arm)]
+
+use quorate_model::{Compare, Step, Write};
+
+use crate::{
+    state::{FEATURE_LEVEL_FIFTH, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_FOURTH, FEATURE_LEVEL_SECOND},
+    types::{
+        access::AccessOrder,
+        command::{Body, RecipeOrder},
+    },
+};
+
+impl Body {
+    /// Returns the lowest feature level at which all nodes understand this command.
+    pub fn feature_level(&self) -> u32 {
+        match self {
+            Body::Write { caller: _, write } => of_write(write),
+            Body::Open(_)
+            | Body::Attach(_)
+            | Body::Expire { term: _, sessions: _ }
+            | Body::Kill { session: _, origin: _ }
+            | Body::Reap(_)
+            | Body::Tick
+            | Body::SetFeature { level: _, origin: _ }
+            | Body::Init { cluster: _, zxid_base: _ }
+            | Body::Wake => FEATURE_LEVEL_FIRST,
+            Body::Recipe { order, origin: _ } => of_recipe_order(order),
+            Body::Config { servers: _, origin: _ } => FEATURE_LEVEL_SECOND,
+            Body::Access { order, by: _, origin: _ } => of_access_order(order),
+        }
+    }
+}
+
+fn of_write(write: &Write) -> u32 {
+    match write {
+        Write::Create(_)
+        | Write::Delete { path: _, version: _ }
+        | Write::Set { path: _, data: _, version: _ }
+        | Write::SetAcl { path: _, acl: _, version: _ }
+        | Write::DeleteTree { path: _, limit: _ }
+        | Write::CloseSession
+        | Write::Call(_)
+        | Write::Cancel { seq: _ }
+        | Write::Acknowledge(_) => FEATURE_LEVEL_FIRST,
+        Write::Multi(steps) => highest(steps.iter().map(of_step)),
+        Write::Txn { compare, then, or_else } => {
+            highest(then.iter().chain(or_else).map(of_step).chain(compare.iter().map(of_compare)))
+        }
+    }
+}
+
+fn highest(levels: impl Iterator<Item = u32>) -> u32 {
+    levels.max().unwrap_or(FEATURE_LEVEL_FIRST)
+}
+
+fn of_step(step: &Step) -> u32 {
+    match step {
+        Step::Create(_)
+        | Step::CreateIfAbsent(_)
+        | Step::Delete { path: _, version: _ }
+        | Step::DeleteIfUnchanged { path: _, mzxid: _ }
+        | Step::Set { path: _, data: _, version: _ }
+        | Step::Check { path: _, version: _ }
+        | Step::CheckAbsent { path: _ }
+        | Step::Guard { path: _, token: _ }
+        | Step::RaiseCounter { path: _, created: _ } => FEATURE_LEVEL_FIRST,
+    }
+}
+
+fn of_compare(compare: &Compare) -> u32 {
+    match compare {
+        Compare::Exists(_)
+        | Compare::Absent(_)
+        | Compare::Version(_, _)
+        | Compare::Mzxid(_, _)
+        | Compare::Czxid(_, _)
+        | Compare::Data(_, _)
+        | Compare::NumChildren(_, _) => FEATURE_LEVEL_FIRST,
+    }
+}
+
+fn of_recipe_order(order: &RecipeOrder) -> u32 {
+    match order {
+        RecipeOrder::PutPlugin { plugin: _, author: _, descriptor: _, offset: _, total: _, bytes: _ }
+        | RecipeOrder::RemovePlugin { plugin: _ }
+        | RecipeOrder::Activate { instance: _, plugin: _, config: _, new: _ }
+        | RecipeOrder::Suspend { instance: _ }
+        | RecipeOrder::Resume { instance: _ }
+        | RecipeOrder::Deactivate { instance: _ }
+        | RecipeOrder::Remove { instance: _ }
+        | RecipeOrder::SetEpoch { epoch: _ } => FEATURE_LEVEL_FIRST,
+        RecipeOrder::PutSigned { signature: _, plugin: _, author: _, descriptor: _, offset: _, total: _, bytes: _ }
+        | RecipeOrder::Trust { keys: _ } => FEATURE_LEVEL_SECOND,
+        RecipeOrder::Propose { instance: _, args: _ } => FEATURE_LEVEL_FOURTH,
+    }
+}
+
+fn of_access_order(order: &AccessOrder) -> u32 {
+    match order {
+        AccessOrder::Require(_)
+        | AccessOrder::Grant { to: _, grants: _ }
+        | AccessOrder::Revoke { from: _, grants: _ }
+        | AccessOrder::CreateRole { role: _, grants: _ }
+        | AccessOrder::RemoveRole { role: _ }
+        | AccessOrder::Give { role: _, to: _ }
+        | AccessOrder::Take { role: _, from: _ }
+        | AccessOrder::CreateToken { token: _, hash: _, grants: _, expires_ms: _, note: _ }
+        | AccessOrder::RevokeToken { token: _ } => FEATURE_LEVEL_FIFTH,
+    }
+}

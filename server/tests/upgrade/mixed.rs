@@ -1,0 +1,193 @@
+//! Every command of this version in a cluster whose other nodes run a released one. A command may be refused, but it
+//! must get an answer, and no node may stop.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::Path,
+    process::{Child, Command, Output, Stdio},
+    time::Duration,
+};
+
+use anyhow::{Result, ensure};
+use quorate_client::admin::Admin;
+use quorate_torture::cluster::{Cluster, NODES};
+use tokio::time::{Instant, sleep};
+
+use super::{NEW, unpack};
+
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// The commands that use a cluster and end by themselves, in an order in which most of them succeed.
+const COMMANDS: &str = include_str!("commands.txt");
+
+/// Commands that follow changes until they are stopped.
+const FOLLOWERS: [&str; 3] = ["watch /", "elect observe e", "group observe g"];
+
+/// Commands that don't talk to a running cluster.
+const LOCAL: [&str; 31] = [
+    "cert ca",
+    "cert client",
+    "cert node",
+    "cert revoke",
+    "cert show",
+    "completion",
+    "config from-zoo",
+    "context add",
+    "context ls",
+    "context rm",
+    "context use",
+    "debug precompile",
+    "dev",
+    "man",
+    "monitoring alerts",
+    "monitoring dashboard",
+    "options",
+    "part simulate",
+    "recipe build",
+    "recipe check",
+    "recipe inspect",
+    "recipe keygen",
+    "recipe new",
+    "recipe replay",
+    "recipe sign",
+    "recipe sim",
+    "recipe test",
+    "recover",
+    "serve",
+    "snapshot restore",
+    "snapshot verify",
+];
+
+/// Returns the visible commands below this one that have no subcommands, as they are typed.
+fn leaves(command: &clap::Command, typed: &str) -> Vec<String> {
+    if !command.has_subcommands() {
+        return vec![typed.trim().to_owned()];
+    }
+    let visible = command.get_subcommands().filter(|command| !command.is_hide_set());
+    visible.flat_map(|command| leaves(command, &format!("{typed} {}", command.get_name()))).collect()
+}
+
+#[test]
+fn every_command_is_tried_or_needs_no_cluster() {
+    let lines: BTreeSet<&str> = COMMANDS.lines().chain(FOLLOWERS).chain(LOCAL).collect();
+    let is_listed = |name: &String| lines.iter().any(|line| format!("{line} ").starts_with(&format!("{name} ")));
+
+    let mut missing = leaves(&quorate_server::cli::help::command(), "");
+    missing.retain(|name| !is_listed(name));
+    assert!(missing.is_empty(), "add these to commands.txt: {missing:?}");
+}
+
+#[tokio::test]
+async fn no_command_stops_nodes_of_0e1b707() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let Some(mut cluster) = mixed_cluster("0e1b707", dir.path()).await? else { return Ok(()) };
+
+    for leader in ["1", "2"] {
+        succeed(&cluster, dir.path(), &format!("cluster transfer {leader}")).await?;
+        try_all_commands(&mut cluster, dir.path())?;
+
+        let refused = error_of(&cluster, dir.path(), "token create phone")?;
+        ensure!(refused.contains("no grants yet: node 2 runs an older release, node 3"), "{refused}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn no_command_stops_nodes_of_05db317() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let Some(mut cluster) = mixed_cluster("05db317", dir.path()).await? else { return Ok(()) };
+
+    for leader in ["1", "2"] {
+        succeed(&cluster, dir.path(), &format!("cluster transfer {leader}")).await?;
+        try_all_commands(&mut cluster, dir.path())?;
+
+        let refused = error_of(&cluster, dir.path(), "recipe install --standard lock")?;
+        ensure!(refused.contains("node 2 runs an older release"), "{refused}");
+    }
+
+    let check = String::from_utf8(run(&cluster, dir.path(), "check")?.stdout)?;
+    ensure!(check.contains("finish the upgrade"), "{check}");
+    Ok(())
+}
+
+/// Starts three nodes of a release, and upgrades the first one. Returns `None` if this machine doesn't have the release.
+async fn mixed_cluster(release: &str, dir: &Path) -> Result<Option<Cluster>> {
+    let Some(old) = unpack(release, dir)? else { return Ok(None) };
+    let mut cluster = Cluster::start_with(&old, dir, NODES, &[None; NODES], PATIENCE, &[]).await?;
+    Admin::new(&cluster.target())?.timeout(PATIENCE).standard_recipes().await?;
+
+    cluster.kill(0)?;
+    cluster.set_binary(0, Path::new(NEW));
+    cluster.restart_killed()?;
+    succeed(&cluster, dir, "ls /").await?;
+
+    let flags = r#"{"flags":{"on":{"state":"ENABLED","variants":{"yes":true},"defaultVariant":"yes"}}}"#;
+    fs::write(dir.join("flags.json"), flags)?;
+    fs::create_dir(dir.join("files"))?;
+    fs::write(dir.join("files/a"), "a")?;
+    fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/host/tests/guests/basic.wasm"), dir.join("basic.wasm"))?;
+    Ok(Some(cluster))
+}
+
+/// Runs all commands against the upgraded node.
+fn try_all_commands(cluster: &mut Cluster, dir: &Path) -> Result<()> {
+    let follow = |line| command(cluster, dir, line).stdout(Stdio::null()).stderr(Stdio::null()).spawn().map(Follower);
+    let _followers: Vec<Follower> = FOLLOWERS.into_iter().map(follow).collect::<Result<_, _>>()?;
+
+    for line in COMMANDS.lines() {
+        let output = run(cluster, dir, line)?;
+        let error = String::from_utf8_lossy(&output.stderr);
+        ensure!(!error.contains("Usage:") && !error.contains("try '--help'"), "`{line}` is no valid command: {error}");
+        ensure!(!error.contains("may have happened"), "`{line}` got no answer: {error}");
+        cluster.check_alive().map_err(|error| error.context(format!("after `{line}`")))?;
+    }
+
+    // A node that stops at an entry may not have applied it yet.
+    for node in 0..NODES {
+        super::output(Path::new(NEW), cluster, node, &["ls", "/"])?;
+    }
+    cluster.check_alive()
+}
+
+/// A command that is stopped when the test has no more use for it.
+struct Follower(Child);
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn command(cluster: &Cluster, dir: &Path, line: &str) -> Command {
+    let line = line.replace("ZOOKEEPER", cluster.zookeeper(0));
+    let mut command = Command::new(NEW);
+    command.args(["--endpoints", &cluster.endpoint(0), "--timeout", "60s"]).args(line.split(' '));
+    command.current_dir(dir).stdin(Stdio::null()).env_remove("QUORATE_AUTH").env_remove("QUORATE_TOKEN");
+    command
+}
+
+fn run(cluster: &Cluster, dir: &Path, line: &str) -> Result<Output> {
+    Ok(command(cluster, dir, line).output()?)
+}
+
+/// Repeats a command until it succeeds.
+async fn succeed(cluster: &Cluster, dir: &Path, line: &str) -> Result<()> {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let output = run(cluster, dir, line)?;
+        if output.status.success() {
+            return Ok(());
+        }
+        ensure!(Instant::now() < deadline, "`{line}`: {output:?}");
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Runs a command that must fail, and returns its error.
+fn error_of(cluster: &Cluster, dir: &Path, line: &str) -> Result<String> {
+    let output = run(cluster, dir, line)?;
+    ensure!(!output.status.success(), "`{line}` has succeeded");
+    Ok(String::from_utf8(output.stderr)?)
+}
