@@ -11,10 +11,11 @@ use std::{
     sync::Arc,
 };
 
-use quorate_model::NodeId;
+use quorate_model::{NodeId, Zxid};
 use quorate_seam::{Disk, Random, SystemDisk, SystemRandom};
 use quorate_tree::{
-    State,
+    Body, Command, Origin, OriginReply, RecipeOrder, Stamp, State,
+    recipe::NoRecipes,
     snapshot::{self, Info, SnapshotError},
 };
 
@@ -92,6 +93,26 @@ pub fn restore(file: &Path, dir: &Path, member: Member) -> Result<Renewed, Offli
 /// Errors: `Unusable` if a node is using the directory or it belongs to no cluster; `Damaged` if log and snapshot are
 /// incomplete.
 pub fn recover(dir: &Path, member: Option<Member>) -> Result<(Renewed, PathBuf), OfflineError> {
+    recover_with(dir, member, &Omissions::default())
+}
+
+/// What a recovery leaves out, so that the new cluster doesn't stop where the old one did.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Omissions {
+    /// The index of the first log entry that is left out, with all later ones.
+    pub stop_before: Option<u64>,
+    /// Recipe instances that are suspended, so that their hooks and timers don't run.
+    pub suspend: Vec<String>,
+}
+
+/// As [`recover`], with omissions.
+///
+/// Errors: as [`recover`]; `Unusable` for an entry or an instance that doesn't exist. Nothing has changed then.
+pub fn recover_with(
+    dir: &Path,
+    member: Option<Member>,
+    omissions: &Omissions,
+) -> Result<(Renewed, PathBuf), OfflineError> {
     let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
     let used = |error| unusable(dir, error);
     let [identity, log, _] = DATA.map(|name| disk.exists(&dir.join(name)));
@@ -117,9 +138,18 @@ pub fn recover(dir: &Path, member: Option<Member>) -> Result<(Renewed, PathBuf),
         let text = format!("node {node} has lost its own data ({why}); recover another one that survived");
         return Err(OfflineError::Unusable(text));
     }
-    let damaged = |error: io::Error| OfflineError::Damaged(format!("{}: {error}", dir.display()));
+
+    let unreadable = |error: io::Error| match error.kind() {
+        io::ErrorKind::InvalidInput => unusable(dir, error),
+        _ => OfflineError::Damaged(format!("{}: {error}", dir.display())),
+    };
     let recipes = crate::engine::host().map_err(OfflineError::Unusable)?;
-    let state = raft::read_state(&disk, dir, Arc::new(SystemRandom), &recipes).map_err(damaged)?;
+    let state = raft::read_state_before(&disk, dir, Arc::new(SystemRandom), &recipes, omissions.stop_before);
+    let mut state = state.map_err(unreadable)?;
+    for instance in &omissions.suspend {
+        suspend(&mut state, instance)?;
+    }
+
     let node = identity.as_ref().map_or(NodeId(1), |identity| identity.node);
     let mut known = identity.into_iter().flat_map(|identity| identity.members);
     let member = member.or_else(|| known.find(|(id, _)| *id == node).map(|(_, member)| member)).unwrap_or_default();
@@ -127,6 +157,20 @@ pub fn recover(dir: &Path, member: Option<Member>) -> Result<(Renewed, PathBuf),
     let aside = set_aside(&*disk, dir, "before-recover", &DATA).map_err(used)?.unwrap_or_default();
     let renewed = renew(&disk, dir, node, member, state).map_err(used)?;
     Ok((renewed, aside))
+}
+
+/// Suspends an instance, as a further entry of the old cluster's log would.
+fn suspend(state: &mut State, instance: &str) -> Result<(), OfflineError> {
+    let order = RecipeOrder::Suspend { instance: instance.to_owned() };
+    let command = Command { stamp: Stamp::default(), body: Body::Recipe { order, origin: Origin::default() } };
+    let applied = state.apply(Zxid(state.last_zxid().0 + 1), 0, &command, &NoRecipes);
+
+    match applied.origins.first() {
+        Some((_, OriginReply::Failed(failure))) => {
+            Err(OfflineError::Unusable(format!("the recipe instance {instance} can't be suspended: {failure}")))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn renew(disk: &Arc<dyn Disk>, dir: &Path, node: NodeId, member: Member, mut state: State) -> io::Result<Renewed> {

@@ -89,6 +89,12 @@ pub struct RecoverArgs {
     /// The data directory of the surviving node.
     #[arg(long)]
     data: PathBuf,
+    /// Leave out this log entry and all later ones. For an entry at which every node stops; their error names it.
+    #[arg(long, value_name = "ENTRY")]
+    stop_before: Option<u64>,
+    /// Suspend this recipe instance in the new cluster, if its hook or timer stops every node. Can be repeated.
+    #[arg(long, value_name = "INSTANCE")]
+    suspend: Vec<String>,
 }
 
 impl From<OfflineError> for Failure {
@@ -125,7 +131,9 @@ pub fn recover(globals: &Globals, args: RecoverArgs) -> Outcome {
              with --force-new-cluster",
         ));
     }
-    let (renewed, aside) = offline::recover(&args.data, None)?;
+
+    let omissions = offline::Omissions { stop_before: args.stop_before, suspend: args.suspend };
+    let (renewed, aside) = offline::recover_with(&args.data, None, &omissions)?;
     globals.output().remark(&format!("the old data are in {}", aside.display()));
     show_renewed(globals, &renewed, &args.data)
 }

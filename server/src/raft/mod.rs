@@ -50,7 +50,7 @@ use types::Types;
 pub use codec::DecodeError;
 pub use handle::Handle;
 pub use network::{FIRST_FREE_KIND, Identity, PeerError, Peers};
-pub use offline::{read_state, write_data_dir};
+pub use offline::{read_state, read_state_before, write_data_dir};
 pub use opening::{OpenError, open, prepare};
 pub use recorded::{Recorded, RecordedEntry};
 pub use server::{PeerHandler, PeerService};

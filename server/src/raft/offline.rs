@@ -7,6 +7,7 @@
 use std::{
     collections::BTreeMap,
     io,
+    panic::{AssertUnwindSafe, catch_unwind},
     path::Path,
     sync::{Arc, mpsc},
 };
@@ -21,7 +22,7 @@ use super::{
     codec::{self, Ballot, Position},
     network::Identity,
     snapshot_store,
-    state_machine::{STACK_BYTES, step},
+    state_machine::{STACK_BYTES, step, stopped_at},
     types::{LogId, Member, SnapshotMeta},
 };
 
@@ -64,15 +65,34 @@ pub fn read_state(
     random: Arc<dyn Random>,
     recipes: &dyn Recipes,
 ) -> io::Result<State> {
+    read_state_before(disk, dir, random, recipes, None)
+}
+
+/// As [`read_state`], but without the entry with the index `stop` and all later ones.
+///
+/// Errors: as [`read_state`]; `InvalidInput` if `stop` isn't among the entries after the snapshot.
+pub fn read_state_before(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    random: Arc<dyn Random>,
+    recipes: &dyn Recipes,
+    stop: Option<u64>,
+) -> io::Result<State> {
     // The log may call recipes, which need the same stack as in apply.
     std::thread::scope(|scope| {
         let worker = std::thread::Builder::new().name("salvage".into()).stack_size(STACK_BYTES);
-        let salvaged = worker.spawn_scoped(scope, || replay(disk, dir, random, recipes))?;
+        let salvaged = worker.spawn_scoped(scope, || replay(disk, dir, random, recipes, stop))?;
         salvaged.join().unwrap_or_else(|_| Err(io::Error::other("the log could not be applied; see above")))
     })
 }
 
-fn replay(disk: &Arc<dyn Disk>, dir: &Path, random: Arc<dyn Random>, recipes: &dyn Recipes) -> io::Result<State> {
+fn replay(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    random: Arc<dyn Random>,
+    recipes: &dyn Recipes,
+    stop: Option<u64>,
+) -> io::Result<State> {
     let damaged = |text: String| io::Error::new(io::ErrorKind::InvalidData, text);
     let (mut state, mut next) = match snapshot_store::newest_in(&**disk, &dir.join("snapshots"))? {
         Some((last, state)) => (state, last.index + 1),
@@ -80,9 +100,18 @@ fn replay(disk: &Arc<dyn Disk>, dir: &Path, random: Arc<dyn Random>, recipes: &d
     };
     let wal = open(disk, dir, random)?;
     let mut decoder = quorate_tree::command::Decoder::default();
-    let Some((end, _)) = wal.last() else { return Ok(state) };
-    while next <= end {
-        let batch = wal.read(next..end + 1, 8 << 20)?;
+    let after_last = wal.last().map_or(next, |(last, _)| last + 1);
+    if let Some(stop) = stop.filter(|stop| !(next..after_last).contains(stop)) {
+        let text = format!(
+            "entry {stop} can't be left out: the snapshot has all entries before {next}, and the log ends before \
+             {after_last}; use the number from the node's error message"
+        );
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+    }
+
+    let end = stop.unwrap_or(after_last);
+    while next < end {
+        let batch = wal.read(next..end, 8 << 20)?;
         match batch.first() {
             Some(first) if first.index == next => {}
             _ => {
@@ -93,7 +122,8 @@ fn replay(disk: &Arc<dyn Disk>, dir: &Path, random: Arc<dyn Random>, recipes: &d
             next = entry.index + 1;
             let entry = codec::entry(Position { term: entry.term, index: entry.index }, entry.payload)
                 .map_err(|error| damaged(error.to_string()))?;
-            step(&mut state, &mut decoder, recipes, &entry).map_err(damaged)?;
+            let applied = catch_unwind(AssertUnwindSafe(|| step(&mut state, &mut decoder, recipes, &entry)));
+            applied.unwrap_or_else(|panic| Err(stopped_at(entry.log_id.index, &*panic))).map_err(damaged)?;
         }
     }
     Ok(state)

@@ -10,8 +10,10 @@
 //!
 //! Not here: sessions, watches (behind `Deliver`), the meaning of commands (core/tree).
 
+use std::any::Any;
 use std::collections::VecDeque;
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
@@ -323,10 +325,13 @@ impl Worker {
             if let EntryPayload::Normal(Payload(data)) = &entry.payload {
                 bytes += data.len() as u64;
             }
-            if let Some(applied) = step(&mut self.state, &mut self.decoder, &*self.recipes, &entry)? {
-                self.check_cluster()?;
-                check_versions(&self.state, &*self.recipes)?;
-                self.deliver.applied(&self.state, applied);
+            // After a panic the state is incomplete. So the panic goes on and ends the lane, and nothing reads the state.
+            match catch_unwind(AssertUnwindSafe(|| self.apply_entry(&entry))) {
+                Ok(result) => result?,
+                Err(panic) => {
+                    self.published.fail(stopped_at(entry.log_id.index, &*panic));
+                    resume_unwind(panic);
+                }
             }
             last = Some(entry.log_id);
         }
@@ -335,6 +340,15 @@ impl Worker {
             self.publish(last);
             self.deliver.published(&self.state);
             self.published.meters.apply.time(started.elapsed());
+        }
+        Ok(())
+    }
+
+    fn apply_entry(&mut self, entry: &Entry) -> Result<(), String> {
+        if let Some(applied) = step(&mut self.state, &mut self.decoder, &*self.recipes, entry)? {
+            self.check_cluster()?;
+            check_versions(&self.state, &*self.recipes)?;
+            self.deliver.applied(&self.state, applied);
         }
         Ok(())
     }
@@ -388,6 +402,16 @@ fn check_versions(state: &State, recipes: &dyn Recipes) -> Result<(), String> {
         supported.start(),
         supported.end()
     ))
+}
+
+/// Returns the message for an entry whose application has panicked, with the way past it.
+pub(super) fn stopped_at(index: u64, panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    let reason = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no reason is known");
+    format!(
+        "log entry {index} cannot be applied: {reason}; if every node stops at this entry, keep all that came before it \
+         with `quorate recover --force-new-cluster --stop-before {index}` (docs/backup.md)"
+    )
 }
 
 /// Applies one entry. Returns `None` if it has no command.
