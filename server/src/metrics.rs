@@ -16,6 +16,8 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
+use quorate_tree::recipe::InstanceProblem;
+
 use crate::{
     meters::{BUCKETS, Distribution, Meters},
     partitions::GroupCount,
@@ -86,6 +88,8 @@ pub struct Numbers {
     pub disk_free_bytes: Option<u64>,
     /// Groups that share partitions.
     pub groups: Vec<GroupCount>,
+    /// Recipe instances that are suspended or degraded.
+    pub instance_problems: Vec<InstanceProblem>,
 }
 
 /// Resident memory of this process in bytes; `None` if the system doesn't report it.
@@ -315,6 +319,7 @@ impl Collector for NodeMetrics {
                 ConstGauge::new(*ends).encode(family.encode_family(&[("door", *endpoint)])?)?;
             }
         }
+        encode_instance_problems(&mut out, &now.instance_problems)?;
         for (name, help, value) in GROUP_GAUGES.iter().filter(|_| !now.groups.is_empty()) {
             let mut family = out.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for group in &now.groups {
@@ -372,6 +377,21 @@ impl Collector for NodeMetrics {
         )?)?;
         encode_meters(&mut out, now, meters)
     }
+}
+
+fn encode_instance_problems(out: &mut DescriptorEncoder<'_>, problems: &[InstanceProblem]) -> fmt::Result {
+    if problems.is_empty() {
+        return Ok(());
+    }
+
+    let help = "1 for each recipe instance that is suspended or degraded, with the reason; alert on any";
+    let mut family = out.encode_descriptor("recipe_failing", help, None, MetricType::Gauge)?;
+    for problem in problems {
+        let reason = problem.fault.map_or("operator", |code| code.name());
+        let labels = [("recipe", problem.name.as_str()), ("status", problem.status), ("reason", reason)];
+        ConstGauge::new(1_i64).encode(family.encode_family(&labels)?)?;
+    }
+    Ok(())
 }
 
 fn encode_meters(out: &mut DescriptorEncoder<'_>, now: &Numbers, meters: &Meters) -> fmt::Result {

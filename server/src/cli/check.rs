@@ -10,7 +10,7 @@ use quorate_proto::v1;
 use serde_json::{Value, json};
 
 use super::{Globals, admin, before_init, cluster::no_leader, context, exit::Outcome};
-use crate::warnings::RELEASES_DIFFER;
+use crate::warnings::{RECIPE_INSTANCE, RELEASES_DIFFER};
 
 /// A member that lags behind by more entries gets a warning.
 const LAG_WARNING: u64 = 10_000;
@@ -190,7 +190,14 @@ fn examine(answers: &[(String, Result<v1::StatusReply, String>)]) -> Vec<Finding
         finding("lag", Verdict::Warning, slow.join(", "))
     });
 
-    let other = best.warnings.iter().filter(|warning| !warning.starts_with(RELEASES_DIFFER));
+    let instances = warnings_of_kind(&statuses, RECIPE_INSTANCE);
+    if instances.is_empty() {
+        findings.push(finding("recipes", Verdict::Ok, "no instance is suspended or degraded"));
+    }
+    findings.extend(instances.into_iter().map(|warning| finding("recipes", Verdict::Critical, warning)));
+
+    let is_judged = |warning: &str| warning.starts_with(RELEASES_DIFFER) || warning.starts_with(RECIPE_INSTANCE);
+    let other = best.warnings.iter().filter(|warning| !is_judged(warning));
     findings.extend(other.map(|warning| finding("warning", Verdict::Warning, warning.clone())));
     findings
 }

@@ -13,6 +13,7 @@ mod disk;
 pub mod guard;
 mod host_check;
 pub mod init;
+mod instance_log;
 pub mod joining;
 mod levels;
 pub mod members;

@@ -61,5 +61,6 @@ pub async fn numbers(shell: &Shell) -> Option<Numbers> {
         certificates: shell.tls().expiries(),
         disk_free_bytes: shell.seams().disk.free_bytes(&shell.options().data).ok(),
         groups: partitions::groups(&view),
+        instance_problems: view.instance_problems(),
     })
 }

@@ -28,6 +28,7 @@ use tokio::{task::spawn_blocking, time::Instant};
 use super::{
     digests::{self, Verdict},
     disk,
+    instance_log::InstanceLog,
     levels::{self, next_level},
     memory,
     status::{fault_margin, status_of},
@@ -53,6 +54,7 @@ pub async fn run(shell: Weak<Shell>) {
     // If a split was stored before a restart, writes stay refused from the first round on.
     let mut split = shell.upgrade().and_then(|shell| shell.split().ok()).flatten();
     let mut rounds_ahead = 0_u32;
+    let mut instance_log = InstanceLog::default();
     loop {
         tick.tick().await;
         let Some(shell) = shell.upgrade() else { return };
@@ -107,6 +109,7 @@ pub async fn run(shell: Weak<Shell>) {
         refuse_writes(&active, &statuses, own_refusal);
         *active.alarms.lock() = alarms;
         lead(&shell, &active, &statuses).await;
+        instance_log.update(&active).await;
     }
 }
 

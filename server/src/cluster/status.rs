@@ -12,7 +12,7 @@ use futures::{
 };
 use quorate_model::{Code, NodeId};
 use quorate_proto::v1;
-use quorate_tree::Digest;
+use quorate_tree::{Digest, State};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -49,6 +49,7 @@ pub async fn status(shell: &Arc<Shell>) -> Result<v1::StatusReply, Trouble> {
     let handle = &active.handle;
     let state = read_state(handle, |state| (state.last_zxid(), state.digest(), state.stats(), state.feature_level()));
     let (zxid, digest, stats, feature_level) = state.await.ok_or(Code::Closing)?;
+    let instance_problems = read_state(handle, State::instance_problems).await.ok_or(Code::Closing)?;
     let leadership = *handle.leadership().borrow();
     let progress = handle.metrics();
     let own = active.identity.node;
@@ -97,6 +98,7 @@ pub async fn status(shell: &Arc<Shell>) -> Result<v1::StatusReply, Trouble> {
     warnings.extend(
         members.iter().filter(|member| member.disk_low).map(|member| format!("node {}: disk space is low", member.id)),
     );
+    warnings.extend(crate::warnings::of_instances(&instance_problems));
     warnings.extend(crate::warnings::of_releases(&levels));
     warnings.extend(active.alarms.lock().iter().cloned());
     warnings.extend(shell.notice());

@@ -68,6 +68,14 @@ pub const ALERTS: &[Alert] = &[
         action: "Run `quorate part why`: there may be too few members",
     },
     Alert {
+        name: "QuorateRecipeFailing",
+        severity: CRITICAL,
+        expression: "max by (recipe, status, reason) (quorate_recipe_failing) > 0",
+        lasts: "1m",
+        summary: "The recipe instance {{ $labels.recipe }} is {{ $labels.status }}: {{ $labels.reason }}",
+        action: "Run `quorate check`: it names the hook that fails, and the next step",
+    },
+    Alert {
         name: "QuorateCertificateExpiresSoon",
         severity: CRITICAL,
         expression: "quorate_cert_expiry_timestamp_seconds - time() < 3 * 86400",
