@@ -99,9 +99,9 @@ const RUST: [(&str, &str); 10] = [
     ("quorate-recipe-broken-lock", "plugins/sim/broken-lock"),
 ];
 
-/// Guests that copy much data. The instructions for bulk memory save most of that fuel. The other recipes were released
-/// without these instructions, and their bytes must stay the same.
-const BULK: [&str; 1] = ["quorate-recipe-assignment"];
+/// Guests that copy much data. The instructions for bulk memory save most of that fuel, but make small copies slower.
+const BULK: [&str; 4] =
+    ["quorate-recipe-assignment", "quorate-recipe-counter", "quorate-recipe-group", "quorate-recipe-queue"];
 
 const BULK_MEMORY: &str = r#"target.wasm32-unknown-unknown.rustflags=["-C","target-feature=+bulk-memory"]"#;
 

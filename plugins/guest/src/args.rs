@@ -3,7 +3,7 @@
 //! The optional field `v` is the version of the codec and of the method's arguments; only version 1 exists. Empty
 //! arguments mean an empty object. Errors name the field that is missing, unknown, out of range or of the wrong type.
 
-use crate::{context, key, Failure, Json, Owner, META_MAX_BYTES, WAIT_MAX_MS};
+use crate::{context, key, Failure, Json, Opaque, Owner, META_MAX_BYTES, WAIT_MAX_MS};
 
 /// The only version that exists.
 const VERSION: u64 = 1;
@@ -22,7 +22,15 @@ impl Args {
     /// # Errors
     /// `BadArguments` if they aren't an object, or if their version isn't supported.
     pub fn decode(bytes: &[u8]) -> Result<Args, Failure> {
-        let value = if bytes.is_empty() { Json::Object(Vec::new()) } else { Json::decode(bytes)? };
+        Args::decode_with(bytes, &[])
+    }
+
+    /// As [`decode`](Args::decode), but the opaque fields are only checked.
+    ///
+    /// # Errors
+    /// The same as for [`decode`](Args::decode).
+    pub fn decode_with(bytes: &[u8], opaque: Opaque) -> Result<Args, Failure> {
+        let value = if bytes.is_empty() { Json::Object(Vec::new()) } else { Json::decode_with(bytes, opaque)? };
         let Json::Object(fields) = value else {
             return Err(Failure::bad_arguments("arguments are a JSON object, such as {\"key\":\"a\"}"));
         };
@@ -81,7 +89,8 @@ impl Args {
         if self.size <= limit {
             return Ok(value);
         }
-        match value.as_ref().map(|value| value.encode().len()).filter(|length| *length > limit) {
+        let length = |value: &Json| if let Json::Raw(bytes) = value { bytes.len() } else { value.encode().len() };
+        match value.as_ref().map(length).filter(|length| *length > limit) {
             Some(length) => Err(Failure::bad_arguments(format!("`{name}` too large: {length} bytes, limit {limit}"))),
             None => Ok(value),
         }

@@ -19,7 +19,7 @@ pub fn call<R: Recipe>(method: &str, args: &[u8]) -> Result<Encoded, Failure> {
     if let Some(reply) = R::call_bytes(method, args) {
         return Ok(Encoded::Reply(reply?.encode()));
     }
-    let mut args = Args::decode(args)?;
+    let mut args = Args::decode_with(args, R::opaque(method))?;
     let outcome = R::call(method, &mut args)?;
     args.finish()?;
     Ok(match outcome {

@@ -5,9 +5,19 @@
 //! never computed with. Decoding accepts any JSON of up to 32 levels without repeated keys. Errors say at which byte
 //! the input is invalid.
 //!
+//! Fields that a recipe only stores can be declared [`Opaque`]. They are checked, but not decoded.
+//!
 //! Not here: floats, and conversion to other types. Use [`Args`](crate::Args) to take the fields of arguments.
 
-use crate::{Failure, JSON_DEPTH_MAX};
+use crate::{opaque, Failure, JSON_DEPTH_MAX};
+
+/// Names of fields, at any depth, whose values a recipe only stores. They become [`Json::Raw`] instead of being decoded,
+/// which needs a small part of the fuel. A `null` stays [`Json::Null`].
+pub type Opaque = &'static [&'static str];
+
+/// Maximum size of a caller's input whose opaque fields get the canonical encoding, in bytes. In larger input that could
+/// use up the call's fuel, so they are kept as the caller has written them.
+const CONVERTED_MAX_BYTES: usize = 2048;
 
 /// A JSON value.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -29,7 +39,7 @@ pub enum Json {
     List(Vec<Json>),
     /// An object, sorted by key.
     Object(Vec<(String, Json)>),
-    /// A result of [`encode`](Json::encode), which is written unchanged. Decoding never returns it.
+    /// An encoded value, which is written unchanged. Decoding returns it only for [`Opaque`] fields.
     Raw(Vec<u8>),
 }
 
@@ -203,14 +213,15 @@ impl Json {
     /// # Errors
     /// `BadArguments`, which says what was expected at which byte.
     pub fn decode(bytes: &[u8]) -> Result<Json, Failure> {
-        let mut reader = Reader { bytes, at: 0 };
-        let value = reader.value(0)?;
-        reader.space();
-        if reader.at < bytes.len() {
-            Err(reader.expected("the end"))
-        } else {
-            Ok(value)
-        }
+        Json::decode_with(bytes, &[])
+    }
+
+    /// As [`decode`](Json::decode), but the opaque fields are only checked.
+    ///
+    /// # Errors
+    /// The same as for [`decode`](Json::decode).
+    pub fn decode_with(bytes: &[u8], opaque: Opaque) -> Result<Json, Failure> {
+        Reader::new(bytes, Undecoded::Checked(opaque)).all()
     }
 
     /// Decodes state that the recipe has written itself.
@@ -218,8 +229,25 @@ impl Json {
     /// # Errors
     /// `Internal`, because no one else writes there.
     pub fn stored(bytes: &[u8]) -> Result<Json, Failure> {
-        Json::decode(bytes).map_err(|why| Failure::internal(format!("stored state does not read: {}", why.detail)))
+        Json::stored_with(bytes, &[])
     }
+
+    /// As [`stored`](Json::stored), but the opaque fields are only copied.
+    ///
+    /// # Errors
+    /// The same as for [`stored`](Json::stored).
+    pub fn stored_with(bytes: &[u8], opaque: Opaque) -> Result<Json, Failure> {
+        Reader::new(bytes, Undecoded::Copied(opaque)).all().map_err(unreadable)
+    }
+
+    /// As [`stored`](Json::stored), but all fields of the object are only copied.
+    pub(crate) fn stored_fields(bytes: &[u8]) -> Result<Json, Failure> {
+        Reader::new(bytes, Undecoded::All).all().map_err(unreadable)
+    }
+}
+
+fn unreadable(why: Failure) -> Failure {
+    Failure::internal(format!("stored state does not read: {}", why.detail))
 }
 
 /// Number of digits of the greatest `u64`. Numbers are converted without Rust's formatting code, which would be the
@@ -241,7 +269,7 @@ pub(crate) fn write_number(mut number: u64, width: usize, out: &mut Vec<u8>) {
 ///
 /// It tests eight bytes at a time, with the usual trick with borrows (Hacker's Delight 6-1). Each instruction costs
 /// fuel, and payloads are most of what a recipe reads and writes.
-fn plain(bytes: &[u8]) -> usize {
+pub(crate) fn plain(bytes: &[u8]) -> usize {
     const ONES: u64 = 0x0101_0101_0101_0101;
     const HIGH: u64 = 0x8080_8080_8080_8080;
     let zero = |word: u64| word.wrapping_sub(ONES) & !word;
@@ -284,12 +312,101 @@ fn write_text(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
+/// Returns an encoded value without decoding it. Null means missing, so it is recognised.
+fn raw(bytes: &[u8]) -> Json {
+    if bytes == b"null" {
+        Json::Null
+    } else {
+        Json::Raw(bytes.into())
+    }
+}
+
+/// The fields that a [`Reader`] doesn't decode.
+#[derive(Clone, Copy)]
+enum Undecoded {
+    /// These fields of a caller's input.
+    Checked(Opaque),
+    /// These fields of stored state.
+    Copied(Opaque),
+    /// All fields of stored state.
+    All,
+}
+
 struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
+    undecoded: Undecoded,
 }
 
 impl Reader<'_> {
+    fn new(bytes: &[u8], undecoded: Undecoded) -> Reader<'_> {
+        Reader { bytes, at: 0, undecoded }
+    }
+
+    /// Reads a single value, after which nothing may follow.
+    fn all(mut self) -> Result<Json, Failure> {
+        let value = self.value(0)?;
+        self.space();
+        if self.at < self.bytes.len() {
+            Err(self.expected("the end"))
+        } else {
+            Ok(value)
+        }
+    }
+
+    /// Reads the value of a field.
+    fn field(&mut self, name: &str, depth: usize) -> Result<Json, Failure> {
+        match self.undecoded {
+            Undecoded::Checked(names) if names.contains(&name) => self.checked(depth),
+            Undecoded::Copied(names) if names.contains(&name) => self.copied(),
+            Undecoded::All => self.copied(),
+            _ => self.value(depth),
+        }
+    }
+
+    /// Takes a value with at most this many levels without decoding it, and returns its bytes.
+    fn skip(&mut self, depth_max: usize) -> Result<&[u8], Failure> {
+        self.space();
+        let from = self.at;
+        if !matches!(self.peek(), b'[' | b'{' | b'"') {
+            self.value(0)?;
+            return Ok(&self.bytes[from..self.at]);
+        }
+
+        let scanned = opaque::scan(self.bytes, from, depth_max);
+        self.at = scanned.unwrap_or_else(|wrong| wrong);
+        match scanned {
+            Ok(end) => Ok(&self.bytes[from..end]),
+            Err(_) => Err(self.expected("valid JSON of at most 32 levels")),
+        }
+    }
+
+    /// Copies a value of stored state.
+    fn copied(&mut self) -> Result<Json, Failure> {
+        self.skip(opaque::DEPTH_MAX).map(raw)
+    }
+
+    /// Checks and copies a value of a caller.
+    fn checked(&mut self, depth: usize) -> Result<Json, Failure> {
+        if self.bytes.len() <= CONVERTED_MAX_BYTES {
+            return self.converted(depth);
+        }
+
+        let bytes = self.skip((JSON_DEPTH_MAX + 1).saturating_sub(depth))?;
+        match std::str::from_utf8(bytes) {
+            Ok(_) => Ok(raw(bytes)),
+            Err(_) => Err(self.expected("UTF-8")),
+        }
+    }
+
+    /// Decodes a value with all its fields, and encodes it again.
+    fn converted(&mut self, depth: usize) -> Result<Json, Failure> {
+        let undecoded = std::mem::replace(&mut self.undecoded, Undecoded::Checked(&[]));
+        let value = self.value(depth)?;
+        self.undecoded = undecoded;
+        Ok(raw(&value.encode()))
+    }
+
     fn expected(&self, what: &str) -> Failure {
         Failure::bad_arguments(format!("not JSON: expected {what} at byte {}", self.at))
     }
@@ -368,7 +485,8 @@ impl Reader<'_> {
             if !self.take(b':') {
                 return Err(self.expected("`:`"));
             }
-            fields.push((name, self.value(depth + 1)?));
+            let value = self.field(&name, depth + 1)?;
+            fields.push((name, value));
             if self.take(b'}') {
                 break;
             }
@@ -559,6 +677,24 @@ mod tests {
         assert!(Json::decode(nested(33).as_bytes()).is_ok());
         assert!(Json::decode(nested(34).as_bytes()).expect_err("too deep").detail.contains("limit 32"));
         assert!(Json::decode("[".repeat(1_000_000).as_bytes()).is_err());
+    }
+
+    #[test]
+    fn opaque_fields_are_checked_but_not_decoded() {
+        let data = |text: &str| Json::decode_with(text.as_bytes(), &["data"]).map(|json| json.get("data").clone());
+        assert_eq!(data(r#"{"data":{"data":[1]}}"#), Ok(Json::Raw(br#"{"data":[1]}"#.into())));
+        assert_eq!(data(r#"{"data": {"b": 1, "a": 2} }"#), Ok(Json::Raw(br#"{"a":2,"b":1}"#.into())));
+        assert_eq!(data(r#"{"data":null}"#), Ok(Json::Null));
+        assert!(data(r#"{"data":{"a":1,"a":2}}"#).expect_err("twice").detail.contains("`a` is given twice"));
+        assert!(data(r#"{"data":[1 2]}"#).expect_err("no comma").detail.contains("`,` or `]` at byte 11"));
+        assert!(Json::decode_with(b"{\"data\":\"\xff\"}", &["data"]).is_err());
+
+        let large = format!("[{}0]", "0, ".repeat(CONVERTED_MAX_BYTES));
+        assert_eq!(data(&format!(r#"{{"data":{large}}}"#)), Ok(Json::Raw(large.clone().into_bytes())));
+        let text = [br#"{"data":""#, &[b'x'; CONVERTED_MAX_BYTES][..], b"\xff\"}"].concat();
+        assert!(Json::decode_with(&text, &["data"]).expect_err("no text").detail.contains("UTF-8"));
+        let cut = format!(r#"{{"data":{}}}"#, large.trim_end_matches(']'));
+        assert!(data(&cut).expect_err("no bracket").detail.contains(&format!("at byte {}", cut.len() - 1)));
     }
 
     #[test]

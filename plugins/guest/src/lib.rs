@@ -17,6 +17,7 @@ mod args;
 #[rustfmt::skip]
 #[doc(hidden)]
 pub mod bindings;
+pub mod budget;
 pub mod dispatch;
 #[cfg(target_arch = "wasm32")]
 #[path = "wasm.rs"]
@@ -28,6 +29,8 @@ mod imports;
 mod json;
 pub mod line;
 mod names;
+mod opaque;
+pub mod page;
 #[cfg(target_arch = "wasm32")]
 #[doc(hidden)]
 pub mod runtime;
@@ -37,7 +40,7 @@ mod types;
 
 pub use args::Args;
 pub use imports::{calls, context, events, timers, tree};
-pub use json::{object, Json};
+pub use json::{object, Json, Opaque};
 pub use names::{key, Owner};
 pub use types::*;
 
@@ -51,14 +54,15 @@ pub const KEY_MAX_BYTES: usize = 200;
 /// Maximum length of a holder id, in bytes.
 pub const HOLDER_MAX_BYTES: usize = 64;
 
-/// Maximum size of a grant's metadata, encoded, in bytes. It is small because queries list up to 1000 grants at once.
+/// Maximum size of a grant's metadata, encoded, in bytes. It is small because one call serves and lists many grants.
 pub const META_MAX_BYTES: usize = 4096;
 
 /// Maximum wait that a caller can request, in ms: 30 days. Without a requested maximum, a call can wait longer.
 pub const WAIT_MAX_MS: u64 = 30 * 24 * 3600 * 1000;
 
 /// Maximum number of waiters that one call serves; a timer serves the others in later entries. The host allows 64
-/// completed calls and 256 written znodes, so this leaves room for the call's other changes.
+/// completed calls and 256 written znodes, so this leaves room for the call's other changes. Large waiters use up the
+/// fuel before that: see [`budget`].
 pub const SERVED_MAX: usize = 40;
 
 /// A recipe. Each function except [`describe`](Recipe::describe) and [`query`](Recipe::query) runs in one transaction:
@@ -80,6 +84,12 @@ pub trait Recipe {
     /// # Errors
     /// Any failure. The caller receives it.
     fn call(method: &str, args: &mut Args) -> Result<Outcome, Failure>;
+
+    /// Returns the fields in the arguments of a method that it only stores, such as metadata. It gets them as
+    /// [`Json::Raw`].
+    fn opaque(_method: &str) -> Opaque {
+        &[]
+    }
 
     /// Handles a call whose arguments are too large to be sent as JSON, with the bytes that the caller sent. Returns
     /// `None` if [`call`](Recipe::call) handles the method.

@@ -7,7 +7,7 @@
 //! Not here: what the calls wait for. A recipe looks at [`head`], decides, and removes the waiter with [`leave`].
 
 use crate::{
-    calls, context, names::digits, tree, CallId, Child, Failure, Json, Lifetime, Outcome, Owner, Park, Parked,
+    calls, context, names::digits, tree, CallId, Child, Failure, Json, Lifetime, Opaque, Outcome, Owner, Park, Parked,
     TreeError,
 };
 
@@ -108,6 +108,28 @@ pub fn head(folder: &str) -> Result<Option<Waiter>, Failure> {
     Ok(list(folder, None, 1)?.pop())
 }
 
+/// Returns the znode of the first waiter without decoding it, so that a recipe can first see whether it has the fuel.
+///
+/// # Errors
+/// The tree's errors.
+pub fn head_znode(folder: &str) -> Result<Option<Child>, Failure> {
+    match tree::scan(folder, Some("q"), 1) {
+        Err(TreeError::NoNode) => Ok(None),
+        found => Ok(found?.pop().filter(|child| child.name.starts_with('q'))),
+    }
+}
+
+/// Returns the name of the first waiter's znode. This costs the same for every size of its request.
+///
+/// # Errors
+/// The tree's errors.
+pub fn head_name(folder: &str) -> Result<Option<String>, Failure> {
+    match tree::children(folder, Some("q"), 1) {
+        Err(TreeError::NoNode) => Ok(None),
+        found => Ok(found?.pop().filter(|name| name.starts_with('q'))),
+    }
+}
+
 /// Returns at most `limit` waiters in their order, starting after the one with this name.
 ///
 /// # Errors
@@ -126,7 +148,15 @@ pub fn list(folder: &str, after: Option<&str>, limit: u32) -> Result<Vec<Waiter>
 /// # Errors
 /// `Internal` if the znode isn't a waiter's.
 pub fn waiter(name: &str, data: &[u8]) -> Result<Waiter, Failure> {
-    let wish = Json::stored(data)?;
+    waiter_with(name, data, &[])
+}
+
+/// As [`waiter`], but the opaque fields of the request are only copied.
+///
+/// # Errors
+/// The same as for [`waiter`].
+pub fn waiter_with(name: &str, data: &[u8], opaque: Opaque) -> Result<Waiter, Failure> {
+    let wish = Json::stored_with(data, opaque)?;
     let read = || {
         let owner = Owner::parse(wish.get("owner").as_text()?)?;
         Some((wish.get("call").as_u64()?, owner))
@@ -156,12 +186,18 @@ pub fn leave(name: &str, folders: &[String]) -> Result<(), Failure> {
 /// The tree's errors.
 pub fn take_over(old: &Parked, deadline_ms: Option<u64>) -> Result<Outcome, Failure> {
     let (name, folders) = waits_in(&old.note)?;
-    for folder in &folders {
-        let path = format!("{folder}/{name}");
-        let mut data = Json::stored(&tree::get(&path)?.data)?;
+    let paths: Vec<String> = folders.iter().map(|folder| [folder, "/", &name].concat()).collect();
+
+    // A waiter has the same data in all its lines.
+    if let Some(first) = paths.first() {
+        let mut data = Json::stored_fields(&tree::get(first)?.data)?;
         data.set("call", context::zxid());
-        tree::set(&path, &data.encode(), None)?;
+        let data = data.encode();
+        for path in &paths {
+            tree::set(path, &data, None)?;
+        }
     }
+
     calls::complete(old.id, Err(Failure::conflict("the same holder has asked again; that call has this one's place")));
     Ok(Outcome::Park(Park { tag: old.tag.clone(), deadline_ms, note: old.note.clone() }))
 }

@@ -20,6 +20,11 @@ pub fn key(field: &str, text: &str) -> Result<(), Failure> {
     if text.len() > KEY_MAX_BYTES {
         return bad(format!("too long: {} bytes, limit {KEY_MAX_BYTES}", text.len()));
     }
+    // Most names are printable ASCII, which is checked with much less fuel.
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b'/') {
+        return Ok(());
+    }
+
     // ZooKeeper allows these characters in no path either.
     let refused =
         |c: char| c == '/' || c.is_control() || matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..='\u{ffff}');

@@ -160,7 +160,12 @@ impl<R: Recipe> Bench<R> {
         self.world = world;
         let declared = R::describe().methods.iter().any(|declared| declared.name == method && declared.read_only);
         assert!(declared || result.is_err(), "the query `{method}` works and is not declared");
-        result
+
+        // A client decodes the parts that the recipe has only copied. An answer that is no JSON stays as it is.
+        result.map(|answer| match answer {
+            Json::Raw(_) => answer,
+            _ => Json::decode(&answer.encode()).unwrap_or(answer),
+        })
     }
 
     /// Returns the answer of a parked call, if there is one.

@@ -11,7 +11,7 @@
 
 use quorate_guest::{
     Args, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Outcome, Owner, Park, Recipe,
-    SERVED_MAX, Stat, TreeError, calls, context, export, line, object, timers, tree,
+    SERVED_MAX, Stat, TreeError, budget, calls, context, export, line, object, timers, tree,
 };
 
 /// The recipe `barrier`.
@@ -37,11 +37,14 @@ const PARTIES_MAX: u64 = 10_000;
 /// How long a latch is kept after it has reached 0, in ms.
 const LATCH_KEPT_MS: u64 = 3600 * 1000;
 
+/// Fuel for answering a party, and for deleting the round after the last one.
+const STEP_FUEL: u64 = 300_000;
+
 impl Recipe for Barrier {
     fn describe() -> Descriptor {
         Descriptor {
             name: "barrier",
-            version: "1.0.0",
+            version: "1.1.0",
             state_version: 1,
             min_state_version: 1,
             methods: METHODS,
@@ -323,7 +326,12 @@ fn go_on(folder: &str) -> Result<(), Failure> {
         found => found?,
     };
     let entering = folder.strip_suffix("/new");
+    let mut is_done = found.len() < SERVED_MAX;
     for child in &found {
+        if !budget::allows(STEP_FUEL, 8) {
+            is_done = false;
+            break;
+        }
         let owner = Owner::parse(&child.name[1..]).ok_or_else(|| Failure::internal("a node names no owner"))?;
         tree::delete(&format!("{folder}/{}", child.name), None)?;
         let call = Json::stored(&child.node.data)?.get("call").as_u64().unwrap_or(0);
@@ -334,7 +342,7 @@ fn go_on(folder: &str) -> Result<(), Failure> {
             tree::create(&inside, b"", Lifetime::Ephemeral(owner.session))?;
         }
     }
-    if found.len() == SERVED_MAX {
+    if !is_done {
         timers::set(folder, context::now_ms(), b"")?;
         return Ok(());
     }

@@ -7,7 +7,8 @@
 //! owners and waiting. Nothing belongs to a session. To limit concurrent work, use the semaphore.
 
 use quorate_guest::{
-    Args, Descriptor, Failure, Json, Lifetime, Method, Outcome, Recipe, TreeError, context, export, object, tree,
+    Args, Descriptor, Failure, Json, Lifetime, Method, Opaque, Outcome, Recipe, TreeError, context, export, object,
+    tree,
 };
 
 /// The recipe `counter`.
@@ -43,7 +44,7 @@ impl Recipe for Counter {
     fn describe() -> Descriptor {
         Descriptor {
             name: "counter",
-            version: "1.0.0",
+            version: "1.1.0",
             state_version: 1,
             min_state_version: 1,
             methods: METHODS,
@@ -54,6 +55,10 @@ impl Recipe for Counter {
 
     fn init() -> Result<(), Failure> {
         Ok(["n", "v", "i", "b"].into_iter().try_for_each(tree::ensure)?)
+    }
+
+    fn opaque(method: &str) -> Opaque {
+        if method == "value-set" { &["value"] } else { &[] }
     }
 
     fn call(method: &str, args: &mut Args) -> Result<Outcome, Failure> {
@@ -111,7 +116,7 @@ impl Recipe for Counter {
                 let Some(node) = tree::find(&format!("v/{key}"))? else {
                     return Ok(object([("version", 0u64.into())]));
                 };
-                Ok(object([("value", Json::stored(&node.data)?), ("version", node.stat.mzxid.into())]))
+                Ok(object([("value", Json::Raw(node.data)), ("version", node.stat.mzxid.into())]))
             }
             _ => Err(Failure::unknown_method(method)),
         }

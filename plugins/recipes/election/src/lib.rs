@@ -5,12 +5,13 @@
 //! by priority, then by age: their names begin with 999 minus the priority.
 //!
 //! Promises (docs/recipes/election.md): there is at most one leader; the next one is elected in the entry in which the
-//! old one goes; every change is an event under the election's topic, in order. Not here: terms of office. A leader
+//! old one goes, or by a timer right after it if that entry has too much to do; every change is an event under the
+//! election's topic, in order. Not here: terms of office. A leader
 //! leads until it resigns or its session ends. The ordinal is for display; the token is the fence.
 
 use quorate_guest::{
-    Args, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Node, Outcome, Owner, Recipe,
-    TreeError, calls, context, events, export, line, object, tree,
+    Args, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Node, Opaque, Outcome, Owner,
+    Recipe, TreeError, budget, calls, context, events, export, line, object, page, timers, tree,
 };
 
 /// The recipe `election`.
@@ -31,11 +32,17 @@ const METHODS: &[Method] = &[
 /// Maximum priority.
 const PRIORITY_MAX: u64 = 999;
 
+/// Fuel for electing the largest candidate, and for leaving the other elections of a hook to timers.
+const STEP_FUEL: u64 = 650_000;
+
+/// The fields that this recipe only stores.
+const OPAQUE: Opaque = &["data", "reason"];
+
 impl Recipe for Election {
     fn describe() -> Descriptor {
         Descriptor {
             name: "election",
-            version: "1.0.0",
+            version: "1.1.0",
             state_version: 1,
             min_state_version: 1,
             methods: METHODS,
@@ -46,6 +53,10 @@ impl Recipe for Election {
 
     fn init() -> Result<(), Failure> {
         Ok(tree::ensure("k")?)
+    }
+
+    fn opaque(_method: &str) -> Opaque {
+        OPAQUE
     }
 
     fn call(method: &str, args: &mut Args) -> Result<Outcome, Failure> {
@@ -117,23 +128,15 @@ impl Recipe for Election {
                 let leader = leader(&folder)?.map(|(leader, node)| shown(&leader, node.stat.czxid));
                 Ok(object([("leader", leader.into())]))
             }
-            "candidates" => {
-                let (after, limit) = (args.text("after")?, args.number("limit", 1..=1000)?.unwrap_or(100) as u32);
-                let found = line::list(&folder, after.as_deref(), limit)?;
-                let next = found.last().filter(|_| found.len() == limit as usize).map(|last| last.name.clone());
-                let list: Vec<Json> = found
-                    .iter()
-                    .map(|one| {
-                        object([
-                            ("session", one.owner.session.into()),
-                            ("holder", one.owner.holder.as_str().into()),
-                            ("priority", one.wish.get("priority").clone()),
-                            ("data", one.wish.get("data").clone()),
-                        ])
-                    })
-                    .collect();
-                Ok(object([("candidates", list.into()), ("next", next.into())]))
-            }
+            "candidates" => page::list(method, &folder, "q", page::Request::take(args)?, |child| {
+                let candidate = line::waiter_with(&child.name, &child.node.data, OPAQUE)?;
+                Ok(object([
+                    ("session", candidate.owner.session.into()),
+                    ("holder", candidate.owner.holder.as_str().into()),
+                    ("priority", candidate.wish.get("priority").clone()),
+                    ("data", candidate.wish.get("data").clone()),
+                ]))
+            }),
             _ => Err(Failure::unknown_method(method)),
         }
     }
@@ -149,6 +152,11 @@ impl Recipe for Election {
         line::leave(&name, &folders)?;
         folders.iter().try_for_each(|folder| elect(folder, None, Json::Null))
     }
+
+    fn timer(name: &str, payload: &[u8]) -> Result<(), Failure> {
+        let reason = if payload.is_empty() { Json::Null } else { Json::Raw(payload.into()) };
+        elect(name, None, reason)
+    }
 }
 
 fn leader_path(folder: &str) -> String {
@@ -157,12 +165,16 @@ fn leader_path(folder: &str) -> String {
 
 fn leader(folder: &str) -> Result<Option<(Json, Node)>, Failure> {
     let Some(node) = tree::find(&leader_path(folder))? else { return Ok(None) };
-    Ok(Some((Json::stored(&node.data)?, node)))
+    Ok(Some((Json::stored_with(&node.data, OPAQUE)?, node)))
+}
+
+fn is_owner(leader: &Json, owner: &Owner) -> bool {
+    leader.get("owner").as_text() == Some(owner.name().as_str())
 }
 
 /// Returns the leader, if it is this owner.
 fn leads(folder: &str, owner: &Owner) -> Result<(Json, Node), Failure> {
-    let found = leader(folder)?.filter(|(leader, _)| leader.get("owner").as_text() == Some(owner.name().as_str()));
+    let found = leader(folder)?.filter(|(leader, _)| is_owner(leader, owner));
     found.ok_or_else(|| Failure::not_owner("this holder does not lead: resigned, deposed, or not elected yet"))
 }
 
@@ -172,14 +184,16 @@ fn campaign(folder: &str, args: &mut Args) -> Result<Outcome, Failure> {
     let wait = args.wait()?;
     // Lists contain the complete request, so its data have the same limit as other metadata.
     let wish = object([("priority", priority.into()), ("data", args.meta("data")?.into())]);
-    if let Ok((leader, node)) = leads(folder, &owner) {
-        return Ok(elected(folder, &leader, node.stat.czxid).into());
+    let current = leader(folder)?;
+    if let Some((leader, node)) = current.as_ref().filter(|(leader, _)| is_owner(leader, &owner)) {
+        return Ok(elected(folder, leader, node.stat.czxid).into());
     }
     if let Some(old) = line::find(folder, &owner) {
         return line::take_over(&old, wait.deadline(|| "it is a candidate already".into())?);
     }
     tree::ensure(folder)?;
-    if leader(folder)?.is_none() {
+    // If there are candidates but no leader, a timer is about to elect one of them.
+    if current.is_none() && line::head_name(folder)?.is_none() {
         let leader = take_office(folder, &owner, &wish, Json::Null)?;
         return Ok(elected(folder, &leader, context::zxid()).into());
     }
@@ -203,12 +217,22 @@ fn take_office(folder: &str, owner: &Owner, wish: &Json, why: Json) -> Result<Js
     Ok(leader)
 }
 
-/// Elects `next`, or else the first candidate, if there is no leader. Deletes an election without candidates.
+/// Elects `next`, or else the first candidate, if there is no leader. Deletes an election without candidates. A timer
+/// continues if this is too much for one entry.
 fn elect(folder: &str, mut next: Option<line::Waiter>, why: Json) -> Result<(), Failure> {
     if tree::exists(&leader_path(folder))?.is_some() {
         return Ok(());
     }
-    while let Some(candidate) = next.take().map_or_else(|| line::head(folder), |next| Ok(Some(next)))? {
+
+    loop {
+        if next.is_none() && !budget::allows(STEP_FUEL, 3) {
+            let reason = if why == Json::Null { Vec::new() } else { why.encode() };
+            return Ok(timers::set(folder, context::now_ms(), &reason)?);
+        }
+        let Some(candidate) = next.take().map_or_else(|| first_candidate(folder), |next| Ok(Some(next)))? else {
+            break;
+        };
+
         line::leave(&candidate.name, &[folder.to_owned()])?;
         // The ordinal is known before the call is answered, because no one else can be elected in between.
         let node = tree::get(folder)?;
@@ -220,6 +244,7 @@ fn elect(folder: &str, mut next: Option<line::Waiter>, why: Json) -> Result<(), 
             return Ok(());
         }
     }
+
     match tree::delete(folder, None) {
         // There was neither a leader nor a candidate before.
         Err(TreeError::NoNode) => Ok(()),
@@ -230,23 +255,40 @@ fn elect(folder: &str, mut next: Option<line::Waiter>, why: Json) -> Result<(), 
     }
 }
 
+fn first_candidate(folder: &str) -> Result<Option<line::Waiter>, Failure> {
+    line::head_znode(folder)?.map(|head| line::waiter_with(&head.name, &head.node.data, OPAQUE)).transpose()
+}
+
 /// Returns the candidate with this holder id. If the session is given, this needs no search.
 fn candidate(folder: &str, holder: &str, session: Option<u64>) -> Result<line::Waiter, Failure> {
     if let Some(session) = session {
         let owner = Owner::new(session, holder)?;
         if let Some(parked) = line::find(folder, &owner) {
             let (name, _) = line::waits_in(&parked.note)?;
-            return line::waiter(&name, &tree::get(&format!("{folder}/{name}"))?.data);
+            return line::waiter_with(&name, &tree::get(&format!("{folder}/{name}"))?.data, OPAQUE);
         }
     } else {
-        let mut after = None;
+        // The owner is the last text in a candidate's data, so the data before it aren't read.
+        let owner_ending = format!(".{holder}\",\"priority\":");
+        let mut after = "q".to_owned();
         loop {
-            let page = line::list(folder, after.as_deref(), 1000)?;
-            if let Some(found) = page.iter().find(|one| one.owner.holder == holder) {
-                return Ok(found.clone());
+            if !budget::allows(STEP_FUEL + STEP_FUEL / 2, 0) {
+                return Err(Failure::limit(
+                    "there are too many candidates to search; name the session in `to-session`",
+                ));
             }
-            let Some(last) = page.last() else { break };
-            after = Some(last.name.clone());
+            let batch = tree::scan(folder, Some(&after), 16)?;
+            for child in &batch {
+                let digits = child.node.data.iter().rev().take_while(|byte| **byte != b':').count();
+                if child.node.data[..child.node.data.len() - digits].ends_with(owner_ending.as_bytes()) {
+                    let found = line::waiter_with(&child.name, &child.node.data, OPAQUE)?;
+                    if found.owner.holder == holder {
+                        return Ok(found);
+                    }
+                }
+            }
+            let Some(last) = batch.into_iter().next_back() else { break };
+            after = last.name;
         }
     }
     Err(Failure::not_found(format!("no candidate has the holder id `{holder}`; `candidates` lists them")))

@@ -9,8 +9,8 @@
 //! The recipe `assignment` decides that.
 
 use quorate_guest::{
-    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, Method, Node, Outcome, Recipe, SERVED_MAX,
-    SessionId, TreeError, agenda, context, events, export, key, line, object, tree,
+    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, Method, Node, Opaque, Outcome, Recipe,
+    SessionId, TreeError, agenda, budget, context, events, export, key, line, object, page, tree,
 };
 
 /// The recipe `group`.
@@ -34,12 +34,20 @@ const GRACE_MAX_MS: u64 = 24 * 3600 * 1000;
 const AGENDA: &str = "t";
 /// Maximum number of tags of one member.
 const TAGS_MAX: usize = 32;
+/// Maximum size of these tags as JSON, in bytes. Only tags with many quotes or backslashes exceed it.
+const TAGS_MAX_BYTES: usize = 7 * 1024;
+
+/// Fuel for ending the grace period of the largest member.
+const STEP_FUEL: u64 = 800_000;
+
+/// The fields that this recipe only stores.
+const OPAQUE: Opaque = &["meta", "tags", "reason"];
 
 impl Recipe for Group {
     fn describe() -> Descriptor {
         Descriptor {
             name: "group",
-            version: "1.0.0",
+            version: "1.1.0",
             state_version: 1,
             min_state_version: 1,
             methods: METHODS,
@@ -52,6 +60,11 @@ impl Recipe for Group {
         Ok(["g", AGENDA].into_iter().try_for_each(tree::ensure)?)
     }
 
+    fn opaque(_method: &str) -> Opaque {
+        // Tags are decoded once, to check them.
+        &["meta", "reason"]
+    }
+
     fn call(method: &str, args: &mut Args) -> Result<Outcome, Failure> {
         let folder = format!("g/{}", args.key("group")?);
         let id = args.key("id")?;
@@ -60,7 +73,7 @@ impl Recipe for Group {
             "join" => return join(&folder, &id, args),
             "update" => {
                 let node = own(&path)?;
-                let mut member = Json::stored(&node.data)?;
+                let mut member = decode(&node.data)?;
                 for (field, value) in [("meta", args.meta("meta")?), ("tags", tags(args)?)] {
                     if let Some(value) = value {
                         member.set(field, value);
@@ -73,7 +86,7 @@ impl Recipe for Group {
             "leave" => {
                 let node = own(&path)?;
                 tree::delete(&path, None)?;
-                tell(&folder, "left", &id, &Json::stored(&node.data)?, node.stat.czxid, "left".into());
+                tell(&folder, "left", &id, &decode(&node.data)?, node.stat.czxid, "left".into());
                 tidy(&folder)?;
                 object([])
             }
@@ -87,7 +100,7 @@ impl Recipe for Group {
                     (None, None) => return Err(Failure::not_found(format!("the group has no member `{id}`"))),
                 };
                 tree::delete(&path, None)?;
-                let member = Json::stored(&node.data)?;
+                let member = decode(&node.data)?;
                 back(&member)?;
                 let token = token(&member, &node);
                 if let Some(session) = node.stat.ephemeral_owner {
@@ -104,11 +117,7 @@ impl Recipe for Group {
 
     fn query(method: &str, args: &mut Args) -> Result<Json, Failure> {
         if method == "groups" {
-            let (after, limit) = page(args)?;
-            let list = tree::children("g", after.as_deref(), limit)?;
-            let next = list.last().filter(|_| list.len() == limit as usize).cloned();
-            let list: Vec<Json> = list.into_iter().map(Json::from).collect();
-            return Ok(object([("groups", list.into()), ("next", next.into())]));
+            return page::list(method, "g", "", page::Request::take(args)?, |child| Ok(child.name.as_str().into()));
         }
         let folder = format!("g/{}", args.key("group")?);
         match method {
@@ -124,25 +133,12 @@ impl Recipe for Group {
                 Ok(object([("member", found.into())]))
             }
             "members" => {
-                let tag = args.text("tag")?;
-                let (after, limit) = page(args)?;
-                let found = match tree::scan(&folder, after.as_deref(), limit) {
-                    Err(TreeError::NoNode) => Vec::new(),
-                    found => found?,
-                };
-                let next = found.last().filter(|_| found.len() == limit as usize).map(|last| last.name.clone());
-                let mut list = Vec::with_capacity(found.len());
-                for child in &found {
+                let tag = args.text("tag")?.map(|tag| Json::Text(tag).encode());
+                page::list(method, &folder, "", page::Request::take(args)?, |child| {
                     let member = shown(child)?;
-                    let has = |tag: &String| {
-                        let tags = member.get("tags").as_list().unwrap_or_default();
-                        tags.iter().any(|one| one.as_text() == Some(tag))
-                    };
-                    if tag.as_ref().is_none_or(has) {
-                        list.push(member);
-                    }
-                }
-                Ok(object([("members", list.into()), ("next", next.into())]))
+                    let is_wanted = tag.as_ref().is_none_or(|tag| has_tag(&member, tag));
+                    Ok(if is_wanted { member } else { Json::Null })
+                })
             }
             _ => Err(Failure::unknown_method(method)),
         }
@@ -151,7 +147,7 @@ impl Recipe for Group {
     fn session_closed(closed: &Closed) -> Result<(), Failure> {
         for gone in &closed.removed {
             let (Some(folder), Some(id)) = (line::folder_of(gone), gone.name.rsplit("/m").next()) else { continue };
-            let mut member = Json::stored(&gone.node.data)?;
+            let mut member = decode(&gone.node.data)?;
             let token = gone.node.stat.czxid;
             match member.get("grace-ms").as_u64() {
                 Some(grace) => {
@@ -176,10 +172,11 @@ impl Recipe for Group {
     }
 
     fn timer(_name: &str, _payload: &[u8]) -> Result<(), Failure> {
-        for path in agenda::due(AGENDA, SERVED_MAX as u32)? {
+        while budget::allows(STEP_FUEL, 3) {
+            let Some(path) = agenda::due(AGENDA, 1)?.pop() else { break };
             let path = String::from_utf8_lossy(&path);
             let (Some(node), Some((folder, name))) = (tree::find(&path)?, path.rsplit_once('/')) else { continue };
-            let member = Json::stored(&node.data)?;
+            let member = decode(&node.data)?;
             tree::delete(&path, None)?;
             tell(folder, "left", &name[1..], &member, token(&member, &node), "its grace is over".into());
             tidy(folder)?;
@@ -193,17 +190,44 @@ fn back(member: &Json) -> Result<(), Failure> {
     member.get("due").as_text().map_or(Ok(()), |due| agenda::strike(AGENDA, due))
 }
 
-fn page(args: &mut Args) -> Result<(Option<String>, u32), Failure> {
-    Ok((args.text("after")?, args.number("limit", 1..=1000)?.unwrap_or(100) as u32))
+/// Decodes a member's znode.
+fn decode(data: &[u8]) -> Result<Json, Failure> {
+    Json::stored_with(data, OPAQUE)
 }
 
+/// Takes the argument `tags`, and returns it in the canonical encoding, which [`has_tag`] relies on.
 fn tags(args: &mut Args) -> Result<Option<Json>, Failure> {
     let Some(tags) = args.json("tags") else { return Ok(None) };
     let list = tags.as_list().filter(|list| list.len() <= TAGS_MAX);
     for tag in list.ok_or_else(|| Failure::bad_arguments(format!("`tags` is a list of at most {TAGS_MAX} names")))? {
         key("tags", tag.as_text().unwrap_or_default())?;
     }
-    Ok(Some(tags))
+
+    let encoded = tags.encode();
+    if encoded.len() > TAGS_MAX_BYTES {
+        let bytes = encoded.len();
+        return Err(Failure::bad_arguments(format!("`tags` too large: {bytes} bytes as JSON, limit {TAGS_MAX_BYTES}")));
+    }
+    Ok(Some(Json::Raw(encoded)))
+}
+
+/// Returns whether a member has a tag, which is given as JSON text.
+fn has_tag(member: &Json, tag: &[u8]) -> bool {
+    let Json::Raw(tags) = member.get("tags") else { return false };
+
+    // The list is `["a","b"]`. Each round begins at the opening quote of a tag.
+    let mut rest = tags.get(1..).unwrap_or_default();
+    while rest.first() == Some(&b'"') {
+        if rest.starts_with(tag) {
+            return true;
+        }
+        let mut end = 1;
+        while let Some(byte) = rest.get(end).filter(|byte| **byte != b'"') {
+            end += if *byte == b'\\' { 2 } else { 1 };
+        }
+        rest = rest.get(end + 2..).unwrap_or_default();
+    }
+    false
 }
 
 fn join(folder: &str, id: &str, args: &mut Args) -> Result<Outcome, Failure> {
@@ -218,8 +242,9 @@ fn join(folder: &str, id: &str, args: &mut Args) -> Result<Outcome, Failure> {
     // The known member with this id: in this session, in another one, or without a session.
     let known = match tree::find(&path)? {
         Some(node) if node.stat.ephemeral_owner == Some(session) => {
-            tree::set(&path, &member.encode(), None)?;
-            if Json::stored(&node.data)? != member {
+            let data = member.encode();
+            tree::set(&path, &data, None)?;
+            if node.data != data {
                 tell(folder, "updated", id, &member, node.stat.czxid, Json::Null);
             }
             return Ok(joined(&path, node.stat.czxid, false));
@@ -232,22 +257,21 @@ fn join(folder: &str, id: &str, args: &mut Args) -> Result<Outcome, Failure> {
             if let Some(session) = node.stat.ephemeral_owner {
                 notify(session, folder, id, node.stat.czxid, "taken over by another session".into());
             }
-            Some(node)
+            Some(decode(&node.data)?)
         }
         None => {
-            let node = tree::find(&away)?;
-            if let Some(node) = &node {
+            let before = tree::find(&away)?.map(|node| decode(&node.data)).transpose()?;
+            if let Some(before) = &before {
                 tree::delete(&away, None)?;
-                back(&Json::stored(&node.data)?)?;
+                back(before)?;
             }
-            node
+            before
         }
     };
     tree::create(&path, &member.encode(), Lifetime::Ephemeral(session))?;
     match &known {
         None => tell(folder, "joined", id, &member, context::zxid(), Json::Null),
-        Some(node) => {
-            let before = Json::stored(&node.data)?;
+        Some(before) => {
             if before.get("meta") != member.get("meta") || before.get("tags") != member.get("tags") {
                 tell(folder, "updated", id, &member, context::zxid(), Json::Null);
             }
@@ -273,7 +297,7 @@ fn token(member: &Json, node: &Node) -> u64 {
 }
 
 fn shown(child: &Child) -> Result<Json, Failure> {
-    let member = Json::stored(&child.node.data)?;
+    let member = decode(&child.node.data)?;
     Ok(object([
         ("id", child.name[1..].into()),
         ("present", child.name.starts_with('m').into()),

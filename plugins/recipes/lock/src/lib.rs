@@ -11,8 +11,8 @@
 //! (rules.md 19).
 
 use quorate_guest::{
-    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Node, Outcome, Owner, Recipe,
-    SERVED_MAX, TreeError, calls, context, events, export, key, line, object, timers, tree,
+    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Node, Opaque, Outcome, Owner,
+    Recipe, SERVED_MAX, TreeError, budget, calls, context, events, export, key, line, object, page, timers, tree,
 };
 
 /// The recipe `lock`.
@@ -32,11 +32,36 @@ const METHODS: &[Method] = &[
 /// Maximum number of keys in one acquire. One call must be able to grant all of them.
 const KEYS_MAX: usize = 16;
 
+/// Maximum size of the names of these keys together, as JSON, in bytes. A parked call keeps them in a note of 4 KiB.
+const KEYS_MAX_BYTES: usize = 4058;
+
+/// Fuel for serving a waiter, and for each byte of its znode. That includes the names of its keys.
+const GRANT_FUEL: u64 = 60_000;
+const GRANT_BYTE_FUEL: u64 = 100;
+
+/// Fuel for each key of a waiter with several.
+const KEY_FUEL: u64 = 35_000;
+
+/// Fuel for reading the first holder and the first waiter of a key.
+const LOOK_FUEL: u64 = 40_000;
+
+/// Fuel for leaving a key to a timer.
+const TIMER_FUEL: u64 = 4_000;
+
+/// Maximum size of the holders that one `break` reports, in bytes. Its event and its reply have them all.
+const BROKEN_MAX_BYTES: usize = 12 * 1024;
+
+/// Fuel that `break` needs for another holder, and for its reply and event.
+const BREAK_FUEL: u64 = 900_000;
+
+/// The fields that this recipe only stores.
+const OPAQUE: Opaque = &["meta", "reason"];
+
 impl Recipe for Lock {
     fn describe() -> Descriptor {
         Descriptor {
             name: "lock",
-            version: "1.0.0",
+            version: "1.1.0",
             state_version: 1,
             min_state_version: 1,
             methods: METHODS,
@@ -47,6 +72,10 @@ impl Recipe for Lock {
 
     fn init() -> Result<(), Failure> {
         Ok(tree::ensure("k")?)
+    }
+
+    fn opaque(_method: &str) -> Opaque {
+        OPAQUE
     }
 
     fn call(method: &str, args: &mut Args) -> Result<Outcome, Failure> {
@@ -61,19 +90,15 @@ impl Recipe for Lock {
 
     fn query(method: &str, args: &mut Args) -> Result<Json, Failure> {
         let folder = folder(&args.key("key")?);
-        let after = args.text("after")?;
-        let limit = args.number("limit", 1..=1000)?.unwrap_or(100) as u32;
-        let (list, last) = match method {
-            "holders" => holders(&folder, after.as_deref(), limit)?,
-            "waiters" => {
-                let found = line::list(&folder, after.as_deref(), limit)?;
-                let last = found.last().map(|waiter| waiter.name.clone());
-                (found.iter().map(|waiter| shown(&waiter.owner, &waiter.wish, ("call", waiter.call))).collect(), last)
-            }
-            _ => return Err(Failure::unknown_method(method)),
-        };
-        let more = list.len() == limit as usize;
-        Ok(object([(method, list.into()), ("next", last.filter(|_| more).into())]))
+        let request = page::Request::take(args)?;
+        match method {
+            "holders" => page::list(method, &folder, "h", request, shown_holder),
+            "waiters" => page::list(method, &folder, "q", request, |child| {
+                let waiter = line::waiter_with(&child.name, &child.node.data, &["in", "meta"])?;
+                Ok(shown(&waiter.owner, &waiter.wish, ("call", waiter.call)))
+            }),
+            _ => Err(Failure::unknown_method(method)),
+        }
     }
 
     fn session_closed(closed: &Closed) -> Result<(), Failure> {
@@ -113,9 +138,10 @@ fn folders(args: &mut Args) -> Result<Vec<String>, Failure> {
     for name in keys {
         let name = name.as_text().ok_or_else(|| Failure::bad_arguments("`keys` holds names"))?;
         key("keys", name)?;
-        match folders.binary_search(&folder(name)) {
+        let folder = folder(name);
+        match folders.binary_search(&folder) {
             Ok(_) => return Err(Failure::bad_arguments(format!("`keys` names `{name}` twice"))),
-            Err(at) => folders.insert(at, folder(name)),
+            Err(at) => folders.insert(at, folder),
         }
     }
     Ok(folders)
@@ -142,13 +168,12 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
         }
     }
     if let Some(node) = held {
-        let holds = Json::stored(&node.data)?;
-        if holds.get("mode") != wish.get("mode") {
+        if is_shared(&node) != wants_shared(&wish) {
             return Err(Failure::conflict(
                 "this holder id holds it in the other mode; release it first, or draw a new id",
             ));
         }
-        return Ok(granted(node.stat.czxid, &holds, &folders, &owner).into());
+        return Ok(granted(node.stat.czxid, &wish, &folders, &owner).into());
     }
     // A waiter has a znode in the folder of its first key.
     let waits = firsts[0].as_ref().and_then(|_| line::find(&folders[0], &owner));
@@ -163,7 +188,7 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
         free = free
             && match first {
                 None => true,
-                Some(first) => lets_in(first, &wish)? && line::head(folder)?.is_none(),
+                Some(first) => lets_in(first, &wish) && line::head_name(folder)?.is_none(),
             };
     }
     let deadline = if free {
@@ -181,7 +206,14 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
         return Ok(granted(token, &wish, &folders, &owner).into());
     }
     if folders.len() > 1 {
-        wish.set("in", folders.iter().map(|folder| folder.as_str().into()).collect::<Vec<Json>>());
+        let keys = Json::List(folders.iter().map(|folder| folder.as_str().into()).collect()).encode();
+        if keys.len() > KEYS_MAX_BYTES {
+            return Err(Failure::limit(format!(
+                "the keys have {} bytes as JSON, limit {KEYS_MAX_BYTES} for a call that waits; use shorter names",
+                keys.len()
+            )));
+        }
+        wish.set("in", Json::Raw(keys));
     }
     let name = line::join(&folders, &owner, &wish)?;
     Ok(line::park(&folders, &owner, &name, deadline))
@@ -200,10 +232,21 @@ fn is_holder(child: &Child) -> bool {
     child.name.starts_with('h')
 }
 
+/// The end of a grant's data in each mode. The mode is the last field, so it is found without reading the metadata.
+const SHARED_ENDING: &[u8] = br#""mode":"shared"}"#;
+const EXCLUSIVE_ENDING: &[u8] = br#""mode":"exclusive"}"#;
+
+fn is_shared(grant: &Node) -> bool {
+    grant.data.ends_with(SHARED_ENDING)
+}
+
+fn wants_shared(wish: &Json) -> bool {
+    wish.get("mode").as_text() == Some("shared")
+}
+
 /// Returns whether the holders of a key allow this request. `first` is the first znode in the key's folder.
-fn lets_in(first: &Child, wish: &Json) -> Result<bool, Failure> {
-    let shared = |json: &Json| json.get("mode").as_text() == Some("shared");
-    Ok(!is_holder(first) || shared(wish) && shared(&Json::stored(&first.node.data)?))
+fn lets_in(first: &Child, wish: &Json) -> bool {
+    !is_holder(first) || wants_shared(wish) && is_shared(&first.node)
 }
 
 /// Returns this owner's grant of a key.
@@ -213,10 +256,7 @@ fn own_grant(folder: &str, owner: &Owner, first: Option<&Child>) -> Result<Optio
         return Ok(Some(first.node.clone()));
     }
     // An exclusive holder is alone.
-    match Json::stored(&first.node.data)?.get("mode").as_text() {
-        Some("shared") => Ok(tree::find(&grant_path(folder, owner))?),
-        _ => Ok(None),
-    }
+    if is_shared(&first.node) { Ok(tree::find(&grant_path(folder, owner))?) } else { Ok(None) }
 }
 
 /// Grants the keys. Returns the fencing token.
@@ -257,17 +297,22 @@ fn downgrade(args: &mut Args) -> Result<Outcome, Failure> {
     let owner = args.owner()?;
     let folders = folders(args)?;
     let mut token = 0;
-    let mut wish = Json::Null;
     for folder in &folders {
         let path = grant_path(folder, &owner);
-        let node = tree::find(&path)?.ok_or_else(|| Failure::not_owner("this holder does not hold it"))?;
-        wish = Json::stored(&node.data)?;
-        wish.set("mode", "shared");
-        token = node.stat.czxid;
-        tree::set(&path, &wish.encode(), None)?;
+        let Node { mut data, stat } =
+            tree::find(&path)?.ok_or_else(|| Failure::not_owner("this holder does not hold it"))?;
+        if data.ends_with(EXCLUSIVE_ENDING) {
+            data.truncate(data.len() - EXCLUSIVE_ENDING.len());
+            data.extend_from_slice(SHARED_ENDING);
+        }
+        token = stat.czxid;
+        tree::set(&path, &data, None)?;
     }
-    serve(folders.clone())?;
-    Ok(granted(token, &wish, &folders, &owner).into())
+
+    let reply = granted(token, &object([("mode", "shared".into())]), &folders, &owner);
+    let reply = Json::Raw(reply.encode());
+    serve(folders)?;
+    Ok(reply.into())
 }
 
 fn take_away(args: &mut Args) -> Result<Outcome, Failure> {
@@ -276,22 +321,21 @@ fn take_away(args: &mut Args) -> Result<Outcome, Failure> {
     let token = args.number("token", 0..=u64::MAX)?;
     let reason = args.meta("reason")?;
     let reason = args.need("reason", reason)?;
-    let found = match tree::scan(&folder, None, 1000) {
-        Err(TreeError::NoNode) => Vec::new(),
-        found => found?,
-    };
-    let found: Vec<_> = found.into_iter().take_while(|child| child.name.starts_with('h')).collect();
-    if found.is_empty() {
+    if !first(&folder)?.is_some_and(|first| is_holder(&first)) {
         return Err(Failure::not_found(format!("nobody holds `{name}`")));
     }
+
     let mut broken = Vec::new();
-    let wanted = |child: &&Child| token.is_none_or(|token| token == child.node.stat.czxid);
-    for child in found.iter().filter(wanted).take(SERVED_MAX) {
+    for child in holders_to_break(&folder, token)? {
+        if !broken.is_empty() && !budget::allows(BREAK_FUEL, 1) {
+            break;
+        }
         let fence = child.node.stat.czxid;
         // The next holder would be granted the lock in the same entry, and would get the same token.
         if fence == context::zxid() {
             return Err(Failure::conflict("it was granted in this very entry; ask again"));
         }
+
         let owner = owner(&child.name)?;
         tree::delete(&format!("{folder}/{}", child.name), None)?;
         let notice = object([
@@ -302,66 +346,141 @@ fn take_away(args: &mut Args) -> Result<Outcome, Failure> {
             ("reason", reason.clone()),
         ]);
         events::notify(owner.session, &notice);
-        broken.push(shown(&owner, &Json::stored(&child.node.data)?, ("token", fence)));
+        broken.push(shown_holder(&child)?);
     }
     if broken.is_empty() {
         return Err(Failure::stale_fence(format!("`{name}` is held under another token")));
     }
-    events::emit(&name, &object([("event", "broken".into()), ("holders", broken.clone().into()), ("reason", reason)]));
+
+    let broken = Json::Raw(Json::List(broken).encode());
+    events::emit(&name, &object([("event", "broken".into()), ("holders", broken.clone()), ("reason", reason)]));
+    let reply = Json::Raw(object([("broken", broken)]).encode());
     serve(vec![folder])?;
-    Ok(object([("broken", broken.into())]).into())
+    Ok(reply.into())
+}
+
+/// Returns the first holders of a key that have this token, or any token: as many as one call can report.
+fn holders_to_break(folder: &str, token: Option<u64>) -> Result<Vec<Child>, Failure> {
+    let mut found = Vec::new();
+    let mut bytes = 0;
+    let mut after = None;
+
+    while budget::allows(BREAK_FUEL, 0) {
+        let batch = tree::scan(folder, after.as_deref(), 32)?;
+        let Some(last) = batch.last() else { return Ok(found) };
+        after = Some(last.name.clone());
+
+        for child in batch {
+            if !is_holder(&child) {
+                return Ok(found);
+            }
+            if token.is_none_or(|token| token == child.node.stat.czxid) {
+                bytes += child.node.data.len();
+                found.push(child);
+            }
+            if found.len() == SERVED_MAX || bytes > BROKEN_MAX_BYTES {
+                return Ok(found);
+            }
+        }
+    }
+
+    if found.is_empty() {
+        return Err(Failure::limit(
+            "it has too many holders to search for a token; close the holder's session instead",
+        ));
+    }
+    Ok(found)
 }
 
 /// Grants these keys to waiters, the oldest first. Timers continue if this is too much for one entry.
 fn serve(mut folders: Vec<String>) -> Result<(), Failure> {
     let mut served = 0;
+    let mut is_first = true;
     while let Some(folder) = folders.pop() {
-        if served >= SERVED_MAX {
-            timers::set(&folder, context::now_ms(), b"")?;
-            continue;
-        }
-        let Some(front) = first(&folder)? else {
-            match tree::delete(&folder, None) {
-                Ok(()) | Err(TreeError::NotEmpty | TreeError::NoNode) => continue,
-                Err(other) => return Err(other.into()),
+        // Whatever a step does, the other keys must still get their timers.
+        let reserve = TIMER_FUEL * (folders.len() + KEYS_MAX) as u64;
+        let may_look = is_first || served < SERVED_MAX && budget::allows(reserve + LOOK_FUEL, 1);
+        let step = if may_look { serve_first(&folder, reserve)? } else { Step::Postponed };
+        is_first = false;
+
+        match step {
+            Step::Idle => {}
+            Step::Postponed => {
+                folders.push(folder);
+                return folders.iter().try_for_each(|folder| Ok(timers::set(folder, context::now_ms(), b"")?));
             }
-        };
-        let waiter =
-            if is_holder(&front) { line::head(&folder)? } else { Some(line::waiter(&front.name, &front.node.data)?) };
-        let Some(waiter) = waiter else { continue };
-        let all: Vec<String> = match waiter.wish.get("in").as_list() {
-            Some(list) => list.iter().filter_map(|folder| Some(folder.as_text()?.to_owned())).collect(),
-            None => vec![folder.clone()],
-        };
-        let mut ready = lets_in(&front, &waiter.wish)?;
-        for other in all.iter().filter(|other| **other != folder) {
-            ready = ready
-                && match first(other)? {
-                    Some(first) => {
-                        lets_in(&first, &waiter.wish)?
-                            && line::head(other)?.is_some_and(|head| head.name == waiter.name)
-                    }
-                    None => false,
-                };
-        }
-        if !ready {
-            continue;
-        }
-        line::leave(&waiter.name, &all)?;
-        served += all.len();
-        let reply = granted(context::zxid(), &waiter.wish, &all, &waiter.owner);
-        // If the waiter's call is gone, its own hook runs later, and its place is free.
-        let heard = calls::complete(waiter.call, Ok(reply));
-        if heard {
-            grant(&all, &waiter.owner, &waiter.wish)?;
-        }
-        // With a new exclusive holder, no further waiter can be served.
-        if !heard || waiter.wish.get("mode").as_text() == Some("shared") {
-            folders.extend(all);
-            folders.dedup();
+            Step::Served { keys, others_may_follow } => {
+                served += keys.len();
+                if others_may_follow {
+                    folders.extend(keys);
+                    folders.dedup();
+                }
+            }
         }
     }
     Ok(())
+}
+
+/// What [`serve_first`] has done.
+enum Step {
+    /// No waiter can be served now.
+    Idle,
+    /// The run has too little budget left.
+    Postponed,
+    /// The first waiter has left the lines of these keys.
+    Served { keys: Vec<String>, others_may_follow: bool },
+}
+
+/// Grants a key to its first waiter, if that waiter can have all its keys. Deletes the folder of a key that is free.
+/// At least `reserve` fuel is left afterwards.
+fn serve_first(folder: &str, reserve: u64) -> Result<Step, Failure> {
+    let Some(front) = first(folder)? else {
+        return match tree::delete(folder, None) {
+            Ok(()) | Err(TreeError::NotEmpty | TreeError::NoNode) => Ok(Step::Idle),
+            Err(other) => Err(other.into()),
+        };
+    };
+    if is_holder(&front) && !is_shared(&front.node) {
+        return Ok(Step::Idle);
+    }
+
+    let behind_holders = if is_holder(&front) { line::head_znode(folder)? } else { None };
+    let Some(head) = behind_holders.as_ref().or(Some(&front).filter(|front| !is_holder(front))) else {
+        return Ok(Step::Idle);
+    };
+    let decoding_fuel = GRANT_FUEL + GRANT_BYTE_FUEL * head.node.data.len() as u64;
+    if !budget::allows(reserve + decoding_fuel, 2 * KEYS_MAX as u32) {
+        return Ok(Step::Postponed);
+    }
+
+    let waiter = line::waiter_with(&head.name, &head.node.data, OPAQUE)?;
+    let keys: Vec<String> = match waiter.wish.get("in").as_list() {
+        Some(list) => list.iter().filter_map(|folder| Some(folder.as_text()?.to_owned())).collect(),
+        None => vec![folder.to_owned()],
+    };
+    if !lets_in(&front, &waiter.wish) {
+        return Ok(Step::Idle);
+    }
+    if keys.len() > 1 && !budget::allows(reserve + KEY_FUEL * keys.len() as u64, 0) {
+        return Ok(Step::Postponed);
+    }
+    for other in keys.iter().filter(|other| *other != folder) {
+        let is_first = line::head_name(other)?.is_some_and(|name| name == waiter.name);
+        if !is_first || !first(other)?.is_some_and(|first| lets_in(&first, &waiter.wish)) {
+            return Ok(Step::Idle);
+        }
+    }
+
+    line::leave(&waiter.name, &keys)?;
+    let reply = granted(context::zxid(), &waiter.wish, &keys, &waiter.owner);
+    // If the waiter's call is gone, its own hook runs later, and its place is free.
+    let is_waiting = calls::complete(waiter.call, Ok(reply));
+    if is_waiting {
+        grant(&keys, &waiter.owner, &waiter.wish)?;
+    }
+
+    // With a new exclusive holder, no further waiter can be served.
+    Ok(Step::Served { keys, others_may_follow: !is_waiting || wants_shared(&waiter.wish) })
 }
 
 fn owner(name: &str) -> Result<Owner, Failure> {
@@ -378,18 +497,9 @@ fn shown(owner: &Owner, data: &Json, (field, number): (&str, u64)) -> Json {
     ])
 }
 
-/// Returns a page of holders, and the name of the last one.
-fn holders(folder: &str, after: Option<&str>, limit: u32) -> Result<(Vec<Json>, Option<String>), Failure> {
-    let found = match tree::scan(folder, after, limit) {
-        Err(TreeError::NoNode) => return Ok((Vec::new(), None)),
-        found => found?,
-    };
-    let (mut list, mut last) = (Vec::new(), None);
-    for child in found.into_iter().take_while(|child| child.name.starts_with('h')) {
-        list.push(shown(&owner(&child.name)?, &Json::stored(&child.node.data)?, ("token", child.node.stat.czxid)));
-        last = Some(child.name);
-    }
-    Ok((list, last))
+fn shown_holder(grant: &Child) -> Result<Json, Failure> {
+    let data = Json::stored_with(&grant.node.data, OPAQUE)?;
+    Ok(shown(&owner(&grant.name)?, &data, ("token", grant.node.stat.czxid)))
 }
 
 #[cfg(test)]

@@ -12,8 +12,9 @@
 //! acknowledgement, another one gets the item.
 
 use quorate_guest::{
-    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Outcome, Owner, Recipe,
-    SessionId, TreeError, agenda, calls, context, events, export, key, line, object, timers, tree,
+    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Opaque, Outcome, Owner,
+    Recipe, SessionId, TreeError, agenda, budget, calls, context, events, export, key, line, object, page, timers,
+    tree,
 };
 
 /// The recipe `queue`.
@@ -42,21 +43,37 @@ const FOLDERS: [&str; 8] = ["i", "r", "f", "t", "u", "x", "w", "p"];
 const PRIORITY_MAX: u64 = 999;
 /// Maximum number of items in one call. The call writes four znodes for each of them, and those of served waiters.
 const BATCH_MAX: usize = 24;
-/// Maximum number of znodes that one entry writes by estimate. The host's limit of 256 leaves room for errors.
-const WRITES_MAX: usize = 220;
 /// Maximum size of an item, of a put and of an answer, encoded, in bytes. The fuel of a call allows no more.
 const ITEM_MAX_BYTES: usize = 32 * 1024;
 const BATCH_MAX_BYTES: usize = 32 * 1024;
-/// Maximum size of a put that waits for room, in bytes. A later call has to read it besides its own work.
+/// Maximum size of a put that waits for room, in bytes. A later run has to take it apart again. It is also the size up to
+/// which the fuel is enough for every put with several items.
 const WAITING_MAX_BYTES: usize = 16 * 1024;
 /// Maximum delay and visibility timeout, in ms: 30 days.
 const DELAY_MAX_MS: u64 = 30 * 24 * 3600 * 1000;
+
+/// The fields that the queue only stores.
+const OPAQUE: Opaque = &["data", "reason"];
+
+/// Fuel for checking one item of a put, and for adding it, without its data.
+const CHECK_FUEL: u64 = 16_000;
+const ADMIT_FUEL: u64 = 22_000;
+/// Fuel for taking or returning one item, without its data.
+const ITEM_FUEL: u64 = 40_000;
+/// Fuel for reading and copying the data of the largest item, as a dead letter or an answer needs it.
+const DATA_FUEL: u64 = 400_000;
+/// Fuel for each byte of a waiting put, which has to be taken apart.
+const WAITING_BYTE_FUEL: u64 = 60;
+/// A run with this much fuel has done nothing yet. It can add the largest waiting put, whatever the estimates say.
+const FRESH_FUEL: u64 = 1_900_000;
+/// Maximum number of znodes that are written for one item.
+const ITEM_WRITES: u32 = 8;
 
 impl Recipe for Queue {
     fn describe() -> Descriptor {
         Descriptor {
             name: "queue",
-            version: "1.0.0",
+            version: "1.1.0",
             state_version: 1,
             min_state_version: 1,
             methods: METHODS,
@@ -67,6 +84,10 @@ impl Recipe for Queue {
 
     fn init() -> Result<(), Failure> {
         Ok(tree::ensure("q")?)
+    }
+
+    fn opaque(_method: &str) -> Opaque {
+        OPAQUE
     }
 
     fn call(method: &str, args: &mut Args) -> Result<Outcome, Failure> {
@@ -85,8 +106,10 @@ impl Recipe for Queue {
                 let reason = args.meta("reason")?.unwrap_or_else(|| "nack".into());
                 let unused = args.flag("unused")?;
                 tree::delete(&queue.at("f", &id), None)?;
-                let dead = queue.give_back(&id, &flight, delay, reason, unused)?;
-                queue.serve(0)?;
+                agenda::strike(&queue.folder("t"), text(&flight, "due"))?;
+                let attempts = number(&flight, "attempts").saturating_sub(u64::from(unused));
+                let dead = queue.give_back(&id, attempts, delay, reason)?;
+                queue.serve()?;
                 Ok(object([("dead", dead.into())]).into())
             }
             "extend" => {
@@ -109,16 +132,17 @@ impl Recipe for Queue {
                     ("dead-max", args.number("dead-max", 0..=10_000)?.unwrap_or(queue.dead_max).into()),
                 ]);
                 tree::set(&queue.base, &settings.encode(), None)?;
-                At::find(&name)?.serve(0)?;
+                At::find(&name)?.serve()?;
                 Ok(settings.into())
             }
             "revive" => {
-                let (id, (letter, data)) = queue.letter(args)?;
+                let (id, stored) = queue.letter(args)?;
+                let (letter, data) = unpack(&stored)?;
                 tree::delete(&queue.at("x", &id), None)?;
                 let known = object([("priority", letter.get("priority").clone())]);
-                tree::create(&queue.at("i", &id), &pack(&known, &data.encode()), Lifetime::Persistent)?;
+                tree::create(&queue.at("i", &id), &pack(&known, data), Lifetime::Persistent)?;
                 queue.ready(&id, number(&known, "priority"), 0)?;
-                queue.serve(0)?;
+                queue.serve()?;
                 Ok(object([]).into())
             }
             "drop" => {
@@ -171,22 +195,14 @@ impl Recipe for Queue {
                 ]))
             }
             "dead-letters" => {
-                let (after, limit) = (args.text("after")?, args.number("limit", 1..=100)?.unwrap_or(10) as u32);
-                let found = tree::scan(&queue.folder("x"), after.as_deref(), limit)?;
-                let (mut list, mut next, mut bytes) = (Vec::new(), None, 0);
-                let full = found.len() == limit as usize;
-                for child in found {
-                    bytes += child.node.data.len();
-                    if bytes > BATCH_MAX_BYTES {
-                        return Ok(object([("items", list.into()), ("next", next.into())]));
-                    }
+                let after = args.text("after")?;
+                let limit = args.number("limit", 1..=100)?.unwrap_or(10) as u32;
+                page::list("items", &queue.folder("x"), "", page::Request { after, limit }, |child| {
                     let (mut letter, data) = unpack(&child.node.data)?;
-                    letter.set("data", data);
+                    letter.set("data", Json::Raw(data.into()));
                     letter.set("id", child.name.as_str());
-                    list.push(letter);
-                    next = Some(child.name);
-                }
-                Ok(object([("items", list.into()), ("next", next.filter(|_| full).into())]))
+                    Ok(letter)
+                })
             }
             _ => Err(Failure::unknown_method(method)),
         }
@@ -194,11 +210,11 @@ impl Recipe for Queue {
 
     fn session_closed(closed: &Closed) -> Result<(), Failure> {
         let mut names: Vec<&str> = Vec::new();
-        for gone in &closed.removed {
+        for (done, gone) in closed.removed.iter().enumerate() {
             let [_, name, folder, id] = gone.name.split('/').collect::<Vec<_>>()[..] else { continue };
             if folder == "f" {
-                let reason = "the session of its taker has ended".into();
-                At::find(name)?.give_back(id, &Json::stored(&gone.node.data)?, 0, reason, false)?;
+                let others = (closed.removed.len() - done) as u64;
+                take_from_ended_session(name, id, &Json::stored(&gone.node.data)?, ITEM_FUEL * others)?;
             }
             if names.last() != Some(&name) {
                 names.push(name);
@@ -213,7 +229,7 @@ impl Recipe for Queue {
         line::leave(&name, &folders)?;
         // Putters behind a put with many items may have room now.
         match folders.first().and_then(|folder| folder.split('/').nth(1)) {
-            Some(name) => At::find(name)?.serve(0),
+            Some(name) => At::find(name)?.serve(),
             None => Ok(()),
         }
     }
@@ -222,37 +238,33 @@ impl Recipe for Queue {
         let Some(key) = name.split('/').nth(1).filter(|_| tree::exists(name) != Ok(None)) else { return Ok(()) };
         let queue = At::find(key)?;
         if !name.ends_with("/t") || name.split('/').count() < 3 {
-            return queue.serve(0);
+            return queue.serve();
         }
-        let list = agenda::due(name, BATCH_MAX as u32)?;
-        let written = 7 * list.len();
-        for due in list {
-            let due = Json::stored(&due)?;
-            let id = text(&due, "id");
-            if text(&due, "what") == "d" {
-                let (body, _) = unpack(&tree::get(&queue.at("i", id))?.data)?;
-                queue.ready(id, number(&body, "priority"), number(&due, "attempts"))?;
-                continue;
-            }
-            let Some(node) = tree::find(&queue.at("f", id))? else { continue };
-            tree::delete(&queue.at("f", id), None)?;
-            if let Some(session) = node.stat.ephemeral_owner {
-                let notice = [
-                    ("lost", "queue".into()),
-                    ("key", key.into()),
-                    ("id", id.into()),
-                    ("token", node.stat.czxid.into()),
-                ];
-                let mut notice = object(notice);
-                notice.set("reason", "its visibility timeout is over");
-                events::notify(session, &notice);
-            }
-            let flight = Json::stored(&node.data)?;
-            queue.give_back(id, &flight, 0, "its visibility timeout was over".into(), false)?;
+
+        while budget::allows(ITEM_FUEL + DATA_FUEL, ITEM_WRITES) {
+            let Some(due) = agenda::due(name, 1)?.pop() else { break };
+            queue.handle_due(key, &Json::stored(&due)?)?;
         }
         agenda::arm(name)?;
-        queue.serve(written)
+        queue.serve()
     }
+}
+
+/// Why an item returns, for its dead letter.
+const SESSION_ENDED: &str = "the session of its taker has ended";
+
+/// Returns an item whose taker's session has ended. That needs the item's data, so it is left to the agenda if less than
+/// `reserve` fuel would remain.
+fn take_from_ended_session(name: &str, id: &str, flight: &Json, reserve: u64) -> Result<(), Failure> {
+    let agenda = ["q/", name, "/t"].concat();
+    agenda::strike(&agenda, text(flight, "due"))?;
+
+    let attempts = number(flight, "attempts");
+    if budget::allows(reserve + DATA_FUEL, 3 * BATCH_MAX as u32) {
+        return At::find(name)?.give_back(id, attempts, 0, SESSION_ENDED.into()).map(drop);
+    }
+    let due = object([("what", "d".into()), ("id", id.into()), ("attempts", attempts.into()), ("ended", true.into())]);
+    agenda::add(&agenda, context::now_ms(), id, &due.encode()).map(drop)
 }
 
 fn number(json: &Json, field: &str) -> u64 {
@@ -272,9 +284,14 @@ fn pack(known: &Json, data: &[u8]) -> Vec<u8> {
 }
 
 /// Returns what the queue knows about an item, and the item's data.
-fn unpack(bytes: &[u8]) -> Result<(Json, Json), Failure> {
+fn unpack(bytes: &[u8]) -> Result<(Json, &[u8]), Failure> {
     let end = bytes.iter().position(|byte| *byte == b'\n').ok_or_else(|| Failure::internal("an item does not read"))?;
-    Ok((Json::stored(&bytes[..end])?, Json::Raw(bytes[end + 1..].into())))
+    Ok((Json::stored_with(&bytes[..end], OPAQUE)?, &bytes[end + 1..]))
+}
+
+/// Returns the encoded data of an item that is being put.
+fn data_of(item: &Json) -> &[u8] {
+    if let Json::Raw(data) = item.get("data") { data } else { b"null" }
 }
 
 fn make(name: &str) -> Result<(), Failure> {
@@ -319,11 +336,11 @@ impl At {
     }
 
     fn folder(&self, folder: &str) -> String {
-        format!("{}/{folder}", self.base)
+        [&self.base, "/", folder].concat()
     }
 
     fn at(&self, folder: &str, name: &str) -> String {
-        format!("{}/{folder}/{name}", self.base)
+        [&self.base, "/", folder, "/", name].concat()
     }
 
     fn count(&self, folder: &str) -> Result<u64, Failure> {
@@ -342,11 +359,19 @@ impl At {
         agenda::add(&self.folder("t"), due, id, &object([("what", what.into()), ("id", id.into())]).encode())
     }
 
+    /// Returns the number for the next id that begins with `entry`. One log entry can add the items of several puts.
+    fn next_number(&self, entry: &str) -> Result<u64, Failure> {
+        let added = tree::children(&self.folder("i"), Some(entry), 1000)?;
+        let last = added.last().and_then(|id| id.strip_prefix(entry)?.parse::<u64>().ok());
+        Ok(last.map_or(0, |last| last + 1))
+    }
+
     /// Adds all items of a put. Returns their ids.
     fn admit(&self, items: &[Json]) -> Result<Json, Failure> {
         let (mut ids, mut duplicates) = (Vec::new(), 0u64);
-        for (at, item) in items.iter().enumerate() {
-            let id = format!("{:020}-{at:03}", context::zxid());
+        let entry = format!("{:020}-", context::zxid());
+        for (item, at) in items.iter().zip(self.next_number(&entry)?..) {
+            let id = format!("{entry}{at:03}");
             let dedup = item.get("dedup").as_text().map(|dedup| self.at("u", dedup));
             if let Some(known) = dedup.as_ref().map_or(Ok(None), |dedup| tree::find(dedup))? {
                 ids.push(String::from_utf8_lossy(&known.data).into_owned().into());
@@ -357,7 +382,7 @@ impl At {
                 tree::create(&dedup, id.as_bytes(), Lifetime::Persistent)?;
             }
             let known = object(["priority", "dedup"].map(|field| (field, item.get(field).clone())));
-            let body = pack(&known, &item.get("data").encode());
+            let body = pack(&known, data_of(item));
             tree::create(&self.at("i", &id), &body, Lifetime::Persistent)?;
             match number(item, "delay-ms") {
                 0 => self.ready(&id, number(item, "priority"), 0)?,
@@ -368,32 +393,42 @@ impl At {
         Ok(object([("ids", ids.into()), ("duplicates", duplicates.into())]))
     }
 
-    /// Returns the first items that are ready, as many as the request allows and fit into one answer: their znodes in
-    /// the folder `r`, the answer for the taker, and its size in bytes. Returns `None` if no item is ready, so that the
-    /// taker has to wait for one.
-    fn first(&self, wish: &Json) -> Result<Option<(Vec<Child>, Json, usize)>, Failure> {
+    /// Returns the first items that are ready, as many as the request allows and fit into one answer and into the run's
+    /// budget: their znodes in the folder `r`, and the answer for the taker. Returns `None` if no item is ready, so that
+    /// the taker has to wait for one.
+    fn first(&self, wish: &Json) -> Result<Option<(Vec<Child>, Json)>, Failure> {
         let ready = tree::scan(&self.folder("r"), None, number(wish, "max") as u32)?;
         let due = context::now_ms() + number(wish, "visibility-ms");
-        let (mut taken, mut items, mut bytes) = (Vec::new(), Vec::new(), 0);
+
+        let mut taken = Vec::new();
+        let mut items = Vec::new();
+        let mut bytes = 0;
         for child in ready {
+            // The items are moved into flight afterwards.
+            let count = taken.len() as u32 + 1;
+            if count > 1 && !budget::allows(DATA_FUEL + ITEM_FUEL * u64::from(count), 3 * count) {
+                break;
+            }
+
             let id = &child.name[4..];
-            let body = tree::get(&self.at("i", id))?.data;
-            bytes += body.len();
+            let stored = tree::get(&self.at("i", id))?.data;
+            bytes += stored.len();
             if bytes > BATCH_MAX_BYTES && !items.is_empty() {
                 break;
             }
-            let (body, data) = unpack(&body)?;
+
+            let (body, data) = unpack(&stored)?;
             items.push(object([
                 ("id", id.into()),
                 ("token", context::zxid().into()),
-                ("data", data),
+                ("data", Json::Raw(data.into())),
                 ("priority", number(&body, "priority").into()),
                 ("attempts", (Json::stored(&child.node.data)?.as_u64().unwrap_or(0) + 1).into()),
                 ("due-ms", due.into()),
             ]));
             taken.push(child);
         }
-        Ok((!taken.is_empty()).then(|| (taken, object([("items", items.into())]), bytes)))
+        Ok((!taken.is_empty()).then(|| (taken, object([("items", items.into())]))))
     }
 
     /// Moves ready items into flight, for this session.
@@ -424,21 +459,50 @@ impl At {
         Ok((id, flight.ok_or_else(stale)?))
     }
 
-    /// Makes an item ready again after its flight, at once or after a delay, or makes it a dead letter. Returns whether
-    /// it is dead. The znode of the flight must have been deleted before.
-    fn give_back(&self, id: &str, flight: &Json, delay: u64, why: Json, unused: bool) -> Result<bool, Failure> {
-        agenda::strike(&self.folder("t"), text(flight, "due"))?;
-        let attempts = number(flight, "attempts").saturating_sub(u64::from(unused));
-        let (body, data) = unpack(&tree::get(&self.at("i", id))?.data)?;
-        if attempts < self.attempts {
-            if delay == 0 {
-                self.ready(id, number(&body, "priority"), attempts)?;
-            } else {
-                let what = object([("what", "d".into()), ("id", id.into()), ("attempts", attempts.into())]);
-                agenda::add(&self.folder("t"), context::now_ms() + delay, id, &what.encode())?;
-            }
+    /// Handles an entry of the agenda: the end of a delay, or of a visibility timeout.
+    fn handle_due(&self, key: &str, due: &Json) -> Result<(), Failure> {
+        let id = text(due, "id");
+        if due.get("ended").as_bool() == Some(true) {
+            return self.give_back(id, number(due, "attempts"), 0, SESSION_ENDED.into()).map(drop);
+        }
+        if text(due, "what") == "d" {
+            let (body, _) = unpack(&tree::get(&self.at("i", id))?.data)?;
+            return self.ready(id, number(&body, "priority"), number(due, "attempts"));
+        }
+
+        let Some(node) = tree::find(&self.at("f", id))? else { return Ok(()) };
+        tree::delete(&self.at("f", id), None)?;
+        if let Some(session) = node.stat.ephemeral_owner {
+            let notice = object([
+                ("lost", "queue".into()),
+                ("key", key.into()),
+                ("id", id.into()),
+                ("token", node.stat.czxid.into()),
+                ("reason", "its visibility timeout is over".into()),
+            ]);
+            events::notify(session, &notice);
+        }
+
+        let attempts = number(&Json::stored(&node.data)?, "attempts");
+        self.give_back(id, attempts, 0, "its visibility timeout was over".into()).map(drop)
+    }
+
+    /// Makes an item ready again after this many attempts, at once or after a delay, or makes it a dead letter. Returns
+    /// whether it is dead. The znode of its flight and the flight's entry in the agenda must have been deleted before.
+    fn give_back(&self, id: &str, attempts: u64, delay: u64, why: Json) -> Result<bool, Failure> {
+        if attempts < self.attempts && delay > 0 {
+            let what = object([("what", "d".into()), ("id", id.into()), ("attempts", attempts.into())]);
+            agenda::add(&self.folder("t"), context::now_ms() + delay, id, &what.encode())?;
             return Ok(false);
         }
+
+        let stored = tree::get(&self.at("i", id))?.data;
+        let (body, data) = unpack(&stored)?;
+        if attempts < self.attempts {
+            self.ready(id, number(&body, "priority"), attempts)?;
+            return Ok(false);
+        }
+
         self.forget(id, &body)?;
         events::emit(
             self.base.split('/').nth(1).unwrap_or_default(),
@@ -448,7 +512,7 @@ impl At {
             let mut letter = body;
             letter.set("attempts", attempts);
             letter.set("reason", why);
-            tree::create(&self.at("x", id), &pack(&letter, &data.encode()), Lifetime::Persistent)?;
+            tree::create(&self.at("x", id), &pack(&letter, data), Lifetime::Persistent)?;
             if self.count("x")? > self.dead_max {
                 let oldest = tree::children(&self.folder("x"), None, 1)?;
                 oldest.iter().try_for_each(|oldest| tree::delete(&self.at("x", oldest), None))?;
@@ -466,33 +530,47 @@ impl At {
         }
     }
 
-    fn letter(&self, args: &mut Args) -> Result<(String, (Json, Json)), Failure> {
+    fn letter(&self, args: &mut Args) -> Result<(String, Vec<u8>), Failure> {
         let id = args.key("id")?;
         let none = || Failure::not_found(format!("there is no dead letter `{id}`"));
-        let letter = unpack(&tree::find(&self.at("x", &id))?.ok_or_else(none)?.data)?;
+        let letter = tree::find(&self.at("x", &id))?.ok_or_else(none)?.data;
         Ok((id, letter))
     }
 
-    /// Adds waiting puts while there is room, and gives ready items to waiting takers. This entry has written `written`
-    /// znodes already. A timer continues if this is too much for one entry.
-    fn serve(&self, mut written: usize) -> Result<(), Failure> {
-        let mut fits = |more: usize| {
-            let fits = written == 0 || written + more <= WRITES_MAX;
-            written += more;
-            fits
-        };
-        let later = || Ok(timers::set(&self.base, context::now_ms(), b"")?);
-        let (putters, takers) = ([self.folder("p")], [self.folder("w")]);
-        while let Some(putter) = line::head(&putters[0])? {
+    /// Gives ready items to waiting takers, and adds waiting puts while there is room. A timer continues if this is too
+    /// much for one entry.
+    fn serve(&self) -> Result<(), Failure> {
+        // Takers are also served if putters have to wait for the timer, so that neither side holds up the other.
+        let putters_served = self.serve_putters()?;
+        let takers_served = self.serve_takers()?;
+        if !(putters_served && takers_served) {
+            timers::set(&self.base, context::now_ms(), b"")?;
+        }
+        Ok(())
+    }
+
+    /// Adds waiting puts while there is room. Returns `false` if the run's budget has ended before that.
+    fn serve_putters(&self) -> Result<bool, Failure> {
+        let putters = [self.folder("p")];
+        while let Some(head) = line::head_znode(&putters[0])? {
+            let size = head.node.data.len() as u64;
+            let is_fresh = context::fuel_left() >= FRESH_FUEL;
+            if !is_fresh && !budget::allows(ITEM_FUEL + WAITING_BYTE_FUEL * size, 1) {
+                return Ok(false);
+            }
+            let putter = line::waiter_with(&head.name, &head.node.data, OPAQUE)?;
             let items = putter.wish.get("items").as_list().unwrap_or_default();
+            let count = items.len() as u64;
+
             // After a change of `max`, a put can have more items than the queue will ever have room for.
-            let never = items.len() as u64 > self.max;
-            if !never && self.count("i")? + items.len() as u64 > self.max {
+            let never = count > self.max;
+            if !never && self.count("i")? + count > self.max {
                 break;
             }
-            if !fits(1 + 3 * items.len() + putter.size / 64) {
-                return later();
+            if !is_fresh && !budget::allows(ADMIT_FUEL * count + 4 * size, 1 + 3 * count as u32) {
+                return Ok(false);
             }
+
             line::leave(&putter.name, &putters)?;
             if never {
                 calls::complete(putter.call, Err(too_many(items.len(), self.max)));
@@ -500,22 +578,33 @@ impl At {
                 calls::complete(putter.call, Ok(self.admit(items)?));
             }
         }
+        Ok(true)
+    }
+
+    /// Gives ready items to waiting takers. Returns `false` if the run's budget has ended before that.
+    fn serve_takers(&self) -> Result<bool, Failure> {
+        let takers = [self.folder("w")];
         while let Some(taker) = line::head(&takers[0])? {
-            let Some((taken, reply, bytes)) = self.first(&taker.wish)? else { break };
-            if !fits(1 + 4 * taken.len() + bytes / 1024) {
-                return later();
+            if !budget::allows(ITEM_FUEL + DATA_FUEL, ITEM_WRITES) {
+                return Ok(self.count("r")? == 0);
             }
+            let Some((taken, reply)) = self.first(&taker.wish)? else { break };
+
             line::leave(&taker.name, &takers)?;
             if calls::complete(taker.call, Ok(reply)) {
                 self.fly(&taken, taker.owner.session, &taker.wish)?;
             }
         }
-        Ok(())
+        Ok(true)
     }
 }
 
 fn too_many(items: usize, max: u64) -> Failure {
     Failure::limit(format!("{items} items for a queue of {max}"))
+}
+
+fn too_large_together(bytes: usize) -> Failure {
+    Failure::limit(format!("items too large: {bytes} bytes together, limit {WAITING_MAX_BYTES}; put fewer at a time"))
 }
 
 fn stale() -> Failure {
@@ -529,6 +618,10 @@ fn put(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
     let items = match args.json("items") {
         None => vec![item(args)?],
         Some(Json::List(list)) if (1..=BATCH_MAX).contains(&list.len()) => {
+            // Several items may have more than the documented size, as they always could, as long as the fuel lasts.
+            if !budget::allows(CHECK_FUEL * list.len() as u64, 0) {
+                return Err(too_large_together(list.iter().map(|item| data_of(item).len()).sum()));
+            }
             let read = |item: Json| {
                 let mut args = args.of(item)?;
                 let item = self::item(&mut args)?;
@@ -538,8 +631,7 @@ fn put(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
         }
         Some(_) => return Err(Failure::bad_arguments(format!("`items` is a list of 1 to {BATCH_MAX} items"))),
     };
-    let data = |item: &Json| if let Json::Raw(data) = item.get("data") { data.len() } else { 0 };
-    let bytes: usize = items.iter().map(data).sum();
+    let bytes: usize = items.iter().map(|item| data_of(item).len()).sum();
     if bytes > BATCH_MAX_BYTES {
         return Err(Failure::bad_arguments(format!(
             "items too large: {bytes} bytes together, limit {BATCH_MAX_BYTES}"
@@ -548,13 +640,18 @@ fn put(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
     if items.len() as u64 > queue.max {
         return Err(too_many(items.len(), queue.max));
     }
+    let is_oversized = items.len() > 1 && bytes > WAITING_MAX_BYTES;
+    if is_oversized && !budget::allows(ADMIT_FUEL * items.len() as u64 + 4 * bytes as u64, 0) {
+        return Err(too_large_together(bytes));
+    }
+
     let putters = [queue.folder("p")];
     if let Some(old) = line::find(&putters[0], &owner) {
         return line::take_over(&old, wait.deadline(|| "it waits already".into())?);
     }
-    if queue.count("i")? + items.len() as u64 <= queue.max && line::head(&putters[0])?.is_none() {
+    if queue.count("i")? + items.len() as u64 <= queue.max && line::head_name(&putters[0])?.is_none() {
         let reply = queue.admit(&items)?;
-        queue.serve(3 * items.len())?;
+        queue.serve()?;
         return Ok(reply.into());
     }
     let deadline = wait.deadline(|| format!("the queue is full: limit {} items", queue.max))?;
@@ -568,17 +665,14 @@ fn put(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
 }
 
 fn item(args: &mut Args) -> Result<Json, Failure> {
-    let data = args.json("data");
-    let data = args.need("data", data)?.encode();
-    if data.len() > ITEM_MAX_BYTES {
-        return Err(Failure::bad_arguments(format!("`data` too large: {} bytes, limit {ITEM_MAX_BYTES}", data.len())));
-    }
+    let data = args.bounded("data", ITEM_MAX_BYTES)?;
+    let data = args.need("data", data)?;
     let dedup = args.text("dedup")?;
     if let Some(dedup) = &dedup {
         key("dedup", dedup)?;
     }
     Ok(object([
-        ("data", Json::Raw(data)),
+        ("data", data),
         ("priority", args.number("priority", 0..=PRIORITY_MAX)?.unwrap_or(0).into()),
         ("delay-ms", args.number("delay-ms", 0..=DELAY_MAX_MS)?.into()),
         ("dedup", dedup.into()),
@@ -594,8 +688,8 @@ fn take(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
     if let Some(old) = line::find(&takers[0], &owner) {
         return line::take_over(&old, wait.deadline(|| "it waits already".into())?);
     }
-    if line::head(&takers[0])?.is_none() {
-        if let Some((taken, reply, _)) = queue.first(&wish)? {
+    if line::head_name(&takers[0])?.is_none() {
+        if let Some((taken, reply)) = queue.first(&wish)? {
             queue.fly(&taken, owner.session, &wish)?;
             return Ok(reply.into());
         }
@@ -630,7 +724,7 @@ fn ack(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
     if acked == 0 {
         return Err(stale());
     }
-    queue.serve(4 * items.len())?;
+    queue.serve()?;
     let stale = (!gone.is_empty()).then_some(gone);
     Ok(object([("acked", acked.into()), ("stale", stale.into())]).into())
 }

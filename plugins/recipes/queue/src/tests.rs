@@ -330,3 +330,16 @@ fn run(seed: u64) {
         assert!(waiting.is_empty() || count(&mut b, "ready") == 0, "seed {seed} step {step}: a taker was forgotten");
     }
 }
+
+#[test]
+fn puts_that_are_added_in_one_entry_get_different_ids() {
+    let (mut b, s) = start();
+    ask(&mut b, s, "configure", r#","max":1"#).reply();
+    put(&mut b, s, r#","data":0"#);
+    let waiting = [1, 2].map(|data| ask(&mut b, s, "put", &format!(r#","data":{data}"#)).parked());
+
+    ask(&mut b, s, "configure", r#","max":3"#).reply();
+    assert_ne!(b.granted(waiting[0]).get("ids"), b.granted(waiting[1]).get("ids"));
+    let data: Vec<Json> = take(&mut b, s, r#","max":3"#).into_iter().map(|(_, _, data)| data).collect();
+    assert_eq!(data, [0_u64, 1, 2].map(Json::from));
+}

@@ -9,8 +9,8 @@
 //! permits doesn't starve. Not here: permits that outlive their session.
 
 use quorate_guest::{
-    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Outcome, Owner, Recipe,
-    SERVED_MAX, TreeError, agenda, calls, context, events, export, line, object, timers, tree,
+    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Opaque, Outcome, Owner,
+    Recipe, SERVED_MAX, TreeError, agenda, budget, calls, context, events, export, line, object, page, timers, tree,
 };
 
 /// The recipe `semaphore`.
@@ -38,11 +38,20 @@ const LEASES: &str = "t";
 /// Maximum length of a lease, in ms: one day. It can be renewed.
 const LEASE_MAX_MS: u64 = 24 * 3600 * 1000;
 
+/// Fuel for serving the largest waiter, or for ending the lease of the largest holder.
+const STEP_FUEL: u64 = 450_000;
+
+/// Fuel for leaving a semaphore to a timer.
+const TIMER_FUEL: u64 = 4_000;
+
+/// The fields that this recipe only stores.
+const OPAQUE: Opaque = &["meta"];
+
 impl Recipe for Semaphore {
     fn describe() -> Descriptor {
         Descriptor {
             name: "semaphore",
-            version: "1.0.0",
+            version: "1.1.0",
             state_version: 1,
             min_state_version: 1,
             methods: METHODS,
@@ -55,6 +64,10 @@ impl Recipe for Semaphore {
         Ok(["k", LEASES].into_iter().try_for_each(tree::ensure)?)
     }
 
+    fn opaque(_method: &str) -> Opaque {
+        OPAQUE
+    }
+
     fn call(method: &str, args: &mut Args) -> Result<Outcome, Failure> {
         match method {
             "acquire" => acquire(args),
@@ -63,7 +76,7 @@ impl Recipe for Semaphore {
                 let mut state = State::need(&folder)?;
                 let permits = state.take_back(&folder, &owner)?;
                 let (permits, _) = permits.ok_or_else(|| Failure::not_owner("this holder has no permits here"))?;
-                serve(&folder, state, &mut { SERVED_MAX })?;
+                serve(&folder, state, 0)?;
                 Ok(object([("permits", permits.into())]).into())
             }
             "resize" => {
@@ -74,7 +87,7 @@ impl Recipe for Semaphore {
                 let mut state = State::find(&folder)?.unwrap_or(State { limit, used: 0, pinned: true });
                 (state.limit, state.pinned) = (limit, true);
                 state.save(&folder)?;
-                serve(&folder, state, &mut { SERVED_MAX })?;
+                serve(&folder, state, 0)?;
                 Ok(State::need(&folder)?.json().into())
             }
             "delete" => {
@@ -96,38 +109,26 @@ impl Recipe for Semaphore {
         if method == "state" {
             return Ok(State::need(&folder)?.json());
         }
-        let (after, limit) = (args.text("after")?, args.number("limit", 1..=1000)?.unwrap_or(100) as u32);
-        let mut list = Vec::new();
-        let mut last = None;
+
+        let request = page::Request::take(args)?;
         match method {
-            "holders" => {
-                let found = match tree::scan(&folder, after.as_deref(), limit) {
-                    Err(TreeError::NoNode) => Vec::new(),
-                    found => found?,
-                };
-                for child in found.into_iter().take_while(|child| child.name.starts_with('h')) {
-                    let owner =
-                        Owner::parse(&child.name[1..]).ok_or_else(|| Failure::internal("a grant names no owner"))?;
-                    list.push(shown(&owner, &Json::stored(&child.node.data)?, ("token", child.node.stat.czxid)));
-                    last = Some(child.name);
-                }
-            }
-            "waiters" => {
-                for waiter in line::list(&folder, after.as_deref(), limit)? {
-                    list.push(shown(&waiter.owner, &waiter.wish, ("call", waiter.call)));
-                    last = Some(waiter.name);
-                }
-            }
-            _ => return Err(Failure::unknown_method(method)),
+            "holders" => page::list(method, &folder, "h", request, |child| {
+                let owner = Owner::parse(&child.name[1..]);
+                let owner = owner.ok_or_else(|| Failure::internal("a grant names no owner"))?;
+                Ok(shown(&owner, &Json::stored_with(&child.node.data, OPAQUE)?, ("token", child.node.stat.czxid)))
+            }),
+            "waiters" => page::list(method, &folder, "q", request, |child| {
+                let waiter = line::waiter_with(&child.name, &child.node.data, OPAQUE)?;
+                Ok(shown(&waiter.owner, &waiter.wish, ("call", waiter.call)))
+            }),
+            _ => Err(Failure::unknown_method(method)),
         }
-        let more = list.len() == limit as usize;
-        Ok(object([(method, list.into()), ("next", last.filter(|_| more).into())]))
     }
 
     fn session_closed(closed: &Closed) -> Result<(), Failure> {
+        // The permits are taken back first, because only this run knows them.
+        let mut changed = Vec::new();
         let mut gone = closed.removed.iter().peekable();
-        // All semaphores share this, because the limits apply to the whole call.
-        let mut left = SERVED_MAX;
         // Removed znodes are sorted by path, so those of one semaphore are next to each other.
         while let Some(first) = gone.next() {
             let Some(folder) = line::folder_of(first) else { continue };
@@ -137,7 +138,18 @@ impl Recipe for Semaphore {
             }
             if let Some(mut state) = State::find(&folder)? {
                 state.used = state.used.saturating_sub(given_back);
-                serve(&folder, state, &mut left)?;
+                state.save(&folder)?;
+                changed.push((folder, state));
+            }
+        }
+
+        let mut others = changed.len() as u64;
+        for (folder, state) in changed {
+            others -= 1;
+            if budget::allows(STEP_FUEL + TIMER_FUEL * others, 0) {
+                serve(&folder, state, TIMER_FUEL * others)?;
+            } else {
+                timers::set(&folder, context::now_ms(), b"")?;
             }
         }
         Ok(())
@@ -148,7 +160,7 @@ impl Recipe for Semaphore {
         line::leave(&name, &folders)?;
         for folder in &folders {
             if let Some(state) = State::find(folder)? {
-                serve(folder, state, &mut { SERVED_MAX })?;
+                serve(folder, state, 0)?;
             }
         }
         Ok(())
@@ -156,9 +168,10 @@ impl Recipe for Semaphore {
 
     fn timer(name: &str, _payload: &[u8]) -> Result<(), Failure> {
         if name != LEASES {
-            return State::find(name)?.map_or(Ok(()), |state| serve(name, state, &mut { SERVED_MAX }));
+            return State::find(name)?.map_or(Ok(()), |state| serve(name, state, 0));
         }
-        for due in agenda::due(LEASES, SERVED_MAX as u32)? {
+        while budget::allows(STEP_FUEL, 3) {
+            let Some(due) = agenda::due(LEASES, 1)?.pop() else { break };
             let due = Json::stored(&due)?;
             let folder = due.get("in").as_text().unwrap_or_default();
             let Some(owner) = due.get("owner").as_text().and_then(Owner::parse) else { continue };
@@ -226,7 +239,7 @@ impl State {
         let path = grant_path(folder, owner);
         let Some(node) = tree::find(&path)? else { return Ok(None) };
         tree::delete(&path, None)?;
-        let permits = end_of(&Json::stored(&node.data)?)?;
+        let permits = end_of(&Json::stored_with(&node.data, OPAQUE)?)?;
         self.used = self.used.saturating_sub(permits);
         Ok(Some((permits, node.stat.czxid)))
     }
@@ -251,7 +264,7 @@ fn end_of(grant: &Json) -> Result<u64, Failure> {
 /// Returns the permits of a znode that was removed with its session. Waiters have none.
 fn gone_with(removed: &Child) -> Result<u64, Failure> {
     let grant = removed.name.rsplit('/').next().is_some_and(|name| name.starts_with('h'));
-    if grant { end_of(&Json::stored(&removed.node.data)?) } else { Ok(0) }
+    if grant { end_of(&Json::stored_with(&removed.node.data, OPAQUE)?) } else { Ok(0) }
 }
 
 fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
@@ -279,7 +292,7 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
         return Err(Failure::limit(format!("{permits} permits are wanted of {} in all", state.limit)));
     }
     if let Some(node) = tree::find(&grant_path(&folder, &owner))? {
-        let mut held = Json::stored(&node.data)?;
+        let mut held = Json::stored_with(&node.data, OPAQUE)?;
         if held.get("permits").as_u64() != Some(permits) {
             return Err(Failure::conflict("this holder id has another number of permits; draw a new one"));
         }
@@ -293,7 +306,7 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
     if let Some(old) = line::find(&folder, &owner) {
         return line::take_over(&old, wait.deadline(|| "it waits already".into())?);
     }
-    if state.room(permits) && line::head(&folder)?.is_none() {
+    if state.room(permits) && line::head_name(&folder)?.is_none() {
         grant(&folder, &owner, &wish)?;
         state.used += permits;
         state.save(&folder)?;
@@ -332,21 +345,26 @@ fn granted(folder: &str, owner: &Owner, permits: u64, token: u64) -> Json {
     object([("token", token.into()), ("permits", permits.into()), ("path", grant_path(folder, owner).into())])
 }
 
-/// Grants free permits, the oldest waiter first, and saves. A timer continues if this is too much for one entry.
-fn serve(folder: &str, mut state: State, left: &mut usize) -> Result<(), Failure> {
+/// Grants free permits, the oldest waiter first, and saves. A timer continues if this is too much for one entry. At least
+/// `reserve` fuel is left afterwards.
+fn serve(folder: &str, mut state: State, reserve: u64) -> Result<(), Failure> {
     let mut empty = false;
-    while let Some(waiter) = line::head(folder)? {
+    let mut served = 0;
+    while let Some(head) = line::head_znode(folder)? {
+        if served == SERVED_MAX || !budget::allows(reserve + STEP_FUEL, 3) {
+            timers::set(folder, context::now_ms(), b"")?;
+            break;
+        }
+
+        let waiter = line::waiter_with(&head.name, &head.node.data, OPAQUE)?;
         let permits = waiter.wish.get("permits").as_u64().unwrap_or(0);
         // After a `resize`, a waiter can want more permits than exist.
         let never = permits > state.limit;
         if !never && !state.room(permits) {
             break;
         }
-        if *left == 0 {
-            timers::set(folder, context::now_ms(), b"")?;
-            break;
-        }
-        *left -= 1;
+
+        served += 1;
         line::leave(&waiter.name, &[folder.to_owned()])?;
         if never {
             let why = format!("{permits} permits are wanted of {} in all, since a resize", state.limit);
