@@ -106,3 +106,18 @@ fn large_items_return_to_their_queue() {
     };
     end_session("queue", prepare, |queue| assert_eq!(queue.query("stats", json!({"key": "q"}))["ready"], 32));
 }
+
+#[test]
+fn only_new_queues_delay_their_retries() {
+    let mut queue = Instance::new("queue", "tests/released/queue.wasm", FEATURE_LEVEL_BOUNDED_HOOKS);
+    let session = queue.open();
+    queue.call(session, "put", json!({"key": "old", "data": 1}));
+    queue.activate("../recipes/queue/queue.wasm");
+    queue.call(session, "put", json!({"key": "new", "data": 1}));
+
+    for (key, ready) in [("old", 1), ("new", 0)] {
+        let item = &queue.call(session, "take", json!({"key": key}))["items"][0];
+        queue.call(session, "nack", json!({"key": key, "id": item["id"], "token": item["token"]}));
+        assert_eq!(queue.query("stats", json!({"key": key}))["ready"], ready, "{key}");
+    }
+}

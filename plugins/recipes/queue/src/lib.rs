@@ -31,11 +31,14 @@ const METHODS: &[Method] = &[
     Method::call("ack", "key, id and token, or items -> acked, stale?"),
     Method::call("nack", "key, id, token, delay-ms?, reason?, unused? -> dead; unused: not counted as an attempt"),
     Method::call("extend", "key, id, token, visibility-ms? -> due-ms"),
-    Method::call("configure", "key, max?, visibility-ms?, attempts?, dead-max? -> the settings; makes it if need be"),
+    Method::call(
+        "configure",
+        "key, max?, visibility-ms?, attempts?, dead-max?, retry-delay-ms?, retry-delay-max-ms? -> the settings; makes it if need be",
+    ),
     Method::call("revive", "key, id -> {}; a dead letter is an item again"),
     Method::call("drop", "key, id -> {}; a dead letter is forgotten"),
     Method::call("delete", "key -> {}; only an empty queue"),
-    Method::query("stats", "key -> ready, delayed, in-flight, dead, takers, putters and the settings"),
+    Method::query("stats", "key -> ready, delayed, in-flight, dead, dead-dropped, takers, putters and the settings"),
     Method::query("dead-letters", "key, after?, limit? -> items, next?"),
 ];
 
@@ -102,12 +105,13 @@ impl Recipe for Queue {
             "ack" => ack(&queue, args),
             "nack" => {
                 let (id, flight) = queue.named_flight(args)?;
-                let delay = args.number("delay-ms", 0..=DELAY_MAX_MS)?.unwrap_or(0);
+                let delay = args.number("delay-ms", 0..=DELAY_MAX_MS)?;
                 let reason = args.meta("reason")?.unwrap_or_else(|| "nack".into());
                 let unused = args.flag("unused")?;
                 tree::delete(&queue.at("f", &id), None)?;
                 agenda::strike(&queue.folder("t"), text(&flight, "due"))?;
                 let attempts = number(&flight, "attempts").saturating_sub(u64::from(unused));
+                let delay = delay.unwrap_or_else(|| if unused { 0 } else { queue.retry_delay(attempts) });
                 let dead = queue.give_back(&id, attempts, delay, reason)?;
                 queue.serve()?;
                 Ok(object([("dead", dead.into())]).into())
@@ -130,6 +134,14 @@ impl Recipe for Queue {
                     ),
                     ("attempts", args.number("attempts", 1..=1_000_000)?.unwrap_or(queue.attempts).into()),
                     ("dead-max", args.number("dead-max", 0..=10_000)?.unwrap_or(queue.dead_max).into()),
+                    (
+                        "retry-delay-ms",
+                        args.number("retry-delay-ms", 0..=DELAY_MAX_MS)?.unwrap_or(queue.retry_delay_first).into(),
+                    ),
+                    (
+                        "retry-delay-max-ms",
+                        args.number("retry-delay-max-ms", 0..=DELAY_MAX_MS)?.unwrap_or(queue.retry_delay_max).into(),
+                    ),
                 ]);
                 tree::set(&queue.base, &settings.encode(), None)?;
                 At::find(&name)?.serve()?;
@@ -192,6 +204,9 @@ impl Recipe for Queue {
                     ("visibility-ms", queue.visibility.into()),
                     ("attempts", queue.attempts.into()),
                     ("dead-max", queue.dead_max.into()),
+                    ("dead-dropped", queue.dead_dropped()?.into()),
+                    ("retry-delay-ms", queue.retry_delay_first.into()),
+                    ("retry-delay-max-ms", queue.retry_delay_max.into()),
                 ]))
             }
             "dead-letters" => {
@@ -214,7 +229,7 @@ impl Recipe for Queue {
             let [_, name, folder, id] = gone.name.split('/').collect::<Vec<_>>()[..] else { continue };
             if folder == "f" {
                 let others = (closed.removed.len() - done) as u64;
-                take_from_ended_session(name, id, &Json::stored(&gone.node.data)?, ITEM_FUEL * others)?;
+                take_from_ended_session(name, id, &Json::stored(&gone.node.data)?, others)?;
             }
             if names.last() != Some(&name) {
                 names.push(name);
@@ -253,14 +268,14 @@ impl Recipe for Queue {
 /// Why an item returns, for its dead letter.
 const SESSION_ENDED: &str = "the session of its taker has ended";
 
-/// Returns an item whose taker's session has ended. That needs the item's data, so it is left to the agenda if less than
-/// `reserve` fuel would remain.
-fn take_from_ended_session(name: &str, id: &str, flight: &Json, reserve: u64) -> Result<(), Failure> {
+/// Returns an item whose taker's session has ended. That needs the item's data, so it is left to the agenda if the
+/// budget might not be enough for the `others` of this hook afterwards.
+fn take_from_ended_session(name: &str, id: &str, flight: &Json, others: u64) -> Result<(), Failure> {
     let agenda = ["q/", name, "/t"].concat();
     agenda::strike(&agenda, text(flight, "due"))?;
 
     let attempts = number(flight, "attempts");
-    if budget::allows(reserve + DATA_FUEL, 3 * BATCH_MAX as u32) {
+    if budget::allows(ITEM_FUEL * others + DATA_FUEL, ITEM_WRITES + 2 * others as u32) {
         return At::find(name)?.give_back(id, attempts, 0, SESSION_ENDED.into()).map(drop);
     }
     let due = object([("what", "d".into()), ("id", id.into()), ("attempts", attempts.into()), ("ended", true.into())]);
@@ -297,7 +312,8 @@ fn data_of(item: &Json) -> &[u8] {
 fn make(name: &str) -> Result<(), Failure> {
     let base = format!("q/{name}");
     if tree::exists(&base)?.is_none() {
-        tree::create(&base, b"{}", Lifetime::Persistent)?;
+        // The delay is stored, so that queues which exist without it keep returning their items at once.
+        tree::create(&base, br#"{"retry-delay-ms":1000}"#, Lifetime::Persistent)?;
         for folder in FOLDERS {
             tree::create(&format!("{base}/{folder}"), b"", Lifetime::Persistent)?;
         }
@@ -318,6 +334,9 @@ struct At {
     visibility: u64,
     attempts: u64,
     dead_max: u64,
+    /// The delay after an item's first failure, and the longest one, in ms.
+    retry_delay_first: u64,
+    retry_delay_max: u64,
 }
 
 impl At {
@@ -332,7 +351,24 @@ impl At {
             visibility: or("visibility-ms", 30_000),
             attempts: or("attempts", 5),
             dead_max: or("dead-max", 1000),
+            retry_delay_first: or("retry-delay-ms", 0),
+            retry_delay_max: or("retry-delay-max-ms", 300_000),
         })
+    }
+
+    /// Returns the delay after this many failed attempts, in ms. It doubles with each one. Up to a quarter is added at
+    /// random, so that items which have failed together don't return together.
+    fn retry_delay(&self, attempts: u64) -> u64 {
+        // The first delay is below 2^32, so this doesn't overflow.
+        let delay = self.retry_delay_first << attempts.saturating_sub(1).min(30);
+        let jitter = context::random() % (delay / 4 + 1);
+        (delay + jitter).min(self.retry_delay_max)
+    }
+
+    /// Returns the number of dead letters that were dropped because of `dead-max`. It is the data of their folder.
+    fn dead_dropped(&self) -> Result<u64, Failure> {
+        let data = tree::get(&self.folder("x"))?.data;
+        Ok(if data.is_empty() { 0 } else { Json::stored(&data)?.as_u64().unwrap_or(0) })
     }
 
     fn folder(&self, folder: &str) -> String {
@@ -513,11 +549,14 @@ impl At {
             letter.set("attempts", attempts);
             letter.set("reason", why);
             tree::create(&self.at("x", id), &pack(&letter, data), Lifetime::Persistent)?;
-            if self.count("x")? > self.dead_max {
-                let oldest = tree::children(&self.folder("x"), None, 1)?;
-                oldest.iter().try_for_each(|oldest| tree::delete(&self.at("x", oldest), None))?;
+            if self.count("x")? <= self.dead_max {
+                return Ok(true);
             }
+            let oldest = tree::children(&self.folder("x"), None, 1)?;
+            oldest.iter().try_for_each(|oldest| tree::delete(&self.at("x", oldest), None))?;
         }
+
+        tree::set(&self.folder("x"), &Json::from(self.dead_dropped()? + 1).encode(), None)?;
         Ok(true)
     }
 

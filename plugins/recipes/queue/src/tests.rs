@@ -112,7 +112,7 @@ fn delays_and_timeouts_come_by_replicated_time() {
 #[test]
 fn what_fails_too_often_is_a_dead_letter_with_its_reason() {
     let (mut b, s) = start();
-    ask(&mut b, s, "configure", r#","attempts":2,"dead-max":1"#).reply();
+    ask(&mut b, s, "configure", r#","attempts":2,"dead-max":1,"retry-delay-ms":0"#).reply();
     let id = put(&mut b, s, r#","data":"bad","dedup":"d""#);
     let older = put(&mut b, s, r#","data":"next""#);
     let first = take(&mut b, s, "");
@@ -141,6 +141,30 @@ fn what_fails_too_often_is_a_dead_letter_with_its_reason() {
         }
     }
     assert_eq!(stat(&mut b, "dead"), 1, "no more letters are kept than was said; {older} was one");
+    assert_eq!(stat(&mut b, "dead-dropped"), 1);
+}
+
+#[test]
+fn the_delay_between_attempts_grows_up_to_its_maximum() {
+    let (mut b, s) = start();
+    ask(&mut b, s, "configure", r#","attempts":9,"retry-delay-max-ms":6000"#).reply();
+    let id = put(&mut b, s, r#","data":1"#);
+
+    for (shortest, longest) in [(1000, 1250), (2000, 2500), (4000, 5000), (6000, 6000), (6000, 6000)] {
+        let token = take(&mut b, s, "")[0].1;
+        ask(&mut b, s, "nack", &named(&id, token)).reply();
+        b.advance(shortest - 1);
+        assert_eq!(stat(&mut b, "ready"), 0, "before {shortest} ms");
+        b.advance(longest - shortest + 1);
+        assert_eq!(stat(&mut b, "ready"), 1, "after {longest} ms");
+    }
+
+    // An unused item, and one whose worker names the delay, don't get the queue's.
+    for rest in [r#","unused":true"#, r#","delay-ms":0"#] {
+        let token = take(&mut b, s, "")[0].1;
+        ask(&mut b, s, "nack", &(named(&id, token) + rest)).reply();
+        assert_eq!(stat(&mut b, "ready"), 1, "{rest}");
+    }
 }
 
 #[test]
