@@ -1,5 +1,6 @@
 //! Tests all standard recipes under faults: real processes are killed, leaders change, snapshots are forced, and an
-//! operator ends sessions, while clients use every recipe through its typed API.
+//! operator ends sessions, while clients use every recipe through its typed API. In each round, a session with values
+//! and counts near the limits ends, too (`crowd.rs`).
 //!
 //! At the end the digests of all nodes are equal, nothing is suspended, parked or left over, and the results that the
 //! clients got are consistent. Fencing tokens increase, and holders never overlap, by the order of their guarded
@@ -8,6 +9,7 @@
 //!
 //! Not here: faults below the process and exact schedules (`plugins/sim` has them, by seed).
 
+mod crowd;
 mod evidence;
 mod loads;
 mod observers;
@@ -32,6 +34,7 @@ use tokio::{
 };
 
 use self::{
+    crowd::Crowd,
     evidence::{Entry, Evidence, check_log},
     loads::{HELD, KINDS, Kind, LOGS, PAUSE, PERMITS, Worker, lock_any},
 };
@@ -99,6 +102,7 @@ pub async fn run(settings: &Settings) -> Result<Storm> {
     let members = member_ids(&admin).await?;
     let client = connect(&cluster.target()).await?;
     loads::prepare(&client).await?;
+    crowd::prepare(&client).await?;
     client.close().await;
     let mut load = Load::start(settings, &cluster.target())?;
     let mut storm = Storm::default();
@@ -107,7 +111,11 @@ pub async fn run(settings: &Settings) -> Result<Storm> {
         load.workers.iter().for_each(|(_, progress)| progress.allow(CYCLES_PER_ROUND));
         load.wait_for_progress(1 + random.below(4)).await.with_context(|| format!("{what}, all nodes are up"))?;
         close_one(&cluster, &mut random, &mut storm).await?;
-        fault(&mut cluster, &mut load, &mut random, round, &mut storm).await.context(what)?;
+
+        let crowd = Crowd::gather(&cluster.target(), round).await.with_context(|| format!("{what}, the crowd"))?;
+        fault(&mut cluster, &mut load, &mut random, round, &mut storm).await.context(what.clone())?;
+        crowd.check().await.with_context(|| format!("{what}, the crowd after the fault"))?;
+
         cluster.check_alive()?;
         storm.rounds += 1;
     }
@@ -125,6 +133,8 @@ pub async fn run(settings: &Settings) -> Result<Storm> {
     for node in 0..NODES {
         let log = cluster.log(node)?;
         ensure!(!log.contains("the state was dumped"), "node {} found that its state differs; see its log", node + 1);
+        let failing = log.lines().find(|line| line.contains(" is suspended: ") || line.contains(" is degraded: "));
+        ensure!(failing.is_none(), "node {}: {}", node + 1, failing.unwrap_or_default());
         storm.installed += installed(&log);
     }
     Ok(storm)
@@ -441,10 +451,11 @@ async fn nothing_is_left(admin: &Admin, target: &str) -> Result<()> {
     let client = connect(target).await?;
     loop {
         let instances = admin.list_recipes(None).await?.instances;
-        // The assignment is installed, too, but not used here: its example has a test of its own.
+        // Only the crowd uses the assignment.
         ensure!(instances.len() == KINDS.len() + 1, "{} instances", instances.len());
         for instance in &instances {
             ensure!(instance.status == "active", "{} is {}: {}", instance.name, instance.status, instance.last_fault);
+            ensure!(instance.last_fault.is_empty(), "a hook of {} has failed: {}", instance.name, instance.last_fault);
         }
         let busy = instances
             .iter()
