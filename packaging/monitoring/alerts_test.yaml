@@ -98,6 +98,19 @@ tests:
         exp_samples:
           - labels: '{alertname="QuoratePartitionsWithoutOwner"}'
             value: 1
+  - name: QuorateRecipeFailing
+    interval: 1m
+    input_series:
+      - series: 'quorate_recipe_failing{instance="a",recipe="lock",status="suspended",reason="Trapped"}'
+        values: '1x10'
+      - series: 'quorate_recipe_failing{instance="b",recipe="lock",status="suspended",reason="Trapped"}'
+        values: '1x10'
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - labels: '{alertname="QuorateRecipeFailing"}'
+            value: 1
   - name: QuorateNodeDown
     interval: 1m
     input_series:

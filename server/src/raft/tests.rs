@@ -531,6 +531,37 @@ async fn a_command_that_does_not_decode_stops_the_node() {
 }
 
 #[tokio::test]
+async fn an_entry_that_stops_the_node_is_named_and_can_be_left_out() {
+    use quorate_tree::RecipeOrder;
+    use sha2::{Digest as _, Sha256};
+
+    let dir = tempfile::tempdir().unwrap();
+    let mut nodes = cluster(&World::real(), 1, dir.path()).await;
+    let handle = nodes[0].handle().clone();
+    let encode = |order| Command { stamp: Stamp::default(), body: Body::Recipe { order, origin: Origin::default() } };
+
+    // These nodes have no engine, so the first run of a recipe is a fault of the node.
+    let plugin = quorate_model::PluginId(Sha256::digest(b"x").into());
+    let bytes = Bytes::from_static(b"x");
+    let put =
+        RecipeOrder::PutPlugin { plugin, author: [0; 32], descriptor: <_>::default(), offset: 0, total: 1, bytes };
+    let stopping = handle.propose_wait(encode(put).encode()).await.unwrap() + 1;
+    let activate = RecipeOrder::Activate { instance: "a".into(), plugin, config: Bytes::new(), new: true };
+    handle.propose(vec![encode(activate).encode()], handle.leadership().borrow().term);
+
+    let mut fatal = handle.fatal();
+    let sentence = timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    let advice = format!("--stop-before {stopping}");
+    assert!(sentence.contains("no engine") && sentence.contains(&advice), "{sentence}");
+    drop(handle);
+    nodes[0].stop().await;
+
+    let read = |stop| super::read_state_before(&nodes[0].disk, &nodes[0].dir, Arc::new(SystemRandom), &NoRecipes, stop);
+    assert!(read(None).err().unwrap().to_string().contains(&advice));
+    assert!(read(Some(stopping)).unwrap().has_plugin(plugin));
+}
+
+#[tokio::test]
 async fn rule_05_a_command_above_the_feature_level_never_enters_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let mut nodes = cluster(&World::real(), 1, dir.path()).await;
