@@ -16,8 +16,6 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
-use quorate_tree::recipe::InstanceProblem;
-
 use crate::{
     meters::{BUCKETS, Distribution, Meters},
     partitions::GroupCount,
@@ -89,7 +87,18 @@ pub struct Numbers {
     /// Groups that share partitions.
     pub groups: Vec<GroupCount>,
     /// Recipe instances that are suspended or degraded.
-    pub instance_problems: Vec<InstanceProblem>,
+    pub failing_recipes: Vec<FailingRecipe>,
+}
+
+/// A recipe instance that doesn't answer calls.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FailingRecipe {
+    /// The name of the instance.
+    pub name: String,
+    /// `suspended` or `degraded`.
+    pub status: &'static str,
+    /// The error code of its hook, or `operator`.
+    pub reason: &'static str,
 }
 
 /// Resident memory of this process in bytes; `None` if the system doesn't report it.
@@ -319,7 +328,7 @@ impl Collector for NodeMetrics {
                 ConstGauge::new(*ends).encode(family.encode_family(&[("door", *endpoint)])?)?;
             }
         }
-        encode_instance_problems(&mut out, &now.instance_problems)?;
+        encode_failing_recipes(&mut out, &now.failing_recipes)?;
         for (name, help, value) in GROUP_GAUGES.iter().filter(|_| !now.groups.is_empty()) {
             let mut family = out.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for group in &now.groups {
@@ -379,16 +388,15 @@ impl Collector for NodeMetrics {
     }
 }
 
-fn encode_instance_problems(out: &mut DescriptorEncoder<'_>, problems: &[InstanceProblem]) -> fmt::Result {
-    if problems.is_empty() {
+fn encode_failing_recipes(out: &mut DescriptorEncoder<'_>, recipes: &[FailingRecipe]) -> fmt::Result {
+    if recipes.is_empty() {
         return Ok(());
     }
 
     let help = "1 for each recipe instance that is suspended or degraded, with the reason; alert on any";
     let mut family = out.encode_descriptor("recipe_failing", help, None, MetricType::Gauge)?;
-    for problem in problems {
-        let reason = problem.fault.map_or("operator", |code| code.name());
-        let labels = [("recipe", problem.name.as_str()), ("status", problem.status), ("reason", reason)];
+    for recipe in recipes {
+        let labels = [("recipe", recipe.name.as_str()), ("status", recipe.status), ("reason", recipe.reason)];
         ConstGauge::new(1_i64).encode(family.encode_family(&labels)?)?;
     }
     Ok(())

@@ -31,8 +31,8 @@ pub const RUNS_MAX: u32 = 32;
 /// Maximum number of instances that are kept for further runs. Each has one memory.
 pub(crate) const IDLE_MAX: u32 = 12;
 
-/// Size of the native stack for a run. `module.rs` limits the depth of calls and the size of frames, so that only
-/// a component that was made for it can overflow the stack. Threads that run recipes need a stack of [`crate::STACK_BYTES`].
+/// Size of the native stack for a run. `module.rs` limits the depth of calls and the size of frames, so that only a
+/// component that was made for it can overflow the stack. Threads that run recipes need [`crate::STACK_BYTES`].
 const WASM_STACK_BYTES: usize = 8 * 1024 * 1024;
 
 /// Size of the guard region behind each memory if address space is scarce, in bytes: the largest default page size of

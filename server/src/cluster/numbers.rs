@@ -4,9 +4,15 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
+use quorate_tree::recipe::InstanceProblem;
 use tokio::time::Instant;
 
-use crate::{meters::Distribution, metrics::Numbers, node::Shell, partitions};
+use crate::{
+    meters::Distribution,
+    metrics::{FailingRecipe, Numbers},
+    node::Shell,
+    partitions,
+};
 
 /// Maximum time that the metrics wait for a state.
 const READ_DEADLINE: Duration = Duration::from_secs(5);
@@ -61,6 +67,11 @@ pub async fn numbers(shell: &Shell) -> Option<Numbers> {
         certificates: shell.tls().expiries(),
         disk_free_bytes: shell.seams().disk.free_bytes(&shell.options().data).ok(),
         groups: partitions::groups(&view),
-        instance_problems: view.instance_problems(),
+        failing_recipes: view.instance_problems().into_iter().map(failing_recipe).collect(),
     })
+}
+
+fn failing_recipe(problem: InstanceProblem) -> FailingRecipe {
+    let reason = problem.fault.map_or("operator", |code| code.name());
+    FailingRecipe { name: problem.name, status: problem.status, reason }
 }

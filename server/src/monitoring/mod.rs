@@ -10,8 +10,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_model::Code;
 
-use quorate_tree::recipe::InstanceProblem;
-
 use crate::{
     meters::{Bound, Meters, Op, Outcome, Proto},
     metrics::{self, Numbers},
@@ -68,7 +66,7 @@ fn page_with_every_metric() -> String {
         snapshot_age_seconds: Some(61),
         watches: vec![("children", 3)],
         groups: vec![GroupCount::default()],
-        instance_problems: vec![InstanceProblem { name: "lock".into(), status: "suspended", fault: None, hook: None }],
+        failing_recipes: vec![metrics::FailingRecipe::default()],
         ..Numbers::default()
     };
     metrics::to_text_format(&metrics::encode(Some(numbers), meters))

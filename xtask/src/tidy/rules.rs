@@ -406,6 +406,11 @@ pub(super) const MODULES: &[Module] = &[
         may: &["engine"],
         never: &["quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
     },
+    Module {
+        place: "server/src/warnings.rs",
+        may: &[],
+        never: &["quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
+    },
     Module { place: "server/src/standard.rs", may: &[], never: NO_STATE },
     // Works on the files of stopped nodes.
     Module {

@@ -9,6 +9,7 @@
 
 pub(crate) mod apply;
 pub(crate) mod calls;
+mod levels;
 mod migration;
 pub(crate) mod query;
 pub mod snapshot;

@@ -6,7 +6,6 @@ pub mod command;
 pub mod config;
 pub(crate) mod digest;
 pub(crate) mod effects;
-mod levels;
 #[cfg(feature = "mutants")]
 pub mod mutants;
 pub(crate) mod recipe;
