@@ -150,16 +150,20 @@ fn growth_beyond_the_maximum_that_a_module_declares_is_a_trap() {
 fn frames_that_overflow_the_native_stack_are_a_trap() {
     // Each value is computed before and after the recursive call. The compiler computes it once and keeps it in the
     // frame, although the function never has more than three values at once.
-    let stores: String = (0..2_500_u64)
-        .map(|number| format!("(i64.store (i32.const 4096) (i64.mul (local.get 0) (i64.const {})))", 2 * number + 3))
-        .collect();
-    let loads: String = (0..2_500_u64)
-        .map(|number| format!("(i64.store (i32.const 4104) (i64.mul (local.get 0) (i64.const {})))", 2 * number + 3))
-        .collect();
-    // Only the deepest call would run this code, so the recursion needs almost no fuel.
+    let store_products = |from: u64| -> String {
+        let store = |number: u64| {
+            let product = format!("(i64.mul (local.get 0) (i64.const {}))", 2 * number + 1_001);
+            format!("(i64.store (i32.const {}) {product})", from + 8 * number)
+        };
+        (0..4_000).map(store).collect()
+    };
+    let before = store_products(8_192);
+    let after = store_products(65_536);
+
+    // No call runs this code, but each has a frame for it. So the recursion needs almost no fuel.
     let wide = format!(
         "(func $wide (param i64)
-           (if (i64.eqz (local.get 0)) (then {stores} (call $wide (i64.const 1)) {loads}))
+           (if (i64.eqz (local.get 0)) (then {before} (call $wide (i64.const 1)) {after}))
            (call $wide (i64.add (local.get 0) (i64.const 1))))"
     );
     assert_eq!(code_of("(call $wide (i64.const 1)) unreachable", &wide), Code::Trapped);
