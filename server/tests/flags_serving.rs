@@ -438,3 +438,30 @@ async fn ofrep_needs_a_grant_and_answers_pages_of_known_origins() -> Result<()> 
     assert_eq!((anonymous.status, anonymous.header("www-authenticate")), (401, Some("Bearer")));
     Ok(())
 }
+
+#[tokio::test]
+async fn ofrep_limits_the_work_and_the_size_of_an_answer() -> Result<()> {
+    let Setting { cluster, client, .. } = start().await?;
+    let address = serve_http(&cluster).await?;
+
+    let appended = json!({"merge": [{"var": "accumulator"}, [{"var": "current"}]]});
+    let targeting = json!({"if": [{"in": ["beta", {"reduce": [{"var": "many"}, appended, []]}]}, "on", "off"]});
+    let greedy = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "targeting": targeting});
+    let plain = json!({"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"});
+    let mut document = json!({"flags": {"a": greedy}, "metadata": {"notes": "x".repeat(300_000)}});
+    (1_000..9_000).for_each(|number| document["flags"][format!("f{number}")] = plain.clone());
+    client.create("/flags/app", document.to_string()).await?;
+
+    let many = json!({"context": {"many": vec![1; 30_000]}}).to_string();
+    let one = send(&address, &format!("{ONE}a"), &[], &many).await?;
+    assert_eq!((one.status, &one.json()["errorCode"]), (400, &json!("GENERAL")));
+    ensure!(one.body.contains("builds too much data"), "{}", one.body);
+
+    let all = send(&address, ALL, &[], &many).await?;
+    ensure!(all.status == 200 && all.body.len() < 20 << 20, "{} bytes", all.body.len());
+    let flags = &all.json()["flags"];
+    assert_eq!((&flags[0]["errorCode"], &flags[1]["value"]), (&json!("GENERAL"), &json!(true)));
+    assert_eq!(flags[8_000]["errorDetails"], "the answer is too large, limit 16777216 bytes; ask for this flag alone");
+    assert_eq!(send(&address, &format!("{ONE}f8999"), &[], "{}").await?.json()["value"], true);
+    Ok(())
+}

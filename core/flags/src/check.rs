@@ -32,13 +32,16 @@ pub fn check(document: &[u8]) -> Result<FlagSet, Vec<Problem>> {
     }
     let root: Value = serde_json::from_str(&text).map_err(|error| vec![syntax_problem(&text, &error)])?;
     let mut found = Vec::new();
-    let mut report = |pointer: &str, message: String| found.push((pointer.to_owned(), message));
+    let mut report = |pointer: &str, message: String| {
+        if found.len() < PROBLEMS_MAX {
+            found.push((pointer.to_owned(), message));
+        }
+    };
     check_duplicates(&text, "", &mut report);
     check_root(&root, &mut report);
     if found.is_empty() {
         return FlagSet::from_text(&text).map_err(|problem| vec![problem]);
     }
-    found.truncate(PROBLEMS_MAX);
     let mut problems: Vec<Problem> =
         found.into_iter().map(|(pointer, message)| problem_at(&text, &pointer, message)).collect();
     problems.sort_by_key(|problem| (problem.line, problem.column));

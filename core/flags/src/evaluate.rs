@@ -6,10 +6,15 @@ use datalogic_rs::{DataValue, bumpalo::Bump, datavalue::OwnedDataValue};
 use serde_json::{Map, Value};
 
 use crate::{
+    budget::{Budget, Limit, text_steps},
     context::Context,
-    operators::ENGINE,
+    metering::Rule,
     set::{Flag, FlagSet},
+    text::shortened,
 };
+
+/// A thread keeps at most this much memory for its next evaluation, in bytes.
+const ARENA_KEPT_MAX_BYTES: usize = 1024 * 1024;
 
 thread_local! {
     /// The memory of evaluations, reused by the next one.
@@ -117,7 +122,7 @@ pub enum EvaluationError {
     Invalid(String),
     /// The value has another type than the app expects.
     TypeMismatch(String),
-    /// The rule failed for this context.
+    /// The rule failed for this context, or reached a limit.
     Failed(String),
 }
 
@@ -155,6 +160,20 @@ impl FlagSet {
         context: &Context,
         unix_time: u64,
     ) -> Result<Evaluation<'_>, EvaluationError> {
+        self.evaluate_within(name, kind, context, unix_time, &mut Budget::default())
+    }
+
+    /// As [`FlagSet::evaluate`], for one of several flags that share a budget.
+    ///
+    /// Errors: also `Failed` if the flag has targeting and the budget is used up.
+    pub fn evaluate_within(
+        &self,
+        name: &str,
+        kind: Kind,
+        context: &Context,
+        unix_time: u64,
+        budget: &mut Budget,
+    ) -> Result<Evaluation<'_>, EvaluationError> {
         let (name, flag) = self.flag(name).ok_or(EvaluationError::FlagNotFound)?;
         if let Some(message) = &flag.broken {
             return Err(EvaluationError::Invalid(format!("the flag {name:?} is invalid: {message}")));
@@ -164,7 +183,7 @@ impl FlagSet {
             return Ok(result(None, None, Reason::Disabled));
         }
         let target = match &flag.targeting {
-            Some(rule) => self.target(name, flag, rule, context, unix_time)?,
+            Some(rule) => self.target(name, flag, rule, context, unix_time, budget)?,
             None => None,
         };
         let (chosen, reason) = match (target, &flag.default_variant) {
@@ -195,23 +214,46 @@ impl FlagSet {
         rule: &Value,
         context: &Context,
         unix_time: u64,
+        budget: &mut Budget,
     ) -> Result<Option<(&'a String, &'a Value)>, EvaluationError> {
-        let logic = self.logic(flag, rule).map_err(EvaluationError::Invalid)?;
-        with_data(name, context, unix_time, |data, arena| {
-            let chosen = ENGINE.evaluate(logic, data, arena).map_err(|error| {
-                EvaluationError::Failed(format!("the targeting of the flag {name:?} failed: {error}"))
-            })?;
+        let failed = |why: &dyn fmt::Display| {
+            EvaluationError::Failed(format!("the targeting of the flag {name:?} failed: {why}"))
+        };
+        budget.check().map_err(|limit| failed(&limit))?;
+        let rule = self.compiled(flag, rule, budget).map_err(EvaluationError::Invalid)?;
+
+        let find_variant = |chosen: &DataValue<'_>| {
             let variant = match chosen {
                 DataValue::Null => return Ok(None),
                 DataValue::String(variant) => Cow::Borrowed(*variant),
                 other => Cow::Owned(other.to_json_string()),
             };
             flag.variants.get_key_value(variant.as_ref()).map(Some).ok_or_else(|| {
+                let variant = shortened(&variant);
                 let message = format!("the flag {name:?} has no variant {variant:?}, which its targeting returned");
                 EvaluationError::Failed(message)
             })
-        })
+        };
+        let found = run(&rule, name, context, unix_time, budget, find_variant);
+        found.map_err(|limit| failed(&limit))?.map_err(|error| failed(&error))?
     }
+}
+
+/// Evaluates a rule within the limits, and converts its result.
+///
+/// Errors: the limit that it reached; the inner error is the rule's own.
+pub(crate) fn run<T>(
+    rule: &Rule,
+    flag: &str,
+    context: &Context,
+    unix_time: u64,
+    budget: &mut Budget,
+    convert: impl FnOnce(&DataValue<'_>) -> T,
+) -> Result<datalogic_rs::Result<T>, Limit> {
+    let data_steps = context.steps() + text_steps(flag);
+    budget.meter(context.lookup_steps(), || {
+        with_data(flag, context, unix_time, |data, arena| rule.evaluate(data, data_steps, arena).map(convert))
+    })
 }
 
 /// Calls a function with what rules can refer to: the context, and what flagd adds to it.
@@ -221,9 +263,9 @@ pub(crate) fn with_data<T>(
     unix_time: u64,
     evaluate: impl FnOnce(&DataValue<'_>, &Bump) -> T,
 ) -> T {
-    ARENA.with_borrow_mut(|arena| {
-        arena.reset();
-        let arena = &*arena;
+    ARENA.with_borrow_mut(|memory| {
+        memory.reset();
+        let arena = &*memory;
         let time = i64::try_from(unix_time).unwrap_or(i64::MAX);
         let added = arena.alloc([("flagKey", DataValue::String(flag)), ("timestamp", DataValue::from_i64(time))]);
         let fields = arena.alloc_slice_fill_with(context.fields.len() + 1, |index| match index.checked_sub(1) {
@@ -233,6 +275,11 @@ pub(crate) fn with_data<T>(
                 (name, value) => (name.as_str(), value.to_arena(arena)),
             },
         });
-        evaluate(&DataValue::Object(fields), arena)
+        let result = evaluate(&DataValue::Object(fields), arena);
+
+        if memory.allocated_bytes() > ARENA_KEPT_MAX_BYTES {
+            *memory = Bump::new();
+        }
+        result
     })
 }

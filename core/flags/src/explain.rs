@@ -1,10 +1,9 @@
 //! Which part of a targeting rule decided.
 
-use datalogic_rs::DataValue;
 use serde_json::Value;
 
 use crate::{
-    context::Context, evaluate::with_data, operators::ENGINE, references::reference, set::FlagSet, text::step,
+    budget::Budget, context::Context, evaluate::run, metering::Rule, references::reference, set::FlagSet, text::step,
 };
 
 /// The part of a document that decided which variant a flag has.
@@ -24,7 +23,8 @@ impl FlagSet {
         let mut pointer = step(&self.pointer(name), "targeting");
         let mut rule = flag.targeting.as_ref()?;
         // What can be compiled has no rule that refers to itself, so the loops below end.
-        self.logic(flag, rule).ok()?;
+        let mut budget = Budget::default();
+        self.compiled(flag, rule, &mut budget).ok()?;
         let mut decided = None;
         loop {
             while let Some(shared) = reference(rule) {
@@ -36,7 +36,7 @@ impl FlagSet {
             for (index, pair) in branches.chunks(2).enumerate() {
                 let at = |offset: usize| step(&step(&pointer, "if"), &(2 * index + offset).to_string());
                 match pair {
-                    [condition, result] if self.is_true(name, condition, context, unix_time)? => {
+                    [condition, result] if self.is_true(name, condition, context, unix_time, &mut budget)? => {
                         decided = Some(Decision { pointer: at(0), rule: condition.clone() });
                         chosen = Some((at(1), result));
                         break;
@@ -57,11 +57,17 @@ impl FlagSet {
         }
     }
 
-    fn is_true(&self, flag: &str, condition: &Value, context: &Context, unix_time: u64) -> Option<bool> {
-        let logic = ENGINE.compile(&serde_json::json!({"!!": [self.resolve(condition).ok()?]})).ok()?;
-        with_data(flag, context, unix_time, |data, arena| {
-            ENGINE.evaluate(&logic, data, arena).ok().and_then(DataValue::as_bool)
-        })
+    fn is_true(
+        &self,
+        flag: &str,
+        condition: &Value,
+        context: &Context,
+        unix_time: u64,
+        budget: &mut Budget,
+    ) -> Option<bool> {
+        let condition = self.resolve(condition).0.ok()?;
+        let rule = Rule::compile(serde_json::json!({"!!": [condition]})).ok()?;
+        run(&rule, flag, context, unix_time, budget, |result| result.as_bool()).ok()?.ok()?
     }
 }
 

@@ -18,14 +18,18 @@
 //! [`FlagSet::parse`] accepts what an app can use: one broken flag doesn't spoil the others. [`check`] reports everything
 //! that is wrong, with line, JSON pointer and what was expected, and is for publishing a document.
 //!
+//! An evaluation has a limited number of steps and bytes, so that no rule and no context can exhaust a process.
+//!
 //! The crate does no I/O and reads no clock: the time for `$flagd.timestamp` is an argument.
 
 #![forbid(unsafe_code)]
 
+mod budget;
 mod check;
 mod context;
 mod evaluate;
 mod explain;
+mod metering;
 mod names;
 mod operators;
 mod references;
@@ -33,6 +37,7 @@ mod rules;
 mod set;
 mod text;
 
+pub use budget::{ANSWER_MAX_STEPS, Budget, EVALUATION_MAX_BYTES, EVALUATION_MAX_STEPS};
 pub use check::check;
 pub use context::Context;
 pub use evaluate::{Evaluation, EvaluationError, Kind, Reason};

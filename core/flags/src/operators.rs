@@ -6,12 +6,14 @@ use std::{cmp::Ordering, sync::LazyLock};
 use datalogic_rs::{ArenaExt, CustomOperator, DataValue, Engine, Result, bumpalo::Bump, operator::EvalContext};
 use semver::Version;
 
+use crate::{budget::charge_read, metering};
+
 /// The greatest sum of the weights of `fractional`.
 const TOTAL_WEIGHT_MAX: i64 = i32::MAX as i64;
 
 /// Evaluates all rules. It has no state.
 pub(crate) static ENGINE: LazyLock<Engine> = LazyLock::new(|| {
-    Engine::builder()
+    metering::add_operators(Engine::builder())
         .add_operator("fractional", Fractional)
         .add_operator("sem_ver", SemVer)
         .add_operator("starts_with", TextTest(|text, part| text.starts_with(part)))
@@ -29,6 +31,14 @@ impl CustomOperator for Fractional {
         context: &mut EvalContext<'_, 'a>,
         arena: &'a Bump,
     ) -> Result<&'a DataValue<'a>> {
+        // The targeting key is hashed although it is no argument.
+        if !matches!(args.first(), Some(DataValue::String(_))) {
+            let root = context.root_input();
+            for part in ["targetingKey", "$flagd"].into_iter().filter_map(|name| root.get(name)) {
+                charge_read(part)?;
+            }
+        }
+
         Ok(bucket(args, context.root_input()).unwrap_or_else(|| arena.null()))
     }
 }

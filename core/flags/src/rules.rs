@@ -2,7 +2,11 @@
 
 use serde_json::{Map, Value};
 
-use crate::{operators::parse_version, references::reference, text::step};
+use crate::{
+    operators::parse_version,
+    references::reference,
+    text::{shortened, step},
+};
 
 const ANY: usize = usize::MAX;
 
@@ -87,7 +91,7 @@ fn operation<'a>(rule: &'a Value, pointer: &str) -> Option<(&'a str, &'a [Value]
 /// Reports what is wrong in a rule, or in a value that an operator gets.
 pub(crate) fn check_rule(shared: &Map<String, Value>, rule: &Value, pointer: &str, report: &mut Report<'_>) {
     if let Value::Array(items) = rule {
-        for (index, item) in items.iter().enumerate() {
+        for (index, item) in items.iter().enumerate().filter(|(_, item)| item.is_array() || item.is_object()) {
             check_rule(shared, item, &step(pointer, &index.to_string()), report);
         }
     }
@@ -209,7 +213,7 @@ pub(crate) fn check_results(
     if let Some((name, rule)) = reference(rule).and_then(|name| shared.get_key_value(name)) {
         // The shared rule may suit other flags, so the reference is what is wrong.
         let mut report_here =
-            |_: &str, message: String| report(pointer, format!("in the shared rule {name:?}: {message}"));
+            |_: &str, message: String| report(pointer, format!("in the shared rule {:?}: {message}", shortened(name)));
         return check_results(shared, variants, rule, pointer, &mut report_here);
     }
     let missing = |name: &str| !variants.contains_key(name);
@@ -248,11 +252,10 @@ pub(crate) fn check_results(
 }
 
 /// Names for a message: the first ones if there are many.
-pub(crate) fn one_of<'a>(names: impl Iterator<Item = &'a str>) -> String {
+pub(crate) fn one_of<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     const SHOWN: usize = 10;
-    let mut names: Vec<String> = names.map(|name| format!("{name:?}")).collect();
     let hidden = names.len().saturating_sub(SHOWN);
-    names.truncate(SHOWN);
+    let mut names: Vec<String> = names.take(SHOWN).map(|name| format!("{:?}", shortened(name))).collect();
     match (names.len(), hidden) {
         (0, _) => "none, since there are none".into(),
         (1, _) => names.remove(0),

@@ -3,16 +3,26 @@
 //! A document is divided into flags when it is parsed. Each flag is read when it is used first, so that an app starts
 //! quickly even if it uses few of a thousand flags.
 
-use std::{collections::BTreeMap, sync::OnceLock};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Deref,
+    sync::{
+        OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
-use datalogic_rs::Logic;
 use serde_json::{Map, Value, value::RawValue};
 
 use crate::{
-    operators::ENGINE,
-    references::{TARGETING_MAX_VALUES, resolve},
-    text::{Members, Problem, problem_at, step, syntax_problem, text},
+    budget::{Budget, TEXT_BYTES_PER_STEP},
+    metering::Rule,
+    references::{DOCUMENT_MAX, Size, resolve},
+    text::{Members, Problem, problem_at, shortened, step, syntax_problem, text},
 };
+
+/// Steps for compiling one value of a rule.
+const COMPILE_STEPS: u64 = 32;
 
 /// The flags of a document.
 #[derive(Debug, Default)]
@@ -20,6 +30,9 @@ pub struct FlagSet {
     flags: BTreeMap<String, Definition>,
     pub(crate) evaluators: Map<String, Value>,
     metadata: Map<String, Value>,
+    /// The size of the compiled rules that are kept, in values and in bytes.
+    compiled_values: AtomicUsize,
+    compiled_bytes: AtomicUsize,
 }
 
 /// A flag as it is written.
@@ -43,7 +56,26 @@ pub(crate) struct Flag {
     /// Why the flag can't be evaluated.
     pub(crate) broken: Option<String>,
     /// The rule as it is evaluated.
-    logic: OnceLock<Result<Logic, String>>,
+    compiled: OnceLock<Result<Rule, String>>,
+}
+
+/// The compiled targeting of a flag.
+pub(crate) enum Compiled<'a> {
+    /// The set keeps it.
+    Kept(&'a Rule),
+    /// It is for one evaluation, because the set has no room for it.
+    Temporary(Box<Rule>),
+}
+
+impl Deref for Compiled<'_> {
+    type Target = Rule;
+
+    fn deref(&self) -> &Rule {
+        match self {
+            Self::Kept(rule) => rule,
+            Self::Temporary(rule) => rule,
+        }
+    }
 }
 
 impl FlagSet {
@@ -79,6 +111,7 @@ impl FlagSet {
             flags: members.into_iter().enumerate().filter_map(definition).collect(),
             evaluators: object("$evaluators"),
             metadata: object("metadata"),
+            ..Self::default()
         })
     }
 
@@ -95,23 +128,32 @@ impl FlagSet {
     /// The names of flags that are new, gone, or defined differently than in another version of the document, in order.
     pub fn changed_since(&self, older: &Self) -> Vec<String> {
         let same_evaluators = self.evaluators == older.evaluators;
-        let same = |name: &str| match (self.flags.get(name), older.flags.get(name)) {
+        let mut compared = Size::default();
+        let mut same = |name: &str| match (self.flags.get(name), older.flags.get(name)) {
             (Some(new), Some(old)) => {
                 (new.text.get() == old.text.get() && (same_evaluators || !new.has_references()))
-                    || self.has_same_meaning(new.flag(), older, old.flag())
+                    || self.has_same_meaning(new.flag(), older, old.flag(), &mut compared)
             }
             _ => false,
         };
-        let mut names: Vec<String> =
-            self.names().chain(older.names()).filter(|name| !same(name)).map(str::to_owned).collect();
-        names.sort_unstable();
-        names.dedup();
-        names
+
+        let names: BTreeSet<&str> = self.names().chain(older.names()).collect();
+        names.into_iter().filter(|name| !same(name)).map(str::to_owned).collect()
     }
 
-    /// Whether two flags of two documents always have the same value and metadata.
-    fn has_same_meaning(&self, new: &Flag, older: &Self, old: &Flag) -> bool {
-        let rule = |set: &Self, flag: &Flag| flag.targeting.as_ref().map(|rule| set.resolve(rule));
+    /// Whether two flags of two documents always have the same value and metadata. `compared` is the size of the rules
+    /// that were compared before. Beyond the size of two valid documents, flags with targeting count as different.
+    fn has_same_meaning(&self, new: &Flag, older: &Self, old: &Flag, compared: &mut Size) -> bool {
+        let limit = Size { values: 2 * DOCUMENT_MAX.values, bytes: 2 * DOCUMENT_MAX.bytes };
+        if compared.check(limit).is_err() && (new.targeting.is_some() || old.targeting.is_some()) {
+            return false;
+        }
+
+        let mut rule = |set: &Self, flag: &Flag| {
+            let (resolved, size) = set.resolve(flag.targeting.as_ref()?);
+            compared.add(size);
+            Some(resolved)
+        };
         (new.disabled, &new.variants, &new.default_variant, &new.metadata, &new.broken)
             == (old.disabled, &old.variants, &old.default_variant, &old.metadata, &old.broken)
             && rule(self, new) == rule(older, old)
@@ -131,16 +173,60 @@ impl FlagSet {
         }
     }
 
-    /// The targeting rule of a flag, ready to be evaluated.
-    pub(crate) fn logic<'a>(&self, flag: &'a Flag, rule: &Value) -> Result<&'a Logic, String> {
-        let compile =
-            || ENGINE.compile(&self.resolve(rule)?).map_err(|error| format!("the targeting is invalid: {error}"));
-        flag.logic.get_or_init(compile).as_ref().map_err(Clone::clone)
+    /// Returns the targeting rule of a flag, ready to be evaluated.
+    ///
+    /// The set keeps as many rules as a valid document can have. Those of a larger document, which was published
+    /// without a check, are compiled for each evaluation, at the expense of `budget`.
+    pub(crate) fn compiled<'a>(
+        &self,
+        flag: &'a Flag,
+        rule: &Value,
+        budget: &mut Budget,
+    ) -> Result<Compiled<'a>, String> {
+        let kept = |rule: &'a Result<Rule, String>| rule.as_ref().map(Compiled::Kept).map_err(Clone::clone);
+        if let Some(rule) = flag.compiled.get() {
+            return kept(rule);
+        }
+
+        let (resolved, size) = self.resolve(rule);
+        let compiled = resolved.and_then(|rule| {
+            Rule::compile(rule).map_err(|error| format!("the targeting is invalid: {}", shortened(&error.to_string())))
+        });
+        if self.reserve(size) {
+            let mut is_first = false;
+            let rule = flag.compiled.get_or_init(|| {
+                is_first = true;
+                compiled
+            });
+            if !is_first {
+                // Another thread has compiled the same rule meanwhile.
+                self.release(size);
+            }
+            return kept(rule);
+        }
+
+        budget.spend(size.values as u64 * COMPILE_STEPS + size.bytes as u64 / TEXT_BYTES_PER_STEP);
+        compiled.map(|rule| Compiled::Temporary(rule.into()))
     }
 
-    /// A rule with the shared rules in the place of references.
-    pub(crate) fn resolve(&self, rule: &Value) -> Result<Value, String> {
-        resolve(&self.evaluators, rule, &mut { TARGETING_MAX_VALUES }).map_err(|error| error.to_string())
+    /// Counts a rule among those that are kept. Returns `false` if there is no room for it.
+    fn reserve(&self, size: Size) -> bool {
+        let total = Size {
+            values: self.compiled_values.fetch_add(size.values, Ordering::Relaxed) + size.values,
+            bytes: self.compiled_bytes.fetch_add(size.bytes, Ordering::Relaxed) + size.bytes,
+        };
+        total.check(DOCUMENT_MAX).inspect_err(|_| self.release(size)).is_ok()
+    }
+
+    fn release(&self, size: Size) {
+        self.compiled_values.fetch_sub(size.values, Ordering::Relaxed);
+        self.compiled_bytes.fetch_sub(size.bytes, Ordering::Relaxed);
+    }
+
+    /// Returns a rule with the shared rules in the place of references, and the size of what was copied.
+    pub(crate) fn resolve(&self, rule: &Value) -> (Result<Value, String>, Size) {
+        let (resolved, size) = resolve(&self.evaluators, rule);
+        (resolved.map_err(|error| error.to_string()), size)
     }
 }
 
@@ -206,6 +292,6 @@ impl Flag {
             Some(Value::Object(metadata)) => metadata,
             _ => Map::new(),
         };
-        Self { disabled, variants, default_variant, targeting, metadata, broken, logic: OnceLock::new() }
+        Self { disabled, variants, default_variant, targeting, metadata, broken, compiled: OnceLock::new() }
     }
 }

@@ -90,6 +90,15 @@ fn line_and_column(before: &str) -> (usize, usize) {
     (before.matches('\n').count() + 1, before[line_start..].chars().count() + 1)
 }
 
+/// Returns a name for a message: its beginning if it is long.
+pub(crate) fn shortened(name: &str) -> Cow<'_, str> {
+    const SHOWN_MAX_BYTES: usize = 200;
+    if name.len() <= SHOWN_MAX_BYTES {
+        return name.into();
+    }
+    format!("{}...", &name[..name.floor_char_boundary(SHOWN_MAX_BYTES)]).into()
+}
+
 /// A JSON pointer with one more step.
 pub(crate) fn step(pointer: &str, name: &str) -> String {
     format!("{pointer}/{}", name.replace('~', "~0").replace('/', "~1"))

@@ -13,14 +13,17 @@
 //!
 //! Not here: the format of flags and its evaluation (`core/flags`), and how devices receive them.
 
-use std::io::{IsTerminal, Read as _};
+use std::{
+    fs::File,
+    io::{IsTerminal, Read},
+};
 
 use bytes::Bytes;
 use quorate_client::{
     Client,
     model::{Code, access::Permission},
 };
-use quorate_flags::{FLAGS_ROOT, Problem};
+use quorate_flags::{FLAGS_ROOT, MAX_BYTES, Problem};
 use serde_json::{Value, json};
 
 use super::{
@@ -46,6 +49,10 @@ use publish::{Source, publish};
 
 /// Maximum number of names in a message.
 const NAMES_SHOWN: usize = 20;
+
+/// No more of a file is read, in bytes. It is more than a document may have, so that a check can name the size of one
+/// that is too large, and `flags eval` can use it.
+const FILE_MAX_BYTES: usize = 16 * MAX_BYTES;
 
 /// Runs a command of `flags`.
 ///
@@ -102,14 +109,24 @@ fn with_problems(summary: &str, problems: &[impl ToString]) -> Failure {
     Failure::usage(format!("{summary}:{}", lines.concat()))
 }
 
-/// A file, or standard input for `-`.
+/// Reads a file, or standard input for `-`.
+///
+/// Errors: Usage if it can't be read, or is larger than any document.
 fn read_file(file: &str) -> Outcome<Vec<u8>> {
-    if file == "-" {
-        let mut content = Vec::new();
-        std::io::stdin().read_to_end(&mut content)?;
-        return Ok(content);
+    let unreadable = |error| Failure::usage(format!("{file} can't be read: {error}"));
+    let source: Box<dyn Read> = match file {
+        "-" => Box::new(std::io::stdin()),
+        path => Box::new(File::open(path).map_err(unreadable)?),
+    };
+
+    let mut content = Vec::new();
+    source.take(FILE_MAX_BYTES as u64 + 1).read_to_end(&mut content).map_err(unreadable)?;
+    if content.len() > FILE_MAX_BYTES {
+        return Err(Failure::usage(format!(
+            "{file} has more than {FILE_MAX_BYTES} bytes; expected at most {MAX_BYTES}: split it into several sets"
+        )));
     }
-    std::fs::read(file).map_err(|error| Failure::usage(format!("{file} can't be read: {error}")))
+    Ok(content)
 }
 
 /// A valid document from a file, in UTF-8.

@@ -35,6 +35,9 @@ pub use sync::SyncService;
 /// Documents that no stream follows stay in memory up to this size in bytes; beyond it, they are read again when needed.
 const UNUSED_MAX_BYTES: usize = 64 * 1024 * 1024;
 
+/// Maximum number of requests that are evaluated at the same time. Each may use a processor and some 100 MB.
+const EVALUATIONS_MAX: usize = 4;
+
 /// What clients of a missing set receive.
 static EMPTY: LazyLock<Arc<Document>> =
     LazyLock::new(|| Arc::new(Document::parse(br#"{"flags":{}}"#).expect("an empty set is well-formed")));
@@ -94,6 +97,8 @@ pub struct Sets {
     sets: Mutex<BTreeMap<String, watch::Sender<Version>>>,
     /// Limits the number of open streams.
     streams: Arc<Semaphore>,
+    /// Limits the number of requests that are being evaluated.
+    evaluations: Arc<Semaphore>,
 }
 
 impl std::fmt::Debug for Sets {
@@ -116,6 +121,7 @@ impl Sets {
             added: Notify::new(),
             sets: Mutex::default(),
             streams: Arc::new(Semaphore::new(shell.options().connections_max.min(Semaphore::MAX_PERMITS))),
+            evaluations: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
         }
     }
 

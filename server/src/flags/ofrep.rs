@@ -16,7 +16,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::post,
 };
-use quorate_flags::{Context, EvaluationError, FlagSet, Kind};
+use quorate_flags::{Budget, Context, EvaluationError, FlagSet, Kind};
 use quorate_model::Code;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
@@ -27,6 +27,9 @@ use crate::{auth::Caller, error::Trouble, node::Shell};
 
 /// Maximum size of a request, in bytes: a context has a few attributes.
 const REQUEST_MAX_BYTES: usize = 64 * 1024;
+
+/// Maximum size of the values and metadata in the answer for all flags, in bytes.
+const ANSWER_MAX_BYTES: usize = 16 * 1024 * 1024;
 
 /// Maximum time for a request to arrive.
 const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
@@ -88,7 +91,7 @@ async fn evaluate(
     let key = parameters.get("key").cloned();
     let set = parameters.get("set").map_or("", String::as_str);
     match answer(&shell, caller, &headers, set, key.clone(), body).await {
-        Ok(answer) => answered(&answer, key.is_none().then(|| headers.get(header::IF_NONE_MATCH)).flatten()),
+        Ok(answer) => answered(answer, key.is_none().then(|| headers.get(header::IF_NONE_MATCH)).flatten()),
         Err(mut refused) => {
             if refused.status == StatusCode::FORBIDDEN && !headers.contains_key(header::AUTHORIZATION) {
                 refused.status = StatusCode::UNAUTHORIZED;
@@ -104,8 +107,7 @@ async fn evaluate(
 }
 
 /// Returns the answer with its ETag, or `Not Modified` if the client already has it.
-fn answered(answer: &Value, known: Option<&HeaderValue>) -> Response {
-    let text = answer.to_string();
+fn answered(text: String, known: Option<&HeaderValue>) -> Response {
     let etag = format!("\"{:032x}\"", xxh3_128(text.as_bytes()));
     let known = known.and_then(|known| known.to_str().ok()).unwrap_or_default();
     // A proxy that compresses answers marks their ETags as weak.
@@ -124,18 +126,25 @@ async fn answer(
     set: &str,
     key: Option<String>,
     body: Body,
-) -> Result<Value, Refused> {
+) -> Result<String, Refused> {
     let mut reading = Reading::begin(shell, caller, headers, set, "ofrep").await?;
     let context = context(body).await?;
+
+    // A request whose client leaves while it waits here is never evaluated.
+    let evaluations = shell.require_active()?.flags.evaluations.clone();
+    let place = evaluations.acquire_owned().await.map_err(|_| Trouble::from(Code::Closing))?;
     let Some(document) = reading.current().await? else {
         let details = "the flag set is invalid; `quorate flags check` shows why".into();
         return Err(Refused { status: StatusCode::INTERNAL_SERVER_ERROR, code: "PARSE_ERROR", details });
     };
     let unix_time = shell.seams().clock.wall_ms() / 1_000;
     // Evaluated on another thread, because rules can be long and the network's thread serves other clients.
-    let evaluated = shell.seams().lanes.blocking(move || match key {
-        Some(key) => value(&document.flags, &key, &context, unix_time).map_err(Refused::from),
-        None => Ok(values(&document.flags, &context, unix_time)),
+    let evaluated = shell.seams().lanes.blocking(move || {
+        let _place = place;
+        match key {
+            Some(key) => Ok(value(&document.flags, &key, &context, unix_time, &mut Budget::default())?),
+            None => Ok(values(&document.flags, &context, unix_time)),
+        }
     });
     evaluated.await
 }
@@ -157,9 +166,15 @@ async fn context(body: Body) -> Result<Context, Refused> {
     }
 }
 
-/// Returns OFREP's form of a flag's value. It has no value if the app's own default applies.
-fn value(flags: &FlagSet, key: &str, context: &Context, unix_time: u64) -> Result<Value, EvaluationError> {
-    let found = flags.evaluate(key, Kind::Any, context, unix_time)?;
+/// Returns OFREP's form of a flag's value, as JSON. It has no value if the app's own default applies.
+fn value(
+    flags: &FlagSet,
+    key: &str,
+    context: &Context,
+    unix_time: u64,
+    budget: &mut Budget,
+) -> Result<String, EvaluationError> {
+    let found = flags.evaluate_within(key, Kind::Any, context, unix_time, budget)?;
     let mut answer = Map::new();
     answer.insert("key".into(), key.into());
     answer.insert("reason".into(), found.reason.name().into());
@@ -170,13 +185,30 @@ fn value(flags: &FlagSet, key: &str, context: &Context, unix_time: u64) -> Resul
     if !metadata.is_empty() {
         answer.insert("metadata".into(), metadata.into());
     }
-    Ok(answer.into())
+    Ok(Value::from(answer).to_string())
 }
 
-fn values(flags: &FlagSet, context: &Context, unix_time: u64) -> Value {
-    let evaluated =
-        |key| value(flags, key, context, unix_time).unwrap_or_else(|error| failure(Some(key), error.into()));
-    json!({"flags": flags.names().map(evaluated).collect::<Vec<_>>(), "metadata": flags.metadata()})
+/// Returns the answer for all flags, as JSON. They share one budget of steps and bytes; the flags beyond it have errors.
+fn values(flags: &FlagSet, context: &Context, unix_time: u64) -> String {
+    let mut budget = Budget::default();
+    let mut bytes = 0;
+    let too_large = || {
+        let text = format!("the answer is too large, limit {ANSWER_MAX_BYTES} bytes; ask for this flag alone");
+        EvaluationError::Failed(text)
+    };
+
+    let mut evaluate = |key| {
+        if bytes > ANSWER_MAX_BYTES {
+            return Err(too_large());
+        }
+        let value = value(flags, key, context, unix_time, &mut budget)?;
+        bytes += value.len();
+        if bytes > ANSWER_MAX_BYTES { Err(too_large()) } else { Ok(value) }
+    };
+    let entry = |key| evaluate(key).unwrap_or_else(|error| failure(Some(key), error.into()).to_string());
+    let entries: Vec<String> = flags.names().map(entry).collect();
+
+    format!(r#"{{"flags":[{}],"metadata":{}}}"#, entries.join(","), json!(flags.metadata()))
 }
 
 fn failure(key: Option<&str>, Refused { code, details, .. }: Refused) -> Value {
