@@ -116,6 +116,11 @@ fn operators_services_and_devices_get_their_permissions() {
     assert!(log.contains("denied") && log.contains("/orders") && log.contains("create token ci"), "{log}");
     assert!(!log.contains(secret));
 
+    // A user name can't pass for another entry, nor for another identity.
+    stage.refused("quorate get /orders --auth \"digest:eve,ip=1$(printf '\\nforged') entry:secret\"", 5);
+    let log = stage.says("quorate audit tail");
+    assert!(log.contains(r#""digest:eve,ip=1\nforged entry"#) && !log.contains("\nforged"), "{log}");
+
     // Invalid input is refused, and the error names the next step.
     for (line, code, named) in [
         ("quorate access grant x509:billing read", 2, "x509:CN=billing"),

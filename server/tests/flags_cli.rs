@@ -425,3 +425,40 @@ fn publishers_and_devices_need_only_their_grants() {
         assert!(error.contains(missing), "{line}: {error}");
     }
 }
+
+#[test]
+fn names_of_flags_cannot_begin_a_line() {
+    let stage = Stage::new();
+    let forged = "a\nforged: line";
+    let flag = json!({"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"});
+    stage.write("names.json", json!({"flags": {forged: flag}}).to_string());
+    stage.write("wrong.json", json!({"flags": {forged: 1}}).to_string());
+    stage.run("quorate flags set app app.json");
+
+    for text in [
+        stage.remarks("quorate flags set app names.json"),
+        stage.run("quorate flags diff app 1 2"),
+        stage.error("quorate flags eval app unknown", 6),
+        stage.remarks("quorate flags rollback app 1"),
+        stage.error("quorate flags check wrong.json", 2),
+    ] {
+        assert!(text.contains("a\\nforged: line") && !text.contains("\nforged"), "{text}");
+    }
+}
+
+#[test]
+fn endless_files_and_rules_are_refused() {
+    let stage = Stage::new();
+    for line in
+        ["quorate flags check /dev/zero", "yes | quorate flags check -", "quorate flags eval --file /dev/zero f"]
+    {
+        let text = stage.error(line, 2);
+        assert!(text.contains("expected at most 1048576"), "{text}");
+    }
+
+    let endless = (0..6).fold(json!(true), |body, _| json!({"all": [vec![1; 100], body]}));
+    let flag = json!({"state": "ENABLED", "variants": {"true": 1, "false": 0}, "targeting": endless});
+    stage.write("slow.json", json!({"flags": {"f": flag}}).to_string());
+    let text = stage.error("quorate flags eval --file slow.json f", 1);
+    assert!(text.contains("too many steps"), "{text}");
+}

@@ -4,7 +4,7 @@
 
 use clap::Subcommand;
 use futures::{Stream, StreamExt, stream};
-use quorate_client::{admin::Admin, hosts::Target};
+use quorate_client::{admin::Admin, hosts::Target, model::Code};
 use serde_json::Value;
 
 use super::{
@@ -63,10 +63,14 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     print(globals.output(), stream::select_all(live)).await
 }
 
+/// Prints entries until all streams have ended.
+///
+/// Errors: Denied if a node has ended its stream because the credential or the permission was revoked.
 async fn print(output: Output, mut live: impl Stream<Item = quorate_client::Result<String>> + Unpin) -> Outcome {
     while let Some(line) = live.next().await {
         match line {
             Ok(line) => show(output, &line)?,
+            Err(error) if matches!(error.code(), Code::NoAuth | Code::AuthFailed) => return Err(error.into()),
             // One node is unavailable; continue with the others.
             Err(error) => output.remark(&Failure::from(error).to_string()),
         }
@@ -79,8 +83,20 @@ fn show(output: Output, line: &str) -> Outcome {
         return output.line(line);
     }
     let entry: Value = serde_json::from_str(line).map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
-    let text = |name: &str| entry[name].as_str().unwrap_or_default().to_owned();
-    let who: Vec<&str> = entry["identities"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    let what = ["action", "path", "result"].map(text).join(" ").replace("  ", " ");
-    output.line(&format!("{}  node {}  {}  {}  {what}", text("time"), text("node"), text("event"), who.join(",")))
+    let text = |name: &str| entry[name].as_str().unwrap_or_default();
+
+    // Any client can choose a user name and a path. Quotes keep them from passing for other fields.
+    let identities = entry["identities"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let identities = identities.map(|who| if who.starts_with("digest:") { quoted(who) } else { who.to_owned() });
+    let who = identities.collect::<Vec<_>>().join(",");
+    let about = if text("event") == "admin" { text("path").to_owned() } else { quoted(text("path")) };
+
+    let what = [text("action"), &about, text("result")].join(" ").replace("  ", " ");
+    output.record(&format!("{}  node {}  {}  {who}  {what}", text("time"), text("node"), text("event")))
+}
+
+/// Returns a text in quotes if it has a character that separates fields.
+fn quoted(text: &str) -> String {
+    let separates = |letter: char| letter.is_whitespace() || matches!(letter, ',' | '"');
+    if text.contains(separates) { format!("{text:?}") } else { text.to_owned() }
 }

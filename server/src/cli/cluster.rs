@@ -254,7 +254,7 @@ fn show_status(globals: &Globals, status: &v1::StatusReply) -> Outcome {
             output.line("")?;
             output.show(&member_table(&status.members))?;
             for warning in warnings.as_array().into_iter().flatten().filter_map(Value::as_str) {
-                output.line(&format!("warning: {warning}"))?;
+                output.record(&format!("warning: {warning}"))?;
             }
         }
     }

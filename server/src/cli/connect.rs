@@ -13,7 +13,7 @@ use super::{
     exit::{Exit, Failure, Outcome},
     import,
 };
-use crate::config::is_loopback;
+use crate::{config::is_loopback, printable};
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
@@ -23,7 +23,8 @@ impl From<Error> for Failure {
             return Self::new(Exit::Denied, format!("{}: {}", error.about(), import::RECIPES_ONLY));
         }
         let hint = if error.code() == Code::ConnectionLoss { dev_hint(error.about(), error.detail()) } else { "" };
-        Self::coded(error.code(), format!("{error}{hint}"))
+        // A recipe's error can repeat text of other clients.
+        Self::coded(error.code(), format!("{}{hint}", printable::line(&error.to_string())))
     }
 }
 

@@ -31,7 +31,7 @@ use super::{
     exit::{Exit, Failure, Outcome},
     output::Output,
 };
-use crate::tls::date;
+use crate::{printable, tls::date};
 
 mod arguments;
 mod difference;
@@ -105,7 +105,8 @@ fn invalid(what: &str, problems: &[impl ToString]) -> Failure {
 
 /// The failure for a document with problems, one a line.
 fn with_problems(summary: &str, problems: &[impl ToString]) -> Failure {
-    let lines: Vec<String> = problems.iter().map(|problem| format!("\n  {}", problem.to_string())).collect();
+    let lines: Vec<String> =
+        problems.iter().map(|problem| format!("\n  {}", printable::line(&problem.to_string()))).collect();
     Failure::usage(format!("{summary}:{}", lines.concat()))
 }
 
@@ -283,11 +284,12 @@ async fn ls(globals: &Globals) -> Outcome {
 
 /// Names for a message: the first ones if there are many.
 fn listed(names: &[String]) -> String {
-    match names.len().saturating_sub(NAMES_SHOWN) {
+    let list = match names.len().saturating_sub(NAMES_SHOWN) {
         0 if names.is_empty() => "none".into(),
         0 => names.join(", "),
         hidden => format!("{} and {hidden} others", names[..NAMES_SHOWN].join(", ")),
-    }
+    };
+    printable::line(&list).into_owned()
 }
 
 /// A message on one line, for a table.

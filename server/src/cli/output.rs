@@ -64,6 +64,13 @@ impl Output {
         self.raw(format!("{text}\n").as_bytes())
     }
 
+    /// Prints one event or record with text of other clients, which can't begin another line.
+    ///
+    /// Errors: standard output is closed.
+    pub fn record(self, text: &str) -> Outcome {
+        if self.is_json() { self.line(text) } else { self.line(&printable::line(text)) }
+    }
+
     /// Prints data of a user: unchanged into files and pipes; on a terminal escaped, and with a newline at the end.
     ///
     /// Errors: standard output is closed.

@@ -106,7 +106,7 @@ pub async fn run(globals: &Globals, args: WatchArgs) -> Outcome {
         } else {
             let text = value.flatten().map(|data| format!("  {}", String::from_utf8_lossy(&data).escape_debug()));
             let place = format!("{}.{}", event.zxid, event.index);
-            output.line(&format!("{place}  {:<8} {}{}", kind(event.kind), event.path, text.unwrap_or_default()))?;
+            output.record(&format!("{place}  {:<8} {}{}", kind(event.kind), event.path, text.unwrap_or_default()))?;
         }
         left = left.map(|left| left - 1);
     }

@@ -8,6 +8,8 @@ use quorate_flags::FlagSet;
 use serde_json::{Map, Value, json};
 use similar::{ChangeTag, TextDiff};
 
+use crate::printable;
+
 /// Unchanged lines that are shown around a change.
 const CONTEXT_LINES: usize = 3;
 
@@ -96,7 +98,7 @@ impl Difference {
             Some(value) => format!("{value:#}"),
         };
         let (old, new) = (lines(&self.old), lines(&self.new));
-        let mut text = format!("{}: {}\n", self.name, self.kind());
+        let mut text = format!("{}: {}\n", printable::line(&self.name), self.kind());
         let difference = TextDiff::from_lines(&old, &new);
         for (index, group) in difference.grouped_ops(CONTEXT_LINES).iter().enumerate() {
             if index > 0 {

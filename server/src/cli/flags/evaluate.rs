@@ -13,9 +13,12 @@ use super::{
     history::Set,
     invalid, listed, read_file,
 };
-use crate::cli::{
-    Globals, connect,
-    exit::{Exit, Failure, Outcome},
+use crate::{
+    cli::{
+        Globals, connect,
+        exit::{Exit, Failure, Outcome},
+    },
+    printable,
 };
 
 /// Evaluates a flag of a set or of a file.
@@ -59,7 +62,9 @@ pub(super) async fn eval(globals: &Globals, Eval { names, context, file }: Eval)
         return Err(unknown_flag(&place, &flags, flag));
     }
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
-    let result = flags.evaluate(flag, Kind::Any, &context, now).map_err(|error| Failure::failed(error.to_string()))?;
+    let result = flags
+        .evaluate(flag, Kind::Any, &context, now)
+        .map_err(|error| Failure::failed(printable::line(&error.to_string())))?;
     let decision = flags.explain(flag, &context, now);
     let (pointer, rule) = decision.map(|decision| (decision.pointer, decision.rule)).unzip();
     if output.is_json() {

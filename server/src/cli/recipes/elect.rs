@@ -141,7 +141,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 } else {
                     let why = update.reason.map(|why| format!("  ({})", values::text(&why))).unwrap_or_default();
                     let who = update.leader.as_ref().map_or_else(|| "nobody leads".into(), described);
-                    output.line(&format!("{who}{why}"))?;
+                    output.record(&format!("{who}{why}"))?;
                 }
                 remaining = remaining.map(|remaining| remaining - 1);
             }

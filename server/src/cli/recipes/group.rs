@@ -157,7 +157,7 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 };
                 let change = change.ok_or_else(|| Failure::failed("the watch has ended"))??;
                 let line = if output.is_json() { change_row(output, &change).to_line() } else { described(&change) };
-                output.line(&line)?;
+                output.record(&line)?;
                 remaining = remaining.map(|remaining| remaining - 1);
             }
             Ok(())

@@ -110,7 +110,7 @@ fn replay(globals: &Globals, log: &Path, against: &Path, instance: Option<&str>)
         output.show(&json)?;
         if let Some(divergence) = divergence {
             output.line("")?;
-            lines(divergence).iter().try_for_each(|line| output.line(line))?;
+            lines(divergence).iter().try_for_each(|line| output.record(line))?;
         }
     }
     match divergence {
