@@ -493,3 +493,23 @@ async fn grants_change_while_nodes_restart() -> Result<()> {
     .await;
     Ok(())
 }
+
+#[tokio::test]
+async fn a_change_of_grants_is_no_larger_than_a_write() -> Result<()> {
+    let (_cluster, operator) = granted().await?;
+    let long = |number| Grant::new(Permission::Read, &format!("/{number}/{}", "x".repeat(4_000)));
+    let many = (0..400).map(long).collect::<Result<Vec<_>, _>>()?;
+    let before = operator.access().await?;
+
+    for refused in [
+        operator.grant("x509:CN=app", &many).await.map(drop),
+        operator.create_role("large", &many).await.map(drop),
+        operator.create_token("large", &many, None, "").await.map(drop),
+    ] {
+        let error = refused.expect_err("is too large");
+        ensure!(error.code() == Code::TooLarge && error.to_string().contains("limit 1310720"), "{error}");
+    }
+    assert_eq!(operator.access().await?, before);
+    operator.grant("x509:CN=app", &many[..300]).await?;
+    Ok(())
+}

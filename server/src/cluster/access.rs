@@ -16,11 +16,13 @@ use http::{HeaderMap, HeaderValue, header::AUTHORIZATION};
 use quorate_model::{
     Code, Identity,
     access::{Grant, Permission},
+    limits::COMMAND_MAX_BYTES,
 };
 use quorate_proto::v1;
 use quorate_tree::{
-    Access, AccessOrder, Body, OriginReply, View,
+    Access, AccessOrder, Body, Origin, OriginReply, View,
     access::{Holding, ROLE, TOKEN, named},
+    command::encode_body,
 };
 use sha2::{Digest as _, Sha256};
 use tokio::{sync::broadcast::error::RecvError, time::Instant};
@@ -150,6 +152,16 @@ async fn view(active: &Active) -> Result<Arc<View>, Trouble> {
     let deadline = Instant::now() + DEADLINE;
     active.reader.barrier(deadline).await?;
     active.reader.view(deadline).await
+}
+
+/// Refuses a change that is larger than one write may be.
+fn check_size(order: &AccessOrder, by: &Arc<[Identity]>) -> Result<(), Trouble> {
+    let bytes = encode_body(&Body::Access { order: order.clone(), by: by.clone(), origin: Origin::default() }).len();
+    if bytes <= COMMAND_MAX_BYTES {
+        return Ok(());
+    }
+    let detail = format!("the change has {bytes} bytes, limit {COMMAND_MAX_BYTES}; send its grants in several changes");
+    Err(Trouble::new(Code::TooLarge, detail))
 }
 
 /// Proposes a change and waits until it is applied.
@@ -294,6 +306,7 @@ impl AccessService {
         let active = self.active()?;
         // The guard has put it there.
         let by = request.get::<Requester>().map(Requester::by).unwrap_or_default();
+        check_size(&order, &by).map_err(status)?;
         carry_out(&active, order, by).await.map_err(status)?;
         Ok(active)
     }
