@@ -16,7 +16,7 @@
 use core::net::IpAddr;
 use std::{
     borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     sync::Arc,
 };
 
@@ -147,8 +147,8 @@ struct Inner {
     digest: Digest,
     // Derived from the records above.
     by_fingerprint: OrdSet<([u8; FINGERPRINT_BYTES], Arc<str>)>,
-    /// Prefix lengths of the address blocks that have grants; `true` stands for IPv4.
-    blocks: BTreeSet<(bool, u32)>,
+    /// Prefix lengths of the address blocks that have grants, with their numbers; `true` stands for IPv4.
+    blocks: BTreeMap<(bool, u32), usize>,
     count: usize,
     /// `world:anyone`, whose grants every client has.
     anyone: Identity,
@@ -162,7 +162,7 @@ impl Default for Inner {
             tokens: OrdMap::new(),
             digest: Digest::default(),
             by_fingerprint: OrdSet::new(),
-            blocks: BTreeSet::new(),
+            blocks: BTreeMap::new(),
             count: 0,
             anyone: Identity::new("world", "anyone"),
         }
@@ -257,7 +257,7 @@ impl Access {
             match who.scheme.as_str() {
                 "ip" => {
                     let Ok(address) = who.id.parse::<IpAddr>() else { continue };
-                    let blocks = inner.blocks.iter().filter_map(|(v4, bits)| acl::block_of(address, *v4, *bits));
+                    let blocks = inner.blocks.keys().filter_map(|(v4, bits)| acl::block_of(address, *v4, *bits));
                     found.extend(blocks.filter_map(|block| inner.holders.get(&Identity::new("ip", block))));
                 }
                 // The grants of `world:anyone` are in the list already, and no client can be a role.
@@ -340,18 +340,26 @@ impl Access {
     /// Replaces the grants and roles of a holder; `None` removes them.
     pub(crate) fn set_holding(&mut self, holder: &Identity, holding: Option<Holding>) {
         let inner = Arc::make_mut(&mut self.0);
+        let block = Some(holder).filter(|holder| holder.scheme == "ip").and_then(|holder| acl::length_of(&holder.id));
+
         if let Some(old) = inner.holders.remove(holder) {
             inner.digest.sub(holder_term(holder, &old));
             inner.count -= old.count();
+            if let Some(Entry::Occupied(mut holders)) = block.map(|block| inner.blocks.entry(block)) {
+                *holders.get_mut() -= 1;
+                if *holders.get() == 0 {
+                    holders.remove();
+                }
+            }
         }
+
         if let Some(holding) = holding {
             inner.digest.add(holder_term(holder, &holding));
             inner.count += holding.count();
             inner.holders.insert(holder.clone(), Arc::new(holding));
-        }
-        if holder.scheme == "ip" {
-            let of_addresses = inner.holders.keys().filter(|holder| holder.scheme == "ip");
-            inner.blocks = of_addresses.filter_map(|holder| acl::length_of(&holder.id)).collect();
+            if let Some(block) = block {
+                *inner.blocks.entry(block).or_default() += 1;
+            }
         }
     }
 

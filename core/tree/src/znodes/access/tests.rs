@@ -254,3 +254,28 @@ fn callers_are_judged_by_the_grants_of_the_moment() {
         bench.order(revoke("x509:CN=app", &["write:/a"])).expect("there");
     }
 }
+
+/// It has more holders than a cluster allows, so that work for all of them at each change would not end in time.
+#[test]
+fn removing_a_role_updates_the_index_of_addresses_holder_by_holder() {
+    let mut access = Access::default();
+    let order = |access: &mut Access, order| access.order(&order, &[who("super:")], Zxid(1), 0).expect("allowed");
+    order(&mut access, AccessOrder::CreateRole { role: "fleet".into(), grants: grants(&["read:/app"]) });
+    order(&mut access, grant("ip:10.0.0.0/8", &["read:/public"]));
+    order(&mut access, grant("ip:192.168.0.1", &["read:/own"]));
+
+    let with_role = Holding { roles: ["fleet".into()].into(), ..Holding::default() };
+    for number in 0..60_000 {
+        let address = acl::canonical_block(&format!("10.1.{}.{}", number / 256, number % 256)).expect("an address");
+        access.set_holding(&Identity::new("ip", address), Some(with_role.clone()));
+    }
+    assert!(access.grants(&[who("ip:10.1.2.3")], Permission::Read, "/app"));
+
+    order(&mut access, AccessOrder::RemoveRole { role: "fleet".into() });
+    assert!(!access.grants(&[who("ip:10.1.2.3")], Permission::Read, "/app"));
+    assert!(access.grants(&[who("ip:192.168.0.1")], Permission::Read, "/own"));
+
+    order(&mut access, revoke("ip:192.168.0.1", &["read:/own"]));
+    assert_eq!(access.0.blocks, BTreeMap::from([((true, 8), 1)]));
+    assert_eq!(access.invariants(), Ok(()));
+}
