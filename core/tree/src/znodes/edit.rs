@@ -544,6 +544,14 @@ impl<'a> Edit<'a> {
         if steps.len() > limits::MULTI_MAX_STEPS {
             return Err(Code::LimitExceeded.into());
         }
+
+        self.tree.begin_multi();
+        let result = self.all_steps_or_none(steps);
+        self.tree.end_multi();
+        result
+    }
+
+    fn all_steps_or_none(&mut self, steps: &[Step]) -> Result<Vec<StepReply>, Refusal> {
         self.undo = Some(Vec::new());
         let mut replies = Vec::with_capacity(steps.len());
         for (index, step) in steps.iter().enumerate() {

@@ -98,6 +98,9 @@ pub(crate) struct Tree {
     ephemerals: OrdMap<SessionId, Paths>,
     due: OrdSet<(u64, Arc<str>)>,
     quotas: Quotas,
+    /// During a multi: the quotas that it has removed. Their usage is still counted, so that a multi that removes and
+    /// creates a quota many times walks its subtree once.
+    removed_quotas: Option<Quotas>,
     pub(crate) acls: Acls,
     digest: Digest,
     data_bytes: u64,
@@ -170,6 +173,16 @@ impl Tree {
             && !path::is_under(path, "/zookeeper")
             && quota::with_ancestors(path)
                 .any(|limited| self.quota(limited).is_some_and(|quota| quota.refuses(count, bytes)))
+    }
+
+    /// Keeps the usage of quotas that are removed from now on, until [`Tree::end_multi`].
+    pub(crate) fn begin_multi(&mut self) {
+        self.removed_quotas = Some(Quotas::new());
+    }
+
+    /// Forgets the quotas that were removed since [`Tree::begin_multi`].
+    pub(crate) fn end_multi(&mut self) {
+        self.removed_quotas = None;
     }
 
     /// Returns the same tree without quotas, in O(1).
@@ -389,11 +402,12 @@ impl Tree {
     fn index_quota(&mut self, path: &str, old: Option<IndexKeys>, new: Option<IndexKeys>, node: Option<&Znode>) {
         if let Some(limited) = quota::limited_by(path) {
             self.limit(limited, node);
-        } else if !self.quotas.is_empty() {
+        } else if !self.quotas.is_empty() || self.removed_quotas.as_ref().is_some_and(|removed| !removed.is_empty()) {
             let size = |marks: Option<IndexKeys>| marks.map_or((0, 0), |marks| (1, marks.bytes as i64));
             let (before, after) = (size(old), size(new));
             for above in quota::with_ancestors(path) {
-                if let Some(quota) = self.quotas.get_mut(above) {
+                if let Some(quota) = self.quotas.get_mut(above).or_else(|| self.removed_quotas.as_mut()?.get_mut(above))
+                {
                     quota.count += after.0 - before.0;
                     quota.bytes += after.1 - before.1;
                 }
@@ -404,7 +418,9 @@ impl Tree {
     /// Updates the quota of a path after its limits node was created, set or removed.
     fn limit(&mut self, limited: &str, node: Option<&Znode>) {
         let Some(node) = node else {
-            self.quotas.remove(limited);
+            if let (Some(quota), Some(removed)) = (self.quotas.remove(limited), &mut self.removed_quotas) {
+                removed.insert(Arc::from(limited), quota);
+            }
             return;
         };
         let limits = Limits::parse(node.data.as_deref().unwrap_or_default());
@@ -412,7 +428,9 @@ impl Tree {
             quota.limits = limits;
             return;
         }
-        let (count, bytes) = self.usage(limited);
+
+        let removed = self.removed_quotas.as_mut().and_then(|removed| removed.remove(limited));
+        let (count, bytes) = removed.map_or_else(|| self.usage(limited), |quota| (quota.count, quota.bytes));
         self.quotas.insert(Arc::from(limited), Quota { limits, count, bytes });
     }
 
