@@ -335,3 +335,28 @@ async fn rule_21_without_its_component_a_recipe_has_no_verbs() {
         done.unwrap_or_else(|error| panic!("{call}: {error}"));
     }
 }
+
+/// Counts entries of the log instead of time: a write of another client must not wait for all open calls.
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_that_run_out_of_fuel_do_not_fill_the_log() {
+    let cluster = cluster().await;
+    let other = client(&cluster.target_of(0)).await;
+    let mut greedy = Vec::new();
+    for _ in 0..4 {
+        greedy.push(client(&cluster.target_of(0)).await);
+    }
+
+    let calls = greedy.iter().flat_map(|client| (0..128).map(|_| client.call("basic", "never", "").timeout(PATIENCE)));
+    let calls: Vec<_> = calls.map(|call| tokio::spawn(call.into_future())).collect();
+    let first = other.create("/other", "").await.expect("creates").stat.mzxid;
+    let mut writes = vec![first];
+    while !calls.iter().all(|call| call.is_finished()) {
+        writes.push(other.set("/other", "").await.expect("sets").mzxid);
+    }
+
+    for call in calls {
+        assert_eq!(call.await.expect("no panic").expect_err("it never ends").code(), Code::OutOfFuel);
+    }
+    let longest_wait = writes.windows(2).map(|pair| pair[1].0 - pair[0].0).max();
+    assert!(longest_wait.is_some_and(|entries| entries < 100), "{writes:?}");
+}

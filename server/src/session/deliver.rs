@@ -76,6 +76,16 @@ impl Delivery {
         }
     }
 
+    /// Charges the fuel of a write to its client, and returns the session's connection if it is on this node.
+    fn charge(&self, session: SessionId, seq: u64, fuel: u64) -> Option<Arc<Connection>> {
+        let connection = self.registry.holder(session);
+        match &connection {
+            Some(connection) => connection.count_fuel(fuel),
+            None => self.registry.applied_without_connection(session, seq, fuel),
+        }
+        connection
+    }
+
     /// Sends what a session must receive besides the replies to its writes: answers to parked calls, and notices. They
     /// are sent again after each attach until the client acknowledges them (rules.md 18, 23).
     fn send_pending(state: &State, session: SessionId, connection: &Connection) {
@@ -169,7 +179,7 @@ impl Deliver for Delivery {
             self.report_flags(applied.zxid, applied.access_changed);
         }
         let mut granted = false;
-        let reply = applied.reply.and_then(|reply| Some((self.registry.holder(reply.0)?, reply)));
+        let reply = applied.reply.and_then(|reply| Some((self.charge(reply.0, reply.1, applied.fuel)?, reply)));
         if let Some((connection, _)) = &reply {
             // Added first, so that the client that waits for the reply is woken before a thousand watchers. Its own
             // events still come before the reply. It is added again below, when the reply is in its outbox.

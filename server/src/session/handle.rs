@@ -5,10 +5,10 @@
 //! (rules.md 11). A read waits for the writes that its session sent before it. The number of unanswered writes is
 //! bounded; beyond that, a write is refused with a code.
 //!
-//! Not here: what a write does (core/tree), when to propose again (`registry.rs`), the protocols.
+//! Not here: what a write does (core/tree), when to propose again (`registry.rs`), how many calls are in the log at
+//! once (`pacing.rs`), the protocols.
 
 use std::{
-    collections::VecDeque,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -26,7 +26,11 @@ use quorate_tree::{
 };
 use tokio::time::Instant;
 
-use super::outbox::{Out, Outbox};
+use super::{
+    lane::{Lane, Pending},
+    outbox::{Out, Outbox},
+    pacing::{Client, Pacing},
+};
 use crate::{
     access::explain,
     audit,
@@ -70,6 +74,8 @@ pub struct Connection {
     dirty: AtomicBool,
     traced: Contexts,
     attached: OnceLock<Attached>,
+    /// The client whose room in the log its calls use; `None`: they are not paced.
+    paced_as: Option<Arc<Client>>,
     meters: Arc<Meters>,
 }
 
@@ -100,45 +106,7 @@ pub struct Attached {
     pub timeout_ms: u32,
     /// The highest number of a write that was applied before the attach.
     pub last_seq: u64,
-    lane: Mutex<Lane>,
-}
-
-/// The writes of one attached session.
-#[derive(Debug, Default)]
-struct Lane {
-    /// Sorted by their numbers.
-    unanswered: VecDeque<Pending>,
-    /// The highest number of a write that was sent on this connection.
-    submitted: u64,
-    /// When the oldest unanswered write was last proposed, or the last answer came.
-    progress: Option<Instant>,
-}
-
-impl Lane {
-    /// Returns the index of the first unanswered write with this number or a higher one.
-    fn index_from(&self, seq: u64) -> usize {
-        // Nearly always, a new write is the last one and an answered write is the first one.
-        match (self.unanswered.front(), self.unanswered.back()) {
-            (Some(first), _) if seq <= first.seq => 0,
-            (_, Some(last)) if seq <= last.seq => self.unanswered.partition_point(|pending| pending.seq < seq),
-            _ => self.unanswered.len(),
-        }
-    }
-
-    /// Returns the index of the unanswered write with this number.
-    fn index_of(&self, seq: u64) -> Option<usize> {
-        let index = self.index_from(seq);
-        (self.unanswered.get(index)?.seq == seq).then_some(index)
-    }
-}
-
-#[derive(Debug)]
-struct Pending {
-    seq: u64,
-    xid: u64,
-    op: Op,
-    since: Instant,
-    body: Bytes,
+    lane: Arc<Mutex<Lane>>,
 }
 
 /// What admission needs to know about a write whose command is encoded.
@@ -204,6 +172,7 @@ impl Connection {
             dirty: AtomicBool::new(false),
             traced: Contexts::default(),
             attached: OnceLock::new(),
+            paced_as: None,
             meters,
         }
     }
@@ -240,9 +209,30 @@ impl Connection {
         self
     }
 
+    /// Has its calls paced together with those of the same client.
+    pub(super) fn paced_by(mut self, pacing: &Pacing) -> Self {
+        self.paced_as = Some(pacing.client(&self.logged()));
+        self
+    }
+
+    /// Records the fuel that recipes have used for one of its writes. Call it before [`Connection::answer`].
+    pub(super) fn count_fuel(&self, fuel: u64) {
+        if let Some(client) = &self.paced_as {
+            client.count_fuel(fuel);
+        }
+    }
+
+    /// Hands its calls in the log over to `pacing`, because the connection gets no more answers.
+    pub(super) fn abandon_calls(&self, proposer: &Proposer, pacing: &Pacing) {
+        let (Some(attached), Some(client)) = (self.attached(), &self.paced_as) else { return };
+        let calls = attached.lane.lock().stop_pacing();
+        pacing.abandon(proposer, client, attached.session, calls);
+    }
+
     /// Attaches a session; called once, on the apply thread, when the attach is applied.
     pub fn attach(&self, session: SessionId, generation: u32, timeout_ms: u32, last_seq: u64) {
-        let attached = Attached { session, generation, timeout_ms, last_seq, lane: Mutex::default() };
+        let lane = Lane::new(self.paced_as.clone());
+        let attached = Attached { session, generation, timeout_ms, last_seq, lane };
         assert!(self.attached.set(attached).is_ok(), "a connection is attached once");
     }
 
@@ -381,7 +371,7 @@ impl Connection {
         let (Some(first), Some(last)) = (writes.first(), writes.last()) else { return Ok(()) };
         let mut lane = attached.lane.lock();
         let index = lane.index_from(first.seq);
-        if lane.unanswered.get(index).is_some_and(|pending| pending.seq <= last.seq) {
+        if lane.unanswered().get(index).is_some_and(|pending| pending.seq <= last.seq) {
             return Err(NotAdmitted::Duplicate);
         }
         // Checked before the order of numbers: writes after a refused one skip its number, and must get the same error.
@@ -392,21 +382,20 @@ impl Connection {
             let detail = format!("write number {} skips {next}; send {next} first", first.seq);
             return Err(NotAdmitted::Refused(Trouble::new(Code::OutOfOrder, detail)));
         }
-        if lane.unanswered.len() + writes.len() > limits::SESSION_WINDOW {
+        if lane.unanswered().len() + writes.len() > limits::SESSION_WINDOW {
             let detail = format!("too many unanswered writes: limit {}", limits::SESSION_WINDOW);
             return Err(NotAdmitted::Throttled(Bound::Window, Trouble::new(Code::Overloaded, detail)));
         }
         proposer.reserve(bodies.len()).map_err(|trouble| NotAdmitted::Throttled(Bound::Bytes, trouble))?;
         self.meters.write_bytes.add(bodies.len() as u64);
-        if lane.unanswered.is_empty() {
+        if lane.unanswered().is_empty() {
             lane.progress = Some(since);
         }
         lane.submitted = lane.submitted.max(last.seq);
         for (index, &Encoded { xid, seq, op, bytes, .. }) in (index..).zip(writes) {
             let body = bodies.split_to(bytes);
-            lane.unanswered.insert(index, Pending { seq, xid, op, since, body: body.clone() });
             // Under the lock, so that a concurrent re-proposal cannot put a later number in front of this one for good.
-            proposer.send(body);
+            lane.insert(proposer, index, Pending { seq, xid, op, since, body, has_place: false });
         }
         Ok(())
     }
@@ -424,11 +413,16 @@ impl Connection {
             Verdict::Ignored(Code::SessionMoved) => return false,
             Verdict::Ignored(code) => (applied, Err(Err(code))),
         };
-        let Some(pending) = lane.index_of(seq).and_then(|index| lane.unanswered.remove(index)) else { return false };
+        let Some(pending) = lane.remove(seq) else { return false };
         let now = Instant::now();
         lane.progress = Some(now);
         drop(lane);
+
         proposer.release(pending.body.len());
+        if let Some(client) = self.paced_as.as_ref().filter(|_| pending.has_place) {
+            client.leave(proposer);
+        }
+
         let xid = pending.xid;
         let (outcome, code) = match &result {
             Ok(_) => (Outcome::Done, None),
@@ -482,32 +476,30 @@ impl Connection {
         seq == 0
             || self
                 .attached()
-                .is_none_or(|attached| attached.lane.lock().unanswered.front().is_none_or(|first| first.seq > seq))
+                .is_none_or(|attached| attached.lane.lock().unanswered().front().is_none_or(|first| first.seq > seq))
     }
 
     /// Proposes all unanswered writes again, in order. With `stale`, only if nothing was answered since then.
     pub fn propose_again(&self, proposer: &Proposer, stale: Option<Instant>) {
         let Some(attached) = self.attached() else { return };
         let mut lane = attached.lane.lock();
-        if lane.unanswered.is_empty() || stale.is_some_and(|since| lane.progress.is_some_and(|last| last > since)) {
+        if lane.unanswered().is_empty() || stale.is_some_and(|since| lane.progress.is_some_and(|last| last > since)) {
             return;
         }
         lane.progress = Some(Instant::now());
-        for pending in &lane.unanswered {
-            proposer.send(pending.body.clone());
-        }
+        lane.propose_again(proposer);
     }
 
     /// Returns the number of requests that were admitted and not yet answered.
     pub fn inflight(&self) -> u64 {
-        let writes = self.attached().map_or(0, |attached| attached.lane.lock().unanswered.len());
+        let writes = self.attached().map_or(0, |attached| attached.lane.lock().unanswered().len());
         writes as u64 + self.reads.load(Ordering::Relaxed)
     }
 
     /// Returns the numbers of the unanswered writes, in order.
     pub fn unanswered(&self) -> Vec<u64> {
         self.attached().map_or_else(Vec::new, |attached| {
-            attached.lane.lock().unanswered.iter().map(|pending| pending.seq).collect()
+            attached.lane.lock().unanswered().iter().map(|pending| pending.seq).collect()
         })
     }
 
@@ -516,7 +508,7 @@ impl Connection {
     pub fn release(&self, proposer: &Proposer) {
         self.outbox.drop_all();
         if let Some(attached) = self.attached() {
-            for pending in std::mem::take(&mut attached.lane.lock().unanswered) {
+            for pending in attached.lane.lock().take_all() {
                 proposer.release(pending.body.len());
             }
         }

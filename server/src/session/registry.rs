@@ -23,7 +23,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::handle::Connection;
+use super::{handle::Connection, pacing::Pacing};
 use crate::{
     error::Trouble,
     meters::{Bound, Meters, Proto},
@@ -59,6 +59,7 @@ pub struct Registry {
     connections: Mutex<BTreeMap<u64, Arc<Connection>>>,
     sessions: Mutex<HashMap<SessionId, Arc<Connection>>>,
     tickets: Mutex<HashMap<u64, Waiter>>,
+    pacing: Pacing,
     next: AtomicU64,
     connections_max: usize,
     meters: Arc<Meters>,
@@ -85,6 +86,7 @@ impl Registry {
             connections: Mutex::default(),
             sessions: Mutex::default(),
             tickets: Mutex::default(),
+            pacing: Pacing::default(),
             next: AtomicU64::new(first | 1),
             connections_max,
             meters,
@@ -132,7 +134,7 @@ impl Registry {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let meters = self.meters.clone();
         let connection = Connection::new(id, self.node, proto, peer, client, identities, meters);
-        let connection = Arc::new(connection.superuser(self.superuser.clone()));
+        let connection = Arc::new(connection.superuser(self.superuser.clone()).paced_by(&self.pacing));
         connections.insert(id, connection.clone());
         Ok(connection)
     }
@@ -146,7 +148,18 @@ impl Registry {
                 sessions.remove(&attached.session);
             }
         }
+        connection.abandon_calls(&self.proposer, &self.pacing);
         connection.release(&self.proposer);
+    }
+
+    /// Handles an applied write of a session that has no connection to this node, and may have had one.
+    pub(super) fn applied_without_connection(&self, session: SessionId, seq: u64, fuel: u64) {
+        self.pacing.applied_without_connection(&self.proposer, session, seq, fuel);
+    }
+
+    /// Frees the room of calls that closed connections have lost.
+    pub(super) fn sweep_pacing(&self) {
+        self.pacing.sweep(&self.proposer);
     }
 
     /// Returns the connection to which a session is attached, if it is on this node.
@@ -166,13 +179,16 @@ impl Registry {
         drop(connections);
         if let Some(before) = before.filter(|before| before.id != connection.id) {
             before.outbox.close(Code::SessionMoved, "the session was attached to another connection");
+            before.abandon_calls(&self.proposer, &self.pacing);
         }
     }
 
     /// Closes the connection of a session that has ended or moved to another node.
     pub fn detach(&self, session: SessionId, code: Code) {
-        if let Some(connection) = self.sessions.lock().remove(&session) {
+        let connection = self.sessions.lock().remove(&session);
+        if let Some(connection) = connection {
             connection.outbox.close(code, code.text());
+            connection.abandon_calls(&self.proposer, &self.pacing);
         }
     }
 
@@ -288,6 +304,7 @@ impl Registry {
                     tokio::time::sleep(BREATHE).await;
                 }
                 _ = sweep.tick() => {
+                    self.sweep_pacing();
                     let since = Instant::now() - PROPOSE_AGAIN_AFTER;
                     for (_, connection) in self.attached() {
                         connection.propose_again(&self.proposer, Some(since));

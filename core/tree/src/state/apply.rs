@@ -109,6 +109,7 @@ impl State {
                 answer(&mut applied, *origin, reply);
             }
         }
+        applied.fuel = turn.used_fuel();
         applied.changes.reserve_exact(turn.changes.len());
         for (change, term) in turn.changes {
             self.history.push(change.clone(), term);

@@ -63,6 +63,11 @@ impl<'a> Turn<'a> {
         self.fuel >= RUN_FUEL && self.runs < ENTRY_RUNS
     }
 
+    /// Returns the fuel that its runs have used.
+    pub(crate) fn used_fuel(&self) -> u64 {
+        ENTRY_FUEL.saturating_sub(self.fuel)
+    }
+
     /// Counts one run, and returns its time, seed and caller.
     pub(crate) fn next_moment(&mut self, meta: &Meta, caller: Option<CallerView>) -> RunContext {
         self.runs += 1;

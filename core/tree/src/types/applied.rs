@@ -130,6 +130,8 @@ pub struct Applied {
     pub notices: Vec<(SessionId, Notice)>,
     /// Whether grants, roles or tokens have changed, so that clients may have lost permissions or their token.
     pub access_changed: bool,
+    /// The fuel that recipes have used in this entry.
+    pub fuel: u64,
 }
 
 /// The client that reads or watches, for checks of its permissions.
