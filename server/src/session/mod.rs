@@ -14,6 +14,7 @@ pub mod deliver;
 pub mod expiry;
 pub mod handle;
 mod lane;
+mod missed;
 pub mod outbox;
 mod pacing;
 pub mod queries;

@@ -12,7 +12,7 @@
 //! Watches need no session. They are never in the log or in a snapshot.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, atomic::Ordering},
 };
 
@@ -24,6 +24,7 @@ use quorate_tree::{
 
 use super::{
     handle::Connection,
+    missed::MissedChanges,
     outbox::{EventDetails, WatchMessage},
 };
 use crate::{error::Trouble, meters::Meters};
@@ -73,7 +74,13 @@ struct ActiveWatch {
 #[derive(Default)]
 pub struct Watches {
     table: WatchTable,
+    /// Native watches, by connection and id.
     armed: BTreeMap<(u64, u64), ActiveWatch>,
+    /// Number of native watches of each connection.
+    counts: BTreeMap<u64, usize>,
+    /// The keys of the watches that are behind.
+    behind: BTreeSet<(u64, u64)>,
+    missed: MissedChanges,
     /// Connections with ZooKeeper's watches, by their id: in the table, their watch has number 0.
     whole: BTreeMap<u64, Arc<Connection>>,
     /// Zxid of the last entry whose changes were sent.
@@ -131,7 +138,7 @@ impl Watches {
     /// counted as a kind of their own.
     pub fn by_kind(&self) -> Vec<(&'static str, u64)> {
         let WatchCounts { data, children, persistent, recursive } = self.table.counts();
-        let behind = self.armed.values().filter(|armed| armed.behind).count();
+        let behind = self.behind.len();
         [
             ("data", data),
             ("children", children),
@@ -208,7 +215,7 @@ impl Watches {
             return;
         }
         let key = (connection.id, order.id);
-        let of_connection = self.armed.range((connection.id, 0)..=(connection.id, u64::MAX)).count();
+        let of_connection = self.counts.get(&connection.id).copied().unwrap_or(0);
         if of_connection >= WATCHES_PER_CONNECTION_MAX || self.armed.contains_key(&key) {
             end(connection, order.id, Code::LimitExceeded);
             return;
@@ -233,17 +240,27 @@ impl Watches {
             let counter = if covered { &self.meters.resumed } else { &self.meters.resyncs };
             counter.fetch_add(1, Ordering::Relaxed);
         }
-        if !catch_up(state, &mut armed) {
+        if !catch_up(state, &mut self.missed, &mut armed) {
             return;
         }
+
         add_to_table(&mut self.table, &armed, now);
+        if armed.behind {
+            self.behind.insert(key);
+        }
+        self.counts.insert(connection.id, of_connection + 1);
         self.armed.insert(key, armed);
     }
 
     /// Removes a watch at the client's request.
     pub fn remove(&mut self, connection: u64, watch: u64) {
-        if self.armed.remove(&(connection, watch)).is_some() {
-            self.table.remove(WatcherId { connection, watch });
+        if self.armed.remove(&(connection, watch)).is_none() {
+            return;
+        }
+        self.table.remove(WatcherId { connection, watch });
+        self.behind.remove(&(connection, watch));
+        if let Some(count) = self.counts.get_mut(&connection) {
+            *count -= 1;
         }
     }
 
@@ -251,9 +268,12 @@ impl Watches {
     pub fn remove_connection(&mut self, connection: u64) {
         self.table.remove_connection(connection);
         self.whole.remove(&connection);
-        let mut rest = self.armed.split_off(&(connection, 0));
-        let mut after = rest.split_off(&(connection + 1, 0));
-        self.armed.append(&mut after);
+        self.counts.remove(&connection);
+
+        let keys = (connection, 0)..=(connection, u64::MAX);
+        for (key, _) in self.armed.extract_if(keys, |_, _| true) {
+            self.behind.remove(&key);
+        }
     }
 
     /// Sends a change to all watches that match it; `dirty` gets the connections that have something to send.
@@ -266,7 +286,8 @@ impl Watches {
             self.hits.clear();
         }
         self.meters.events.fetch_add(self.hits.len() as u64, Ordering::Relaxed);
-        for (watcher, kind) in self.hits.drain(..) {
+        let mut hits = std::mem::take(&mut self.hits);
+        for (watcher, kind) in hits.drain(..) {
             if watcher.watch == 0 {
                 let Some(connection) = self.whole.get(&watcher.connection) else { continue };
                 let message = WatchMessage::Changed { change: change.clone(), kind, details: None };
@@ -288,6 +309,7 @@ impl Watches {
                     armed.last_sent = (change.zxid, change.index);
                 } else {
                     armed.behind = true;
+                    self.behind.insert(key);
                 }
                 if armed.connection.mark_dirty() {
                     dirty.push(armed.connection.clone());
@@ -296,26 +318,27 @@ impl Watches {
             // A one-shot that fell behind stays here until it has been sent its change; the table has already removed
             // it.
             if one_shot && !armed.behind {
-                self.armed.remove(&key);
+                self.remove(watcher.connection, watcher.watch);
             }
         }
+        self.hits = hits;
     }
 
     /// Sends the watches of a drained connection the changes that they missed.
     pub fn drained(&mut self, state: &State, connection: u64) {
-        let mut over = Vec::new();
-        for (key, armed) in self.armed.range_mut((connection, 0)..=(connection, u64::MAX)) {
-            if !armed.behind {
+        while let Some(&key) = self.behind.range((connection, 0)..=(connection, u64::MAX)).next() {
+            let armed = self.armed.get_mut(&key).expect("a watch that is removed is no longer behind");
+            if !catch_up(state, &mut self.missed, armed) {
+                self.remove(connection, key.1);
                 continue;
             }
-            if catch_up(state, armed) {
-                add_to_table(&mut self.table, armed, state.last_zxid());
-            } else {
-                over.push(*key);
+
+            add_to_table(&mut self.table, armed, state.last_zxid());
+            if armed.behind {
+                // The queue is full again. The other watches continue when it has drained.
+                return;
             }
-        }
-        for (connection, watch) in over {
-            self.remove(connection, watch);
+            self.behind.remove(&key);
         }
     }
 
@@ -327,12 +350,18 @@ impl Watches {
         for connection in self.whole.values() {
             connection.outbox.close(Code::Closing, "this node was brought up to date by a snapshot; connect again");
         }
+
+        self.missed = MissedChanges::default();
+        self.behind.clear();
         let mut over = Vec::new();
         for (key, armed) in &mut self.armed {
-            if catch_up(state, armed) {
+            if catch_up(state, &mut self.missed, armed) {
                 add_to_table(&mut self.table, armed, self.delivered);
             } else {
                 over.push(*key);
+            }
+            if armed.behind {
+                self.behind.insert(*key);
             }
             if armed.connection.mark_dirty() {
                 dirty.push(armed.connection.clone());
@@ -346,6 +375,9 @@ impl Watches {
     /// Sends watches without recent events the current zxid, so that the history still reaches back to it if they
     /// resume after a long silence.
     pub fn progress(&mut self, state: &State, dirty: &mut Vec<Arc<Connection>>) {
+        // Frees the index of a past burst of resumed watches.
+        self.missed = MissedChanges::default();
+
         let now = state.last_zxid();
         for armed in self.armed.values_mut() {
             if armed.behind || armed.last_sent.0 >= now || armed.order.mode == WatchMode::OneShot {
@@ -391,10 +423,10 @@ fn add_to_table(table: &mut WatchTable, armed: &ActiveWatch, since: Zxid) {
 
 /// Sends a watch all changes in the history that it has not been sent. Returns `false` if it was a one-shot and has
 /// ended.
-fn catch_up(state: &State, armed: &mut ActiveWatch) -> bool {
+fn catch_up(state: &State, missed: &mut MissedChanges, armed: &mut ActiveWatch) -> bool {
     let now = state.last_zxid();
     armed.behind = true;
-    let Some(missed) = state.history().from_cursor(armed.last_sent.0, armed.last_sent.1) else {
+    let Some(missed) = missed.after(state, armed.last_sent, &armed.order.path) else {
         if armed.connection.outbox.push_event(armed.order.id, WatchMessage::Resync(now)) {
             armed.last_sent = (now, u32::MAX);
             armed.behind = false;
@@ -507,12 +539,16 @@ mod tests {
         }
 
         fn watch(&mut self, id: u64, path: &str, mode: WatchMode) {
+            self.resume(id, path, mode, None);
+        }
+
+        fn resume(&mut self, id: u64, path: &str, mode: WatchMode, after: Option<(Zxid, u32)>) {
             let order = Order {
                 id,
                 path: path.into(),
                 mode,
                 kind: WatchKind::Data,
-                after: None,
+                after,
                 acl_events: false,
                 with_values: false,
             };
@@ -554,6 +590,75 @@ mod tests {
             matches!(bench.drain()[..], [(1, WatchMessage::Resync(zxid))] if zxid == end),
             "what is missing is not skipped"
         );
+    }
+
+    /// Work in proportion to the other watches or to the history would take many minutes here.
+    #[test]
+    fn adding_resuming_and_removing_watches_does_not_grow_with_their_number() {
+        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(120);
+        let in_time = || assert!(std::time::Instant::now() < deadline, "the work grows with the state");
+        let mut bench = Bench::new();
+        let start = (bench.state.last_zxid(), u32::MAX);
+        (1..=30_000).for_each(|id| bench.make(&format!("/{id}"), CreateMode::Persistent));
+
+        let limit = WATCHES_PER_CONNECTION_MAX as u64;
+        let mut changed = Vec::new();
+        for id in 1..=limit {
+            bench.resume(id, &format!("/{id}"), WatchMode::Persistent, Some(start));
+            let events =
+                bench.drain().into_iter().filter(|(_, message)| matches!(message, WatchMessage::Changed { .. }));
+            changed.extend(events.map(|(id, _)| id));
+            // Another client disconnects.
+            bench.watches.remove_connection(0);
+            in_time();
+        }
+        assert!(changed.into_iter().eq(1..=30_000));
+
+        bench.watch(limit + 1, "/more", WatchMode::Persistent);
+        assert!(matches!(bench.drain()[..], [(_, WatchMessage::Ended(Code::LimitExceeded))]));
+        bench.watches.remove(1, 7);
+        bench.watch(limit + 1, "/more", WatchMode::OneShot);
+        bench.make("/more", CreateMode::Persistent);
+        bench.watch(limit + 2, "/more", WatchMode::Persistent);
+        assert!(matches!(bench.drain().last(), Some((_, WatchMessage::Established(_)))));
+
+        bench.watches.remove_connection(1);
+        assert_eq!((bench.watches.count(), bench.watches.armed.len(), bench.watches.counts.len()), (0, 0, 0));
+    }
+
+    #[test]
+    fn a_resumed_watch_gets_the_same_changes_with_and_without_the_index() {
+        let mut bench = Bench::new();
+        let paths = ["/a", "/a-b", "/a/x", "/a0", "/a/x/deep", "/a/b"];
+        bench.make("/early", CreateMode::Persistent);
+        let start = Some((bench.state.last_zxid(), u32::MAX));
+        paths.iter().for_each(|path| bench.make(path, CreateMode::Persistent));
+        (0..500).for_each(|number| bench.make(&format!("/a0/{number}"), CreateMode::Persistent));
+
+        let missed = |bench: &mut Bench| {
+            let mut seen = Vec::new();
+            for path in paths.into_iter().chain(["/", "/early"]) {
+                for mode in [WatchMode::OneShot, WatchMode::Persistent, WatchMode::PersistentRecursive] {
+                    bench.resume(1, path, mode, start);
+                    bench.watches.remove(1, 1);
+                    seen.extend(bench.drain().into_iter().filter_map(|(_, message)| match message {
+                        WatchMessage::Changed { change, kind, .. } => Some((path, mode, change.zxid, kind)),
+                        _ => None,
+                    }));
+                }
+            }
+            seen
+        };
+        for _ in 0..1_000 {
+            bench.watches.missed.after(&bench.state, (Zxid(1), 0), "/none");
+        }
+        // The index has to take this change in.
+        bench.write(Write::Delete { path: "/a/b".into(), version: -1 });
+        assert_eq!(bench.watches.missed.after(&bench.state, (Zxid(1), 0), "/a").map(Iterator::count), Some(5));
+
+        let with_index = missed(&mut bench);
+        bench.watches.missed = MissedChanges::default();
+        assert_eq!(with_index, missed(&mut bench));
     }
 
     #[test]
