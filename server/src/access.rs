@@ -4,8 +4,9 @@
 //! Administration is everything that changes the cluster or reads past the ACLs of znodes: members, join tokens,
 //! backups, recordings, sessions, installing and activating recipes, and access itself. Each has a permission, which
 //! can be granted to an identity or a role. The super user, an identity of `access.admins` and a client on the Unix
-//! socket in the data directory need no grant. No client needs one where only this machine reaches the node, or where
-//! `listen.insecure` says that the network is trusted.
+//! socket in the data directory need no grant. No client needs one where only this machine reaches the node (unless its
+//! request was forwarded, or `access.trust_loopback` is off), or where `listen.insecure` says that the network is
+//! trusted.
 //!
 //! Not here: grants (core/tree `access.rs`), which call needs which permission (`cluster/guard.rs`, `http.rs`), and
 //! `reconfig` on the ZooKeeper port, which also accepts clients that may write `/zookeeper/config`.
@@ -22,10 +23,15 @@ use crate::{audit::without_secret, auth::Caller, error::Trouble};
 /// The name of the Unix socket in the data directory.
 pub const SOCKET: &str = "admin.sock";
 
+/// The warning of a node whose cluster requires grants, and whose local clients need none for administration.
+pub const LOOPBACK_WARNING: &str = "grants are required, but every client on this node's machine can administer the \
+    cluster, and so can everyone behind a local proxy or tunnel that doesn't mark its requests as forwarded; set \
+    access.trust_loopback = false on every node";
+
 /// The clients that may administrate through this node without a grant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Administrators {
-    /// Whether every client that reaches the node may administrate.
+    /// Whether every client that reaches the node may administrate, except by forwarded requests.
     pub everybody: bool,
     /// Identities that may administrate, including the super user's.
     pub identities: Vec<Identity>,
@@ -36,7 +42,12 @@ pub struct Administrators {
 impl Administrators {
     /// Whether a caller with these identities may administrate.
     pub fn include(&self, caller: &Caller, identities: &[Identity]) -> bool {
-        self.everybody || caller.operator || identities.iter().any(|identity| self.identities.contains(identity))
+        self.everybody && !caller.is_forwarded() || self.include_by_identity(caller, identities)
+    }
+
+    /// Whether a caller may administrate because of who it is, wherever it connects from.
+    pub fn include_by_identity(&self, caller: &Caller, identities: &[Identity]) -> bool {
+        caller.operator || identities.iter().any(|identity| self.identities.contains(identity))
     }
 
     /// Returns the error for a client without this permission. It lists every way to get the permission.

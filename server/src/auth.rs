@@ -1,25 +1,33 @@
 //! The identities that a connection gets from its address and its credentials.
 //!
-//! Every connection has `ip`. `digest` comes from `user:password`, hashed as ZooKeeper hashes it (marked weak in the
-//! docs: it exists for compatibility). `x509` is the subject of the client's certificate. A wrong password is just
-//! another identity, as in ZooKeeper; permissions are checked at apply. Not here: whether a certificate is trusted
-//! (`tls/`), and roles.
+//! Every connection has `ip`, unless a proxy on this machine has forwarded the request. `digest` comes from
+//! `user:password`, hashed as ZooKeeper hashes it (marked weak in the docs: it exists for compatibility). `x509` is the
+//! subject of the client's certificate. A wrong password is just another identity, as in ZooKeeper; permissions are
+//! checked at apply. Not here: whether a certificate is trusted (`tls/`), and roles.
 //!
 //! Source: ZooKeeper server/auth/DigestAuthenticationProvider.java `generateDigest`.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use http::{HeaderMap, Uri, header::HOST, uri::Authority};
 use quorate_model::{Code, Identity, limits};
 use sha1::{Digest, Sha1};
 
 use crate::error::Trouble;
 pub use crate::tls::Certificate;
 
+/// Headers by which proxies show that they have forwarded a request, besides all that begin with `x-forwarded-`.
+const PROXY_HEADERS: &[&str] =
+    &["forwarded", "via", "x-real-ip", "x-client-ip", "true-client-ip", "cf-connecting-ip", "x-envoy-external-address"];
+
+/// Follows the address of a proxy on this machine, whose client is somewhere else.
+const FORWARDED: &str = " (forwarded)";
+
 /// Address and certificate of a connection. Listeners attach it to each request.
 #[derive(Clone, Debug, Default)]
 pub struct Caller {
-    /// `host:port`.
+    /// `host:port`, followed by ` (forwarded)` if it is that of a proxy on this machine.
     pub address: String,
     /// The client's certificate, if it has one.
     pub certificate: Option<Arc<Certificate>>,
@@ -29,11 +37,31 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// Returns the sender of one HTTP or gRPC request on this connection. A request from this machine counts as
+    /// forwarded if it has a proxy's header, or names another host.
+    #[must_use]
+    pub fn of_request(mut self, uri: &Uri, headers: &HeaderMap) -> Self {
+        if !self.operator && self.is_on_loopback() && (has_proxy_header(headers) || names_other_host(uri, headers)) {
+            self.address += FORWARDED;
+        }
+        self
+    }
+
+    /// Whether a proxy on this machine has sent the request, so that the client's address is unknown.
+    pub fn is_forwarded(&self) -> bool {
+        self.address.ends_with(FORWARDED)
+    }
+
+    fn is_on_loopback(&self) -> bool {
+        let address = of_address(&self.address).id.parse::<IpAddr>();
+        !self.is_forwarded() && address.is_ok_and(|address| address.to_canonical().is_loopback())
+    }
+
     /// Returns the identities that need no credential: `ip`, and `x509` for a client with a certificate.
     ///
     /// Errors: `AuthFailed` for a certificate that no ACL could name.
     pub fn identities(&self) -> Result<Vec<Identity>, Trouble> {
-        let mut identities = vec![of_address(&self.address)];
+        let mut identities = Vec::from_iter((!self.is_forwarded()).then(|| of_address(&self.address)));
         if self.operator {
             identities.push(Identity::new("super", ""));
         }
@@ -42,6 +70,26 @@ impl Caller {
         }
         Ok(identities)
     }
+}
+
+/// Whether a request has a header that proxies add.
+pub fn has_proxy_header(headers: &HeaderMap) -> bool {
+    headers.keys().any(|name| name.as_str().starts_with("x-forwarded-") || PROXY_HEADERS.contains(&name.as_str()))
+}
+
+/// Whether a request is addressed to a host that doesn't mean this machine.
+fn names_other_host(uri: &Uri, headers: &HeaderMap) -> bool {
+    let is_local = |authority: &Authority| {
+        let host = authority.host().trim_matches(['[', ']']);
+        match host.parse::<IpAddr>() {
+            Ok(address) => address.to_canonical().is_loopback() || address.is_unspecified(),
+            Err(_) => host.trim_end_matches('.').eq_ignore_ascii_case("localhost"),
+        }
+    };
+    let mut hosts = headers.get_all(HOST).iter().map(|host| Authority::try_from(host.as_bytes()));
+
+    uri.authority().is_some_and(|authority| !is_local(authority))
+        || hosts.any(|host| !host.is_ok_and(|host| is_local(&host)))
 }
 
 /// Returns the `ip` identity of a client's address (`10.0.0.1:1234` or `[::1]:1234`).
@@ -154,6 +202,26 @@ mod tests {
         for unfit in [String::new(), "x".repeat(limits::ACL_ID_MAX_BYTES + 1)] {
             assert_eq!(with(&unfit).map_err(|trouble| trouble.code), Err(Code::AuthFailed));
         }
+    }
+
+    #[test]
+    fn only_a_proxy_on_this_machine_loses_its_address() {
+        let addresses = |address: &str, name: &'static str, value: &str| {
+            let headers =
+                HeaderMap::from_iter([(http::HeaderName::from_static(name), value.parse().expect("a value"))]);
+            let caller = Caller { address: address.into(), ..Caller::default() };
+            caller.of_request(&Uri::from_static("/"), &headers).identities().expect("no certificate").len()
+        };
+        for local in ["127.0.0.1:9", "[::1]:9", "[::ffff:127.0.0.1]:9"] {
+            for host in ["localhost", "LocalHost:9181", "127.0.0.2:1", "[::1]:9181", "0.0.0.0:9181"] {
+                assert_eq!(addresses(local, "host", host), 1, "{host}");
+            }
+            for host in ["db1", "10.0.0.1:9181", "localhost.example.org", ""] {
+                assert_eq!(addresses(local, "host", host), 0, "{host}");
+            }
+            assert_eq!(addresses(local, "x-forwarded-proto", "https"), 0);
+        }
+        assert_eq!(addresses("10.0.0.7:9", "x-forwarded-for", "192.0.2.1"), 1);
     }
 
     #[test]

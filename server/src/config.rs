@@ -200,6 +200,8 @@ pub struct Access {
     pub mode: String,
     /// Identities that may administrate.
     pub admins: Vec<String>,
+    /// Whether local clients may administrate a node that listens on loopback only.
+    pub trust_loopback: bool,
 }
 
 /// Settings of the audit log.

@@ -254,3 +254,11 @@ fn damaged_files_are_loaded_or_refused_with_a_sentence() {
         }
     }
 }
+
+#[test]
+fn local_clients_are_administrators_unless_that_is_turned_off() {
+    let everybody = |pairs: &[(&str, &str)]| flags(pairs).load().expect("valid").administrators().everybody;
+    assert!(everybody(&[]));
+    assert!(!everybody(&[("access.trust_loopback", "false")]));
+    assert!(everybody(&[("access.trust_loopback", "false"), ("listen.insecure", "true")]));
+}

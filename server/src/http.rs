@@ -77,6 +77,7 @@ fn router(shell: Arc<Shell>, names: Vec<String>) -> Router {
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics_text))
+        .route_layer(middleware::from_fn_with_state(service.clone(), check_certificate))
         .with_state(service.clone());
     Router::new()
         .route("/", get(index))
@@ -85,12 +86,36 @@ fn router(shell: Arc<Shell>, names: Vec<String>) -> Router {
         .route("/v1/status", get(status))
         .route("/v1/znode", get(znode))
         .route("/v1/children", get(children))
-        .merge(ofrep::router(shell.clone()))
-        .merge(console::router(shell))
+        .merge(console::router(shell.clone()))
+        .route_layer(middleware::from_fn_with_state(service.clone(), check_certificate))
+        // OFREP checks certificates itself, because its refusals have another form.
+        .merge(ofrep::router(shell))
+        .layer(middleware::map_request(mark_forwarded))
         .layer(middleware::from_fn_with_state(service.clone(), check_host))
         .layer(middleware::from_fn(console::protect))
         .with_state(service)
         .merge(for_machines)
+}
+
+/// Replaces the connection's caller by that of the request, which may be a proxy's client.
+async fn mark_forwarded(ConnectInfo(connection): ConnectInfo<Caller>, mut request: Request) -> Request {
+    let caller = connection.of_request(request.uri(), request.headers());
+    request.extensions_mut().insert(ConnectInfo(caller));
+    request
+}
+
+/// Refuses a request and closes its connection if the certificate has expired or was revoked since the handshake.
+async fn check_certificate(
+    State(service): State<HttpService>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let Err(trouble) = cluster::access::check_certificate(&service.shell, &caller) else {
+        return next.run(request).await;
+    };
+    log_refusal(&service, &caller, &caller.identities().unwrap_or_default(), "", trouble.code);
+    ([(header::CONNECTION, "close")], refuse(trouble)).into_response()
 }
 
 async fn check_host(State(service): State<HttpService>, request: Request, next: Next) -> Response {

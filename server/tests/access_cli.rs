@@ -104,7 +104,9 @@ fn operators_services_and_devices_get_their_permissions() {
     assert!(!stage.says("quorate token ls").contains(secret));
 
     stage.says("quorate create /config v1 && quorate create /orders && quorate create /billing");
-    stage.says("quorate access mode granted");
+    let granted = stage.says("quorate access mode granted 2>&1");
+    assert!(granted.contains("Warning: ") && granted.contains("access.trust_loopback = false"), "{granted}");
+    assert!(stage.says("quorate cluster status").contains("access.trust_loopback = false"));
     assert!(stage.says(&format!("QUORATE_TOKEN={secret} quorate get /config")).contains("v1"));
     let refused = stage.refused(&format!("QUORATE_TOKEN={secret} quorate set /config v2"), 5);
     assert!(refused.contains("token:ci has no permission write for /config"), "{refused}");

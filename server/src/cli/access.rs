@@ -17,6 +17,7 @@ use super::{
     exit::{Exit, Outcome},
     output::id,
 };
+use crate::access::LOOPBACK_WARNING;
 use crate::tls::date;
 
 /// Commands of `access`.
@@ -238,6 +239,12 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let zxid = admin.require_grants(required).await?;
             if required && admin.access().await?.holders.is_empty() {
                 output.remark("No identity has a grant yet: every client is refused until `quorate access grant`.");
+            }
+            // The mode is set, whether or not the node answers this.
+            if required
+                && admin.status().await.is_ok_and(|status| status.warnings.iter().any(|text| text == LOOPBACK_WARNING))
+            {
+                output.remark(&format!("Warning: {LOOPBACK_WARNING}."));
             }
             let name = if required { "granted" } else { "open" };
             output.show(&json!({"mode": name, "zxid": id(zxid.0)}))

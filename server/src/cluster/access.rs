@@ -30,7 +30,7 @@ use tonic::{Request, Response, Status};
 
 use super::service::{about, status};
 use crate::{
-    auth::{Caller, of_credential},
+    auth::{Caller, has_proxy_header, of_credential},
     error::Trouble,
     node::{Active, Shell},
     session::tokens,
@@ -67,20 +67,12 @@ impl Requester {
 
 /// Authenticates the sender of a request by its connection and its headers.
 ///
-/// Errors: `AuthFailed` for a header that holds no valid credential, and for a token that isn't valid.
+/// Errors: `AuthFailed` for a header that holds no valid credential, and for a token or a certificate that isn't
+/// valid.
 pub async fn requester(shell: &Shell, caller: &Caller, headers: &HeaderMap) -> Result<Requester, Trouble> {
     let wall_ms = shell.seams().clock.wall_ms();
     let mut logged = caller.identities()?;
-    if caller
-        .certificate
-        .as_ref()
-        .is_some_and(|certificate| u64::try_from(certificate.not_after).unwrap_or(0) * 1_000 <= wall_ms)
-    {
-        return Err(Trouble::new(
-            Code::AuthFailed,
-            "the certificate of this connection has expired; connect with a new one",
-        ));
-    }
+    check_certificate(shell, caller)?;
     for value in headers.get_all(AUTHORIZATION) {
         logged.push(match credential(value)? {
             Credential::Digest(secret) => of_credential("digest", &secret)?,
@@ -97,8 +89,31 @@ pub async fn requester(shell: &Shell, caller: &Caller, headers: &HeaderMap) -> R
     }
     let logged: Arc<[Identity]> = logged.into();
     let identities = named(&logged);
-    let is_administrator = shell.options().administrators.include(caller, &identities);
+
+    let options = shell.options();
+    // A proxy on this machine may connect from an address that isn't loopback, so its headers count in any case.
+    let is_administrator = if caller.is_forwarded() || has_proxy_header(headers) {
+        options.insecure || options.administrators.include_by_identity(caller, &identities)
+    } else {
+        options.administrators.include(caller, &identities)
+    };
     Ok(Requester { logged, identities, is_administrator })
+}
+
+/// Checks whether the certificate of an open connection, if it has one, is still valid.
+///
+/// Errors: `AuthFailed` if it has expired or was revoked.
+pub fn check_certificate(shell: &Shell, caller: &Caller) -> Result<(), Trouble> {
+    let Some(certificate) = &caller.certificate else { return Ok(()) };
+    let refused = |why: &str| Trouble::new(Code::AuthFailed, format!("the certificate of this connection {why}"));
+
+    let expires_ms = u64::try_from(certificate.not_after).unwrap_or(0).saturating_mul(1_000);
+    if expires_ms <= shell.seams().clock.wall_ms() {
+        return Err(refused("has expired; connect with a new one"));
+    }
+
+    let Some(endpoint) = shell.tls().client() else { return Ok(()) };
+    endpoint.trusts(certificate).map_err(|why| refused(&format!("is not accepted any more: {why}")))
 }
 
 /// Returns the credentials in the headers of a request, each as the scheme and the secret of the native protocol.

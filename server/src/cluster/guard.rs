@@ -1,7 +1,7 @@
 //! `Guard`: checks the permission that each call of the client port needs, and logs the result.
 //!
 //! Calls that are not listed here need the permission `admin`, so that a new call is restricted until it is listed. Not
-//! here: which clients have a permission (`access.rs`).
+//! here: which clients have a permission (`access.rs`), and the checks while a call runs (`revocation.rs`).
 
 use std::{
     pin::Pin,
@@ -15,6 +15,7 @@ use tonic::body::Body;
 
 use super::{
     access::{self, Requester},
+    revocation::Permit,
     service::{About, status},
 };
 use crate::{audit, auth::Caller, error::Trouble, node::Shell};
@@ -50,6 +51,11 @@ const NEEDS: &[(&str, Permission)] = &[
     ("/quorate.v1.Recipes/", Permission::Recipes),
     ("/quorate.v1.Access/", Permission::Access),
 ];
+
+/// Calls with a permission whose response is a stream. It ends when the client loses that permission. A single response
+/// is always sent, because the call itself may have removed the permission.
+const STREAMS: &[&str] =
+    &["/quorate.v1.Cluster/SaveSnapshot", "/quorate.v1.Cluster/Record", "/quorate.v1.Access/Audit"];
 
 fn matches(path: &str, call: &str) -> bool {
     if call.ends_with('/') { path.starts_with(call) } else { path == call }
@@ -130,12 +136,11 @@ fn refused(response: &Response<Body>) -> Option<Code> {
     Some(number.parse().ok().and_then(Code::from_number).unwrap_or(Code::Unknown))
 }
 
-impl<S, B> tower::Service<Request<B>> for Guard<S>
+impl<S> tower::Service<Request<Body>> for Guard<S>
 where
-    S: tower::Service<Request<B>, Response = Response<Body>> + Clone + Send + 'static,
+    S: tower::Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
     S::Future: Send + 'static,
     S::Error: Send + 'static,
-    B: Send + 'static,
 {
     type Response = Response<Body>;
     type Error = S::Error;
@@ -145,25 +150,61 @@ where
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, mut request: Request<B>) -> Self::Future {
-        if permission_of(request.uri().path()).is_none() {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let connection = request.extensions().get::<Caller>().cloned().unwrap_or_default();
+        let caller = connection.of_request(request.uri(), request.headers());
+        request.extensions_mut().insert(caller.clone());
+
+        let call = request.uri().path().to_owned();
+        let Some(permission) = permission_of(&call) else {
+            // The connection may be older than the revocation of its certificate.
+            if let Err(trouble) = access::check_certificate(&self.shell, &caller) {
+                log_call(&self.shell, &caller, None, &call, ("", Some(trouble.code)));
+                return Box::pin(std::future::ready(Ok(status(trouble).into_http())));
+            }
             return Box::pin(self.inner.call(request));
-        }
+        };
+
         // tower requires that the instance that reported being ready also gets the request.
         let next = self.inner.clone();
-        let (mut inner, shell) = (std::mem::replace(&mut self.inner, next), self.shell.clone());
+        let mut inner = std::mem::replace(&mut self.inner, next);
+        let shell = self.shell.clone();
         Box::pin(async move {
-            let call = request.uri().path().to_owned();
-            let caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();
             let who = match check(&shell, &caller, request.headers(), &call).await {
                 Ok(who) => who,
                 Err(trouble) => return Ok(status(trouble).into_http()),
             };
             request.extensions_mut().insert(who.clone());
-            let response = inner.call(request).await?;
+            let permit = Arc::new(Permit { shell, caller, who, call, permission });
+
+            let response = inner.call(request.map(|body| permit.clone().guard_request(body))).await?;
             let about = response.extensions().get::<About>().map_or("", |about| &about.0);
-            log_call(&shell, &caller, Some(&who), &call, (about, refused(&response)));
-            Ok(response)
+            let refusal = refused(&response);
+            log_call(&permit.shell, &permit.caller, Some(&permit.who), &permit.call, (about, refusal));
+
+            let is_stream = refusal.is_none() && STREAMS.contains(&permit.call.as_str());
+            Ok(if is_stream { response.map(|body| permit.guard_response(body)) } else { response })
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+    use prost_types::FileDescriptorSet;
+
+    use super::*;
+
+    #[test]
+    fn every_stream_that_needs_a_permission_is_checked_while_it_runs() {
+        let descriptors = FileDescriptorSet::decode(quorate_proto::DESCRIPTORS).expect("our own");
+        let services = descriptors.file.iter().flat_map(|file| &file.service);
+
+        for service in services.filter(|service| ["Cluster", "Recipes", "Access"].contains(&service.name())) {
+            for method in &service.method {
+                let call = format!("/quorate.v1.{}/{}", service.name(), method.name());
+                assert_eq!(STREAMS.contains(&call.as_str()), method.server_streaming(), "{call}");
+            }
+        }
     }
 }

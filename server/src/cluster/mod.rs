@@ -23,6 +23,7 @@ pub mod recipes;
 pub mod reconfig;
 pub mod recorder;
 mod request_body;
+mod revocation;
 pub mod rounds;
 pub mod service;
 pub mod status;

@@ -22,6 +22,7 @@ use super::{
     wire::{self, NodeStatus},
 };
 use crate::{
+    access::LOOPBACK_WARNING,
     error::Trouble,
     leader::read_state,
     node::{Active, Shell},
@@ -47,8 +48,10 @@ pub async fn status(shell: &Arc<Shell>) -> Result<v1::StatusReply, Trouble> {
         return Ok(v1::StatusReply { warnings, version: env!("CARGO_PKG_VERSION").into(), ..Default::default() });
     };
     let handle = &active.handle;
-    let state = read_state(handle, |state| (state.last_zxid(), state.digest(), state.stats(), state.feature_level()));
-    let (zxid, digest, stats, feature_level) = state.await.ok_or(Code::Closing)?;
+    let state = read_state(handle, |state| {
+        (state.last_zxid(), state.digest(), state.stats(), state.feature_level(), state.access().is_required())
+    });
+    let (zxid, digest, stats, feature_level, grants_required) = state.await.ok_or(Code::Closing)?;
     let leadership = *handle.leadership().borrow();
     let progress = handle.metrics();
     let own = active.identity.node;
@@ -80,6 +83,9 @@ pub async fn status(shell: &Arc<Shell>) -> Result<v1::StatusReply, Trouble> {
     let margin = fault_margin(&groups, |id| members.iter().any(|member| member.id == id.0 && member.reachable));
     let mut warnings = shell.options().warnings.clone();
     warnings.extend(shell.tls().warnings());
+    if grants_required && shell.options().administrators.everybody && !shell.options().insecure {
+        warnings.push(LOOPBACK_WARNING.into());
+    }
     if let Some(leader) = leadership.leader.filter(|_| !healthy) {
         warnings.push(format!(
             "node {own} can't serve reads or writes: no quorum confirms that node {leader} is the leader, or this node \

@@ -114,14 +114,15 @@ impl Config {
 
 impl Config {
     /// Returns the clients that may administrate without a grant. These are all clients if only this machine reaches
-    /// the node, or if `listen.insecure` says that the network is trusted.
+    /// the node and `access.trust_loopback` is on, or if `listen.insecure` says that the network is trusted.
     pub fn administrators(&self) -> Administrators {
         let listen = &self.listen;
         let reached = [&listen.client, &listen.peer, &listen.zookeeper, &listen.http];
+        let is_local = reached.iter().all(|address| address.is_empty() || is_loopback(address));
         let superuser = (!self.auth.super_digest.is_empty()).then(|| Identity::new("digest", &self.auth.super_digest));
         let listed = self.access.admins.iter().filter_map(|text| text.split_once(':'));
         Administrators {
-            everybody: listen.insecure || reached.iter().all(|address| address.is_empty() || is_loopback(address)),
+            everybody: listen.insecure || is_local && self.access.trust_loopback,
             identities: listed.map(|(scheme, id)| Identity::new(scheme, id)).chain(superuser).collect(),
             socket: self.node.data.join(access::SOCKET),
         }

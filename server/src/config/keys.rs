@@ -315,6 +315,13 @@ pub const KEYS: &[Key] = &[
          your identities",
     ),
     key(
+        "access.trust_loopback",
+        Kind::Flag,
+        "true",
+        "clients on this machine may administer a node that listens on loopback only; set it to false if a proxy, a tunnel \
+         or a sidecar leads to the node",
+    ),
+    key(
         "audit.file",
         Kind::Text,
         "",

@@ -61,6 +61,8 @@ pub struct NodeOptions {
     pub superuser: Option<quorate_model::Identity>,
     /// The clients that may administrate through this node without a grant.
     pub administrators: Administrators,
+    /// Whether the network is trusted (`listen.insecure`), so that forwarded requests may administrate, too.
+    pub insecure: bool,
     /// Whether reading, writing and calling need a grant; `None`: the mode that is set in the cluster.
     pub grants_required: Option<bool>,
     /// Settings of the audit log.
@@ -131,6 +133,7 @@ impl NodeOptions {
             zookeeper: zookeeper::Settings::default(),
             superuser: None,
             administrators: Administrators { everybody: true, identities: Vec::new(), socket: PathBuf::new() },
+            insecure: false,
             grants_required: None,
             audit: audit::Settings::default(),
             traces: traces::Settings::default(),
@@ -194,6 +197,7 @@ impl From<&Config> for NodeOptions {
             superuser: (!auth.super_digest.is_empty())
                 .then(|| quorate_model::Identity::new("digest", &auth.super_digest)),
             administrators: config.administrators(),
+            insecure: listen.insecure,
             grants_required: (!config.access.mode.is_empty()).then(|| config.access.mode == "granted"),
             peer_sources: listen.peer_sources.clone(),
             traces: traces::Settings { endpoint: config.traces.endpoint.clone(), percent: config.traces.percent },

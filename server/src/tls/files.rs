@@ -34,7 +34,7 @@ pub(super) struct Pair {
 }
 
 /// A hash of the files' contents, to detect changes.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Print([u8; 32]);
 
 /// Returns the current time, in seconds since 1970.

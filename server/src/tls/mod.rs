@@ -22,6 +22,7 @@
 //! system's randomness, wall clock and file system directly: simulations run without it.
 
 use std::{
+    collections::BTreeSet,
     fmt, io,
     path::Path,
     pin::Pin,
@@ -66,6 +67,9 @@ mod verify;
 pub use files::in_pem as certificates;
 pub use issue::{Authority, Issued, authority};
 pub use subject::{Certificate, MEMBERS_MAX, date};
+
+/// Maximum number of accepted certificates that an endpoint remembers.
+const TRUSTED_MAX: usize = 20_000;
 
 /// The first byte of a TLS connection.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -147,6 +151,8 @@ struct Loaded {
     plain: Arc<ServerConfig>,
     /// Verifies certificates of clients, if they are requested.
     clients: Option<Arc<dyn ClientCertVerifier>>,
+    /// Hashes of the chains that `clients` has accepted, so that a request needs no verification of signatures.
+    trusted: Mutex<BTreeSet<files::Print>>,
     /// The configuration for connections to other nodes; only for peers.
     dial: Option<Arc<ClientConfig>>,
     key_warning: Option<String>,
@@ -310,6 +316,7 @@ impl Files {
             http1: with_protocol(b"http/1.1"),
             plain: Arc::new(plain),
             clients,
+            trusted: Mutex::default(),
             dial,
             key_warning: files::key_warning(key_path),
         })
@@ -344,10 +351,22 @@ impl TlsEndpoint {
     pub fn trusts(&self, certificate: &Certificate) -> Result<(), String> {
         let loaded = self.loaded.load();
         let (Some(verifier), [own, others @ ..]) = (&loaded.clients, &*certificate.chain) else { return Ok(()) };
+        let print = files::print(&certificate.chain.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        if files::now() < certificate.not_after && loaded.trusted.lock().contains(&print) {
+            return Ok(());
+        }
+
         let der = |bytes: &Vec<u8>| CertificateDer::from(bytes.clone());
         let others: Vec<_> = others.iter().map(der).collect();
         let verified = verifier.verify_client_cert(&der(own), &others, UnixTime::now());
-        verified.map(drop).map_err(|error| explained(io::Error::new(io::ErrorKind::InvalidData, error)).to_string())
+        verified.map_err(|error| explained(io::Error::new(io::ErrorKind::InvalidData, error)).to_string())?;
+
+        let mut trusted = loaded.trusted.lock();
+        if trusted.len() >= TRUSTED_MAX {
+            trusted.clear();
+        }
+        trusted.insert(print);
+        Ok(())
     }
 
     /// Returns the certificate that this node shows on this endpoint.

@@ -286,6 +286,7 @@ pub(super) const MODULES: &[Module] = &[
         place: "server/src/cluster/",
         // From the ZooKeeper listener only the trait with which it requests a change of the membership.
         may: &[
+            "access::LOOPBACK_WARNING",
             "auth",
             "protocol::zookeeper",
             "partitions",
@@ -428,6 +429,7 @@ pub(super) const MODULES: &[Module] = &[
     Module {
         place: "server/src/cli/",
         may: &[
+            "access::LOOPBACK_WARNING",
             "descriptors",
             "engine::precompiled",
             "http",
