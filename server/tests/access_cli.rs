@@ -104,7 +104,9 @@ fn operators_services_and_devices_get_their_permissions() {
     assert!(!stage.says("quorate token ls").contains(secret));
 
     stage.says("quorate create /config v1 && quorate create /orders && quorate create /billing");
-    stage.says("quorate access mode granted");
+    let granted = stage.says("quorate access mode granted 2>&1");
+    assert!(granted.contains("Warning: ") && granted.contains("access.trust_loopback = false"), "{granted}");
+    assert!(stage.says("quorate cluster status").contains("access.trust_loopback = false"));
     assert!(stage.says(&format!("QUORATE_TOKEN={secret} quorate get /config")).contains("v1"));
     let refused = stage.refused(&format!("QUORATE_TOKEN={secret} quorate set /config v2"), 5);
     assert!(refused.contains("token:ci has no permission write for /config"), "{refused}");
@@ -115,6 +117,11 @@ fn operators_services_and_devices_get_their_permissions() {
     let log = stage.says("quorate audit tail -n 100");
     assert!(log.contains("denied") && log.contains("/orders") && log.contains("create token ci"), "{log}");
     assert!(!log.contains(secret));
+
+    // A user name can't pass for another entry, nor for another identity.
+    stage.refused("quorate get /orders --auth \"digest:eve,ip=1$(printf '\\nforged') entry:secret\"", 5);
+    let log = stage.says("quorate audit tail");
+    assert!(log.contains(r#""digest:eve,ip=1\nforged entry"#) && !log.contains("\nforged"), "{log}");
 
     // Invalid input is refused, and the error names the next step.
     for (line, code, named) in [
