@@ -10,7 +10,10 @@ use quorate_proto::v1;
 use serde_json::{Value, json};
 
 use super::{Globals, admin, before_init, cluster::no_leader, context, exit::Outcome};
-use crate::warnings::{RECIPE_INSTANCE, RELEASES_DIFFER};
+use crate::{
+    access::LOOPBACK_WARNING,
+    warnings::{RECIPE_INSTANCE, RELEASES_DIFFER},
+};
 
 /// A member that lags behind by more entries gets a warning.
 const LAG_WARNING: u64 = 10_000;
@@ -198,7 +201,11 @@ fn examine(answers: &[(String, Result<v1::StatusReply, String>)]) -> Vec<Finding
 
     let is_judged = |warning: &str| warning.starts_with(RELEASES_DIFFER) || warning.starts_with(RECIPE_INSTANCE);
     let other = best.warnings.iter().filter(|warning| !is_judged(warning));
-    findings.extend(other.map(|warning| finding("warning", Verdict::Warning, warning.clone())));
+    findings.extend(other.map(|warning| match warning.as_str() {
+        // This is a choice of the operator and no fault. It must not page anybody after an upgrade.
+        LOOPBACK_WARNING => finding("access", Verdict::Ok, warning.clone()),
+        _ => finding("warning", Verdict::Warning, warning.clone()),
+    }));
     findings
 }
 
@@ -262,6 +269,10 @@ mod tests {
         let mut mixed = status();
         mixed.members[1].version = "2".into();
         assert_eq!(worst(mixed), (Verdict::Warning, "version"));
+        let warned = |warning: &str| worst(v1::StatusReply { warnings: vec![warning.into()], ..status() });
+        assert_eq!(warned("recipe instance lock is suspended"), (Verdict::Critical, "recipes"));
+        assert_eq!(warned(RELEASES_DIFFER), (Verdict::Warning, "version"));
+        assert_eq!(warned(LOOPBACK_WARNING).0, Verdict::Ok);
         assert_eq!(worst(v1::StatusReply::default()), (Verdict::Critical, "quorum"));
         let nobody = examine(&[("h:1".into(), Err("refused".into()))]);
         assert_eq!(nobody.iter().map(|finding| finding.verdict).max(), Some(Verdict::Unknown));
