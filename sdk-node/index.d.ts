@@ -44,7 +44,10 @@ export interface ConnectOptions extends Waiting {
   connectTimeoutMs?: number
   /** Connects without a session, for reads and watches only. */
   sessionless?: boolean
-  /** Opens a new session after the old one was lost. */
+  /**
+   * Whether a new session is opened after the old one was lost. By default it is, unless the old one had created
+   * ephemeral znodes. Without a new session, calls fail with SessionExpiredError until `reopen()`.
+   */
   reopen?: boolean
   /**
    * The secret that `quorate token create` shows; by default the environment variable `QUORATE_TOKEN`. It is sent to another

@@ -60,7 +60,7 @@ pub struct ConnectOptions {
     pub connect_timeout_ms: Option<i64>,
     /// Connects without a session, only for reads and watches.
     pub sessionless: Option<bool>,
-    /// Opens a new session after the old one was lost.
+    /// Whether to open a new session after a loss; by default unless the old one had created ephemeral znodes.
     pub reopen: Option<bool>,
     /// Credentials that prove identities.
     pub credentials: Option<Vec<Credential>>,
@@ -79,7 +79,8 @@ impl From<ConnectOptions> for binding::ConnectOptions {
             operation_timeout_ms: options.operation_timeout_ms.map(unsigned),
             connect_timeout_ms: options.connect_timeout_ms.map(unsigned),
             sessionless: options.sessionless.unwrap_or(false),
-            reopen: options.reopen.unwrap_or(false),
+            reopen: options.reopen == Some(true),
+            never_reopen: options.reopen == Some(false),
             background: false,
             credentials: options.credentials.unwrap_or_default().into_iter().map(credential).collect(),
             cluster: options.cluster.as_ref().map(bytes),

@@ -90,8 +90,8 @@ pub struct ConnectOptions {
     pub connect_timeout_ms: Option<u64>,
     /// Connects without a session, only for reads and watches.
     pub sessionless: bool,
-    /// Opens a new session after the old one was lost.
-    pub reopen: bool,
+    /// Whether to open a new session after a loss; by default unless the old one had created ephemeral znodes.
+    pub reopen: Option<bool>,
     /// Credentials that prove identities.
     pub credentials: Vec<Credential>,
     /// The id of the only cluster to accept.
@@ -108,7 +108,8 @@ impl From<ConnectOptions> for binding::ConnectOptions {
             operation_timeout_ms: options.operation_timeout_ms,
             connect_timeout_ms: options.connect_timeout_ms,
             sessionless: options.sessionless,
-            reopen: options.reopen,
+            reopen: options.reopen == Some(true),
+            never_reopen: options.reopen == Some(false),
             background: false,
             credentials: options.credentials.into_iter().map(|entry| (entry.scheme, entry.secret)).collect(),
             cluster: options.cluster,

@@ -73,8 +73,10 @@ pub struct ConnectOptions {
     pub connect_timeout_ms: Option<u64>,
     /// Connects without a session, for reads and watches only.
     pub sessionless: bool,
-    /// Opens a new session after the old one was lost.
+    /// Opens a new session after each loss. By default that happens unless the old one had created ephemeral znodes.
     pub reopen: bool,
+    /// Opens no new session without a request.
+    pub never_reopen: bool,
     /// Connects in the background instead of waiting for the session.
     pub background: bool,
     /// Credentials: scheme and secret.
@@ -108,6 +110,9 @@ impl ConnectOptions {
         }
         if self.reopen {
             builder = builder.reopen();
+        }
+        if self.never_reopen {
+            builder = builder.never_reopen();
         }
         for (scheme, secret) in self.credentials {
             builder = builder.credential(&scheme, secret);

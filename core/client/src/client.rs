@@ -4,9 +4,10 @@
 //! (`calls.rs`) that do nothing until they are awaited. Dropping a call that is under way never breaks the session: a
 //! write that was not sent yet is withdrawn; one that was sent may still happen, and its result is ignored.
 //!
-//! After [`State::Lost`] a client stays lost, and every call fails with `SessionExpired`: what the session held
-//! (ephemeral znodes, locks, leadership) is gone, and only the program knows what that means for it. The program
-//! continues with a new session by [`Client::reopen`]. If it holds nothing, it can use [`Builder::reopen`] instead.
+//! After [`State::Lost`] the client opens a new session. What the old one held (locks, leadership, jobs) stays lost, and
+//! its guards report that. An ephemeral znode has no guard, so a client whose session had created one stays lost: its
+//! calls fail with `SessionExpired` until [`Client::reopen`]. [`Builder::reopen`] and [`Builder::never_reopen`] replace
+//! this rule. Watches, observers, routing tables and flags continue in any case.
 //!
 //! Not here: retries of writes whose outcome is unknown. The session repeats them safely as long as it is open.
 
@@ -49,8 +50,8 @@ use crate::{
         claims::Claims,
         watches::Watching,
     },
-    session::{Config, Done, Entropy, State},
-    transport::{BootClock, Clock, Command, Driver, SessionStatus, Shared, Tcp, mailbox},
+    session::{Config, Done, Entropy, Reopen, State},
+    transport::{BootClock, Clock, Command, Driver, Scope, SessionStatus, Shared, Tcp, mailbox},
     types::{
         connect::Connect,
         error::{Error, Result},
@@ -84,7 +85,7 @@ pub struct Builder {
     connect_timeout: Option<Duration>,
     fail_fast: bool,
     sessionless: bool,
-    reopen: bool,
+    reopen: Reopen,
     credentials: Vec<(String, Bytes)>,
     cluster: Bytes,
     tls: Option<Tls>,
@@ -101,7 +102,7 @@ impl Default for Builder {
             connect_timeout: None,
             fail_fast: false,
             sessionless: false,
-            reopen: false,
+            reopen: Reopen::UnlessEphemerals,
             credentials: Vec::new(),
             cluster: Bytes::new(),
             tls: None,
@@ -172,10 +173,16 @@ impl Builder {
         self
     }
 
-    /// Opens a new session automatically after the session is lost; watches continue where they were. For programs that
-    /// hold no ephemeral znodes, or follow [`Client::states`].
+    /// Opens a new session after each loss, even if the old one had created ephemeral znodes. For programs that follow
+    /// [`Client::states`], and create them again.
     pub fn reopen(mut self) -> Self {
-        self.reopen = true;
+        self.reopen = Reopen::Always;
+        self
+    }
+
+    /// Stays [`State::Lost`] after a loss, so that calls fail with `SessionExpired` until [`Client::reopen`].
+    pub fn never_reopen(mut self) -> Self {
+        self.reopen = Reopen::Never;
         self
     }
 
@@ -266,6 +273,7 @@ impl Builder {
         let (mailbox, task_end) = mailbox::ends();
         let shared = Arc::new(Shared {
             status: watch::Sender::new(SessionStatus { state: State::Connecting, losses: 0 }),
+            reader_status: watch::Sender::new(SessionStatus { state: State::Connecting, losses: 0 }),
             last_zxid: AtomicU64::new(0),
             session: AtomicU64::new(0),
             cluster: Mutex::default(),
@@ -298,7 +306,7 @@ impl Builder {
             sessionless: self.sessionless,
             cache_key,
         };
-        Ok(Client { inner: Arc::new(inner), trace: None })
+        Ok(Client { inner: Arc::new(inner), trace: None, scope: Scope::Current })
     }
 }
 
@@ -322,6 +330,8 @@ pub(crate) struct Inner {
 pub struct Client {
     pub(crate) inner: Arc<Inner>,
     pub(crate) trace: Option<TraceParent>,
+    /// The sessions in which the calls of this handle are valid, unless a call names one.
+    pub(crate) scope: Scope,
 }
 
 impl std::fmt::Debug for Client {
@@ -355,7 +365,12 @@ impl Client {
     ///
     /// Errors: `BadArguments` for another format.
     pub fn traced(&self, parent: &str) -> Result<Self> {
-        Ok(Self { inner: self.inner.clone(), trace: Some(parent.parse()?) })
+        Ok(Self { trace: Some(parent.parse()?), ..self.clone() })
+    }
+
+    /// Returns a handle for the reads that belong to a watch. They are answered even while the client stays lost.
+    pub(crate) fn for_watch(&self) -> Self {
+        Self { scope: Scope::Watch, ..self.clone() }
     }
 
     /// The current state. It is [`State::Lost`] from the exact ms of the deadline, whatever else the program is busy
@@ -374,6 +389,16 @@ impl Client {
         let receiver = self.inner.shared.status.subscribe();
         let losses = receiver.borrow().losses;
         States { changes: WatchStream::new(receiver), losses, next: None }
+    }
+
+    /// As [`Client::states`], for readers that need no session: `Connected` whenever their reads can be answered.
+    pub(crate) fn reader_states(&self) -> States {
+        States { changes: WatchStream::new(self.inner.shared.reader_status.subscribe()), losses: 0, next: None }
+    }
+
+    /// Returns the error that all calls get because the client is closed or stays lost, if that is so.
+    pub(crate) fn end_reason(&self) -> Option<Error> {
+        lock(&self.inner.shared.trouble).1.clone()
     }
 
     /// The id of the session, once there is one.
@@ -420,8 +445,8 @@ impl Client {
         lock(&self.inner.shared.trouble).0.clone()
     }
 
-    /// Opens a new session after [`State::Lost`] and waits for it; watches and ephemeral znodes of the old one are
-    /// gone. Does nothing while the session is open.
+    /// Opens a new session after [`State::Lost`], unless the client does that by itself, and waits for it. What the old
+    /// one held is gone. Does nothing while the session is open.
     ///
     /// Errors: `ClientClosed`; `ConnectionLoss` when the operation timeout is over.
     pub async fn reopen(&self) -> Result<()> {

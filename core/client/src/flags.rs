@@ -89,7 +89,7 @@ pub struct Opening {
 impl Client {
     /// The feature flags and settings in the set `/flags/<set>`.
     pub fn flags(&self, set: &str) -> Opening {
-        Opening { client: self.clone(), set: set.into(), cache: None, context: Context::default(), defaults: None }
+        Opening { client: self.for_watch(), set: set.into(), cache: None, context: Context::default(), defaults: None }
     }
 }
 
@@ -296,7 +296,8 @@ impl Flags {
         let values = self.shared.values.borrow().clone();
         let age = Snapshot::new(self.shared.clone(), values.clone()).age();
         let mut problem = lock(&self.shared.problem).clone();
-        if problem.is_empty() && self.shared.client.state() != State::Connected {
+        let is_connected = self.shared.client.inner.shared.reader_status.borrow().state == State::Connected;
+        if problem.is_empty() && !is_connected {
             problem = format!("not connected; {}", self.shared.client.last_trouble());
         }
         FlagStatus { source: values.source, age, version: values.version.map(|(_, version)| version), problem }

@@ -31,6 +31,8 @@
 //!   arrives before any result that shows its change.
 //! - **[`State::Lost`] comes before the cluster ends the session**, if necessary by this machine's own clock. After it,
 //!   don't rely on a lock that was held.
+//! - **A client outlives an outage.** It opens a new session, unless the old one had created ephemeral znodes (see
+//!   [`Builder::reopen`]). Watches, observers, routing tables and flags continue in any case.
 //!
 //! # Where to start
 //!
@@ -76,7 +78,7 @@
 //! # Ok(())
 //! # }
 //! ```
-//! A program that holds something, such as an ephemeral znode, follows the state of its session:
+//! A program that holds an ephemeral znode follows the state of its session:
 //! ```no_run
 //! use quorate_client::{Client, State};
 //!

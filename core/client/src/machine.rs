@@ -11,7 +11,7 @@ use quorate_model::{Call as RecipeCall, Notice, Reply, SessionId, Write, Zxid};
 use quorate_proto::v1;
 
 use crate::{
-    session::{Action, Call, Config, Output, Session, State, mismatch},
+    session::{Action, Call, Config, Output, Reopen, Session, State, mismatch},
     types::{
         error::{Error, Result},
         hosts::{Hosts, Jitter},
@@ -63,8 +63,13 @@ impl Machine {
     pub fn new(hosts: Vec<String>, timeout_ms: u32, seed: u64, now: u64) -> Self {
         let mut draws = Jitter::new(!seed);
         let entropy = Box::new(move |bytes: &mut [u8]| bytes.fill_with(|| draws.below(256) as u8));
-        let config =
-            Config { timeout_ms, sessionless: false, reopen: true, credentials: Vec::new(), cluster: Bytes::new() };
+        let config = Config {
+            timeout_ms,
+            sessionless: false,
+            reopen: Reopen::Always,
+            credentials: Vec::new(),
+            cluster: Bytes::new(),
+        };
         Self(Session::new(config, Hosts::new(hosts, seed), entropy, now))
     }
 

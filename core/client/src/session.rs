@@ -16,7 +16,7 @@
 //! - A parked call is answered once, by the cluster's answer or by the result of cancelling it; each answer is
 //!   acknowledged.
 //!
-//! This file coordinates the others: frames in, frames out, time, and the end. Not here: sockets, clocks and tasks.
+//! This file coordinates the others: frames in, frames out, and time. Not here: sockets, clocks and tasks.
 
 use std::collections::VecDeque;
 
@@ -33,6 +33,7 @@ use crate::types::{error::Error, hosts::Hosts};
 
 mod calls;
 mod connection;
+mod loss;
 mod parked;
 mod request;
 #[cfg(test)]
@@ -41,12 +42,14 @@ mod types;
 mod watches;
 
 pub use calls::IN_FLIGHT_MAX;
-use calls::{Calls, FRAME_MAX_REQUESTS, Pending, closed, pending};
+use calls::{Calls, FRAME_MAX_REQUESTS, closed, pending};
 use connection::{Connection, DIAL_MAX_MS, Identity, Link};
 use parked::ParkedCalls;
 pub(crate) use request::Request;
 pub use types::State;
-pub(crate) use types::{Action, Call, Config, Done, Entropy, Output, Position, WatchRequest, WatchUpdate, mismatch};
+pub(crate) use types::{
+    Action, Call, Config, Done, Entropy, Output, Position, Reopen, WatchRequest, WatchUpdate, mismatch,
+};
 use watches::Watches;
 
 /// Number of unacknowledged answers at which an acknowledgement is sent without a call that carries it.
@@ -60,6 +63,11 @@ pub(crate) struct Session<C> {
     /// Why the session has ended, if it has.
     end_reason: Option<Error>,
     closing: bool,
+    is_paused: bool,
+    /// Whether the program has created an ephemeral znode in this session. Those of recipes don't count.
+    has_ephemerals: bool,
+    /// Whether the client stays lost, and connects without a session for its watches.
+    reads_while_lost: bool,
     last_zxid: Zxid,
     connection: Connection,
     identity: Identity,
@@ -79,6 +87,9 @@ impl<C: Call> Session<C> {
             state: State::Connecting,
             end_reason: None,
             closing: false,
+            is_paused: false,
+            has_ephemerals: false,
+            reads_while_lost: false,
             last_zxid: Zxid(0),
             connection,
             identity: Identity::default(),
@@ -136,8 +147,7 @@ impl<C: Call> Session<C> {
         if self.end_reason.is_some() {
             self.finish(call, Ok(closed()));
             if self.state != State::Closed {
-                self.end_reason = Some(Error::never(Code::ClientClosed, "", ""));
-                self.set_state(State::Closed);
+                self.end(State::Closed, Error::never(Code::ClientClosed, "", ""));
             }
         } else if self.closing {
             let error = Error::never(Code::ClientClosed, "", "it is being closed already");
@@ -152,30 +162,10 @@ impl<C: Call> Session<C> {
         }
     }
 
-    /// Opens a new session after [`State::Lost`].
-    pub(crate) fn reopen(&mut self, now: u64) {
-        if self.state != State::Lost {
-            return;
-        }
-        self.end_reason = None;
-        self.generate_secrets();
-        self.calls.last_seq = 0;
-        self.calls.acked = 0;
-        self.calls.answered = 0;
-        self.parked = ParkedCalls::default();
-        self.connection.link = Link::Waiting { until: now };
-        self.set_state(State::Connecting);
-        self.tick(now);
-    }
-
-    /// Closes the connection, and opens none until [`Session::resume`].
+    /// Closes the connection, and opens none until [`Session::resume`], even if the session is lost meanwhile.
     pub(crate) fn pause(&mut self) {
-        if self.end_reason.is_some() || matches!(self.connection.link, Link::Off) {
-            return;
-        }
-        self.actions.push_back(Action::Disconnect);
-        self.connection.link = Link::Off;
-        self.clear_connection_state();
+        self.is_paused = true;
+        self.disconnect();
         if self.state == State::Connected {
             self.set_state(State::Suspended);
         }
@@ -183,7 +173,9 @@ impl<C: Call> Session<C> {
 
     /// Connects again after [`Session::pause`].
     pub(crate) fn resume(&mut self, now: u64) {
-        if self.end_reason.is_none() && matches!(self.connection.link, Link::Off) {
+        self.is_paused = false;
+        let needs_connection = self.end_reason.is_none() || self.reads_while_lost;
+        if needs_connection && matches!(self.connection.link, Link::Off) {
             self.connection.link = Link::Waiting { until: now };
             self.tick(now);
         }
@@ -380,63 +372,5 @@ impl<C: Call> Session<C> {
 
     pub(super) fn advance_last_zxid(&mut self, zxid: u64) {
         self.last_zxid = self.last_zxid.max(Zxid(zxid));
-    }
-
-    /// Handles the end of the session. If it was being closed, it is closed, and no new session replaces it.
-    pub(super) fn handle_loss(&mut self, now: u64, error: Error) {
-        if self.closing {
-            return self.end(State::Closed, Error::never(Code::ClientClosed, "", ""));
-        }
-        self.end(State::Lost, error);
-        if self.config.reopen {
-            self.reopen(now);
-        }
-    }
-
-    /// Ends the session: all calls and watches get a final result.
-    pub(super) fn end(&mut self, state: State, error: Error) {
-        if !matches!(self.connection.link, Link::Off) {
-            self.actions.push_back(Action::Disconnect);
-        }
-        self.connection.link = Link::Off;
-        self.identity.live = None;
-        self.clear_connection_state();
-        self.set_state(state);
-        for parked in std::mem::take(&mut self.parked.calls).into_values() {
-            self.finish(parked.call, Err(Error::unknown(Code::Unknown, parked.about, error.to_string())));
-        }
-        let queue = std::mem::take(&mut self.calls.queue);
-        let slots = std::mem::take(&mut self.calls.slots);
-        self.calls.free.clear();
-        let mut sent: Vec<Pending<C>> = slots.into_iter().flatten().collect();
-        sent.sort_unstable_by_key(|pending| pending.request.xid());
-        for pending in sent {
-            let about = pending.request.about();
-            let result = match (pending.request.is_close(), pending.request.is_write()) {
-                (true, _) if error.code() == Code::ClientClosed => Ok(closed()),
-                (_, true) => Err(Error::unknown(Code::Unknown, about, error.to_string())),
-                (_, false) => Err(Error::not_done(error.code(), about, error.detail())),
-            };
-            self.finish(pending.call, result);
-        }
-        for pending in queue {
-            let result = if pending.request.is_close() && error.code() == Code::ClientClosed {
-                Ok(closed())
-            } else {
-                Err(Error::not_done(error.code(), pending.request.about(), error.detail()))
-            };
-            self.finish(pending.call, result);
-        }
-        self.calls.next_deadline = u64::MAX;
-        if !(state == State::Lost && self.config.reopen) {
-            for (watch, _) in std::mem::take(&mut self.watches.all) {
-                let update = match error.code() {
-                    Code::ClientClosed => WatchUpdate::Ended,
-                    _ => WatchUpdate::Failed(error.clone()),
-                };
-                self.outputs.push_back(Output::WatchUpdate { watch, update });
-            }
-        }
-        self.end_reason = Some(error);
     }
 }

@@ -123,17 +123,26 @@ impl Clock for BootClock {
     }
 }
 
+/// The sessions in which a call is valid.
+#[derive(Clone, Copy)]
+pub(crate) enum Scope {
+    /// The one that the client has, or opens next.
+    Current,
+    Only(SessionId),
+    /// A read that belongs to a watch, and needs no session.
+    Watch,
+}
+
 /// A request of a handle to the task. A timeout begins when the task takes the command, so that the clock is read only
 /// once for many calls.
 pub(crate) enum Command {
-    /// `handle`: cancels a recipe's call later; 0 for everything else. `session`: if given, the call is valid in that
-    /// session only.
+    /// `handle`: cancels a recipe's call later; 0 for everything else.
     Submit {
         request: Request,
         key: TaskKey,
         timeout_ms: u64,
         handle: u64,
-        session: Option<SessionId>,
+        scope: Scope,
     },
     Withdraw(u64),
     Watch {
@@ -148,6 +157,7 @@ pub(crate) enum Command {
         timeout_ms: u64,
     },
     Reopen,
+    ConnectForReaders,
     Pause,
     Resume,
 }
@@ -174,6 +184,8 @@ pub(crate) struct SessionStatus {
 /// What handles read without asking the task.
 pub(crate) struct Shared {
     pub(crate) status: watch::Sender<SessionStatus>,
+    /// The state as readers see it that need no session, such as flags. It counts no losses.
+    pub(crate) reader_status: watch::Sender<SessionStatus>,
     pub(crate) last_zxid: AtomicU64,
     /// The id of the session; 0 if there is none.
     pub(crate) session: AtomicU64,
@@ -367,9 +379,12 @@ fn perform<'a>(
     watches: &mut HashMap<u64, Arc<Queue>>,
 ) {
     match command {
-        Command::Submit { request, key, session: wanted @ Some(_), .. } if session.id() != wanted => {
+        Command::Submit { request, key, scope: Scope::Only(wanted), .. } if session.id() != Some(wanted) => {
             let error = Error::never(Code::SessionExpired, request.about(), "");
             mailbox.waiter(key).send(Err(error));
+        }
+        Command::Submit { request, key, timeout_ms, scope: Scope::Watch, .. } => {
+            session.submit_for_watch(request, mailbox.waiter(key), now.saturating_add(timeout_ms));
         }
         Command::Submit { request, key, timeout_ms, handle, .. } => {
             session.submit_call(request, mailbox.waiter(key), now.saturating_add(timeout_ms), handle);
@@ -390,6 +405,7 @@ fn perform<'a>(
         }
         Command::Close { key, timeout_ms } => session.close(Some(mailbox.waiter(key)), now.saturating_add(timeout_ms)),
         Command::Reopen => session.reopen(now),
+        Command::ConnectForReaders => session.connect_for_readers(),
         Command::Pause => session.pause(),
         Command::Resume => session.resume(now),
     }
@@ -444,6 +460,11 @@ fn publish(
                 }
             }
         }
+    }
+    let reader_state = session.reader_state();
+    if shared.reader_status.borrow().state != reader_state {
+        lock(&shared.trouble).1 = session.end_reason().cloned();
+        shared.reader_status.send_modify(|status| status.state = reader_state);
     }
     // It never becomes empty again.
     if !session.trouble().is_empty() {

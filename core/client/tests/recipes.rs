@@ -14,7 +14,7 @@ use std::{
 use fake::{Fake, Recipe};
 use futures::StreamExt;
 use quorate_client::{
-    Client,
+    Client, State,
     model::{Call, CallAnswer, Code, Failure, Retry, Zxid},
     recipes::{Guard, Loss, Value, counter::Counter, group::Change, json, queue::Item},
     transport::Clock,
@@ -368,6 +368,26 @@ async fn a_guard_of_an_earlier_session_is_lost() {
     client.reopen().await.expect("a new session");
     assert!(guard.is_lost());
     assert!(!client.lock("a").acquire().await.expect("granted").is_lost());
+}
+
+#[tokio::test]
+async fn an_observer_continues_while_its_client_stays_lost() {
+    let (fake, client, _) = start(|_, _| answer(json!({"holders": []}))).await;
+    let folder = "/quorate/recipes/lock/k/a";
+    let mut holders = client.lock("a").observe();
+    soon(holders.next()).await.expect("goes on").expect("the first state");
+
+    client.create("/mine", "").ephemeral().await.expect("created");
+    let mut states = client.states();
+    fake.world().refuse = Some(Code::SessionExpired);
+    fake.cut();
+    while soon(states.next()).await != Some(State::Lost) {}
+    fake.world().refuse = None;
+
+    fake.world().nodes.insert(format!("{folder}/h1"), Default::default());
+    fake.change(&format!("{folder}/h1"), "granted");
+    soon(holders.next()).await.expect("goes on").expect("the state is read again");
+    assert_eq!(client.get("/mine").await.expect_err("it stays lost").code(), Code::SessionExpired);
 }
 
 /// A program may keep its lost guards for a while.

@@ -306,7 +306,8 @@ async fn after_a_pause_the_state_is_lost_before_anything_runs() {
     let fake = Fake::default();
     let address = fake.start().await.to_string();
     let hand = Arc::new(ManualClock(AtomicU64::new(1)));
-    let client = soon(Client::builder().clock(hand.clone()).connect(&address)).await.expect("it answers");
+    let client =
+        soon(Client::builder().clock(hand.clone()).never_reopen().connect(&address)).await.expect("it answers");
     soon(client.create("/a", "")).await.expect("made");
     let mut states = client.states();
     assert_eq!(states.next().await, Some(State::Connected));
@@ -328,7 +329,7 @@ async fn a_loss_that_is_soon_mended_is_not_left_out() {
     let fake = Fake::default();
     let address = fake.start().await.to_string();
     let hand = Arc::new(ManualClock(AtomicU64::new(1)));
-    let builder = Client::builder().clock(hand.clone()).reopen();
+    let builder = Client::builder().clock(hand.clone());
     let client = soon(builder.connect(&address)).await.expect("it answers");
     soon(client.create("/w", "")).await.expect("made");
     let mut watch = soon(client.watch("/w")).await.expect("armed");

@@ -65,7 +65,7 @@ def connect_options(
     credentials: Iterable[tuple[str, bytes]] = (),
     tls: Tls | None = None,
     sessionless: bool = False,
-    reopen: bool = False,
+    reopen: bool | None = None,
     cluster: str | None = None,
     background: bool = False,
 ) -> dict[str, Any]:

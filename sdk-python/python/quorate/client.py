@@ -98,7 +98,7 @@ class Client:
         return Observation(self._native.observe("notices", "{}"), Notice.read)
 
     async def reopen(self) -> None:
-        """Opens a new session after the old one was lost."""
+        """Opens a new session after the old one was lost, unless the client does that itself, and waits for it."""
         await self._request("reopen")
 
     async def identities(self) -> list[str]:
@@ -427,7 +427,7 @@ def connect(
     credentials: Iterable[tuple[str, bytes]] = (),
     tls: Tls | None = None,
     sessionless: bool = False,
-    reopen: bool = False,
+    reopen: bool | None = None,
     cluster: str | None = None,
     token: str | None = None,
     wait: bool = True,
@@ -444,7 +444,9 @@ def connect(
     - ``token``: the secret that ``quorate token create`` shows; by default the environment variable ``QUORATE_TOKEN``.
       It is sent to another machine with TLS only.
     - ``digest``: user and password. ``credentials``: others, as pairs of scheme and secret.
-    - ``sessionless``: for reads and watches only. ``reopen``: opens a new session after the old one was lost.
+    - ``sessionless``: for reads and watches only.
+    - ``reopen``: whether a new session is opened after the old one was lost. By default it is, unless the old one had
+      created ephemeral znodes. Without a new session, calls raise SessionExpiredError until ``reopen()``.
     - ``cluster``: the id of the only cluster that is accepted, in hex digits.
     - ``wait=False``: returns at once and connects in the background, for apps that start without a network.
     """

@@ -66,8 +66,13 @@ public struct ConnectOptions: Hashable, Sendable {
     public var connectTimeout: Duration?
     /// Connects for reads and watches only. The cluster keeps no session.
     public var sessionless = false
-    /// Opens a new session after the old one was lost.
-    public var reopensSession = false
+    /// Set it to decide whether a new session is opened after the old one was lost. If it is never set, one is opened
+    /// unless the old one had created ephemeral znodes. Without a new session, calls fail until `reopen()`.
+    public var reopensSession: Bool {
+        get { reopen ?? false }
+        set { reopen = newValue }
+    }
+    private var reopen: Bool?
     /// Who you are. Without any, the environment variables `QUORATE_TOKEN` and `QUORATE_AUTH` count.
     public var credentials: [Credential] = []
     /// The only cluster that is accepted: an id of 16 bytes.
@@ -77,7 +82,7 @@ public struct ConnectOptions: Hashable, Sendable {
 
     public init(
         context: String? = nil, sessionTimeout: Duration? = nil, operationTimeout: Duration? = nil,
-        connectTimeout: Duration? = nil, sessionless: Bool = false, reopensSession: Bool = false,
+        connectTimeout: Duration? = nil, sessionless: Bool = false, reopensSession: Bool? = nil,
         credentials: [Credential] = [], cluster: Data? = nil, tls: TLS? = nil
     ) {
         self.context = context
@@ -85,7 +90,7 @@ public struct ConnectOptions: Hashable, Sendable {
         self.operationTimeout = operationTimeout
         self.connectTimeout = connectTimeout
         self.sessionless = sessionless
-        self.reopensSession = reopensSession
+        self.reopen = reopensSession
         self.credentials = credentials
         self.cluster = cluster
         self.tls = tls
@@ -95,7 +100,7 @@ public struct ConnectOptions: Hashable, Sendable {
         QuorateNative.ConnectOptions(
             context: context, timeoutMs: sessionTimeout?.milliseconds,
             operationTimeoutMs: operationTimeout?.milliseconds, connectTimeoutMs: connectTimeout?.milliseconds,
-            sessionless: sessionless, reopen: reopensSession,
+            sessionless: sessionless, reopen: reopen,
             credentials: credentials.map { QuorateNative.Credential(scheme: $0.scheme, secret: $0.secret) },
             cluster: cluster, tls: tls?.native)
     }

@@ -82,6 +82,7 @@ impl World {
     pub fn builder(&self, host: &str, incarnation: u64) -> Builder {
         let random = SimRandom::new(self.seed ^ incarnation << 20 ^ quorate_seed(host));
         Client::builder()
+            .never_reopen()
             .connector(Arc::new(Sockets(self.cluster.net.host(host))))
             .clock(Arc::new(Boot(SimClock::new(7_000_000))))
             .entropy(move |bytes| random.fill(bytes))

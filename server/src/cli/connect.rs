@@ -79,7 +79,8 @@ pub async fn reader(globals: &Globals) -> Outcome<Client> {
 ///
 /// Errors: Usage for invalid endpoints, and for a credential without a scheme.
 pub fn builder(globals: &Globals, timeout: Duration) -> Outcome<Builder> {
-    let mut builder = Client::builder().operation_timeout(timeout);
+    // A command whose session is lost exits with an error, and its supervisor decides what follows.
+    let mut builder = Client::builder().never_reopen().operation_timeout(timeout);
     if let Some(tls) = context::target(globals)?.tls {
         builder = builder.tls(tls);
     }

@@ -161,7 +161,7 @@ pub async fn large(
         cluster.restart_killed()?;
         let target = cluster.endpoint(node);
         wait_for(async || {
-            let Ok(client) = Client::builder().operation_timeout(PATIENCE).connect(&target).await else {
+            let Ok(client) = Client::builder().never_reopen().operation_timeout(PATIENCE).connect(&target).await else {
                 return Ok(None);
             };
             client.get("/").await?;
@@ -231,7 +231,7 @@ pub fn median(mut of: Vec<f64>) -> f64 {
 
 /// Starts a task that writes without pause until it is stopped; it returns the time of each acknowledgement.
 async fn write(target: &str) -> Result<(watch::Sender<bool>, JoinHandle<Result<Vec<Instant>>>)> {
-    let client = Client::builder().operation_timeout(PATIENCE).connect(target).await?;
+    let client = Client::builder().never_reopen().operation_timeout(PATIENCE).connect(target).await?;
     client.ensure_path(PATH).await?;
     let (stop, stopped) = watch::channel(false);
     let writer = tokio::spawn(async move {

@@ -130,6 +130,6 @@ async fn wait_for_writes(progress: &Progress, more: u64, tasks: &mut JoinSet<Res
 }
 
 async fn connect(target: &str) -> Result<Client> {
-    let builder = Client::builder().operation_timeout(STALL);
+    let builder = Client::builder().never_reopen().operation_timeout(STALL);
     builder.connect(target).await.with_context(|| format!("cannot connect to {target}"))
 }

@@ -62,14 +62,15 @@ pub struct Settled {
 /// Errors: a cluster does not start, or a group does not settle.
 pub async fn run(quorate: &Path, dir: &Path, members: u32, partitions: u32) -> Result<Settled> {
     let cluster = start(quorate, dir).await?;
-    let client = Client::builder().operation_timeout(PATIENCE).connect(&cluster.target()).await?;
+    let client = Client::builder().never_reopen().operation_timeout(PATIENCE).connect(&cluster.target()).await?;
     let group = client.assignment(GROUP);
     let settings = ResourceSettings { partitions: Some(partitions), replicas: Some(3), ..Default::default() };
     group.create(RESOURCE, &settings).await?;
     let mut table = group.table().await?;
     for node in 0..NODES {
         // The long timeout is needed because each node compiles the recipe first.
-        let client = Client::builder().operation_timeout(PATIENCE).connect(&cluster.endpoint(node)).await?;
+        let client =
+            Client::builder().never_reopen().operation_timeout(PATIENCE).connect(&cluster.endpoint(node)).await?;
         client.query("assignment", "groups", "{}").local().await?;
     }
     let mut processes = Vec::new();

@@ -116,7 +116,7 @@ pub async fn run_delay(quorate: &Path, dir: &Path, delay: Duration, writes: u32)
     usable()?;
     let faults = [Some(Fault::Delay(delay)), Some(Fault::Delay(delay)), None];
     let cluster = Cluster::start_with(quorate, dir, NODES, &faults, PATIENCE, &WITHOUT_RECIPES).await?;
-    let builder = Client::builder().operation_timeout(PATIENCE).timeout(Duration::from_secs(60));
+    let builder = Client::builder().never_reopen().operation_timeout(PATIENCE).timeout(Duration::from_secs(60));
     let client = builder.connect(&cluster.target()).await.context("cannot connect")?;
     client.create(VALUE, "").await?;
     let mut quickest = Duration::MAX;
@@ -144,7 +144,7 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
     ensure!(nth >= 20, "--fsync-error {nth}: 20 at least, since a node syncs some times before it takes a write");
     let fault = Fault::Error(nth);
     let mut cluster = Cluster::start_with(quorate, dir, 1, &[Some(fault)], PATIENCE, &WITHOUT_RECIPES).await?;
-    let builder = Client::builder().operation_timeout(Duration::from_secs(5));
+    let builder = Client::builder().never_reopen().operation_timeout(Duration::from_secs(5));
     let client = builder.connect(&cluster.target()).await.context("cannot connect")?;
     client.create(VALUE, "").await?;
     let (mut acked, mut sent, mut quickest) = (0, 0, Duration::MAX);
@@ -182,8 +182,12 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
     );
     cluster.clear_faults();
     cluster.restart_killed()?;
-    let client =
-        Client::builder().operation_timeout(PATIENCE).connect(&cluster.target()).await.context("cannot connect")?;
+    let client = Client::builder()
+        .never_reopen()
+        .operation_timeout(PATIENCE)
+        .connect(&cluster.target())
+        .await
+        .context("cannot connect")?;
     let found = client.get(VALUE).await?;
     let found: u32 = std::str::from_utf8(found.bytes())?.parse().unwrap_or(0);
     ensure!(

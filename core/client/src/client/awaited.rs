@@ -15,7 +15,7 @@ use crate::{
     client::{Client, Consistency},
     session::{Done, Request},
     transport::{
-        Command,
+        Command, Scope,
         mailbox::{CallerKey, TaskKey},
     },
     types::error::{Error, Result},
@@ -86,7 +86,8 @@ impl Awaited {
             return Err(self.too_large(&request, what));
         }
         let Options { timeout, handle, session } = options;
-        self.submit(waker, |key| Command::Submit { request, key, timeout_ms: whole_ms(timeout), handle, session })
+        let scope = session.map_or(self.client.scope, Scope::Only);
+        self.submit(waker, |key| Command::Submit { request, key, timeout_ms: whole_ms(timeout), handle, scope })
     }
 
     #[inline(always)]

@@ -10,8 +10,11 @@ use tokio::time::sleep;
 use super::{Confirmed, Shared, Source, cache::Cache};
 use crate::{
     session::State,
-    transport::queue::WatchItem,
-    types::{error::Result, sync::lock},
+    transport::{Command, queue::WatchItem},
+    types::{
+        error::{Error, Result},
+        sync::lock,
+    },
 };
 
 /// The first and the longest wait after the cluster has refused the flags. Permissions may be granted later.
@@ -59,27 +62,34 @@ impl Follower {
     /// Waits for a connection. `false`: there will be none.
     async fn connected(&mut self) -> bool {
         let client = self.shared.client.clone();
-        let mut states = client.states();
+        let mut states = client.reader_states();
         while let Some(state) = states.next().await {
-            if state == State::Connected {
-                return true;
-            }
-            if matches!(state, State::Lost | State::Closed) {
-                if let Some(why) = &lock(&client.inner.shared.trouble).1 {
+            match (state, client.end_reason()) {
+                (State::Connected, _) => return true,
+                (State::Closed, Some(why)) => {
                     self.shared.set_problem(format!("the flags are not updated: {why}"));
-                }
-                if state == State::Closed {
                     return false;
                 }
-                // What else a session held is gone, too, so its program decides whether to open a new one.
-                if client.inner.sessionless {
-                    self.back_off().await;
-                    // Credentials may be valid again. If not, the next state reports it.
-                    let _ = client.reopen().await;
-                }
+                (State::Lost, Some(why)) => self.connect_again(&why).await,
+                _ => {}
             }
         }
         false
+    }
+
+    /// Asks for a connection after the client has given up its own. The next state reports the result.
+    async fn connect_again(&mut self, why: &Error) {
+        if why.code() == Code::AuthFailed {
+            self.shared.set_problem(format!("the flags are not updated: {why}"));
+            // The credentials may be valid again later.
+            self.back_off().await;
+        }
+
+        // Flags need no session. Whether a new one is opened is up to the program.
+        let client = &self.shared.client;
+        let command = if client.inner.sessionless { Command::Reopen } else { Command::ConnectForReaders };
+        // An error means that the client's task has ended.
+        let _ = client.send(command);
     }
 
     /// Waits longer each time, and not as long as other devices do.
@@ -97,7 +107,7 @@ impl Follower {
     async fn watch(&mut self) -> Result<()> {
         let client = self.shared.client.clone();
         let mut changes = client.watch(&self.shared.path).with_values().await?;
-        let mut states = client.states();
+        let mut states = client.reader_states();
         self.read().await?;
         self.wait = RETRY_MIN;
         loop {

@@ -247,7 +247,8 @@ impl Election {
         &self,
     ) -> impl Stream<Item = Result<ElectionState<D>>> + Send + Unpin + 'static + use<D> {
         let watching = self.instance.client.watch(&self.instance.path(&format!("events/{}", self.key)));
-        let (this, instance) = (self.clone(), self.instance.clone());
+        let this = Self { instance: self.instance.for_watch(), ..self.clone() };
+        let instance = self.instance.clone();
         let read_state = move || {
             let this = this.clone();
             async move {

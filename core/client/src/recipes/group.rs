@@ -167,7 +167,8 @@ impl Group {
         &self,
     ) -> impl Stream<Item = Result<Change<D>>> + Send + Unpin + 'static + use<D> {
         let watching = self.instance.client.watch(&self.instance.path(&format!("events/{}", self.group)));
-        let (this, instance) = (self.clone(), self.instance.clone());
+        let this = Self { instance: self.instance.for_watch(), ..self.clone() };
+        let instance = self.instance.clone();
         let read_state = move || {
             let this = this.clone();
             async move { this.list().await.map(|(members, zxid)| (Change::Members(members), zxid)) }.boxed()

@@ -39,6 +39,7 @@ use crate::{
         recipe::{Called, Canceller, Notices, RecipeCall},
     },
     session::State,
+    transport::Scope,
     types::{
         error::{Error, Result},
         sync::lock,
@@ -327,7 +328,7 @@ impl Drop for Hold {
     fn drop(&mut self) {
         let progress = self.progress.take();
         let Some(inner) = self.client.upgrade() else { return };
-        let client = Client { inner, trace: None };
+        let client = Client { inner, trace: None, scope: Scope::Current };
         let mut claims = lock(&client.inner.claims);
         let claim = claims.entry(self.id.clone()).or_default();
         match self.again {

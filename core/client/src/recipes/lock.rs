@@ -181,7 +181,7 @@ impl Lock {
         let key = self.keys.first().cloned().unwrap_or_default();
         let folder = self.instance.path(&format!("k/{key}"));
         let watching = self.instance.client.watch(&folder).recursive();
-        let this = self.clone();
+        let this = Self { instance: self.instance.for_watch(), ..self.clone() };
         let read_state = move || {
             let this = this.clone();
             async move { this.instance.list("holders", this.key()?).await }.boxed()

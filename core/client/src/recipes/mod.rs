@@ -36,7 +36,7 @@ use std::{collections::BTreeMap, fmt, sync::atomic::Ordering, time::Duration};
 
 use bytes::Bytes;
 use futures::{Stream, future::BoxFuture, stream};
-use quorate_model::{Code, EventKind, SessionId, Zxid};
+use quorate_model::{Code, EventKind, Retry, SessionId, Zxid};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::value::{RawValue, to_raw_value};
 pub use serde_json::{Value, json};
@@ -48,7 +48,7 @@ use crate::{
         watches::{Watch, Watching},
     },
     session::State,
-    transport::queue::WatchItem,
+    transport::{SessionStatus, queue::WatchItem},
     types::error::{Error, Result},
 };
 
@@ -80,6 +80,9 @@ pub const META_MAX_BYTES: usize = 4096;
 /// are requested.
 const PAGE: u32 = 1_000;
 
+/// The pause before an observer repeats a read that has failed in an outage.
+const READ_AGAIN_AFTER: Duration = Duration::from_millis(500);
+
 /// One instance of a recipe, with helpers for its calls.
 #[derive(Clone, Debug)]
 pub(crate) struct Instance {
@@ -90,6 +93,11 @@ pub(crate) struct Instance {
 impl Instance {
     pub(crate) fn new(client: &Client, name: &str) -> Self {
         Self { client: client.clone(), name: name.into() }
+    }
+
+    /// Returns the same instance for the reads of an observer, which need no session.
+    pub(crate) fn for_watch(&self) -> Self {
+        Self::new(&self.client.for_watch(), &self.name)
     }
 
     pub(crate) fn call(&self, method: &str, args: Args) -> RecipeCall {
@@ -171,19 +179,23 @@ impl Instance {
     pub(crate) async fn session(&self) -> Result<SessionId> {
         let inner = &self.client.inner;
         if self.client.session_id().is_none() {
+            // The state alone doesn't say it: `Lost` may be followed by a new session at once.
+            let is_settled = |now: &SessionStatus| {
+                let is_ready = inner.sessionless || self.client.session_id().is_some();
+                now.state == State::Connected && is_ready || self.client.end_reason().is_some()
+            };
             let mut status = inner.shared.status.subscribe();
-            let there = status.wait_for(|now| !matches!(now.state, State::Connecting | State::Suspended));
             // If it is too late or closed, there is no id below.
-            drop(tokio::time::timeout(inner.operation_timeout, there).await);
+            drop(tokio::time::timeout(inner.operation_timeout, status.wait_for(is_settled)).await);
         }
-        self.client.session_id().ok_or_else(|| match self.client.state() {
-            State::Connecting | State::Suspended => {
-                Error::not_done(Code::ConnectionLoss, self.name.as_str(), self.client.last_trouble())
+
+        let name = self.name.as_str();
+        self.client.session_id().ok_or_else(|| match self.client.end_reason() {
+            Some(end_reason) => Error::never(Code::SessionExpired, name, end_reason.detail()),
+            None if inner.sessionless && self.client.state() == State::Connected => {
+                Error::argument(name, "a client without a session holds nothing; connect with one")
             }
-            State::Connected => {
-                Error::argument(self.name.as_str(), "a client without a session holds nothing; connect with one")
-            }
-            State::Lost | State::Closed => Error::never(Code::SessionExpired, self.name.as_str(), ""),
+            None => Error::not_done(Code::ConnectionLoss, name, self.client.last_trouble()),
         })
     }
 }
@@ -307,8 +319,9 @@ type ReadState<T> = Box<dyn Fn() -> BoxFuture<'static, Result<(T, Zxid)>> + Send
 type EventHandler<T> = Box<dyn Fn(EventKind, &str, Option<Bytes>) -> Result<EventAction<T>> + Send + Sync>;
 
 /// Returns a stream that begins with the current state and continues with each change. If changes may have been missed,
-/// it returns the current state again. It ends after an error. If `read_state` takes several reads, it returns the
-/// zxid of the first one. A change in between may then be in the state and be reported too, but none is missed.
+/// it returns the current state again. It ends after an error, but once it has begun, an outage is no error. If
+/// `read_state` takes several reads, it returns the zxid of the first one. A change in between may then be in the state
+/// and be reported too, but none is missed.
 pub(crate) fn observe<T: Send + 'static>(
     watching: Watching,
     read_state: ReadState<T>,
@@ -349,7 +362,7 @@ pub(crate) fn observe<T: Send + 'static>(
                     EventAction::Skip => {}
                     EventAction::Report(change) => return Ok(Some((change, At::On(watch, seen)))),
                     EventAction::ReadState => {
-                        let (now, zxid) = read_state().await?;
+                        let (now, zxid) = read_despite_outage(&read_state).await?;
                         return Ok(Some((now, At::On(watch, zxid))));
                     }
                 }
@@ -361,6 +374,16 @@ pub(crate) fn observe<T: Send + 'static>(
             Err(error) => Some((Err(error), (At::Over, read_state, on_event))),
         }
     }))
+}
+
+/// Reads the state for an observer, as often as the cluster is unavailable.
+async fn read_despite_outage<T>(read_state: &ReadState<T>) -> Result<(T, Zxid)> {
+    loop {
+        match read_state().await {
+            Err(error) if error.retry() == Retry::Safe => tokio::time::sleep(READ_AGAIN_AFTER).await,
+            read => return read,
+        }
+    }
 }
 
 /// Returns `None` if the call would have had to wait.

@@ -199,7 +199,7 @@ impl Semaphore {
     ) -> impl Stream<Item = Result<Vec<Holder<D>>>> + Send + Unpin + 'static + use<D> {
         let folder = self.instance.path(&format!("k/{}", self.key));
         let watching = self.instance.client.watch(&folder).recursive();
-        let this = self.clone();
+        let this = Self { instance: self.instance.for_watch(), ..self.clone() };
         let read_state = move || {
             let this = this.clone();
             async move { this.instance.list("holders", Args::key(&this.key)?).await }.boxed()

@@ -138,6 +138,14 @@ impl<C: Call> Session<C> {
         }
     }
 
+    /// Submits a read that belongs to a watch. Unlike other calls it is answered while the client stays lost.
+    pub(crate) fn submit_for_watch(&mut self, request: Request, call: C, deadline: u64) {
+        if self.end_reason.is_none() || request.is_write() || self.admit_reader().is_some() {
+            return self.submit_call(request, call, deadline, 0);
+        }
+        self.calls.add(pending(request, Some(call), deadline));
+    }
+
     pub(super) fn finish(&mut self, call: Option<C>, result: Result<Done, Error>) {
         if let Some(call) = call {
             self.outputs.push_back(Output::Done { call, result });
@@ -285,6 +293,8 @@ impl<C: Call> Session<C> {
             Err(malformed) => Err(Error::unknown(malformed.code(), pending.request.about(), malformed.to_string())),
         };
         let Some(pending) = self.take_answered(slot, zxid) else { return };
+        let may_be_applied = !result.as_ref().is_err_and(|error| error.retry() != Retry::Unknown);
+        self.has_ephemerals |= may_be_applied && pending.request.creates_ephemeral();
         if let Some(seq) = pending.request.withdraws() {
             return self.handle_cancel_reply(seq, &result);
         }

@@ -90,6 +90,11 @@ impl<C: Call> Session<C> {
         }
     }
 
+    /// Whether connections are made without a session.
+    fn is_sessionless(&self) -> bool {
+        self.config.sessionless || self.reads_while_lost
+    }
+
     pub(super) fn generate_secrets(&mut self) {
         (self.entropy)(&mut self.identity.nonce);
         (self.entropy)(&mut self.identity.secret);
@@ -99,7 +104,7 @@ impl<C: Call> Session<C> {
     pub(super) fn hello(&mut self, now: u64) -> v1::Hello {
         let secret = |secret: &[u8]| Bytes::copy_from_slice(secret);
         let kind = match self.identity.live {
-            _ if self.config.sessionless => v1::hello::Kind::Sessionless(true),
+            _ if self.is_sessionless() => v1::hello::Kind::Sessionless(true),
             Some(live) => {
                 v1::hello::Kind::Attach(v1::AttachSession { session: live.id.0, secret: secret(&self.identity.secret) })
             }
@@ -139,7 +144,7 @@ impl<C: Call> Session<C> {
             return self.end(State::Closed, error);
         }
         self.identity.cluster = Bytes::new();
-        if self.config.sessionless {
+        if self.is_sessionless() {
             let wait = self.hosts_failed(&error.to_string());
             self.drop_connection(now, wait);
         } else {
@@ -200,7 +205,7 @@ impl<C: Call> Session<C> {
         }
         // A copy: the slice would keep the whole receive buffer alive.
         self.identity.cluster = Bytes::copy_from_slice(&welcome.cluster);
-        if !self.config.sessionless {
+        if !self.is_sessionless() {
             match self.identity.live {
                 None => {
                     self.identity.live = Some(LiveSession {
@@ -246,7 +251,9 @@ impl<C: Call> Session<C> {
         again.sort_unstable();
         self.calls.resend = again.into();
         self.watches.orders = self.watches.all.keys().copied().collect();
-        self.set_state(State::Connected);
+        if !self.reads_while_lost {
+            self.set_state(State::Connected);
+        }
     }
 
     pub(super) fn pong(&mut self, number: u64) {
@@ -280,10 +287,7 @@ impl<C: Call> Session<C> {
                     self.drop_connection(now, wait);
                 }
             }
-            Some(code @ Code::AuthFailed) => {
-                self.config.reopen = false;
-                self.handle_loss(now, Error::never(code, host, goodbye.message));
-            }
+            Some(code @ Code::AuthFailed) => self.handle_loss(now, Error::never(code, host, goodbye.message)),
             Some(Code::WrongCluster) => self.handle_wrong_cluster(now, goodbye.message),
             Some(
                 code @ (Code::NotInitialized

@@ -85,6 +85,23 @@ impl Request {
         matches!(self.other_write(), Some(v1::write::Write::CloseSession(_)))
     }
 
+    /// Whether it creates an ephemeral znode; for a transaction, in either of its branches.
+    pub(super) fn creates_ephemeral(&self) -> bool {
+        use v1::{step::Step as S, write::Write as W};
+        let is_ephemeral = |create: &v1::Create| create.mode() == v1::CreateMode::Ephemeral;
+        let step_creates = |step: &v1::Step| match &step.step {
+            Some(S::Create(create) | S::CreateIfAbsent(create)) => is_ephemeral(create),
+            _ => false,
+        };
+
+        match self.other_write() {
+            Some(W::Create(create)) => is_ephemeral(create),
+            Some(W::Multi(multi)) => multi.steps.iter().any(step_creates),
+            Some(W::Txn(txn)) => txn.then.iter().chain(&txn.or_else).any(step_creates),
+            _ => false,
+        }
+    }
+
     /// Returns the number of the call that this write cancels.
     pub(super) fn withdraws(&self) -> Option<u64> {
         match self.other_write()? {

@@ -12,6 +12,7 @@ use quorate_proto::convert::{Body, Completed, Op, Refused, Replied, WatchMessage
 
 use super::{calls::WITHDRAW_GRACE_MS, *};
 
+mod loss;
 mod model;
 mod parked;
 
@@ -33,7 +34,13 @@ pub(super) fn ticket(id: u64) -> Ticket {
 }
 
 pub(super) fn config() -> Config {
-    Config { timeout_ms: 9_000, sessionless: false, reopen: false, credentials: Vec::new(), cluster: Bytes::new() }
+    Config {
+        timeout_ms: 9_000,
+        sessionless: false,
+        reopen: Reopen::Never,
+        credentials: Vec::new(),
+        cluster: Bytes::new(),
+    }
 }
 
 pub(super) fn machine(config: Config, now: u64) -> Session<Ticket> {
@@ -612,7 +619,7 @@ fn close_without_a_connection_gives_up_at_its_deadline() {
 
 #[test]
 fn a_session_that_ends_while_it_is_closed_is_not_followed_by_another() {
-    let mut session = machine(Config { reopen: true, ..config() }, 0);
+    let mut session = machine(Config { reopen: Reopen::Always, ..config() }, 0);
     attach(&mut session, 0, 0);
     outputs(&mut session);
     session.close(ticket(1), u64::MAX);
@@ -626,7 +633,7 @@ fn a_session_that_ends_while_it_is_closed_is_not_followed_by_another() {
 
 #[test]
 fn reopen_begins_a_new_session() {
-    let mut session = machine(Config { reopen: true, ..config() }, 0);
+    let mut session = machine(Config { reopen: Reopen::Always, ..config() }, 0);
     attach(&mut session, 0, 0);
     session.submit(write("x"), ticket(1), u64::MAX);
     session.frame(0).expect("frame");

@@ -19,10 +19,19 @@ pub enum State {
     /// pause.
     Suspended,
     /// The session has ended: the cluster says so, or its deadline has passed. Its ephemeral znodes are deleted. It
-    /// can't be restored.
+    /// can't be restored. If the client opens a new session, [`State::Connecting`] follows at once.
     Lost,
     /// Closed by its user, or refused for a reason that no retry changes. Final.
     Closed,
+}
+
+/// When a new session is opened without a request, after the old one is lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reopen {
+    Always,
+    /// A program that has created ephemeral znodes may learn only from its failing calls that they are gone.
+    UnlessEphemerals,
+    Never,
 }
 
 /// The options of a session.
@@ -31,8 +40,7 @@ pub(crate) struct Config {
     pub(crate) timeout_ms: u32,
     /// Reads and watches only; no session is opened.
     pub(crate) sessionless: bool,
-    /// Whether a new session is opened by itself after the old one is lost.
-    pub(crate) reopen: bool,
+    pub(crate) reopen: Reopen,
     /// Scheme and secret.
     pub(crate) credentials: Vec<(String, Bytes)>,
     /// The id of the only cluster that is accepted, 16 bytes; empty to accept the one that answers first.

@@ -45,8 +45,8 @@ pub(super) struct Watching {
 impl<C: Call> Session<C> {
     /// Begins a watch; the number `watch` must be new.
     pub(crate) fn watch(&mut self, watch: u64, request: WatchRequest) {
-        if let Some(end_reason) = &self.end_reason {
-            let update = WatchUpdate::Failed(end_reason.clone());
+        if let Some(end_reason) = self.admit_reader() {
+            let update = WatchUpdate::Failed(end_reason);
             self.outputs.push_back(Output::WatchUpdate { watch, update });
             return;
         }

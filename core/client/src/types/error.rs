@@ -83,6 +83,15 @@ impl Error {
         &self.0.detail
     }
 
+    /// Adds a clause to the details.
+    pub(crate) fn with_remark(mut self, remark: &str) -> Self {
+        if !self.0.detail.is_empty() {
+            self.0.detail += "; ";
+        }
+        self.0.detail += remark;
+        self
+    }
+
     /// Replaces the path or host that the error is about, for example by the path without the namespace.
     pub(crate) fn map_about(mut self, map: impl FnOnce(&str) -> Option<String>) -> Self {
         if let Some(about) = map(&self.0.about) {
@@ -100,7 +109,7 @@ fn next_step(code: Code, retry: Retry) -> &'static str {
         (Code::BadVersion, _) => "read it again, then decide",
         (Code::NotEmpty, _) => "delete the children first, or the whole tree",
         (Code::NoAuth, _) => "connect with credentials that the ACL names",
-        (Code::SessionExpired | Code::UnknownSession, _) => "open a new session; its ephemeral znodes were deleted",
+        (Code::SessionExpired | Code::UnknownSession, _) => "what it held is gone; continue in a new session",
         (Code::AuthFailed, _) => "check the credentials",
         (Code::ClientClosed, _) => "connect again",
         (Code::ConnectionLoss, Retry::Safe) => "check that the hosts are up, then ask again",

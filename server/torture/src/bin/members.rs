@@ -22,7 +22,7 @@ async fn main() -> Result<()> {
     let (first, count): (u32, u32) = (first.parse()?, count.parse()?);
     let mut clients = Vec::new();
     for _ in 0..count {
-        clients.push(Client::connect(target).await?);
+        clients.push(Client::builder().never_reopen().connect(target).await?);
     }
     println!("ready");
     std::io::stdout().flush()?;

@@ -210,6 +210,7 @@ struct GroupEvent {
 
 impl Table {
     pub(super) async fn follow(assignment: Assignment) -> Result<Self> {
+        let assignment = Assignment { instance: assignment.instance.for_watch(), ..assignment };
         // The watch is armed before the table is read, so that no change is missed in between.
         let watch = events(&assignment).await?;
         let first = read(&assignment).await?;

@@ -131,7 +131,7 @@ impl World {
         let hosts = Hosts::new(vec!["a:1".into(), "b:1".into(), "c:1".into()], seed);
         let mut draws = Jitter::new(seed ^ 1);
         let entropy = Box::new(move |bytes: &mut [u8]| bytes.fill_with(|| draws.below(256) as u8));
-        let config = Config { timeout_ms: TIMEOUT as u32, reopen: true, ..super::config() };
+        let config = Config { timeout_ms: TIMEOUT as u32, reopen: Reopen::Always, ..super::config() };
         let mut client = Session::new(config, hosts, entropy, 0);
         let request = WatchRequest {
             path: "/".into(),
