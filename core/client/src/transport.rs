@@ -107,15 +107,21 @@ pub trait Clock: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BootClock;
 
-#[cfg(target_os = "linux")]
+#[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
 impl Clock for BootClock {
     fn now_ms(&self) -> u64 {
-        let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+        // On all of these systems `Instant` stands still during sleep. Apple's `CLOCK_MONOTONIC` doesn't, unlike Linux's.
+        #[cfg(target_vendor = "apple")]
+        let clock = rustix::time::ClockId::Monotonic;
+        #[cfg(not(target_vendor = "apple"))]
+        let clock = rustix::time::ClockId::Boottime;
+
+        let now = rustix::time::clock_gettime(clock);
         now.tv_sec as u64 * 1000 + now.tv_nsec as u64 / 1_000_000
     }
 }
 
-#[cfg(not(target_os = "linux"))]
+#[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
 impl Clock for BootClock {
     fn now_ms(&self) -> u64 {
         static ZERO: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
