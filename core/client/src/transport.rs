@@ -42,7 +42,7 @@ use tokio_util::codec::Framed;
 
 use crate::{
     session::{Action, Call, Config, Done, Entropy, Output, Request, Session, State, WatchRequest},
-    transport::{mailbox::TaskKey, queue::Queue},
+    transport::{mailbox::TaskKey, queue::Queue, socket::Socket},
     types::{
         error::Error,
         hosts::{Hosts, UNIX},
@@ -55,6 +55,7 @@ use crate::{
 mod grpc;
 pub(crate) mod mailbox;
 pub(crate) mod queue;
+mod socket;
 #[cfg(feature = "admin")]
 pub use grpc::{Node, dial, dial_within};
 
@@ -79,11 +80,11 @@ impl Connect for Tcp {
         Box::pin(async move {
             #[cfg(unix)]
             if let Some(path) = host.strip_prefix(UNIX) {
-                return Ok(Box::new(tokio::net::UnixStream::connect(path).await?) as Box<dyn Io>);
+                return Ok(Box::new(Socket(tokio::net::UnixStream::connect(path).await?)) as Box<dyn Io>);
             }
             let stream = Resolver::system().connect(host).await?;
             stream.set_nodelay(true)?;
-            Ok(Box::new(stream) as Box<dyn Io>)
+            Ok(Box::new(Socket(stream)) as Box<dyn Io>)
         })
     }
 

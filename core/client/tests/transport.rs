@@ -3,6 +3,7 @@
 mod fake;
 
 use std::{
+    io::{ErrorKind, IoSlice},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -16,8 +17,9 @@ use quorate_client::{
     Client, QUEUE_MAX_ITEMS, QuotaLimits, State, WatchItem,
     model::{Code, Compare, EventKind, Retry, Zxid},
     step,
-    transport::Clock,
+    transport::{Clock, Connect, Tcp},
 };
+use tokio::io::AsyncWriteExt;
 
 async fn start() -> (Fake, Client) {
     let fake = Fake::default();
@@ -369,4 +371,24 @@ async fn multis_come_back_in_order() {
     // The fake server has no transactions. This only shows that the code compiles; the tests of the cluster show the
     // rest.
     let _never_sent = client.txn().when(Compare::Exists("/a".into())).then(step::delete("/a")).commit();
+}
+
+/// TLS and HTTP/2 write in this way.
+#[cfg(unix)]
+#[tokio::test]
+async fn a_vectored_write_to_a_closed_connection_raises_no_sigpipe() {
+    use tokio::signal::unix::{SignalKind, signal};
+
+    let mut sigpipe = signal(SignalKind::pipe()).expect("a handler");
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = listener.local_addr().expect("bound").to_string();
+    let mut socket = Tcp.connect(&address).await.expect("connected");
+    drop(listener.accept().await.expect("accepted"));
+
+    let parts = [IoSlice::new(b"one"), IoSlice::new(b"two")];
+    let is_broken = |written: std::io::Result<usize>| written.is_err_and(|error| error.kind() == ErrorKind::BrokenPipe);
+    while !is_broken(soon(socket.write_vectored(&parts)).await) {}
+
+    // The handler has run before the write returned; the wait only lets the runtime pass that on.
+    assert!(tokio::time::timeout(Duration::from_millis(100), sigpipe.recv()).await.is_err());
 }
