@@ -43,7 +43,7 @@ mod watches;
 
 pub use calls::IN_FLIGHT_MAX;
 use calls::{Calls, FRAME_MAX_REQUESTS, closed, pending};
-use connection::{Connection, DIAL_MAX_MS, Identity, Link};
+use connection::{Connection, Identity, Link};
 use parked::ParkedCalls;
 pub(crate) use request::Request;
 pub use types::State;
@@ -334,8 +334,7 @@ impl<C: Call> Session<C> {
         }
         match &self.connection.link {
             Link::Waiting { until } if now >= *until => {
-                let dial = DIAL_MAX_MS.min((self.timeout_ms() / 3).max(1));
-                self.connection.link = Link::Dialing { until: now.saturating_add(dial) };
+                self.connection.link = Link::Dialing { until: now.saturating_add(self.dial_limit_ms()) };
                 self.actions.push_back(Action::Connect(self.connection.hosts.current().to_owned()));
             }
             Link::Dialing { until } | Link::Greeting { until, .. } if now >= *until => {

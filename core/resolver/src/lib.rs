@@ -21,7 +21,8 @@ use parking_lot::Mutex;
 use tokio::{
     net::TcpStream,
     sync::watch,
-    time::{Instant, timeout},
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
 };
 
 /// A name that was looked up less than this ago is not looked up again.
@@ -32,6 +33,9 @@ const ANSWER_WAIT: Duration = Duration::from_millis(200);
 
 /// A lookup that takes longer has failed. The system asks a second name server after 5 s.
 const LOOKUP_MAX: Duration = Duration::from_secs(12);
+
+/// How long an address may be silent before the next one is tried, too.
+const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 
 /// Maximum number of remembered names; above it, the one that was answered longest ago is dropped.
 const NAMES_MAX: usize = 1_000;
@@ -102,12 +106,35 @@ impl Resolver {
         }
     }
 
-    /// Connects to the first address of `host:port` that answers.
+    /// Connects to the first address of `host:port` that answers. If one is silent for 250 ms, the next one is tried
+    /// beside it (RFC 8305).
     ///
-    /// Errors: those of [`Resolver::resolve`], and that of the last address.
+    /// Errors: those of [`Resolver::resolve`], and that of the attempt that failed last.
     pub async fn connect(&self, host: &str) -> io::Result<TcpStream> {
         let addresses = self.resolve(host).await?;
-        TcpStream::connect(&addresses[..]).await
+        if let [only] = addresses[..] {
+            return TcpStream::connect(only).await;
+        }
+
+        let mut untried = alternating_families(addresses).into_iter();
+        // Dropping the set cancels the attempts that are still under way.
+        let mut attempts = JoinSet::new();
+        let mut last_error = io::Error::new(io::ErrorKind::NotFound, format!("{host} has no address"));
+        loop {
+            if let Some(address) = untried.next() {
+                attempts.spawn(TcpStream::connect(address));
+            }
+
+            tokio::select! {
+                ended = attempts.join_next() => match ended {
+                    Some(Ok(Ok(stream))) => return Ok(stream),
+                    Some(Ok(Err(error))) => last_error = error,
+                    Some(Err(error)) => last_error = error.into(),
+                    None => return Err(last_error),
+                },
+                () = sleep(NEXT_ADDRESS_AFTER), if untried.len() > 0 => {}
+            }
+        }
     }
 
     fn known(&self, host: &str) -> Option<Vec<SocketAddr>> {
@@ -175,6 +202,20 @@ impl Resolver {
             }
         }
     }
+}
+
+/// Orders addresses so that IPv6 and IPv4 take turns, because a network often drops all of one family.
+fn alternating_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+    let mut counts = [0, 0];
+    let mut ranked = Vec::with_capacity(addresses.len());
+    for address in addresses {
+        let count = &mut counts[usize::from(address.is_ipv6())];
+        ranked.push((*count, address));
+        *count += 1;
+    }
+
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, address)| address).collect()
 }
 
 #[cfg(test)]
@@ -247,6 +288,33 @@ mod tests {
         };
         let new_address = timeout(Duration::from_secs(30), new_address).await.expect("the new address is taken over");
         assert_eq!(new_address, ["10.0.0.2:1".parse().expect("an address")]);
+    }
+
+    #[tokio::test]
+    async fn a_silent_address_does_not_hide_the_next_one() {
+        // A listener whose backlog is full drops further attempts without an answer.
+        let silent = tokio::net::TcpSocket::new_v4().expect("a socket");
+        silent.bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("a free port");
+        let silent = silent.listen(1).expect("listens");
+        let silent_address = silent.local_addr().expect("bound");
+        let mut backlog = Vec::new();
+        while let Ok(stream) = timeout(Duration::from_millis(500), TcpStream::connect(silent_address)).await {
+            backlog.push(stream.expect("connected"));
+        }
+
+        let working = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let working_address = working.local_addr().expect("bound");
+        let resolver = Resolver::new(move |_| Ok(vec![silent_address, working_address]));
+
+        let stream = timeout(Duration::from_secs(20), resolver.connect("db:1")).await.expect("in time");
+        assert_eq!(stream.expect("connected").peer_addr().expect("has a peer"), working_address);
+    }
+
+    #[test]
+    fn families_of_addresses_take_turns() {
+        let parsed = |texts: [&str; 4]| texts.map(|text| text.parse().expect("an address")).to_vec();
+        let ordered = alternating_families(parsed(["[::1]:1", "[::1]:2", "[::1]:3", "127.0.0.1:4"]));
+        assert_eq!(ordered, parsed(["[::1]:1", "127.0.0.1:4", "[::1]:2", "[::1]:3"]));
     }
 
     #[tokio::test]

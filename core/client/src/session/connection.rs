@@ -14,8 +14,8 @@ use super::{
 };
 use crate::types::{error::Error, hosts::Hosts};
 
-/// Longest wait for a connection to be made, in ms; less where a third of the session's timeout is less.
-pub(super) const DIAL_MAX_MS: u64 = 2_000;
+/// How long the first attempt at each host may take, with the TLS handshake, in ms.
+const DIAL_FIRST_MS: u64 = 2_000;
 
 /// Shortest wait for the answer to a Hello that opens a session, in ms: the cluster may be electing a leader.
 const OPEN_MIN_MS: u64 = 2_000;
@@ -88,6 +88,13 @@ impl<C: Call> Session<C> {
             let wait = self.hosts_failed(why);
             self.drop_connection(now, wait);
         }
+    }
+
+    /// How long the next attempt to connect may take, in ms. It doubles with each round in which all hosts have failed,
+    /// for slow links. It is at most a third of the timeout, so that another host can be tried before the session ends.
+    pub(super) fn dial_limit_ms(&self) -> u64 {
+        let grown = DIAL_FIRST_MS << self.connection.hosts.failed_rounds().min(16);
+        grown.min(self.timeout_ms() / 3).max(1)
     }
 
     /// Whether connections are made without a session.

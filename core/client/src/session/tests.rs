@@ -692,3 +692,22 @@ fn a_reply_that_nobody_understands_ends_its_call_only() {
     assert_eq!(outputs(&mut session), ["1 MarshallingError Unknown", "2 MarshallingError Unknown"]);
     assert_eq!(session.state(), State::Connected);
 }
+
+#[test]
+fn the_time_for_connecting_grows_with_each_round_up_to_a_third_of_the_timeout() {
+    let mut session = machine(Config { timeout_ms: 30_000, ..config() }, 0);
+    let mut now = 0;
+    let mut limits = Vec::new();
+
+    while limits.len() < 13 {
+        let next = session.wake_at(now);
+        if matches!(actions(&mut session).last(), Some(Action::Connect(_))) {
+            limits.push(next - now);
+        }
+        now = next;
+        session.tick(now);
+    }
+
+    let first_of_each_round: Vec<u64> = limits.into_iter().step_by(3).collect();
+    assert_eq!(first_of_each_round, [2_000, 4_000, 8_000, 10_000, 10_000]);
+}

@@ -225,11 +225,16 @@ impl Hosts {
         self.failures = 0;
     }
 
+    /// How often all hosts have failed since a connection last worked.
+    pub(crate) fn failed_rounds(&self) -> usize {
+        self.failures / self.all.len()
+    }
+
     /// Moves on to the next host after the current one failed. Returns how long to wait before trying it, in ms.
     pub(crate) fn failed(&mut self) -> u64 {
         self.at = (self.at + 1) % self.all.len();
         self.failures += 1;
-        let rounds = self.failures / self.all.len();
+        let rounds = self.failed_rounds();
         if rounds == 0 { 0 } else { self.jitter.backoff(rounds.try_into().unwrap_or(u32::MAX)) }
     }
 
