@@ -151,3 +151,16 @@ def test_a_thread_sees_the_loss_at_the_end_of_the_block(observer, endpoints, key
                 lease.check()
         with client.lock(key) as lease:
             assert lease.held
+
+
+async def test_grants_are_revoked_without_a_reason(endpoints, key):
+    async with quorate.connect(endpoints) as client:
+        lock, election, group = client.lock(key), client.election(key), client.group(key)
+        leases = [await lock.acquire(), await election.acquire(), await group.member("a").acquire()]
+        losses = [asyncio.ensure_future(lease.lost()) for lease in leases]
+
+        await lock.force_release()
+        await election.depose()
+        await group.expel("a")
+
+        assert await asyncio.gather(*losses) == ["taken away: no reason was given"] * 3

@@ -213,7 +213,7 @@ impl Election {
         struct Deposed<D> {
             deposed: Leader<D>,
         }
-        let args = Args::key(&self.key)?.with_meta("reason", &Some(reason.into()))?;
+        let args = Args::key(&self.key)?.with_reason(reason.into())?;
         Ok(self.instance.call_as::<Deposed<D>>("depose", args.with("token", token.map(|token| token.0))).await?.deposed)
     }
 

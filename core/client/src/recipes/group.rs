@@ -151,7 +151,7 @@ impl Group {
     ///
     /// Errors: `NotFound`.
     pub async fn expel(&self, id: &str, reason: impl Into<Payload>) -> Result<()> {
-        let args = self.of(id)?.with_meta("reason", &Some(reason.into()))?;
+        let args = self.of(id)?.with_reason(reason.into())?;
         self.instance.call("expel", args).await.map(drop)
     }
 

@@ -162,8 +162,7 @@ impl Lock {
         struct Broken<D> {
             broken: Vec<Holder<D>>,
         }
-        let reason = Some(reason.into());
-        let args = self.key()?.with_meta("reason", &reason)?.with("token", token.map(|token| token.0));
+        let args = self.key()?.with_reason(reason.into())?.with("token", token.map(|token| token.0));
         Ok(self.instance.call_as::<Broken<D>>("break", args).await?.broken)
     }
 

@@ -239,6 +239,12 @@ impl Args {
         Ok(self.with_json(name, payload))
     }
 
+    /// Adds why a grant is revoked. The recipes require a reason, so a text stands in for null.
+    pub(crate) fn with_reason(self, reason: Payload) -> Result<Self> {
+        let reason = if reason.is_null() { "no reason was given".into() } else { reason };
+        self.with_meta("reason", &Some(reason))
+    }
+
     fn encode(&self) -> Bytes {
         serde_json::to_vec(self).expect("maps of text to JSON are always serializable").into()
     }
