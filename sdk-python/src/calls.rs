@@ -75,11 +75,11 @@ pub(crate) fn panicking_call(py: Python<'_>) -> PyResult<Call> {
 
 impl Call {
     fn take(&self, py: Python<'_>) -> PyResult<Box<dyn Operation>> {
-        let state = self.0.get().map_err(|failure| exception(py, failure))?;
-        match std::mem::replace(&mut *lock(state), State::Finished) {
+        let mut state = lock(self.0.get().map_err(|failure| exception(py, failure))?);
+        match std::mem::replace(&mut *state, State::Finished) {
             State::Started(operation) => Ok(operation),
             awaited => {
-                *lock(state) = awaited;
+                *state = awaited;
                 Err(PyRuntimeError::new_err("a call can be awaited only once"))
             }
         }

@@ -240,3 +240,25 @@ def test_a_missing_native_part_is_explained(tmp_path):
     assert done.returncode == 1
     assert "native part can't be loaded" in done.stderr
     assert "pip install" in done.stderr
+
+
+def test_connect_can_be_awaited_again_and_by_several_tasks(endpoints):
+    # In a process of its own, because the fault froze the interpreter.
+    code = """
+import asyncio, sys, quorate
+from quorate._load import native
+async def main():
+    connecting = quorate.connect(sys.argv[1])
+    first, second = await asyncio.gather(connecting, connecting)
+    assert first is second is await connecting
+
+    call = first._native.get("/", False)
+    call.wait()
+    try:
+        call.deliver_to(native.Mailbox())
+        sys.exit("a call was awaited twice")
+    except RuntimeError:
+        await first.close()
+asyncio.run(main())
+"""
+    assert run(code, endpoints) == (0, "")

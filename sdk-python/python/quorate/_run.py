@@ -164,16 +164,25 @@ C = TypeVar("C", bound=_Closable)
 
 
 class Connecting(Generic[C]):
-    """A connection that is being made. Await it, and close the client yourself; or enter it with ``async with``."""
+    """A connection that is being made. Await it, and close the client yourself; or enter it with ``async with``.
 
-    def __init__(self, make: Callable[[Any], C], call: Call[Any]) -> None:
+    Each await returns the same client. After one that has failed or was cancelled, the next one connects again.
+    """
+
+    def __init__(self, make: Callable[[Any], C], start: Callable[[], Call[Any]]) -> None:
         self._make = make
-        self._call = call
+        self._start = start
+        self._call: Call[Any] | None = start()
         self._client: C | None = None
+        self._turn = asyncio.Lock()
 
     async def _connect(self) -> C:
-        self._client = self._make(await result(self._call))
-        return self._client
+        async with self._turn:
+            if self._client is None:
+                call = self._call or self._start()
+                self._call = None
+                self._client = self._make(await result(call))
+            return self._client
 
     def __await__(self) -> Generator[Any, None, C]:
         return self._connect().__await__()
@@ -188,5 +197,5 @@ class Connecting(Generic[C]):
             await self._client.close()
 
 
-def connecting(make: Callable[[Any], C], call: Call[Any]) -> Connecting[C]:
-    return Connecting(make, call)
+def connecting(make: Callable[[Any], C], start: Callable[[], Call[Any]]) -> Connecting[C]:
+    return Connecting(make, start)

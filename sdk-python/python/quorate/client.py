@@ -465,7 +465,7 @@ def connect(
         cluster=cluster,
         background=not wait,
     )
-    return connecting(Client, _native.Client.connect(target, options))
+    return connecting(Client, lambda: _native.Client.connect(target, options))
 
 
 def admin(

@@ -79,5 +79,5 @@ def current() -> object:
 C = TypeVar("C")
 
 
-def connecting(make: Callable[[Any], C], call: Call[Any]) -> C:
-    return make(call.wait())
+def connecting(make: Callable[[Any], C], start: Callable[[], Call[Any]]) -> C:
+    return make(start().wait())
