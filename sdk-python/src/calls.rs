@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use pyo3::{exceptions::PyRuntimeError, prelude::*};
+use pyo3::{exceptions::PyRuntimeError, intern, prelude::*};
 use quorate_binding::{self as binding, Canceller, ProcessBound};
 
 use crate::{
@@ -37,11 +37,24 @@ impl<T: IntoPython> Operation for binding::Call<T> {
     }
 
     fn wait(self: Box<Self>, py: Python<'_>) -> PyResult<Py<PyAny>> {
-        match py.detach(|| binding::Call::wait(*self, || Python::attach(|py| py.check_signals())))? {
+        // Only the main thread handles signals. Any other must leave the interpreter alone, which may be shutting down.
+        let handles_signals = is_main_thread(py).unwrap_or(true);
+        let check_signals = || {
+            let checked = handles_signals.then(|| Python::try_attach(|py| py.check_signals()));
+            checked.flatten().unwrap_or(Ok(()))
+        };
+
+        match py.detach(|| binding::Call::wait(*self, check_signals))? {
             Ok(value) => value.into_python(py),
             Err(failure) => Err(exception(py, failure)),
         }
     }
+}
+
+fn is_main_thread(py: Python<'_>) -> PyResult<bool> {
+    let threading = py.import(intern!(py, "threading"))?;
+    let main = threading.call_method0(intern!(py, "main_thread"))?.getattr(intern!(py, "ident"))?;
+    main.eq(threading.call_method0(intern!(py, "get_ident"))?)
 }
 
 enum State {

@@ -262,3 +262,23 @@ async def main():
 asyncio.run(main())
 """
     assert run(code, endpoints) == (0, "")
+
+
+def test_a_thread_that_waits_while_the_interpreter_ends_does_not_panic(endpoints, key):
+    code = """
+import sys, threading, time
+from quorate import sync
+
+class SlowEnd:
+    def __del__(self, sleep=time.sleep):
+        sleep(0.5)
+
+client = sync.connect(sys.argv[1])
+queue = client.queue(sys.argv[2])
+queue.configure()
+threading.Thread(target=queue.take, daemon=True).start()
+while not queue.stats().takers:
+    time.sleep(0.01)
+slow_end = SlowEnd()
+"""
+    assert run(code, endpoints, key) == (0, "")
