@@ -55,6 +55,10 @@ impl Lease {
         self.0.time_left_ms()
     }
 
+    fn retain(&self) {
+        self.0.retain();
+    }
+
     fn lost(&self, py: Python<'_>) -> PyResult<Call> {
         start(py, || self.0.lost())
     }

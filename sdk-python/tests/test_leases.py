@@ -1,6 +1,7 @@
 """Leases: cancelling, losing and releasing them."""
 
 import asyncio
+import gc
 
 import pytest
 
@@ -132,11 +133,21 @@ async def test_a_transaction_with_a_lost_lease_changes_nothing(endpoints, key):
         assert (await client.get(node.path)).data == b"new"
 
 
-async def test_a_dropped_lease_is_released(endpoints, key):
-    async with quorate.connect(endpoints) as client, quorate.connect(endpoints) as other:
-        lease = await client.lock(key).acquire()
-        assert lease.held
-        del lease
+async def test_leases_are_held_without_a_variable_until_the_session_ends(endpoints, key):
+    async with quorate.connect(endpoints) as other:
+        async with quorate.connect(endpoints) as client:
+            assert await client.lock(key).try_acquire()
+            assert await client.election(key).try_acquire()
+            assert await client.semaphore(key, limit=1).try_acquire()
+            await client.group(key).member("a").acquire()
+            gc.collect()
+            # A release would have been sent before this write.
+            await client.counter(key).add()
+
+            assert await other.lock(key).try_acquire() is None
+            assert await other.election(key).try_acquire() is None
+            assert await other.semaphore(key, limit=1).try_acquire() is None
+            assert [member.id for member in await other.group(key).members()] == ["a"]
         await nobody_has(other, key)
 
 

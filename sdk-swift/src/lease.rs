@@ -1,4 +1,4 @@
-//! [`NativeLease`] and [`NativeJob`]: what a session holds. Swift's reference counting drops them.
+//! [`NativeLease`] and [`NativeJob`]: what a session holds.
 
 use std::sync::Arc;
 
@@ -45,6 +45,11 @@ impl NativeLease {
     /// Returns for how long it is certainly still held, in ms.
     pub fn time_left_ms(&self) -> u64 {
         self.0.time_left_ms()
+    }
+
+    /// Holds it until it is released or lost, even if no reference is left.
+    pub fn hold(&self) {
+        self.0.retain();
     }
 
     /// Waits until it is lost, and returns the reason; nil if it is released first.

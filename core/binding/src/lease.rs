@@ -121,6 +121,13 @@ impl Lease {
         })
     }
 
+    /// Holds it, and its session, until it is released or lost, even if this object is dropped. Call it when the
+    /// application gets the lease: until then, dropping must release it, because its caller may have been cancelled.
+    pub fn retain(&self) {
+        let Ok(state) = self.state().cloned() else { return };
+        drop(self.lost().on_done(move |_| drop(state)));
+    }
+
     /// Runs a request that needs the guard.
     pub(crate) fn request(
         &self,

@@ -2,10 +2,15 @@ internal import QuorateNative
 
 /// A lock, a permit, a leadership, a place at a barrier or a membership that this session holds.
 ///
-/// Call ``release()`` when you are done. If no reference is left, it is released too. Swift may drop a reference after
-/// its last use and not only at the end of the scope, so prefer `withLock` and the like.
+/// It is held until ``release()`` or the end of the session, even if no reference is left. `withLock` and the like
+/// release it for you.
 public struct Lease: Sendable {
     let native: NativeLease
+
+    init(native: NativeLease) {
+        self.native = native
+        native.hold()
+    }
 
     /// The fencing token: higher for every later grant. Storage that refuses lower tokens is safe from late writers.
     public var token: UInt64 { native.token() }

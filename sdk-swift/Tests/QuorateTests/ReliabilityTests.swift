@@ -46,9 +46,21 @@ import Testing
         var lease: Lease? = try await client?.lock("released").acquire()
         client = nil
         #expect(lease?.isHeld == true, "a lease keeps its session")
+        try await lease?.release()
         lease = nil
         try await wait(for: "the end of the session") { try await observer.exists("/released") == nil }
         try await observer.lock("released").acquire(timeout: .seconds(10)).release()
+    }
+
+    @Test func aLeaseIsHeldWithoutAReference() async throws {
+        let (one, two) = (try await connect(), try await connect())
+        _ = try await one.lock("unreferenced").acquire()
+        // A release would have been sent before this write.
+        try await one.counter("unreferenced").add(1)
+        #expect(try await two.lock("unreferenced").holders().count == 1)
+
+        try await one.close()
+        try await two.lock("unreferenced").acquire(timeout: .seconds(10)).release()
     }
 
     @Test func aLostSessionCancelsTheBodyOfALock() async throws {
@@ -63,10 +75,17 @@ import Testing
         try await wait(for: "the lock") { try await two.exists("/lost") != nil }
         try await two.admin().closeSession(try #require(one.session))
         await #expect { try await working.value } throws: { ($0 as? QuorateError)?.code == .leaseLost }
-        #expect(one.state == .lost)
-        #expect(await code { _ = try await one.lock("lost").acquire() } == .sessionExpired)
+        #expect(try await one.withLock("lost") { $0.isHeld }, "the client has opened a new session")
+    }
+
+    @Test func aClientStaysLostIfItAsksForThat() async throws {
+        let (one, two) = (try await connect(ConnectOptions(reopensSession: false)), try await connect())
+        try await two.admin().closeSession(try #require(one.session))
+        try await wait(for: "the loss") { one.state == .lost }
+        #expect(await code { _ = try await one.lock("stays").acquire() } == .sessionExpired)
+
         try await one.reopen()
-        #expect(try await one.withLock("lost") { $0.isHeld })
+        #expect(try await one.withLock("stays") { $0.isHeld })
     }
 
     @Test func cancellingTheTaskCancelsTheBodyAndReleasesTheLock() async throws {

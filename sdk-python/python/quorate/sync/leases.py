@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 class Lease:
     """Something that the session holds until it releases it, or until the session ends.
 
+    It stays held if no variable refers to it.
+
     As a context manager it is released at the end of the block. If it is lost before, the block is cancelled and
     :class:`LeaseLostError` is raised. A thread can't be interrupted: there the error comes at the end of the block, or
     from :meth:`check`.
@@ -84,7 +86,7 @@ class Lease:
         result(self._lease.release())
 
     def keep(self) -> None:
-        """Leaves it with the session: it is released when the session ends, not when this object goes."""
+        """Leaves it with the session: it is released when the session ends, and can't be released before."""
         result(self._lease.keep())
 
     def _request(self, name: str, **args: Any) -> None:
@@ -134,7 +136,10 @@ class Acquirable(Generic[L]):
 
     def _acquire(self, **args: Any) -> L | None:
         lease = result(self._client.acquire(self._name, to_json({**self._args, **args})))
-        return None if lease is None else self._lease_type(self._client, lease, self._args)
+        if lease is None:
+            return None
+        lease.retain()
+        return self._lease_type(self._client, lease, self._args)
 
     def acquire(self) -> L:
         """Waits until it is granted. Cancelling the wait leaves nothing behind."""
