@@ -315,7 +315,10 @@ export class Client implements AsyncDisposable {
   lock(keys: string | string[], options?: LockOptions & { timeoutMs?: number }): Promise<LockLease>
   /** Acquires a lock if it is free; returns null otherwise. */
   tryLock(keys: string | string[], options?: LockOptions): Promise<LockLease | null>
-  /** Runs `body` while a lock is held. If the lock is lost, this rejects with LeaseLostError, and `lease.signal` is aborted. */
+  /**
+   * Runs `body` while a lock is held. If the lock is lost, this rejects with LeaseLostError at once, and `lease.signal`
+   * is aborted. The body runs on until it ends itself; this client's next `withLock` for the key waits for that.
+   */
   withLock<T>(
     keys: string | string[],
     options: (LockOptions & { timeoutMs?: number }) | undefined,

@@ -2,11 +2,12 @@
 // (`connect.js`).
 const { Admin } = require('./admin')
 const { Assignment } = require('./assignment')
+const { Bodies, leaseName } = require('./bodies')
 const { finish, queue, unwrap } = require('./calls')
 const check = require('./check')
 const { Flags } = require('./flags')
 const { toResult } = require('./json')
-const { asyncDispose, hold } = require('./lease')
+const { asyncDispose } = require('./lease')
 const { LockLease } = require('./leases')
 const { acquire, observe, Recipe, request, waiting } = require('./recipe')
 const { Barrier, Election, Group, Semaphore } = require('./recipes')
@@ -40,9 +41,11 @@ const watching = {
 /** A connection to a cluster, with its session. */
 class Client {
   #native
+  #bodies
 
-  constructor(native) {
+  constructor(native, bodies = new Bodies()) {
     this.#native = native
+    this.#bodies = bodies
     /** Administration of the cluster. */
     this.admin = new Admin(native)
   }
@@ -79,7 +82,7 @@ class Client {
 
   /** Returns the same client, whose requests belong to a distributed trace: W3C's header `traceparent` of the calling span. */
   traced(traceparent) {
-    return new Client(unwrap(this.#native.traced(check.text('traceparent', traceparent))))
+    return new Client(unwrap(this.#native.traced(check.text('traceparent', traceparent))), this.#bodies)
   }
 
   /** Opens the feature flags and settings in `/flags/<name>`. Returns at once, also without a network. */
@@ -267,7 +270,8 @@ class Client {
   /** Runs `body` while a lock is held. If the lock is lost, this rejects with LeaseLostError. */
   async withLock(keys, options, body) {
     check.callback('body', body)
-    return hold(await this.lock(keys, options), body)
+    const names = [keys].flat().map((key) => leaseName('lock', key, options))
+    return this.#bodies.run(names, options, (rest) => this.lock(keys, rest), body)
   }
 
   #lockRequest(key, name, options, table) {
@@ -296,11 +300,11 @@ class Client {
   }
 
   semaphore(key, options) {
-    return new Semaphore(this.#native, key, options)
+    return new Semaphore(this.#native, this.#bodies, key, options)
   }
 
   election(key, options) {
-    return new Election(this.#native, key, options)
+    return new Election(this.#native, this.#bodies, key, options)
   }
 
   barrier(key, options) {

@@ -104,32 +104,6 @@ class Lease {
   }
 }
 
-/**
- * Runs `body` while a lease is held, and releases it. If the lease is lost, this rejects with LeaseLostError at once.
- * The signal of the lease reports that to the body, which may still be running.
- */
-async function hold(lease, body) {
-  let report
-  const loss = new Promise((_, reject) => {
-    report = () => reject(lease.signal.reason)
-    lease.signal.addEventListener('abort', report, { once: true })
-    if (lease.signal.aborted) report()
-  })
-  try {
-    const result = await Promise.race([Promise.resolve(lease).then(body), loss])
-    // The clock is right even before the loss was reported.
-    if (!lease.isHeld && !Lease.isReleased(lease)) throw ownError('LeaseLost', '')
-    return result
-  } finally {
-    lease.signal.removeEventListener('abort', report)
-    // After a loss the cluster may be out of reach, so its answer isn't waited for.
-    const lost = !lease.isHeld && !Lease.isReleased(lease)
-    const released = lease[asyncDispose]()
-    if (lost) released.catch(() => {})
-    else await released
-  }
-}
-
 /** An item of a queue that this session works on. It must be acknowledged, or it is given to another. */
 class Job {
   #native
@@ -171,4 +145,4 @@ class Job {
   }
 }
 
-module.exports = { asyncDispose, hold, Job, Lease }
+module.exports = { asyncDispose, Job, Lease }

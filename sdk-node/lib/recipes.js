@@ -1,8 +1,8 @@
 // The standard recipes that hold leases: semaphores, elections, barriers and groups. Each class is a handle to one key,
 // and making it sends nothing. Absent: locks, which are methods of the client; coordination, which the cluster does.
+const { leaseName } = require('./bodies')
 const check = require('./check')
 const { toResult } = require('./json')
-const { hold } = require('./lease')
 const { Leadership, Membership, PermitLease } = require('./leases')
 const { Recipe } = require('./recipe')
 
@@ -14,10 +14,14 @@ const withoutMode = ({ mode, ...holder }) => holder
 /** A number of permits that sessions share. */
 class Semaphore {
   #recipe
+  #bodies
+  #name
 
-  constructor(client, key, options) {
+  constructor(client, bodies, key, options) {
     const common = check.options(options, { ...ofInstance, limit: check.positive })
     this.#recipe = new Recipe(client, { key: check.text('key', key), ...common })
+    this.#bodies = bodies
+    this.#name = leaseName('semaphore', key, options)
   }
 
   #acquire(args, options, table) {
@@ -38,7 +42,7 @@ class Semaphore {
   /** Runs `body` while permits are held. */
   async withPermits(options, body) {
     check.callback('body', body)
-    return hold(await this.acquire(options), body)
+    return this.#bodies.run([this.#name], options, (rest) => this.acquire(rest), body)
   }
 
   async state(options) {
@@ -71,9 +75,13 @@ class Semaphore {
 /** Candidates and one leader. */
 class Election {
   #recipe
+  #bodies
+  #name
 
-  constructor(client, key, options) {
+  constructor(client, bodies, key, options) {
     this.#recipe = new Recipe(client, { key: check.text('key', key), ...check.options(options, ofInstance) })
+    this.#bodies = bodies
+    this.#name = leaseName('election', key, options)
   }
 
   #campaign(args, options, table) {
@@ -94,7 +102,7 @@ class Election {
   /** Runs `body` while this candidate leads. */
   async withLeadership(options, body) {
     check.callback('body', body)
-    return hold(await this.campaign(options), body)
+    return this.#bodies.run([this.#name], options, (rest) => this.campaign(rest), body)
   }
 
   /** Returns the leader, or null. */

@@ -155,6 +155,35 @@ test('a session that ends while a lock is held aborts the signal and withLock', 
   assert(signal.aborted && signal.reason instanceof quorate.LeaseLostError)
 })
 
+test('a retry waits for the body that has lost its lease', async (t) => {
+  const client = await open(t)
+  const election = client.election('overlap')
+  const kinds = [
+    [(options, body) => client.withLock('overlap', options, body), () => client.breakLock('overlap')],
+    [(options, body) => election.withLeadership(options, body), () => election.depose()],
+  ]
+  for (const [run, revoke] of kinds) {
+    const events = []
+    let endOldBody
+    const first = run({}, async () => {
+      await new Promise((resolve) => {
+        endOldBody = resolve
+        revoke()
+      })
+      events.push('old ends')
+    })
+    await assert.rejects(first, quorate.LeaseLostError)
+
+    const retry = run({}, () => events.push('new begins'))
+    await assert.rejects(run({ timeoutMs: 200 }, assert.fail), /earlier body .* still runs/)
+    await assert.rejects(run({ signal: AbortSignal.timeout(10) }, assert.fail), { name: 'TimeoutError' })
+
+    endOldBody()
+    await retry
+    assert.deepEqual(events, ['old ends', 'new begins'])
+  }
+})
+
 test('large values, unusual bytes and unusual names come back as they were', async (t) => {
   const client = await open(t)
   const large = Buffer.alloc(1024 * 1024, 'x')
