@@ -20,7 +20,7 @@ class QuorateProvider {
 
   /** Rejects if there are neither cached values nor an answer in time. Values are still used when they arrive. */
   async initialize() {
-    this.#changes ??= this.#report(this.#flags.changes)
+    this.#changes ??= this.#report(this.#flags.changes, this.#flags.staleness)
     if (this.#flags.status.source !== 'default') return
     if (!(await this.#flags.waitUntilLive({ timeoutMs: this.#timeoutMs }))) {
       this.#late = true
@@ -33,16 +33,23 @@ class QuorateProvider {
     this.#changes = undefined
   }
 
-  #report(changes) {
-    const run = async () => {
+  #report(changes, staleness) {
+    const reportChanges = async () => {
       for await (const flagsChanged of changes) {
         if (this.#late) this.events.emit('PROVIDER_READY', { flagsChanged })
         this.#late = false
         this.events.emit('PROVIDER_CONFIGURATION_CHANGED', { flagsChanged })
       }
     }
-    run()
-    return { stop: () => changes.return() }
+    const reportStaleness = async () => {
+      for await (const isStale of staleness) {
+        if (isStale) this.events.emit('PROVIDER_STALE', { message: this.#flags.status.problem })
+        else this.events.emit('PROVIDER_READY')
+      }
+    }
+    reportChanges()
+    reportStaleness()
+    return { stop: () => Promise.all([changes.return(), staleness.return()]) }
   }
 
   async #resolve(name, fallback, context) {

@@ -116,6 +116,11 @@ class Flags extends FlagValues {
     return new Stream(Promise.resolve(unwrap(this.#native.changes())), JSON.parse)
   }
 
+  /** True when live values no longer follow the cluster, and false when they do again. */
+  get staleness() {
+    return new Stream(Promise.resolve(unwrap(this.#native.staleness())), JSON.parse)
+  }
+
   /** What is wrong, in sentences. The app continues with the values that it has. */
   get problems() {
     return new Stream(Promise.resolve(unwrap(this.#native.problems())), JSON.parse)

@@ -131,6 +131,12 @@ impl Flags {
         json_stream(self.0.changes())
     }
 
+    /// Returns a stream of whether the values have stopped following the cluster.
+    #[napi(catch_unwind)]
+    pub fn staleness(&self) -> Either<JsonStream, CallError> {
+        json_stream(self.0.staleness())
+    }
+
     /// Returns a stream of problems that occur from now on.
     #[napi(catch_unwind)]
     pub fn problems(&self) -> Either<JsonStream, CallError> {

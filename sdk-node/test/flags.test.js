@@ -137,3 +137,22 @@ test('OpenFeature', async (t) => {
   const wrong = await app.getNumberDetails('checkout', 5)
   assert.deepEqual([wrong.value, wrong.errorCode], [5, 'TYPE_MISMATCH'])
 })
+
+test('flags and their provider outlive the session', async (t) => {
+  const publisher = await open(t)
+  await publisher.ensurePath('/flags')
+  await publisher.create('/flags/outage', document(false))
+  const client = await open(t)
+  await OpenFeature.setProviderAndWait(new QuorateProvider(await client.flags('outage')))
+  t.after(() => OpenFeature.clearProviders())
+  const app = OpenFeature.getClient()
+
+  client.pause()
+  await until(() => app.providerStatus === 'STALE')
+  await publisher.admin.closeSession(client.session)
+  client.resume()
+  await until(() => app.providerStatus === 'READY')
+
+  await publisher.set('/flags/outage', document(true))
+  await until(() => app.getBooleanValue('checkout', false))
+})

@@ -164,8 +164,22 @@ test('the administration asks the same cluster', async (t) => {
   await assert.rejects(client.admin.install('/no/such.wasm'), quorate.BadArgumentsError)
 })
 
-test('a lost session is reported, and can be opened again', async (t) => {
+test('a lost session is reported, and followed by a new one', async (t) => {
   const client = await open(t)
+  const admin = await open(t)
+  const lost = client.session
+  const states = client.states()
+  await states.ready()
+
+  await admin.admin.closeSession(lost)
+  for await (const state of states) if (state === 'Lost') break
+
+  assert.equal((await client.get('/')).path, '/')
+  assert.notEqual(client.session, lost)
+})
+
+test('a client that opens no session by itself can be asked to', async (t) => {
+  const client = await open(t, { reopen: false })
   const admin = await open(t)
   await admin.admin.closeSession(client.session)
   await until(() => client.state === 'Lost')

@@ -72,6 +72,8 @@ export interface Flags extends FlagValues {
   readonly status: FlagStatus
   /** The names of flags that may have another value, after each change from now on. */
   readonly changes: Stream<string[]>
+  /** True when live values no longer follow the cluster, and false when they do again. */
+  readonly staleness: Stream<boolean>
   /** What is wrong, in sentences. The app continues with the values that it has. */
   readonly problems: Stream<string>
   /** Waits until the values come from the cluster. Returns false if the time is over before; 30 s by default. */

@@ -39,6 +39,10 @@ impl Flags {
         self.0.changes().map(Documents).map_err(|failure| exception(py, failure))
     }
 
+    fn staleness(&self, py: Python<'_>) -> PyResult<Documents> {
+        self.0.staleness().map(Documents).map_err(|failure| exception(py, failure))
+    }
+
     fn problems(&self, py: Python<'_>) -> PyResult<Documents> {
         self.0.problems().map(Documents).map_err(|failure| exception(py, failure))
     }

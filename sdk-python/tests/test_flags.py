@@ -10,6 +10,7 @@ from openfeature.evaluation_context import EvaluationContext
 from openfeature.event import ProviderEvent
 from openfeature.exception import ErrorCode, ProviderNotReadyError
 from openfeature.flag_evaluation import Reason
+from openfeature.provider import ProviderStatus
 
 import quorate
 from quorate import sync
@@ -123,6 +124,29 @@ def test_openfeature_uses_values_that_arrive_late(endpoints, observer, key):
             observer.create(f"/flags/{key[-40:]}", document(False))
             assert ready.wait(PATIENCE)
             assert app.get_string_value("title", "Welcome") == "hello"
+        finally:
+            api.clear_providers()
+
+
+@pytest.mark.parametrize("reopen", [None, False])
+def test_flags_and_their_provider_outlive_the_session(endpoints, observer, flag_set, reopen):
+    with sync.connect(endpoints, reopen=reopen) as client:
+        flags = client.flags(flag_set)
+        api.set_provider_and_wait(QuorateProvider(flags, timeout=PATIENCE))
+        try:
+            app = api.get_client()
+            client.pause()
+            wait_until(lambda: app.get_provider_status() == ProviderStatus.STALE)
+
+            observer.admin.close_session(client.session_id)
+            client.resume()
+            wait_until(lambda: app.get_provider_status() == ProviderStatus.READY)
+
+            observer.set(f"/flags/{flag_set}", document(True))
+            wait_until(lambda: flags.bool("checkout", False))
+            assert flags.status.problem == ""
+            assert client.state == ("Lost" if reopen is False else "Connected")
+            assert client.flags(flag_set).wait_until_live(PATIENCE), "flags can be opened after the loss, too"
         finally:
             api.clear_providers()
 

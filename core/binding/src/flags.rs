@@ -134,6 +134,11 @@ impl Flags {
         Ok(Batches::new(self.0.get()?.changes().map(|names| Ok(json!(names).to_string()))))
     }
 
+    /// `true` when live values no longer follow the cluster, and `false` when they do again: JSON.
+    pub fn staleness(&self) -> Result<Batches<String>> {
+        Ok(Batches::new(self.0.get()?.staleness().map(|is_stale| Ok(is_stale.to_string()))))
+    }
+
     /// What is wrong from now on, in sentences for people: JSON texts.
     pub fn problems(&self) -> Result<Batches<String>> {
         Ok(Batches::new(self.0.get()?.problems().map(|problem| Ok(json!(problem).to_string()))))

@@ -37,7 +37,10 @@ use quorate_flags::{SET_NAME_RULE, is_set_name};
 use quorate_model::Zxid;
 use serde_json::Value;
 use tokio::sync::{broadcast, watch};
-use tokio_stream::{StreamExt, wrappers::BroadcastStream};
+use tokio_stream::{
+    StreamExt,
+    wrappers::{BroadcastStream, WatchStream},
+};
 
 use crate::{
     client::{Client, States},
@@ -320,6 +323,17 @@ impl Flags {
             Ok(names) => Some(names),
             // The reader was too slow: anything may have changed.
             Err(_) => Some(shared.upgrade()?.snapshot().names()),
+        });
+        until_closed(changes, self.shared.client.states())
+    }
+
+    /// Returns `true` when live values no longer follow the cluster, and `false` when they do again. It ends when the
+    /// client is closed.
+    pub fn staleness(&self) -> impl Stream<Item = bool> + Send + 'static + use<> {
+        let mut was_stale = false;
+        let changes = WatchStream::new(self.shared.values.subscribe()).filter_map(move |values| {
+            let is_stale = values.source == Source::Live && values.confirmed != Some(Confirmed::Now);
+            (std::mem::replace(&mut was_stale, is_stale) != is_stale).then_some(is_stale)
         });
         until_closed(changes, self.shared.client.states())
     }

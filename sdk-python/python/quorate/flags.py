@@ -157,6 +157,11 @@ class Flags(FlagValues):
         return Observation(self._native.changes(), lambda names: cast(list[str], names))
 
     @property
+    def staleness(self) -> Observation[Bool]:
+        """True when live values no longer follow the cluster, and False when they do again."""
+        return Observation(self._native.staleness(), lambda is_stale: cast(Bool, is_stale))
+
+    @property
     def problems(self) -> Observation[str]:
         """What is wrong, in sentences. The app continues with the values that it has."""
         return Observation(self._native.problems(), str)

@@ -41,6 +41,7 @@ class QuorateProvider(AbstractProvider):
         self._flags = sync_flags.Flags(flags._native)
         self._timeout = timeout
         self._changes: Observation[list[str]] | None = None
+        self._staleness: Observation[bool] | None = None
         # Whether the first values are still to be reported, because they weren't there in time.
         self._late = False
 
@@ -51,8 +52,9 @@ class QuorateProvider(AbstractProvider):
         """Raises ProviderNotReadyError if there are no values in time. They are still used when they arrive."""
         if self._changes is None:
             self._changes = self._flags.changes
-            reporting = threading.Thread(target=self._report, args=(self._changes,), daemon=True)
-            reporting.start()
+            self._staleness = self._flags.staleness
+            threading.Thread(target=self._report, args=(self._changes,), daemon=True).start()
+            threading.Thread(target=self._report_staleness, args=(self._staleness,), daemon=True).start()
         if self._flags.status.source == "default" and not self._flags.wait_until_live(self._timeout):
             self._late = True
             raise ProviderNotReadyError(self._flags.status.problem or "the cluster didn't answer in time")
@@ -61,6 +63,16 @@ class QuorateProvider(AbstractProvider):
         if self._changes is not None:
             self._changes.stop()
             self._changes = None
+        if self._staleness is not None:
+            self._staleness.stop()
+            self._staleness = None
+
+    def _report_staleness(self, staleness: Observation[bool]) -> None:
+        for is_stale in staleness:
+            if is_stale:
+                self.emit_provider_stale(ProviderEventDetails(message=self._flags.status.problem))
+            else:
+                self.emit_provider_ready(ProviderEventDetails())
 
     def _report(self, changes: Observation[list[str]]) -> None:
         for names in changes:
