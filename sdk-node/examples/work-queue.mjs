@@ -10,20 +10,23 @@ const done = new Set()
 const finished = new AbortController()
 let attempts = 0
 
+function resize(job) {
+  attempts++
+  if (job.data.image === 2 && job.attempts === 1) throw new Error('the disk is full')
+  done.add(job.data.image)
+}
+
 async function work() {
   while (!finished.signal.aborted) {
-    const job = await queue.take({ signal: finished.signal })
-    attempts++
-    if (job.data.image === 2 && job.attempts === 1) {
-      await job.nack('the disk is full')
-      continue
+    try {
+      await queue.withJob({ signal: finished.signal }, resize)
+    } catch {
+      // The queue has the reason, and tries the item again after a delay.
     }
-    await job.ack()
-    done.add(job.data.image)
     if (done.size === 3) finished.abort()
   }
 }
 
-await Promise.allSettled([work(), work()])
+await Promise.all([work(), work()])
 console.log(`${done.size} images are done after ${attempts} attempts`)
 await client.close()

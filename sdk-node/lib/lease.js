@@ -1,8 +1,9 @@
 // What a session holds: leases of the recipes, and jobs of a queue. Absent: how they are acquired (`recipes.js`).
-const { finish, finishInBackground, queue } = require('./calls')
+const { finish, finishInBackground, onAbort, queue } = require('./calls')
 const check = require('./check')
 const { ownError, toError } = require('./errors')
 const { parse, stringify, toArguments } = require('./json')
+const native = require('./native')
 
 const asyncDispose = Symbol.asyncDispose ?? Symbol.for('nodejs.asyncDispose')
 const waiting = { signal: check.signal }
@@ -107,6 +108,7 @@ class Lease {
 /** An item of a queue that this session works on. It must be acknowledged, or it is given to another. */
 class Job {
   #native
+  #stop = new AbortController()
 
   constructor(job) {
     this.#native = job
@@ -115,6 +117,10 @@ class Job {
     this.data = parse(job.data)
     this.priority = job.priority
     this.attempts = job.attempts
+
+    // This also keeps the job from being collected as garbage, which would give it back.
+    const report = (reason) => typeof reason === 'string' && this.#stop.abort(ownError('LeaseLost', reason))
+    finishInBackground(job.lost(queue)).then(report, (failure) => this.#stop.abort(toError(failure)))
   }
 
   /** Whether the item is still this session's, by the clock. */
@@ -124,6 +130,42 @@ class Job {
 
   get timeLeftMs() {
     return this.#native.timeLeftMs
+  }
+
+  /** Aborted with a LeaseLostError when the item is lost, and together with the signal of `run`. */
+  get signal() {
+    return this.#stop.signal
+  }
+
+  /** Runs `body` while the item is extended, and settles the item when the body has ended. */
+  async run(body, options) {
+    check.callback('body', body)
+    const { signal } = check.options(options, waiting)
+    const lostBefore = this.#native.keepAlive()
+    if (lostBefore) throw ownError('LeaseLost', lostBefore)
+
+    const forgetSignal = onAbort(signal, () => this.#stop.abort(signal.reason))
+    let result
+    try {
+      signal?.throwIfAborted()
+      result = await body(this)
+    } catch (error) {
+      const outcome = signal?.aborted ? 'cancelled' : 'failed'
+      // If this fails, the item comes back after its visibility timeout. The error of the body matters more.
+      const loss = await this.#finish(outcome, String(error?.message ?? error)).catch(() => null)
+      throw loss ? ownError('LeaseLost', loss, { cause: error }) : error
+    } finally {
+      forgetSignal()
+    }
+
+    const loss = await this.#finish('done', '')
+    if (loss) throw ownError('LeaseLost', loss)
+    return result
+  }
+
+  /** Settles the item unless the body has done that. Returns the reason if it was lost. */
+  #finish(outcome, reason) {
+    return finish(this.#native.finish(queue, outcome, reason))
   }
 
   /** Starts the visibility timeout again. */
@@ -140,8 +182,17 @@ class Job {
 
   /** Gives the item back as a failed attempt. Returns whether it is a dead letter now. */
   async nack(reason = null, options) {
-    const { delayMs = 0, signal } = check.options(options, { ...waiting, delayMs: check.count })
+    const { delayMs, signal } = check.options(options, { ...waiting, delayMs: check.count })
     return finish(this.#native.nack(queue, stringify(check.json('reason', reason)), delayMs), signal)
+  }
+
+  /** Acknowledges jobs. Returns the ids of those that were lost. */
+  static async ackAll(jobs, options) {
+    const { signal } = check.options(options, waiting)
+    const areJobs = Array.isArray(jobs) && jobs.every((job) => job instanceof Job)
+    if (!areJobs) throw check.refuse(TypeError, 'jobs', 'must be an array of jobs')
+    const natives = jobs.map((job) => job.#native)
+    return finish(native.Job.ackAll(queue, natives), signal)
   }
 }
 

@@ -45,7 +45,7 @@ class Queue {
     return { items: items.map(toItem) }
   }
 
-  /** Puts up to 24 items, all or none: objects with `data`, and the options of `put`. */
+  /** Puts objects with `data`, and the options of `put`. A long list is put in pieces, which aren't atomic. */
   async putAll(items, options) {
     return this.#recipe.request('queue.put', this.#items(items), options, timeout)
   }
@@ -56,13 +56,26 @@ class Queue {
   }
 
   async #take(args, options, table) {
-    const jobs = await this.#recipe.takeJobs(args, options, { visibilityMs: check.positive, ...table })
+    const times = { visibilityMs: check.positive, timeLimitMs: check.positive }
+    const jobs = await this.#recipe.takeJobs(args, options, { ...times, ...table })
     return jobs.map((job) => new Job(job))
   }
 
   /** Waits for an item. */
   async take(options) {
     return (await this.#take({ max: 1 }, options, timeout))[0]
+  }
+
+  /** Waits for an item, also during an outage, and runs `body` with it: see `Job.run`. */
+  async withJob(options, body) {
+    check.callback('body', body)
+    const [job] = await this.#take({ max: 1, acrossSessions: true }, options, timeout)
+    return job.run(body, { signal: options?.signal })
+  }
+
+  /** Acknowledges any number of jobs with few calls. Returns the ids of those that were lost. */
+  async ackAll(jobs, options) {
+    return Job.ackAll(jobs, options)
   }
 
   /** Waits for an item, and takes up to `max` that are there. */
@@ -87,7 +100,8 @@ class Queue {
   /** Changes settings of the queue. Returns all of them. */
   async configure(options) {
     const table = { max: check.positive, visibilityMs: check.positive, attempts: check.positive, deadMax: check.count }
-    return this.#recipe.request('queue.configure', {}, options, table)
+    const delays = { retryDelayMs: check.count, retryDelayMaxMs: check.count }
+    return this.#recipe.request('queue.configure', {}, options, { ...table, ...delays })
   }
 
   /** Lists the items that failed too often. */

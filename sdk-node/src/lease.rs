@@ -147,7 +147,31 @@ impl Job {
 
     /// Returns the item to the queue as a failed attempt, with a reason in JSON.
     #[napi(catch_unwind)]
-    pub fn nack(&self, queue: &ResultQueue, reason: String, delay_ms: i64) -> u32 {
-        queue.deliver(self.0.nack(&reason, u64::try_from(delay_ms).unwrap_or_default()))
+    pub fn nack(&self, queue: &ResultQueue, reason: String, delay_ms: Option<i64>) -> u32 {
+        queue.deliver(self.0.nack(&reason, delay_ms.map(|ms| u64::try_from(ms).unwrap_or_default())))
+    }
+
+    /// Acknowledges several items, and returns the ids of those that were lost.
+    #[napi(catch_unwind)]
+    pub fn ack_all(queue: &ResultQueue, jobs: Vec<ClassInstance<'_, Job>>) -> u32 {
+        queue.deliver(binding::Job::ack_all(jobs.iter().map(|job| &job.0)))
+    }
+
+    /// Extends it in the background from now on. Returns the reason if it is lost already.
+    #[napi(catch_unwind)]
+    pub fn keep_alive(&self) -> Option<String> {
+        self.0.keep_alive()
+    }
+
+    /// Waits until it is lost, and returns the reason; null if it is settled first.
+    #[napi(catch_unwind)]
+    pub fn lost(&self, queue: &ResultQueue) -> u32 {
+        queue.deliver(self.0.lost())
+    }
+
+    /// Settles it after its body, and returns the reason if it was lost.
+    #[napi(catch_unwind)]
+    pub fn finish(&self, queue: &ResultQueue, outcome: String, reason: String) -> u32 {
+        queue.deliver(self.0.finish(&outcome, reason))
     }
 }

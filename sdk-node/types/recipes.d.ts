@@ -187,17 +187,30 @@ export interface Job<T = any> {
   readonly attempts: number
   readonly isHeld: boolean
   readonly timeLeftMs: number
+  /** Aborted with a LeaseLostError when the item is lost, and together with the signal of `run`. */
+  readonly signal: AbortSignal
+  /**
+   * Runs `body` while the item is extended, and waits for its end in any case. If it returns, the item is acknowledged.
+   * If it throws, the attempt has failed; but after `options.signal` was aborted, the attempt doesn't count. If the item
+   * was lost, this rejects with LeaseLostError.
+   */
+  run<R>(body: (job: Job<T>) => R | Promise<R>, options?: Waiting): Promise<R>
   /** Starts the visibility timeout again. */
   extend(options?: Waiting): Promise<void>
   /** Removes the item: the work is done. */
   ack(options?: Waiting): Promise<void>
-  /** Gives the item back as a failed attempt. Returns whether it is a dead letter now. */
+  /**
+   * Gives the item back as a failed attempt, for `delayMs` or else the queue's retry delay. Returns whether it is a dead
+   * letter now.
+   */
   nack(reason?: Json, options?: Waiting & { delayMs?: number }): Promise<boolean>
 }
 
 export interface TakeOptions extends Waiting {
-  /** How long the item stays with this session if it isn't acknowledged. */
+  /** How long the item stays with this session if it is neither acknowledged nor extended. */
   visibilityMs?: number
+  /** How long the body of `withJob` or `run` may take. Then the item is lost, as a failed attempt. */
+  timeLimitMs?: number
 }
 
 export interface QueueSettings {
@@ -208,6 +221,10 @@ export interface QueueSettings {
   attempts: number
   /** Greatest number of dead letters. */
   deadMax: number
+  /** The pause after the first failed attempt; it doubles each time. Null if the cluster's recipe has no delay. */
+  retryDelayMs?: number | null
+  /** The longest pause after a failed attempt. */
+  retryDelayMaxMs?: number | null
 }
 
 export interface QueueStats extends QueueSettings {
@@ -215,6 +232,8 @@ export interface QueueStats extends QueueSettings {
   delayed: number
   inFlight: number
   dead: number
+  /** Dead letters that were deleted because there were too many. Null if the cluster's recipe doesn't count them. */
+  deadDropped?: number | null
   takers: number
   putters: number
 }
@@ -224,7 +243,10 @@ export interface Queue {
   put(data: Json, options?: ItemOptions & TimeoutOptions): Promise<string>
   /** Puts an item if there is room. Returns its id, or null. */
   tryPut(data: Json, options?: ItemOptions & Waiting): Promise<string | null>
-  /** Puts up to 24 items, all or none. */
+  /**
+   * Puts items: all or none, if there are at most 24 with 32 KiB together. A longer list is put in pieces, which aren't
+   * atomic: after an error with `maybeApplied`, the first ones may be in the queue.
+   */
   putAll(
     items: ({ data: Json } & ItemOptions)[],
     options?: TimeoutOptions,
@@ -235,6 +257,13 @@ export interface Queue {
   ): Promise<{ ids: string[]; duplicates: number } | null>
   /** Waits for an item. */
   take<T = any>(options?: TakeOptions & TimeoutOptions): Promise<Job<T>>
+  /** Waits for an item, also during an outage, and runs `body` with it as `Job.run` does. */
+  withJob<T = any, R = unknown>(
+    options: (TakeOptions & TimeoutOptions) | undefined,
+    body: (job: Job<T>) => R | Promise<R>,
+  ): Promise<R>
+  /** Acknowledges any number of jobs in a few calls, not atomically. Returns the ids of those that were lost. */
+  ackAll(jobs: Job[], options?: Waiting): Promise<string[]>
   /** Waits for an item, and takes up to `max` that are there. */
   takeBatch<T = any>(max: number, options?: TakeOptions & TimeoutOptions): Promise<Job<T>[]>
   /** Takes an item if there is one. */

@@ -129,7 +129,28 @@ impl Job {
         start(py, || self.0.ack())
     }
 
-    fn nack(&self, py: Python<'_>, reason: &str, delay_ms: u64) -> PyResult<Call> {
+    #[staticmethod]
+    fn ack_all(py: Python<'_>, jobs: Vec<Bound<'_, Self>>) -> PyResult<Call> {
+        start(py, || binding::Job::ack_all(jobs.iter().map(|job| &job.get().0)))
+    }
+
+    fn nack(&self, py: Python<'_>, reason: &str, delay_ms: Option<u64>) -> PyResult<Call> {
         start(py, || self.0.nack(reason, delay_ms))
+    }
+
+    fn retain(&self) {
+        self.0.retain();
+    }
+
+    fn keep_alive(&self) -> Option<String> {
+        self.0.keep_alive()
+    }
+
+    fn lost(&self, py: Python<'_>) -> PyResult<Call> {
+        start(py, || self.0.lost())
+    }
+
+    fn finish(&self, py: Python<'_>, outcome: &str, reason: String) -> PyResult<Call> {
+        start(py, || self.0.finish(outcome, reason))
     }
 }

@@ -173,7 +173,8 @@ class Scenario:
         await self.jobs[step["job"]].ack()
 
     async def do_nack(self, client, step):
-        return await self.jobs[step["job"]].nack(step.get("reason"), delay=step.get("delay_ms", 0) / 1000)
+        delay = step["delay_ms"] / 1000 if "delay_ms" in step else None
+        return await self.jobs[step["job"]].nack(step.get("reason"), delay=delay)
 
     async def do_request(self, client, step):
         return await client._request(step["name"], **step["args"])

@@ -125,7 +125,34 @@ impl NativeJob {
     }
 
     /// Returns the item to the queue as a failed attempt. The result is whether it has become a dead letter.
-    pub async fn nack(&self, reason: String, delay_ms: u64) -> Result<bool> {
+    pub async fn nack(&self, reason: String, delay_ms: Option<u64>) -> Result<bool> {
         uncancellable(self.0.nack(&reason, delay_ms)).await
     }
+
+    /// Leaves it in flight until it is settled or lost, even if no reference is left.
+    pub fn hold(&self) {
+        self.0.retain();
+    }
+
+    /// Extends it in the background from now on. Returns the reason if it is lost already.
+    pub fn keep_alive(&self) -> Option<String> {
+        self.0.keep_alive()
+    }
+
+    /// Waits until it is lost, and returns the reason; nil if it is settled first.
+    pub async fn lost(&self) -> Result<Option<String>> {
+        uncancellable(self.0.lost()).await
+    }
+
+    /// Settles it after its body, and returns the reason if it was lost.
+    pub async fn finish(&self, outcome: String, reason: String) -> Result<Option<String>> {
+        uncancellable(self.0.finish(&outcome, reason)).await
+    }
+}
+
+/// Acknowledges several items, and returns the ids of those that were lost.
+#[uniffi::export]
+pub async fn ack_jobs(jobs: Vec<Arc<NativeJob>>) -> Result<Vec<String>> {
+    let call = binding::Job::ack_all(jobs.iter().map(|job| &job.0));
+    uncancellable(call).await
 }

@@ -279,7 +279,7 @@ fn run(step: &Value, cluster: &Cluster, objects: &Objects, cancelled: &AtomicBoo
         },
         "ack" => wait(get(&objects.jobs, &step["job"]).ack(), cancelled)?.into(),
         "nack" => {
-            let delay = step["delay_ms"].as_u64().unwrap_or_default();
+            let delay = step["delay_ms"].as_u64();
             wait(get(&objects.jobs, &step["job"]).nack(&step["reason"].to_string(), delay), cancelled)?.into()
         }
         "request" => {

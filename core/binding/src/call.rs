@@ -43,6 +43,12 @@ impl<T: Send + 'static> Call<T> {
         Self(ready(result).boxed())
     }
 
+    /// Lets the operation run to its end even if the call is cancelled.
+    pub(crate) fn detached(self) -> Self {
+        let task = runtime().spawn(self.0);
+        Self(task.map(|ended| ended.unwrap_or_else(|_| Err(Failure::cancelled()))).boxed())
+    }
+
     /// Passes the result to `done` on the runtime's thread. `done` must not block.
     ///
     /// After [`Canceller::cancel`] the result is `Cancelled`. If the cluster had granted something by then, that is

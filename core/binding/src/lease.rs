@@ -1,9 +1,9 @@
-//! [`Lease`] and [`Job`]: what a session holds. Several owners may share one, and releasing it a second time does nothing.
+//! [`Lease`]: what a session holds. Several owners may share one, and releasing it a second time does nothing.
 
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use futures::stream;
-use quorate_client::recipes::{Guard, Payload, assignment::Membership, queue};
+use quorate_client::recipes::{Guard, assignment::Membership};
 use tokio::sync::{RwLock, mpsc, watch};
 
 use crate::{
@@ -247,98 +247,5 @@ impl LeaseState {
             () = sender.closed() => {}
             () = send => {}
         }
-    }
-}
-
-/// An item of a queue that this session works on.
-pub struct Job(ProcessBound<Arc<JobState>>);
-
-struct JobState {
-    /// `None` once it is acknowledged or returned to the queue.
-    job: RwLock<Option<queue::Job>>,
-    id: String,
-    token: u64,
-    data: String,
-    priority: u64,
-    attempts: u64,
-}
-
-impl Job {
-    pub(crate) fn new(job: queue::Job) -> Self {
-        let (id, token, priority, attempts) = (job.id().to_owned(), job.token().0, job.priority(), job.attempts());
-        let data = job.payload().to_json();
-        Self(ProcessBound::new(Arc::new(JobState { job: RwLock::new(Some(job)), id, token, data, priority, attempts })))
-    }
-
-    fn state(&self) -> Result<&Arc<JobState>> {
-        self.0.get()
-    }
-
-    /// The item's id.
-    pub fn id(&self) -> String {
-        self.state().map_or_else(|_| String::new(), |state| state.id.clone())
-    }
-
-    /// The fencing token of this attempt.
-    pub fn token(&self) -> u64 {
-        self.state().map_or(0, |state| state.token)
-    }
-
-    /// The item's data as JSON text.
-    pub fn data(&self) -> String {
-        self.state().map_or_else(|_| String::new(), |state| state.data.clone())
-    }
-
-    /// The item's priority.
-    pub fn priority(&self) -> u64 {
-        self.state().map_or(0, |state| state.priority)
-    }
-
-    /// Number of this attempt, from 1.
-    pub fn attempts(&self) -> u64 {
-        self.state().map_or(0, |state| state.attempts)
-    }
-
-    /// Whether the item is still this session's, by the clock.
-    pub fn is_held(&self) -> bool {
-        let Ok(state) = self.state() else { return false };
-        state.job.try_read().is_ok_and(|job| job.as_ref().is_some_and(|job| !job.is_lost()))
-    }
-
-    /// How long the item is certainly this session's, in ms.
-    pub fn time_left_ms(&self) -> u64 {
-        let Ok(state) = self.state() else { return 0 };
-        let left = state.job.try_read().ok().and_then(|job| job.as_ref().map(queue::Job::time_left));
-        left.unwrap_or_default().as_millis() as u64
-    }
-
-    /// Starts the visibility timeout again.
-    pub fn extend(&self) -> Call<()> {
-        let state = self.state().cloned();
-        Call::start(async move {
-            let state = state?;
-            let job = state.job.read().await;
-            Ok(job.as_ref().ok_or_else(Failure::released)?.extend().await?)
-        })
-    }
-
-    /// Removes the item: the work is done.
-    pub fn ack(&self) -> Call<()> {
-        let state = self.state().cloned();
-        Call::start(async move {
-            let job = state?.job.write().await.take();
-            Ok(job.ok_or_else(Failure::released)?.ack().await?)
-        })
-    }
-
-    /// Returns the item to the queue as a failed attempt, with a reason in JSON. Returns whether it is a dead letter
-    /// now.
-    pub fn nack(&self, reason: &str, delay_ms: u64) -> Call<bool> {
-        let (state, reason) = (self.state().cloned(), Payload::json(reason));
-        Call::start(async move {
-            let (state, reason) = (state?, reason?);
-            let job = state.job.write().await.take();
-            Ok(job.ok_or_else(Failure::released)?.nack(reason, Duration::from_millis(delay_ms)).await?)
-        })
     }
 }

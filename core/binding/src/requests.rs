@@ -23,7 +23,8 @@ use serde_json::{Value, json};
 use crate::{
     call::Call,
     client::{Client, Connection, state_name},
-    lease::{Job, Lease},
+    job::Job,
+    lease::Lease,
     stream::Batches,
     values::{Failure, Result},
 };
@@ -97,7 +98,13 @@ fn barrier(client: &CoreClient, args: &Args) -> Result<Barrier> {
 
 fn queue(client: &CoreClient, args: &Args) -> Result<queue::Queue> {
     let queue = with_instance(client.queue(args.text("key")?), args, queue::Queue::on)?;
-    Ok(with_options!(queue, args, "visibility_ms" duration visibility, "timeout_ms" duration timeout))
+    let queue = with_options!(
+        queue, args,
+        "visibility_ms" duration visibility,
+        "timeout_ms" duration timeout,
+        "time_limit_ms" duration time_limit,
+    );
+    Ok(if args.flag("across_sessions")? { queue.across_sessions() } else { queue })
 }
 
 fn items(args: &Args) -> Result<Vec<queue::Item>> {
@@ -213,7 +220,7 @@ requests! { RECIPE_NAMES, RECIPE_REQUESTS,
 
     "queue.put" => request!(|client, args| queue(client, args)?.put_all(items(args)?).await?),
     "queue.try_put" => request!(|client, args| queue(client, args)?.try_put_all(items(args)?).await?),
-    "queue.stats" => request!(|client, args| queue(client, args)?.stats().await?),
+    "queue.stats" => request!(|client, args| queue(client, args)?.all_stats().await?),
     "queue.configure" => request!(|client, args| {
         let settings = queue::Configure {
             max: args.optional_number("max")?,
@@ -221,8 +228,11 @@ requests! { RECIPE_NAMES, RECIPE_REQUESTS,
             attempts: args.optional_number("attempts")?,
             dead_max: args.optional_number("dead_max")?,
         };
+        let retry_delay =
+            queue::RetryDelay { first: args.duration("retry_delay_ms")?, max: args.duration("retry_delay_max_ms")? };
         // The visibility is a setting of the queue here, not of this caller.
-        with_instance(client.queue(args.text("key")?), args, queue::Queue::on)?.configure(settings).await?
+        let queue = with_instance(client.queue(args.text("key")?), args, queue::Queue::on)?;
+        queue.configure_all(settings, retry_delay).await?
     }),
     "queue.dead_letters" => request!(|client, args| queue(client, args)?.dead_letters_as::<JsonText>().await?),
     "queue.revive" => request!(|client, args| queue(client, args)?.revive(&args.text("id")?).await?),

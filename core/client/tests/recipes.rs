@@ -1,6 +1,8 @@
 //! The typed APIs over real sockets against a fake cluster: what is sent, what is released, and when a guard is lost.
 
 mod fake;
+#[path = "recipes/jobs.rs"]
+mod jobs;
 
 use std::{
     sync::{
@@ -16,7 +18,13 @@ use futures::StreamExt;
 use quorate_client::{
     Client, State,
     model::{Call, CallAnswer, Code, Failure, Retry, Zxid},
-    recipes::{Guard, Loss, Value, counter::Counter, group::Change, json, queue::Item},
+    recipes::{
+        Guard, Loss, Value,
+        counter::Counter,
+        group::Change,
+        json,
+        queue::{Item, Job},
+    },
     transport::Clock,
 };
 

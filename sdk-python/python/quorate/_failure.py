@@ -42,7 +42,8 @@ class QuorateError(Exception):
         """What the cluster or the operating system reported; may be empty."""
 
     def __init_subclass__(cls) -> None:
-        _classes[cls.code] = cls
+        # A subclass of a code's class doesn't replace it.
+        _classes.setdefault(cls.code, cls)
 
     def __reduce__(self) -> tuple[object, ...]:
         return type(self), (str(self),), self.__dict__

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
 from ._load import native as _native
 
 if TYPE_CHECKING:
-    from ._native import Call, Lease
+    from ._native import Call, Job, Lease
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -119,9 +119,9 @@ class Reader(Generic[R]):
 
 
 class LossMonitor:
-    """Cancels the task that runs a block when the block's lease is lost."""
+    """Cancels the task that runs a block when the block's lease or job is lost."""
 
-    def __init__(self, lease: Lease) -> None:
+    def __init__(self, lease: Lease | Job) -> None:
         self._task = cast("asyncio.Task[Any]", asyncio.current_task())
         self._reason: str | None = None
         self._waiting = _Waiting(lease.lost())

@@ -360,12 +360,18 @@ class Client:
         *,
         visibility: Seconds | None = None,
         timeout: Seconds | None = None,
+        time_limit: Seconds | None = None,
         instance: str | None = None,
     ) -> recipes.Queue:
-        """A queue. ``visibility``: an item that isn't acknowledged after so long is given to another worker."""
+        """A queue.
+
+        ``visibility``: an item that is neither acknowledged nor extended for so long is given to another worker.
+        ``time_limit``: how long the block of a job may run; then the job is lost, as a failed attempt.
+        """
         times = {
             "visibility_ms": milliseconds("visibility", visibility),
             "timeout_ms": milliseconds("timeout", timeout),
+            "time_limit_ms": milliseconds("time_limit", time_limit),
         }
         return recipes.Queue(self._native, {"key": key, "instance": instance, **times})
 

@@ -9,7 +9,9 @@ from typing import TYPE_CHECKING, Any, Self
 
 from . import results
 from ._convert import Seconds, from_json, milliseconds, to_json
-from ._run import result
+from ._job_errors import job_lost
+from ._load import native
+from ._run import LossMonitor, is_cancellation, result
 from .errors import QuorateError
 from .leases import Member
 from .results import Admission, BarrierState, DeadLetter, GroupChange, Put, QueueSettings, QueueStats, Swap, Versioned
@@ -83,7 +85,11 @@ class Latch(Recipe):
 class Job:
     """An item that this session works on.
 
-    As a context manager it is acknowledged at the end of the block. An exception gives it back as a failed attempt.
+    As a context manager it is extended while the block runs, and acknowledged at its end. An exception gives it back
+    as a failed attempt. A cancellation, Ctrl-C or ``sys.exit`` gives it back without counting the attempt.
+
+    If it is lost all the same, the block is cancelled and :class:`LeaseLostError` is raised. A thread can't be
+    interrupted: there the error comes at the end of the block, or from :meth:`check`.
     """
 
     def __init__(self, job: _native.Job) -> None:
@@ -95,7 +101,8 @@ class Job:
         self.priority = job.priority
         self.attempts = job.attempts
         """The number of this attempt, from 1."""
-        self._settled = False
+        self._monitor: LossMonitor | None = None
+        job.retain()
 
     def __repr__(self) -> str:
         return f"<Job {self.id} attempts={self.attempts} held={self.held}>"
@@ -110,40 +117,70 @@ class Job:
         """How long the item is certainly this session's."""
         return timedelta(milliseconds=self._job.time_left_ms())
 
+    def check(self) -> None:
+        """Raises :class:`LeaseLostError` if the item isn't this session's any more."""
+        if not self._job.is_held():
+            raise job_lost(self.id, "it isn't held any more")
+
+    async def lost(self) -> str | None:
+        """Waits until it is lost, and returns the reason. Returns None if it is acknowledged or given back first."""
+        return await result(self._job.lost())
+
     async def extend(self) -> None:
-        """Starts the visibility timeout again."""
+        """Starts the visibility timeout again. A block does this by itself."""
         await result(self._job.extend())
 
     async def ack(self) -> None:
         """Removes the item: the work is done."""
-        self._settled = True
         await result(self._job.ack())
 
-    async def nack(self, reason: Any = None, *, delay: Seconds = 0) -> bool:
-        """Gives the item back as a failed attempt. Returns whether it is a dead letter now."""
-        self._settled = True
-        return await result(self._job.nack(to_json(reason), milliseconds("delay", delay) or 0))
+    async def nack(self, reason: Any = None, *, delay: Seconds | None = None) -> bool:
+        """Gives the item back as a failed attempt. Returns whether it is a dead letter now.
+
+        ``delay``: how long it can't be taken; by default the queue's retry delay.
+        """
+        return await result(self._job.nack(to_json(reason), milliseconds("delay", delay)))
 
     async def __aenter__(self) -> Self:
+        reason = self._job.keep_alive()
+        if reason is not None:
+            raise job_lost(self.id, reason)
+        self._monitor = LossMonitor(self._job)
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        if self._settled:
-            return
-        if error is None:
-            await self.ack()
-            return
+        monitor, self._monitor = self._monitor, None
         try:
-            await self.nack(str(error) or type(error).__name__)
+            reported = monitor.stop() if monitor else None
+        finally:
+            found = await self._finish(error)
+
+        # A cancellation is replaced only if the loss has caused it.
+        reason = reported or found
+        if reason is not None and (error is None or (reported is not None and is_cancellation(error))):
+            raise job_lost(self.id, reason) from error
+
+    async def _finish(self, error: BaseException | None) -> str | None:
+        """Settles the job after its block. Returns the reason if it was lost."""
+        if error is None:
+            return await result(self._job.finish("done", ""))
+
+        outcome = "failed" if isinstance(error, Exception) else "cancelled"
+        reason = (str(error) or type(error).__name__).encode(errors="replace").decode()
+        try:
+            return await result(self._job.finish(outcome, reason))
         except QuorateError:
             # The item comes back after its visibility timeout. The error of the block matters more.
-            return
+            return None
 
 
 class Queue(Recipe):
-    """A queue with priorities, delays and dead letters. Iterate over it to work on its items, one after another."""
+    """A queue with priorities, delays and dead letters.
+
+    Iterate over it to work on its items, one after another. The loop keeps waiting during an outage.
+    """
 
     _name = "queue"
 
@@ -157,13 +194,17 @@ class Queue(Recipe):
     async def put(
         self, *data: Any, priority: int | None = None, delay: Seconds | None = None, dedup: str | None = None
     ) -> Put:
-        """Puts items, all or none. Waits while the queue is full."""
+        """Puts items. Waits while the queue is full.
+
+        Up to 24 items with 32 KiB together are put all or none. A longer list is put in pieces, which aren't atomic:
+        after an error with ``maybe_applied``, the first ones may be in the queue.
+        """
         return Put.read(await self._request("put", items=self._items(data, priority, delay, dedup)))
 
     async def try_put(
         self, *data: Any, priority: int | None = None, delay: Seconds | None = None, dedup: str | None = None
     ) -> Put | None:
-        """Puts items, all or none. Returns None if the queue is full."""
+        """As ``put``, but returns None if the queue is full."""
         put = await self._request("try_put", items=self._items(data, priority, delay, dedup))
         return Put.read(put) if put else None
 
@@ -186,7 +227,11 @@ class Queue(Recipe):
         return self
 
     async def __anext__(self) -> Job:
-        return await self.take()
+        return (await self._take(across_sessions=True))[0]
+
+    async def ack(self, *jobs: Job) -> list[str]:
+        """Acknowledges any number of jobs in a few calls, not atomically. Returns the ids of those that were lost."""
+        return await result(native.Job.ack_all([job._job for job in jobs]))
 
     async def stats(self) -> QueueStats:
         return QueueStats.read(await self._request("stats"))
@@ -198,10 +243,17 @@ class Queue(Recipe):
         visibility: Seconds | None = None,
         attempts: int | None = None,
         dead_max: int | None = None,
+        retry_delay: Seconds | None = None,
+        retry_delay_max: Seconds | None = None,
     ) -> QueueSettings:
-        """Changes settings of the queue. None leaves them as they are."""
+        """Changes settings of the queue. None leaves them as they are.
+
+        ``retry_delay``: the pause after the first failed attempt. It doubles each time, up to ``retry_delay_max``.
+        """
         # Without an argument the visibility stays: that of this object is for the items that it takes.
         settings = {"max": max, "visibility_ms": milliseconds("visibility", visibility), "dead_max": dead_max}
+        settings["retry_delay_ms"] = milliseconds("retry_delay", retry_delay)
+        settings["retry_delay_max_ms"] = milliseconds("retry_delay_max", retry_delay_max)
         return QueueSettings.read(await self._request("configure", attempts=attempts, **settings))
 
     async def dead_letters(self) -> list[DeadLetter]:

@@ -158,10 +158,16 @@ class QueueSettings:
     """After so many failed attempts an item becomes a dead letter."""
     dead_max: int
     """How many dead letters are kept."""
+    retry_delay: float | None = None
+    """Seconds after the first failed attempt, which double each time. None if the cluster's recipe has no delay."""
+    retry_delay_max: float | None = None
+    """The longest delay after a failed attempt, in seconds."""
 
     @classmethod
     def read(cls, value: Any) -> Self:
-        return cls(value["max"], value["visibility_ms"] / 1000, value["attempts"], value["dead_max"])
+        delays_ms = (value.get("retry_delay_ms"), value.get("retry_delay_max_ms"))
+        delays = [None if ms is None else ms / 1000 for ms in delays_ms]
+        return cls(value["max"], value["visibility_ms"] / 1000, value["attempts"], value["dead_max"], *delays)
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,6 +184,8 @@ class QueueStats:
     putters: int
     """Calls that wait for room."""
     settings: QueueSettings
+    dead_dropped: int | None = None
+    """Dead letters that were deleted because there were too many. None if the cluster's recipe doesn't count them."""
 
     @classmethod
     def read(cls, value: Any) -> Self:
@@ -189,6 +197,7 @@ class QueueStats:
             value["takers"],
             value["putters"],
             QueueSettings.read(value),
+            value.get("dead_dropped"),
         )
 
 

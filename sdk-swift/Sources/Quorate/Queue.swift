@@ -19,7 +19,8 @@ public struct Queue<Item: Codable & Sendable>: Sendable {
         return try await put([new]).ids.first ?? ""
     }
 
-    /// Puts up to 24 items, all or none, and waits while the queue is full.
+    /// Puts items, and waits while the queue is full. Up to 24 items with 32 KiB together are put all or none. A longer
+    /// list is put in pieces, which aren't atomic: after an error with `maybeApplied`, the first ones may be in the queue.
     @discardableResult
     public func put(_ items: [NewItem<Item>]) async throws -> PutResult {
         try await client.request("queue.put", arguments.with("items", objects: try items.map { try $0.arguments() }))
@@ -46,31 +47,36 @@ public struct Queue<Item: Codable & Sendable>: Sendable {
         return jobs.map(Job.init(native:))
     }
 
-    /// Takes items one by one, and runs the body with each. An item is acknowledged when the body returns, and given
-    /// back when it throws. This runs until its task is cancelled.
+    /// Takes items one by one, and runs the body with each as ``Job/run(_:)`` does. This runs until its task is
+    /// cancelled: neither an error of the body, nor a lost item, nor an outage ends it.
     public func process(_ body: @Sendable (Job<Item>) async throws -> Void) async throws {
         while true {
-            for job in try await take() {
-                do {
-                    try await body(job)
-                } catch {
-                    try await job.fail(reason: "\(error)")
-                    try Task.checkCancellation()
-                    continue
-                }
-                try await job.acknowledge()
+            for job in try await take(arguments.with("across_sessions", true)) {
+                // The queue has the reason of a failure, and tries the item again.
+                try? await job.run(body)
+                try Task.checkCancellation()
             }
         }
+    }
+
+    /// Acknowledges any number of jobs in a few calls, not atomically. Returns the ids of those that were lost.
+    @discardableResult
+    public func acknowledge(_ jobs: [Job<Item>]) async throws -> [String] {
+        try await uncancellable { try await ackJobs(jobs: jobs.map { $0.native }) }
     }
 
     /// Returns how many items the queue has, and its settings.
     public func stats() async throws -> QueueStats { try await client.request("queue.stats", arguments) }
 
     /// Changes the settings that are given, and creates the queue if there is none.
+    ///
+    /// - Parameter retryDelay: The pause after the first failed attempt. It doubles each time, up to `maxRetryDelay`.
     public func configure(
-        max: UInt64? = nil, visibility: Duration? = nil, attempts: UInt64? = nil, deadLetters: UInt64? = nil
+        max: UInt64? = nil, visibility: Duration? = nil, attempts: UInt64? = nil, deadLetters: UInt64? = nil,
+        retryDelay: Duration? = nil, maxRetryDelay: Duration? = nil
     ) async throws {
         let settings = arguments.without("visibility_ms").with("max", max).with("visibility_ms", visibility)
+            .with("retry_delay_ms", retryDelay).with("retry_delay_max_ms", maxRetryDelay)
         try await client.perform("queue.configure", settings.with("attempts", attempts).with("dead_max", deadLetters))
     }
 
@@ -134,12 +140,21 @@ public struct QueueStats: Hashable, Sendable, Decodable {
     public let attempts: UInt64
     /// Greatest number of dead letters. The oldest are deleted.
     public let maxDeadLetters: UInt64
+    /// Dead letters that were deleted because there were too many. `nil` if the cluster's recipe doesn't count them.
+    public let droppedDeadLetters: UInt64?
+    /// The pause after the first failed attempt, in ms. `nil` if the cluster's recipe has no delay.
+    public let retryDelayMs: UInt64?
+    /// The longest pause after a failed attempt, in ms.
+    public let maxRetryDelayMs: UInt64?
 
     enum CodingKeys: String, CodingKey {
         case ready, delayed, dead, takers, putters, max, attempts
         case inFlight = "in_flight"
         case visibilityMs = "visibility_ms"
         case maxDeadLetters = "dead_max"
+        case droppedDeadLetters = "dead_dropped"
+        case retryDelayMs = "retry_delay_ms"
+        case maxRetryDelayMs = "retry_delay_max_ms"
     }
 }
 
@@ -157,42 +172,6 @@ public struct DeadLetter<Item: Codable & Sendable>: Decodable, Sendable {
     public let reason: JSONValue?
 }
 
-/// An item that this session works on. If it is neither acknowledged nor failed, the cluster gives it to another taker.
-public struct Job<Item: Codable & Sendable>: Sendable {
-    let native: NativeJob
-
-    /// The item's id.
-    public var id: String { native.id() }
-    /// The fencing token of this attempt.
-    public var token: UInt64 { native.token() }
-    /// The item's priority.
-    public var priority: UInt64 { native.priority() }
-    /// Number of this attempt, from 1.
-    public var attempts: UInt64 { native.attempts() }
-    /// Whether the item is still this session's.
-    public var isHeld: Bool { native.isHeld() }
-    /// How long the item is certainly this session's.
-    public var timeLeft: Duration { Duration(ms: native.timeLeftMs()) }
-
-    /// What was put. Throws `DecodingError` if it is no `Item`.
-    public func data() throws -> Item { try decoded(native.data()) }
-
-    /// Removes the item from the queue: the work is done.
-    public func acknowledge() async throws { try await uncancellable { [native] in try await native.ack() } }
-
-    /// Gives the item back as a failed attempt. Returns whether it is a dead letter now.
-    @discardableResult
-    public func fail(reason: String = "", retryAfter delay: Duration = .zero) async throws -> Bool {
-        let reason = try encoded("reason", reason)
-        return try await uncancellable { [native] in
-            try await native.nack(reason: reason, delayMs: delay.milliseconds)
-        }
-    }
-
-    /// Starts the visibility timeout again.
-    public func extend() async throws { try await uncancellable { [native] in try await native.extend() } }
-}
-
 extension QuorateClient {
     /// The queue with this key.
     ///
@@ -200,11 +179,12 @@ extension QuorateClient {
     ///   - items: The type of its items.
     ///   - visibility: How long a taken item stays with this taker, unless it is extended.
     ///   - timeout: How long to wait for an item or for room.
+    ///   - timeLimit: How long the body of a job may run. Then the job is lost, as a failed attempt.
     public func queue<Item: Codable & Sendable>(
         _ key: String, of items: Item.Type = JSONValue.self, visibility: Duration? = nil, timeout: Duration? = nil,
-        instance: String? = nil
+        timeLimit: Duration? = nil, instance: String? = nil
     ) -> Queue<Item> {
         let arguments = Arguments().with("key", key).with("visibility_ms", visibility).with("timeout_ms", timeout)
-        return Queue(client: self, arguments: arguments.with("instance", instance))
+        return Queue(client: self, arguments: arguments.with("time_limit_ms", timeLimit).with("instance", instance))
     }
 }

@@ -123,7 +123,7 @@ struct Host: Codable, Equatable { var host: String, number: UInt64 }
         try await job.acknowledge()
         for attempt in 1...2 {
             let job = try #require(try await queue.tryTake(max: 5).first)
-            #expect(try await job.fail(reason: "no") == (attempt == 2))
+            #expect(try await job.fail(reason: "no", retryAfter: .zero) == (attempt == 2))
         }
         let letter = try #require(try await queue.deadLetters().first)
         #expect(letter.reason == "no" && letter.data == host && letter.attempts == 2)

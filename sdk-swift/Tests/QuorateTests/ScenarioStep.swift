@@ -70,7 +70,7 @@ struct ScenarioStep {
         case "lost": _ = try await run.leases[text("lease")]?.lost()
         case "ack": try await run.jobs[text("job")]?.acknowledge()
         case "nack":
-            let delay = Duration.milliseconds(number("delay_ms") ?? 0)
+            let delay = number("delay_ms").map { Duration.milliseconds($0) }
             return .bool(try await run.jobs[text("job")]?.fail(reason: text("reason"), retryAfter: delay) ?? false)
         default:
             let name = fields["client"]?.text ?? "a"

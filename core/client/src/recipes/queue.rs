@@ -1,36 +1,34 @@
 //! [`Queue`]: items with priorities, delays and dedup keys, and takers that wait in order.
 //!
 //! A taken item is a [`Job`]. It is in flight for its visibility timeout; after that it can be taken again, until it is
-//! acknowledged or has failed too often and is a dead letter. Dropping a job returns it to the queue. Not here:
-//! exactly-once work. If a client fails after its work and before its acknowledgement, another client gets the item
+//! acknowledged or has failed too often and is a dead letter. [`Job::run`] extends that time while it is worked on.
+//! Dropping a job returns it to the queue. Not here: exactly-once work.
+//! If a client fails after its work and before its acknowledgement, another client gets the item
 //! again; [`Job::token`] distinguishes the two attempts.
 
-use std::{
-    fmt,
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+mod flight;
+mod job;
 
-use quorate_model::{Code, SessionId, Zxid};
+use std::{sync::Arc, time::Duration};
+
+use quorate_model::{Code, Retry};
 use serde::{Deserialize, Serialize};
-use tokio::runtime::Handle;
+use tokio::time::Instant;
 
 use super::{
     Args, FromPayload, Instance, Payload, Value, check_key, check_range, guard::obtain, millis, or_none, payload,
 };
 use crate::{
-    client::Client,
-    session::State,
+    client::{Client, recipe::Called},
     types::error::{Error, Result},
 };
+use job::TakenItem;
+pub use job::{Job, Outcome};
 
 /// Greatest priority.
 pub const PRIORITY_MAX: u64 = 999;
 
-/// Maximum number of items in one put or one take.
+/// Maximum number of items in one call to the recipe.
 pub const BATCH_MAX: usize = 24;
 
 /// Greatest item, and greatest sum of one put, encoded, in bytes.
@@ -38,6 +36,9 @@ pub const ITEM_MAX_BYTES: usize = 32 * 1024;
 
 /// Longest delay and visibility timeout.
 pub const DELAY_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// Greatest put that the recipe lets wait for room, in bytes.
+const WAITING_MAX_BYTES: usize = 16 * 1024;
 
 /// Number of dead letters in one page.
 const LETTERS: u32 = 100;
@@ -49,6 +50,8 @@ pub struct Queue {
     key: String,
     visibility: Option<Duration>,
     timeout: Option<Duration>,
+    time_limit: Option<Duration>,
+    waits_across_sessions: bool,
 }
 
 /// An item to put.
@@ -117,6 +120,45 @@ pub struct Configure {
     pub dead_max: Option<u64>,
 }
 
+/// Changes of the delay before a failed item can be taken again; those that are `None` stay.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RetryDelay {
+    /// The delay after the first failure; zero for none. It doubles with each further one, and has jitter.
+    pub first: Option<Duration>,
+    /// The longest delay.
+    pub max: Option<Duration>,
+}
+
+/// [`Settings`], and those that are `None` if the cluster has an older version of the recipe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all(deserialize = "kebab-case"))]
+#[non_exhaustive]
+pub struct AllSettings {
+    /// The settings of every version.
+    #[serde(flatten)]
+    pub basic: Settings,
+    /// The delay after the first failure, in ms.
+    pub retry_delay_ms: Option<u64>,
+    /// The longest delay after a failure, in ms.
+    pub retry_delay_max_ms: Option<u64>,
+}
+
+/// [`Stats`], and those that are `None` if the cluster has an older version of the recipe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all(deserialize = "kebab-case"))]
+#[non_exhaustive]
+pub struct AllStats {
+    /// The counts and settings of every version.
+    #[serde(flatten)]
+    pub basic: Stats,
+    /// Number of dead letters that were deleted because there were too many.
+    pub dead_dropped: Option<u64>,
+    /// The delay after the first failure, in ms.
+    pub retry_delay_ms: Option<u64>,
+    /// The longest delay after a failure, in ms.
+    pub retry_delay_max_ms: Option<u64>,
+}
+
 /// An item that failed too often.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(bound(deserialize = "D: FromPayload"))]
@@ -136,15 +178,47 @@ pub struct DeadLetter<D = Value> {
     pub reason: D,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct TakenItem {
-    id: String,
-    token: Zxid,
-    #[serde(default)]
-    data: Payload,
-    priority: u64,
-    attempts: u64,
+impl Put {
+    /// Adds the result of the next piece of a list.
+    fn add(&mut self, piece: Result<Put>) -> Result<()> {
+        let piece = piece.map_err(|error| match self.ids.len() {
+            0 => error,
+            count => {
+                let partial = Error::unknown(error.code(), error.about(), error.detail());
+                partial.with_remark(&format!("the first {count} items were put"))
+            }
+        })?;
+
+        self.ids.extend(piece.ids);
+        self.duplicates += piece.duplicates;
+        Ok(())
+    }
+}
+
+/// Splits items with their sizes into pieces of at most [`BATCH_MAX`] items and `max_bytes`. A larger item is a piece of
+/// its own.
+fn split<T>(items: impl IntoIterator<Item = (T, usize)>, max_bytes: usize) -> Vec<Vec<T>> {
+    let mut pieces: Vec<Vec<T>> = Vec::new();
+    let mut piece_bytes = 0;
+
+    for (item, bytes) in items {
+        piece_bytes += bytes;
+        match pieces.last_mut() {
+            Some(piece) if piece.len() < BATCH_MAX && piece_bytes <= max_bytes => piece.push(item),
+            _ => {
+                pieces.push(vec![item]);
+                piece_bytes = bytes;
+            }
+        }
+    }
+    pieces
+}
+
+/// Checks a delay, and converts it to ms. Unlike other times it may be zero.
+fn delay_ms(field: &str, delay: Option<Duration>) -> Result<Option<u64>> {
+    let ms = delay.map(|delay| if delay.is_zero() { 0 } else { millis(delay) });
+    check_range(field, ms.unwrap_or(0), 0..=millis(DELAY_MAX))?;
+    Ok(ms)
 }
 
 impl Item {
@@ -191,7 +265,14 @@ impl Item {
 impl Client {
     /// The queue of this key. The first put, take or configuration creates it.
     pub fn queue(&self, key: impl Into<String>) -> Queue {
-        Queue { instance: Instance::new(self, "queue"), key: key.into(), visibility: None, timeout: None }
+        Queue {
+            instance: Instance::new(self, "queue"),
+            key: key.into(),
+            visibility: None,
+            timeout: None,
+            time_limit: None,
+            waits_across_sessions: false,
+        }
     }
 }
 
@@ -202,7 +283,7 @@ impl Queue {
         self
     }
 
-    /// How long a taken item stays with its taker, unless [`Job::extend`] is called; by default as the queue is set.
+    /// How long a taken item stays with its taker, unless it is extended; by default as the queue is set.
     pub fn visibility(mut self, visibility: Duration) -> Self {
         self.visibility = Some(visibility);
         self
@@ -214,6 +295,18 @@ impl Queue {
         self
     }
 
+    /// How long [`Job::run`] and [`Job::keep_alive`] extend a job; then it is lost. By default there is no limit.
+    pub fn time_limit(mut self, time_limit: Duration) -> Self {
+        self.time_limit = Some(time_limit);
+        self
+    }
+
+    /// Lets a take keep waiting during an outage, and in the new session that follows it. For the loop of a worker.
+    pub fn across_sessions(mut self) -> Self {
+        self.waits_across_sessions = true;
+        self
+    }
+
     /// Puts one item; waits while the queue is full.
     ///
     /// Errors: `BadArguments`; `OperationTimeout` with [`Retry::Safe`](crate::model::Retry): there was no room in time.
@@ -221,28 +314,59 @@ impl Queue {
         self.put_all([item]).await
     }
 
-    /// Puts 1 to [`BATCH_MAX`] items, all or none.
+    /// Puts items: all or none, if there are at most [`BATCH_MAX`] with at most [`ITEM_MAX_BYTES`] together. A longer
+    /// list is put in pieces, in order, and is not atomic.
     ///
-    /// Errors: as [`Queue::put`].
+    /// Errors: as [`Queue::put`]. If a later piece fails, the error says how many items were put, and has
+    /// [`Retry::Unknown`](crate::model::Retry): repeat the call only if the items have dedup keys.
     pub async fn put_all(&self, items: impl IntoIterator<Item = Item>) -> Result<Put> {
-        let args = self.items(items)?;
-        let call = self.instance.call("put", args).timeout(Duration::MAX);
-        let instance = self.instance.clone();
-        let about = format!("{}.put", instance.name);
-        obtain(call, about, self.timeout, move |called| instance.read("put", &called.reply)).await
+        let started = Instant::now();
+        let mut put = Put { ids: Vec::new(), duplicates: 0 };
+
+        for args in self.pieces(items)? {
+            let call = self.instance.call("put", args).timeout(Duration::MAX);
+            let instance = self.instance.clone();
+            let about = format!("{}.put", instance.name);
+            let read = move |called: Called| instance.read("put", &called.reply);
+            put.add(obtain(call, about, self.time_left(started), read).await)?;
+        }
+        Ok(put)
     }
 
     /// As [`Queue::put_all`], but only if there is room now; returns `None` otherwise.
     ///
-    /// Errors: as [`Queue::put`].
+    /// Errors: as [`Queue::put_all`]; `WouldBlock` if there was room for only some pieces of a long list.
     pub async fn try_put_all(&self, items: impl IntoIterator<Item = Item>) -> Result<Option<Put>> {
-        or_none(self.instance.call_as("put", self.items(items)?.with("wait-ms", 0)).await)
+        let mut put = Put { ids: Vec::new(), duplicates: 0 };
+
+        for args in self.pieces(items)? {
+            match self.instance.call_as("put", args.with("wait-ms", 0)).await {
+                Err(error) if error.code() == Code::WouldBlock && put.ids.is_empty() => return Ok(None),
+                piece => put.add(piece)?,
+            }
+        }
+        Ok(Some(put))
     }
 
-    fn items(&self, items: impl IntoIterator<Item = Item>) -> Result<Args> {
-        let items: Vec<Args> = items.into_iter().map(|item| item.args()).collect::<Result<_>>()?;
-        check_range("items", items.len() as u64, 1..=BATCH_MAX as u64)?;
-        Ok(Args::key(&self.key)?.with_json("items", &items))
+    /// Checks all items, and returns the arguments of the calls that put them.
+    fn pieces(&self, items: impl IntoIterator<Item = Item>) -> Result<Vec<Args>> {
+        let sized = |item: Item| Ok((item.args()?, item.data.stored_len()));
+        let items: Vec<(Args, usize)> = items.into_iter().map(sized).collect::<Result<_>>()?;
+        if items.is_empty() {
+            return Err(Error::argument("items", "is empty; give at least one item"));
+        }
+
+        let bytes: usize = items.iter().map(|(_, bytes)| bytes).sum();
+        let fits_one_call = items.len() <= BATCH_MAX && bytes <= ITEM_MAX_BYTES;
+        let piece_bytes = if fits_one_call { ITEM_MAX_BYTES } else { WAITING_MAX_BYTES };
+
+        let key = Args::key(&self.key)?;
+        Ok(split(items, piece_bytes).iter().map(|piece| key.clone().with_json("items", piece)).collect())
+    }
+
+    /// What is left of the timeout of a call that began then.
+    fn time_left(&self, started: Instant) -> Option<Duration> {
+        self.timeout.map(|timeout| timeout.saturating_sub(started.elapsed()))
     }
 
     /// Waits for an item. Dropping the future gives up its place.
@@ -258,76 +382,98 @@ impl Queue {
     ///
     /// Errors: as [`Queue::take`].
     pub async fn take_batch(&self, max: usize) -> Result<Vec<Job>> {
-        self.item(max, None).await
+        let started = Instant::now();
+        loop {
+            let taken = self.take_once(max, None, self.time_left(started)).await;
+
+            let may_wait = self.waits_across_sessions && self.time_left(started) != Some(Duration::ZERO);
+            if !(may_wait && taken.as_ref().is_err_and(|error| self.is_outage(error))) {
+                return taken;
+            }
+        }
     }
 
     /// Takes up to `max` items that are there now, unless others wait.
     ///
     /// Errors: as [`Queue::take`].
     pub async fn try_take(&self, max: usize) -> Result<Vec<Job>> {
-        Ok(or_none(self.item(max, Some(0)).await)?.unwrap_or_default())
+        Ok(or_none(self.take_once(max, Some(0), self.timeout).await)?.unwrap_or_default())
     }
 
-    async fn item(&self, max: usize, wait_ms: Option<u64>) -> Result<Vec<Job>> {
+    async fn take_once(&self, max: usize, wait_ms: Option<u64>, timeout: Option<Duration>) -> Result<Vec<Job>> {
         check_range("max", max as u64, 1..=BATCH_MAX as u64)?;
         check_range("visibility in ms", self.visibility.map_or(1, millis), 1..=millis(DELAY_MAX))?;
         let session = self.instance.session().await?;
         let args = Args::key(&self.key)?.with("max", max).with_ms("visibility-ms", self.visibility);
         let call = self.instance.call("take", args.with("wait-ms", wait_ms)).timeout(Duration::MAX).of(session);
-        let (queue, runtime) = (Arc::new(self.clone()), Handle::current());
-        let jobs = obtain(call, format!("{}.take", self.instance.name), self.timeout, move |called| {
+        // Subscribed before the call, so that no notice of a loss is missed.
+        let notices: Vec<_> = (0..max).map(|_| self.instance.client.notices()).collect();
+
+        let queue = Arc::new(self.clone());
+        let to_jobs = move |called: Called| {
             #[derive(Deserialize)]
             struct Items {
                 items: Vec<TakenItem>,
             }
             let Items { items } = queue.instance.read("take", &called.reply)?;
-            let until = queue.until(queue.now_ms());
-            let job = |item| Job {
-                queue: queue.clone(),
-                session,
-                item,
-                value: OnceLock::new(),
-                until: AtomicU64::new(until),
-                // It counts as an attempt only when the caller has it.
-                unused: AtomicBool::new(true),
-                runtime: Some(runtime.clone()),
-            };
-            Ok(items.into_iter().map(job).collect::<Vec<_>>())
-        })
-        .await?;
-        jobs.iter().for_each(|job| job.unused.store(false, Ordering::Release));
+            let job = |(item, notices)| Job::new(queue.clone(), session, item, notices);
+            Ok(items.into_iter().zip(notices).map(job).collect::<Vec<_>>())
+        };
+
+        let mut jobs = obtain(call, format!("{}.take", self.instance.name), timeout, to_jobs).await?;
+        jobs.iter_mut().for_each(Job::count_as_attempt);
         Ok(jobs)
     }
 
-    /// Returns the end of a visibility timeout that began at this time, as far as it is known here.
-    fn until(&self, from_ms: u64) -> u64 {
-        self.visibility.map_or(u64::MAX, |visibility| from_ms.saturating_add(millis(visibility)))
-    }
-
-    fn now_ms(&self) -> u64 {
-        self.instance.client.inner.shared.clock.now_ms()
-    }
-
-    fn of(&self, item: &TakenItem) -> Result<Args> {
-        Ok(Args::key(&self.key)?.with("id", item.id.as_str()).with("token", item.token.0))
+    /// Whether a take has failed because of an outage, after which the client opens a new session.
+    fn is_outage(&self, error: &Error) -> bool {
+        let is_session_gone = match error.code() {
+            Code::Unknown | Code::SessionExpired | Code::UnknownSession | Code::WrongCluster => true,
+            Code::ConnectionLoss => error.retry() == Retry::Safe,
+            _ => false,
+        };
+        is_session_gone && self.instance.client.end_reason().is_none()
     }
 
     /// Changes the settings that are given, and returns all settings. Creates the queue if necessary.
     pub async fn configure(&self, settings: Configure) -> Result<Settings> {
+        Ok(self.configure_all(settings, RetryDelay::default()).await?.basic)
+    }
+
+    /// As [`Queue::configure`], with the delay between attempts.
+    ///
+    /// Errors: `BadArguments`, also if a delay is given and the cluster's recipe is too old to have one.
+    pub async fn configure_all(&self, settings: Configure, retry_delay: RetryDelay) -> Result<AllSettings> {
         check_range("max", settings.max.unwrap_or(1), 1..=10_000_000)?;
         check_range("visibility in ms", settings.visibility.map_or(1, millis), 1..=millis(DELAY_MAX))?;
         check_range("attempts", settings.attempts.unwrap_or(1), 1..=1_000_000)?;
         check_range("dead-max", settings.dead_max.unwrap_or(0), 0..=10_000)?;
-        let args = Args::key(&self.key)?.with("max", settings.max).with_ms("visibility-ms", settings.visibility);
-        self.instance
-            .call_as("configure", args.with("attempts", settings.attempts).with("dead-max", settings.dead_max))
-            .await
+
+        let args = Args::key(&self.key)?
+            .with("max", settings.max)
+            .with_ms("visibility-ms", settings.visibility)
+            .with("attempts", settings.attempts)
+            .with("dead-max", settings.dead_max)
+            .with("retry-delay-ms", delay_ms("retry delay in ms", retry_delay.first)?)
+            .with("retry-delay-max-ms", delay_ms("longest retry delay in ms", retry_delay.max)?);
+
+        self.instance.call_as("configure", args).await.map_err(|error| {
+            if error.detail().contains("unknown argument `retry-delay") {
+                return error.with_remark("this version of the recipe has no retry delay; upgrade its instance");
+            }
+            error
+        })
     }
 
     /// Returns its counts and settings.
     ///
     /// Errors: `NotFound`: there is no such queue.
     pub async fn stats(&self) -> Result<Stats> {
+        Ok(self.all_stats().await?.basic)
+    }
+
+    /// As [`Queue::stats`], with what only newer versions of the recipe report.
+    pub async fn all_stats(&self) -> Result<AllStats> {
         Ok(self.instance.query("stats", Args::key(&self.key)?).await?.0)
     }
 
@@ -362,132 +508,5 @@ impl Queue {
     /// Errors: `NotFound`; `Conflict`: it is in use.
     pub async fn delete(&self) -> Result<()> {
         self.instance.call("delete", Args::key(&self.key)?).await.map(drop)
-    }
-}
-
-/// An item in flight with this session. Dropping it returns it to the queue, as an attempt that failed.
-#[must_use = "it is returned to the queue when it is dropped"]
-pub struct Job {
-    queue: Arc<Queue>,
-    session: SessionId,
-    item: TakenItem,
-    /// Its data as JSON, converted when it is first asked for.
-    value: OnceLock<Value>,
-    /// The end of its visibility timeout by the client's clock, in ms.
-    until: AtomicU64,
-    unused: AtomicBool,
-    /// Returns the item to the queue when it is dropped; `None` if that is not needed any more.
-    runtime: Option<Handle>,
-}
-
-impl Job {
-    /// The item's id.
-    pub fn id(&self) -> &str {
-        &self.item.id
-    }
-
-    /// The fencing token of this attempt; each later attempt of the same item has a higher one.
-    pub fn token(&self) -> Zxid {
-        self.item.token
-    }
-
-    /// Its data as JSON. Text that is not JSON is a string.
-    pub fn data(&self) -> &Value {
-        self.value.get_or_init(|| self.item.data.to_value())
-    }
-
-    /// Its data, byte for byte: [`Payload::to_bytes`].
-    pub fn payload(&self) -> &Payload {
-        &self.item.data
-    }
-
-    /// Its priority.
-    pub fn priority(&self) -> u64 {
-        self.item.priority
-    }
-
-    /// The number of this attempt, from 1.
-    pub fn attempts(&self) -> u64 {
-        self.item.attempts
-    }
-
-    /// Whether another client may have the item: the session is lost, or [`Queue::visibility`], if it was set, has
-    /// passed since the item arrived or was extended. Its time began a little before it arrived here, so writes should
-    /// carry the token.
-    pub fn is_lost(&self) -> bool {
-        let client = &self.queue.instance.client;
-        let over = matches!(client.state(), State::Lost | State::Closed);
-        over || client.session_id() != Some(self.session) || self.queue.now_ms() >= self.until.load(Ordering::Acquire)
-    }
-
-    /// How long it is certainly in flight without any further contact to the cluster; zero once it is lost.
-    pub fn time_left(&self) -> Duration {
-        if self.is_lost() {
-            return Duration::ZERO;
-        }
-        let session = self.queue.instance.client.time_left().unwrap_or_default();
-        let left = self.until.load(Ordering::Acquire).saturating_sub(self.queue.now_ms());
-        session.min(Duration::from_millis(left))
-    }
-
-    /// Acknowledges that the work is done, which deletes the item.
-    ///
-    /// Errors: `StaleFence`: its time was over; another client has it, or had.
-    pub async fn ack(mut self) -> Result<()> {
-        let args = self.queue.of(&self.item)?;
-        self.runtime = None;
-        self.queue.instance.call("ack", args).await.map(drop)
-    }
-
-    /// Returns it to the queue as an attempt that failed, for a reason, to be tried after `delay`. Returns whether it
-    /// is a dead letter now.
-    ///
-    /// Errors: `StaleFence`, as [`Job::ack`].
-    pub async fn nack(mut self, reason: impl Into<Payload>, delay: Duration) -> Result<bool> {
-        #[derive(Deserialize)]
-        struct Nacked {
-            dead: bool,
-        }
-        check_range("delay in ms", millis(delay), 0..=millis(DELAY_MAX))?;
-        let args = self.queue.of(&self.item)?.with_meta("reason", &Some(reason.into()))?;
-        self.runtime = None;
-        let delay = Some(delay).filter(|delay| !delay.is_zero());
-        Ok(self.queue.instance.call_as::<Nacked>("nack", args.with_ms("delay-ms", delay)).await?.dead)
-    }
-
-    /// Restarts its visibility timeout.
-    ///
-    /// Errors: `StaleFence`, as [`Job::ack`].
-    pub async fn extend(&self) -> Result<()> {
-        let sent = self.queue.now_ms();
-        let args = self.queue.of(&self.item)?.with_ms("visibility-ms", self.queue.visibility);
-        if let Err(error) = self.queue.instance.call("extend", args).await {
-            if error.code() == Code::StaleFence {
-                self.until.store(0, Ordering::Release);
-            }
-            return Err(error);
-        }
-        self.until.store(self.queue.until(sent), Ordering::Release);
-        Ok(())
-    }
-}
-
-impl Drop for Job {
-    fn drop(&mut self) {
-        let (Some(runtime), Ok(args)) = (self.runtime.take(), self.queue.of(&self.item)) else { return };
-        let unused = self.unused.load(Ordering::Acquire);
-        let args = args.with("unused", unused.then_some(true)).with("reason", (!unused).then_some("dropped"));
-        let call = self.queue.instance.call("nack", args);
-        runtime.spawn(async move {
-            if let Err(error) = call.await {
-                tracing::debug!(%error, "a dropped job was not returned; the queue takes it back after its visibility timeout");
-            }
-        });
-    }
-}
-
-impl fmt::Debug for Job {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Job").field("queue", &self.queue.key).field("taken", &self.item).finish_non_exhaustive()
     }
 }

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
 if TYPE_CHECKING:
-    from .._native import Call, Lease
+    from .._native import Call, Job, Lease
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -55,7 +55,7 @@ class Reader(Generic[R]):
 class LossMonitor:
     """Reports at the end of a block whether its lease was lost. A thread can't be interrupted before."""
 
-    def __init__(self, lease: Lease) -> None:
+    def __init__(self, lease: Lease | Job) -> None:
         self._lease = lease
         self._loss = lease.lost()
 

@@ -99,7 +99,7 @@ class Client:
         return Observation(self._native.observe("notices", "{}"), Notice.read)
 
     def reopen(self) -> None:
-        """Opens a new session after the old one was lost."""
+        """Opens a new session after the old one was lost, unless the client does that itself, and waits for it."""
         self._request("reopen")
 
     def identities(self) -> list[str]:
@@ -361,12 +361,18 @@ class Client:
         *,
         visibility: Seconds | None = None,
         timeout: Seconds | None = None,
+        time_limit: Seconds | None = None,
         instance: str | None = None,
     ) -> recipes.Queue:
-        """A queue. ``visibility``: an item that isn't acknowledged after so long is given to another worker."""
+        """A queue.
+
+        ``visibility``: an item that is neither acknowledged nor extended for so long is given to another worker.
+        ``time_limit``: how long the block of a job may run; then the job is lost, as a failed attempt.
+        """
         times = {
             "visibility_ms": milliseconds("visibility", visibility),
             "timeout_ms": milliseconds("timeout", timeout),
+            "time_limit_ms": milliseconds("time_limit", time_limit),
         }
         return recipes.Queue(self._native, {"key": key, "instance": instance, **times})
 
@@ -428,7 +434,7 @@ def connect(
     credentials: Iterable[tuple[str, bytes]] = (),
     tls: Tls | None = None,
     sessionless: bool = False,
-    reopen: bool = False,
+    reopen: bool | None = None,
     cluster: str | None = None,
     token: str | None = None,
     wait: bool = True,
@@ -445,7 +451,9 @@ def connect(
     - ``token``: the secret that ``quorate token create`` shows; by default the environment variable ``QUORATE_TOKEN``.
       It is sent to another machine with TLS only.
     - ``digest``: user and password. ``credentials``: others, as pairs of scheme and secret.
-    - ``sessionless``: for reads and watches only. ``reopen``: opens a new session after the old one was lost.
+    - ``sessionless``: for reads and watches only.
+    - ``reopen``: whether a new session is opened after the old one was lost. By default it is, unless the old one had
+      created ephemeral znodes. Without a new session, calls raise SessionExpiredError until ``reopen()``.
     - ``cluster``: the id of the only cluster that is accepted, in hex digits.
     - ``wait=False``: returns at once and connects in the background, for apps that start without a network.
     """
@@ -464,7 +472,7 @@ def connect(
         cluster=cluster,
         background=not wait,
     )
-    return connecting(Client, _native.Client.connect(target, options))
+    return connecting(Client, lambda: _native.Client.connect(target, options))
 
 
 def admin(
