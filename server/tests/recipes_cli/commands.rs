@@ -207,3 +207,26 @@ fn a_consumer_goes_on_after_any_exit_code_and_stops_when_it_is_asked_to() {
     let stats = stage.cluster.json(&["queue", "show", "jobs"]);
     assert_eq!((&stats["dead"], &stats["ready"], &stats["in_flight"]), (&json!(2), &json!(0), &json!(0)), "{stats}");
 }
+
+#[test]
+fn a_stopped_consumer_uses_no_attempt_and_a_failed_one_waits_for_the_retry_delay() {
+    let stage = Stage::new(&["--nodes", "1"]);
+    let settings =
+        stage.cluster.json(&["queue", "configure", "jobs", "--retry-delay", "10m", "--retry-delay-max", "20m"]);
+    assert_eq!((&settings["retry_delay_ms"], &settings["retry_delay_max_ms"]), (&json!(600_000), &json!(1_200_000)));
+    stage.cluster.json(&["queue", "put", "jobs", "x"]);
+
+    let work = format!("echo > {}; exec sleep 600", stage.file("ready").display());
+    let consumer = Running::start(&stage.cluster, &["queue", "take", "jobs", "--", "sh", "-c", &work]);
+    stage.written("ready");
+    consumer.send(Signal::TERM);
+    assert_eq!(consumer.code(), Some(143));
+
+    let take = ["queue", "take", "jobs", "--timeout", "30s"];
+    let exit_with_attempt = ["--", "sh", "-c", "exit $((10 + QUORATE_ITEM_ATTEMPT))"];
+    assert_eq!(stage.code(&[&take[..], &["--retry-after", "0s"], &exit_with_attempt].concat()), Some(11));
+    assert_eq!(stage.code(&[&take[..], &exit_with_attempt].concat()), Some(12));
+
+    let stats = stage.cluster.json(&["queue", "show", "jobs"]);
+    assert_eq!((&stats["ready"], &stats["delayed"], &stats["dead_dropped"]), (&json!(0), &json!(1), &json!(0)));
+}

@@ -6,8 +6,8 @@ use clap::Subcommand;
 use quorate_client::{
     Client, Error,
     recipes::{
-        Loss, Payload, json,
-        queue::{Configure, ITEM_MAX_BYTES, Item, Job, Queue, Settings},
+        Loss, Payload, Value, json,
+        queue::{Configure, ITEM_MAX_BYTES, Item, Job, Queue, RetryDelay, Settings},
     },
 };
 use tokio::time::Instant;
@@ -56,7 +56,8 @@ pub enum Commands {
     /// Take an item, and run a command with the item on its standard input. Without a command, print the item.
     ///
     /// If the command exits with code 0, the item is acknowledged. With any other code the attempt has failed, and the
-    /// item can be taken again after --retry-after. While the command runs, the visibility timeout is extended. The
+    /// item can be taken again after the queue's retry delay. If this process is asked to stop and the command doesn't
+    /// succeed, the attempt doesn't count. While the command runs, the visibility timeout is extended. The
     /// environment has QUORATE_FENCING_TOKEN, QUORATE_ITEM_ID and QUORATE_ITEM_ATTEMPT. Signals and exit codes are
     /// those of `quorate lock run`. Exit code 1: nothing to take within --timeout.
     ///
@@ -67,9 +68,9 @@ pub enum Commands {
         /// Visibility timeout: if this process is killed, the item can be taken again after this time.
         #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
         visibility: Duration,
-        /// Pause after a failed attempt before the item can be taken again.
-        #[arg(long, value_name = "TIME", default_value = "0s", value_parser = duration)]
-        retry_after: Duration,
+        /// Pause after a failed attempt before the item can be taken again, instead of the queue's retry delay.
+        #[arg(long, value_name = "TIME", value_parser = duration)]
+        retry_after: Option<Duration>,
         /// Take items until interrupted, or until there is none within --timeout.
         #[arg(long)]
         forever: bool,
@@ -119,6 +120,12 @@ pub enum Commands {
         /// Maximum number of dead letters to keep.
         #[arg(long, value_name = "N")]
         dead_max: Option<u64>,
+        /// Pause after the first failed attempt; it doubles with each further one. 0s: none.
+        #[arg(long, value_name = "TIME", value_parser = duration)]
+        retry_delay: Option<Duration>,
+        /// Longest pause after a failed attempt.
+        #[arg(long, value_name = "TIME", value_parser = duration)]
+        retry_delay_max: Option<Duration>,
         /// Instance of the recipe.
         #[command(flatten)]
         instance: Instance,
@@ -235,7 +242,8 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         }
         Commands::Ls { instance } => names::show_queues(globals, &instance).await,
         Commands::Show { key, instance } => {
-            let stats = queue(&connect::reader(globals).await?, &key, &instance).stats().await?;
+            let all = queue(&connect::reader(globals).await?, &key, &instance).all_stats().await?;
+            let stats = all.basic;
             let mut json = json!({
                 "ready": stats.ready,
                 "delayed": stats.delayed,
@@ -244,15 +252,21 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 "takers": stats.takers,
                 "putters": stats.putters,
             });
-            if let (Some(json), Some(settings)) = (json.as_object_mut(), set(&stats.settings).as_object_mut()) {
+            add_if_known(&mut json, "dead_dropped", all.dead_dropped);
+
+            let mut settings = settings_json(&stats.settings, all.retry_delay_ms, all.retry_delay_max_ms);
+            if let (Some(json), Some(settings)) = (json.as_object_mut(), settings.as_object_mut()) {
                 json.append(settings);
             }
             output.show(&json)
         }
-        Commands::Configure { key, max, visibility, attempts, dead_max, instance } => {
+        Commands::Configure { key, max, visibility, attempts, dead_max, retry_delay, retry_delay_max, instance } => {
             let configure = Configure { max, visibility, attempts, dead_max };
-            let settings = write(globals, async |client| queue(client, &key, &instance).configure(configure).await);
-            output.show(&set(&settings.await?))
+            let retry_delay = RetryDelay { first: retry_delay, max: retry_delay_max };
+            let change =
+                async |client: &Client| queue(client, &key, &instance).configure_all(configure, retry_delay).await;
+            let all = write(globals, change).await?;
+            output.show(&settings_json(&all.basic, all.retry_delay_ms, all.retry_delay_max_ms))
         }
         Commands::Dead(DeadCommands::Ls { key, instance }) => {
             let letters = queue(&connect::reader(globals).await?, &key, &instance).dead_letters_as::<Payload>().await?;
@@ -296,13 +310,23 @@ async fn write<T>(globals: &Globals, what: impl AsyncFnOnce(&Client) -> Result<T
     Ok(done?)
 }
 
-fn set(settings: &Settings) -> quorate_client::recipes::Value {
-    json!({
+fn settings_json(settings: &Settings, retry_delay_ms: Option<u64>, retry_delay_max_ms: Option<u64>) -> Value {
+    let mut json = json!({
         "max": settings.max,
         "visibility_ms": settings.visibility_ms,
         "attempts": settings.attempts,
         "dead_max": settings.dead_max,
-    })
+    });
+    add_if_known(&mut json, "retry_delay_ms", retry_delay_ms);
+    add_if_known(&mut json, "retry_delay_max_ms", retry_delay_max_ms);
+    json
+}
+
+/// Adds a field that older versions of the recipe don't report.
+fn add_if_known(json: &mut Value, name: &str, number: Option<u64>) {
+    if let Some(number) = number {
+        json[name] = number.into();
+    }
 }
 
 fn print(output: Output, form: Form, job: &Job) -> Outcome {
@@ -345,7 +369,7 @@ async fn work(
     key: &str,
     job: Job,
     lease_time: Duration,
-    retry_after: Duration,
+    retry_after: Option<Duration>,
     command: child::Command,
     signals: &mut Signals,
 ) -> Outcome<Ended> {
@@ -361,7 +385,15 @@ async fn work(
     };
     let settled = match ended.exit_code {
         0 => job.ack().await,
-        code => job.nack(format!("exit code {code}"), retry_after).await.map(drop),
+        // A shutdown says nothing about the item.
+        _ if ended.stop => job.give_back().await,
+        code => {
+            let reason = format!("exit code {code}");
+            match retry_after {
+                Some(delay) => job.nack(reason, delay).await.map(drop),
+                None => job.fail(reason).await.map(drop),
+            }
+        }
     };
     if let Err(error) = settled {
         globals.output().remark(&format!("quorate: {what} could not be settled: {error}"));
