@@ -44,6 +44,35 @@ struct Mail: Codable, Sendable { var to: String }
         }
     }
 
+    @Test func aServiceLeadsAgainAfterALoss() async throws {
+        let (client, other) = (try await connect(), try await connect())
+        let election = try client.election("service", data: "host")
+        let (terms, report) = AsyncStream.makeStream(of: UInt64?.self)
+        let service = Task {
+            @Sendable func schedule() async throws {
+                report.yield(client.session)
+                try await Task.sleep(for: .seconds(600))
+            }
+            while !Task.isCancelled {
+                do {
+                    try await election.lead { _ in try await schedule() }
+                } catch let error as QuorateError {
+                    print("not leading:", error)
+                    try await Task.sleep(for: .seconds(1))
+                }
+            }
+        }
+
+        var sessions = terms.makeAsyncIterator()
+        let first = await sessions.next() ?? nil
+        try await other.admin().closeSession(try #require(first))
+        let second = await sessions.next() ?? nil
+        #expect(second != nil && second != first)
+
+        service.cancel()
+        _ = await service.result
+    }
+
     @Test func queuesAndWatches() async throws {
         let client = try await connectForReadme()
         let (sent, report) = AsyncStream.makeStream(of: String.self)
