@@ -10,10 +10,12 @@
 //!
 //! Not here: sessions, watches (behind `Deliver`), the meaning of commands (core/tree).
 
+use std::any::Any;
 use std::collections::VecDeque;
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use futures::stream::{Stream, StreamExt};
@@ -62,6 +64,8 @@ pub(super) struct Published {
     pub(super) znodes: AtomicU64,
     /// Total size of their data, in bytes.
     pub(super) data_bytes: AtomicU64,
+    /// The feature level of the state.
+    pub(super) feature_level: AtomicU32,
     pub(super) fatal: watch::Sender<Option<String>>,
     /// The id of this node, for the log.
     pub(super) node: NodeId,
@@ -91,6 +95,7 @@ impl Published {
             bytes: AtomicU64::new(0),
             znodes: AtomicU64::new(0),
             data_bytes: AtomicU64::new(0),
+            feature_level: AtomicU32::new(FEATURE_LEVEL_FIRST),
             fatal: watch::Sender::new(None),
         })
     }
@@ -320,10 +325,13 @@ impl Worker {
             if let EntryPayload::Normal(Payload(data)) = &entry.payload {
                 bytes += data.len() as u64;
             }
-            if let Some(applied) = step(&mut self.state, &mut self.decoder, &*self.recipes, &entry)? {
-                self.check_cluster()?;
-                check_versions(&self.state, &*self.recipes)?;
-                self.deliver.applied(&self.state, applied);
+            // After a panic the state is incomplete. So the panic goes on and ends the lane, and nothing reads the state.
+            match catch_unwind(AssertUnwindSafe(|| self.apply_entry(&entry))) {
+                Ok(result) => result?,
+                Err(panic) => {
+                    self.published.fail(stopped_at(entry.log_id.index, &*panic));
+                    resume_unwind(panic);
+                }
             }
             last = Some(entry.log_id);
         }
@@ -332,6 +340,15 @@ impl Worker {
             self.publish(last);
             self.deliver.published(&self.state);
             self.published.meters.apply.time(started.elapsed());
+        }
+        Ok(())
+    }
+
+    fn apply_entry(&mut self, entry: &Entry) -> Result<(), String> {
+        if let Some(applied) = step(&mut self.state, &mut self.decoder, &*self.recipes, entry)? {
+            self.check_cluster()?;
+            check_versions(&self.state, &*self.recipes)?;
+            self.deliver.applied(&self.state, applied);
         }
         Ok(())
     }
@@ -353,6 +370,7 @@ impl Worker {
         let stats = self.state.stats();
         self.published.znodes.store(stats.znodes as u64, Ordering::Relaxed);
         self.published.data_bytes.store(stats.data_bytes, Ordering::Relaxed);
+        self.published.feature_level.store(self.state.feature_level(), Ordering::Release);
         self.published.zxid.store(self.state.last_zxid().0, Ordering::Release);
         self.published.applied.send_replace(last.index);
         self.published.meters.log_replay.reached(last.index);
@@ -384,6 +402,16 @@ fn check_versions(state: &State, recipes: &dyn Recipes) -> Result<(), String> {
         supported.start(),
         supported.end()
     ))
+}
+
+/// Returns the message for an entry whose application has panicked, with the way past it.
+pub(super) fn stopped_at(index: u64, panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    let reason = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no reason is known");
+    format!(
+        "log entry {index} cannot be applied: {reason}; if every node stops at this entry, keep all that came before it \
+         with `quorate recover --force-new-cluster --stop-before {index}` (docs/backup.md)"
+    )
 }
 
 /// Applies one entry. Returns `None` if it has no command.
