@@ -246,7 +246,9 @@ fn queues_hand_out_work_until_it_is_done() {
     let take = |command: &str| stage.code(&["queue", "take", "jobs", "--timeout", "30s", "--", "sh", "-c", command]);
     assert_eq!(take(&work), Some(0));
     assert_eq!(stage.text("out"), "high 1 token");
-    // After a failure, the item is the first one in the queue again.
+    // After a failure without a delay, the item is the first one in the queue again.
+    assert_eq!(stats["retry_delay_ms"], 1_000);
+    stage.cluster.json(&["queue", "configure", "jobs", "--retry-delay", "0s"]);
     assert_eq!(take("exit 9"), Some(9));
     assert_eq!(take(&work), Some(0));
     assert_eq!(stage.text("out"), "low 2 token");
