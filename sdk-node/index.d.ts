@@ -44,7 +44,10 @@ export interface ConnectOptions extends Waiting {
   connectTimeoutMs?: number
   /** Connects without a session, for reads and watches only. */
   sessionless?: boolean
-  /** Opens a new session after the old one was lost. */
+  /**
+   * Whether a new session is opened after the old one was lost. By default it is, unless the old one had created
+   * ephemeral znodes. Without a new session, calls fail with SessionExpiredError until `reopen()`.
+   */
   reopen?: boolean
   /**
    * The secret that `quorate token create` shows; by default the environment variable `QUORATE_TOKEN`. It is sent to another
@@ -312,7 +315,10 @@ export class Client implements AsyncDisposable {
   lock(keys: string | string[], options?: LockOptions & { timeoutMs?: number }): Promise<LockLease>
   /** Acquires a lock if it is free; returns null otherwise. */
   tryLock(keys: string | string[], options?: LockOptions): Promise<LockLease | null>
-  /** Runs `body` while a lock is held. If the lock is lost, this rejects with LeaseLostError, and `lease.signal` is aborted. */
+  /**
+   * Runs `body` while a lock is held. If the lock is lost, this rejects with LeaseLostError at once, and `lease.signal`
+   * is aborted. The body runs on until it ends itself; this client's next `withLock` for the key waits for that.
+   */
   withLock<T>(
     keys: string | string[],
     options: (LockOptions & { timeoutMs?: number }) | undefined,

@@ -37,7 +37,10 @@ use quorate_flags::{SET_NAME_RULE, is_set_name};
 use quorate_model::Zxid;
 use serde_json::Value;
 use tokio::sync::{broadcast, watch};
-use tokio_stream::{StreamExt, wrappers::BroadcastStream};
+use tokio_stream::{
+    StreamExt,
+    wrappers::{BroadcastStream, WatchStream},
+};
 
 use crate::{
     client::{Client, States},
@@ -89,7 +92,7 @@ pub struct Opening {
 impl Client {
     /// The feature flags and settings in the set `/flags/<set>`.
     pub fn flags(&self, set: &str) -> Opening {
-        Opening { client: self.clone(), set: set.into(), cache: None, context: Context::default(), defaults: None }
+        Opening { client: self.for_watch(), set: set.into(), cache: None, context: Context::default(), defaults: None }
     }
 }
 
@@ -296,7 +299,8 @@ impl Flags {
         let values = self.shared.values.borrow().clone();
         let age = Snapshot::new(self.shared.clone(), values.clone()).age();
         let mut problem = lock(&self.shared.problem).clone();
-        if problem.is_empty() && self.shared.client.state() != State::Connected {
+        let is_connected = self.shared.client.inner.shared.reader_status.borrow().state == State::Connected;
+        if problem.is_empty() && !is_connected {
             problem = format!("not connected; {}", self.shared.client.last_trouble());
         }
         FlagStatus { source: values.source, age, version: values.version.map(|(_, version)| version), problem }
@@ -319,6 +323,17 @@ impl Flags {
             Ok(names) => Some(names),
             // The reader was too slow: anything may have changed.
             Err(_) => Some(shared.upgrade()?.snapshot().names()),
+        });
+        until_closed(changes, self.shared.client.states())
+    }
+
+    /// Returns `true` when live values no longer follow the cluster, and `false` when they do again. It ends when the
+    /// client is closed.
+    pub fn staleness(&self) -> impl Stream<Item = bool> + Send + 'static + use<> {
+        let mut was_stale = false;
+        let changes = WatchStream::new(self.shared.values.subscribe()).filter_map(move |values| {
+            let is_stale = values.source == Source::Live && values.confirmed != Some(Confirmed::Now);
+            (std::mem::replace(&mut was_stale, is_stale) != is_stale).then_some(is_stale)
         });
         until_closed(changes, self.shared.client.states())
     }

@@ -42,7 +42,7 @@ use tokio_util::codec::Framed;
 
 use crate::{
     session::{Action, Call, Config, Done, Entropy, Output, Request, Session, State, WatchRequest},
-    transport::{mailbox::TaskKey, queue::Queue},
+    transport::{mailbox::TaskKey, queue::Queue, socket::Socket},
     types::{
         error::Error,
         hosts::{Hosts, UNIX},
@@ -55,6 +55,7 @@ use crate::{
 mod grpc;
 pub(crate) mod mailbox;
 pub(crate) mod queue;
+mod socket;
 #[cfg(feature = "admin")]
 pub use grpc::{Node, dial, dial_within};
 
@@ -79,11 +80,11 @@ impl Connect for Tcp {
         Box::pin(async move {
             #[cfg(unix)]
             if let Some(path) = host.strip_prefix(UNIX) {
-                return Ok(Box::new(tokio::net::UnixStream::connect(path).await?) as Box<dyn Io>);
+                return Ok(Box::new(Socket(tokio::net::UnixStream::connect(path).await?)) as Box<dyn Io>);
             }
             let stream = Resolver::system().connect(host).await?;
             stream.set_nodelay(true)?;
-            Ok(Box::new(stream) as Box<dyn Io>)
+            Ok(Box::new(Socket(stream)) as Box<dyn Io>)
         })
     }
 
@@ -107,15 +108,21 @@ pub trait Clock: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BootClock;
 
-#[cfg(target_os = "linux")]
+#[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
 impl Clock for BootClock {
     fn now_ms(&self) -> u64 {
-        let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+        // On all of these systems `Instant` stands still during sleep. Apple's `CLOCK_MONOTONIC` doesn't, unlike Linux's.
+        #[cfg(target_vendor = "apple")]
+        let clock = rustix::time::ClockId::Monotonic;
+        #[cfg(not(target_vendor = "apple"))]
+        let clock = rustix::time::ClockId::Boottime;
+
+        let now = rustix::time::clock_gettime(clock);
         now.tv_sec as u64 * 1000 + now.tv_nsec as u64 / 1_000_000
     }
 }
 
-#[cfg(not(target_os = "linux"))]
+#[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
 impl Clock for BootClock {
     fn now_ms(&self) -> u64 {
         static ZERO: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
@@ -123,17 +130,26 @@ impl Clock for BootClock {
     }
 }
 
+/// The sessions in which a call is valid.
+#[derive(Clone, Copy)]
+pub(crate) enum Scope {
+    /// The one that the client has, or opens next.
+    Current,
+    Only(SessionId),
+    /// A read that belongs to a watch, and needs no session.
+    Watch,
+}
+
 /// A request of a handle to the task. A timeout begins when the task takes the command, so that the clock is read only
 /// once for many calls.
 pub(crate) enum Command {
-    /// `handle`: cancels a recipe's call later; 0 for everything else. `session`: if given, the call is valid in that
-    /// session only.
+    /// `handle`: cancels a recipe's call later; 0 for everything else.
     Submit {
         request: Request,
         key: TaskKey,
         timeout_ms: u64,
         handle: u64,
-        session: Option<SessionId>,
+        scope: Scope,
     },
     Withdraw(u64),
     Watch {
@@ -148,6 +164,7 @@ pub(crate) enum Command {
         timeout_ms: u64,
     },
     Reopen,
+    ConnectForReaders,
     Pause,
     Resume,
 }
@@ -174,6 +191,8 @@ pub(crate) struct SessionStatus {
 /// What handles read without asking the task.
 pub(crate) struct Shared {
     pub(crate) status: watch::Sender<SessionStatus>,
+    /// The state as readers see it that need no session, such as flags. It counts no losses.
+    pub(crate) reader_status: watch::Sender<SessionStatus>,
     pub(crate) last_zxid: AtomicU64,
     /// The id of the session; 0 if there is none.
     pub(crate) session: AtomicU64,
@@ -367,9 +386,12 @@ fn perform<'a>(
     watches: &mut HashMap<u64, Arc<Queue>>,
 ) {
     match command {
-        Command::Submit { request, key, session: wanted @ Some(_), .. } if session.id() != wanted => {
+        Command::Submit { request, key, scope: Scope::Only(wanted), .. } if session.id() != Some(wanted) => {
             let error = Error::never(Code::SessionExpired, request.about(), "");
             mailbox.waiter(key).send(Err(error));
+        }
+        Command::Submit { request, key, timeout_ms, scope: Scope::Watch, .. } => {
+            session.submit_for_watch(request, mailbox.waiter(key), now.saturating_add(timeout_ms));
         }
         Command::Submit { request, key, timeout_ms, handle, .. } => {
             session.submit_call(request, mailbox.waiter(key), now.saturating_add(timeout_ms), handle);
@@ -390,6 +412,7 @@ fn perform<'a>(
         }
         Command::Close { key, timeout_ms } => session.close(Some(mailbox.waiter(key)), now.saturating_add(timeout_ms)),
         Command::Reopen => session.reopen(now),
+        Command::ConnectForReaders => session.connect_for_readers(),
         Command::Pause => session.pause(),
         Command::Resume => session.resume(now),
     }
@@ -444,6 +467,11 @@ fn publish(
                 }
             }
         }
+    }
+    let reader_state = session.reader_state();
+    if shared.reader_status.borrow().state != reader_state {
+        lock(&shared.trouble).1 = session.end_reason().cloned();
+        shared.reader_status.send_modify(|status| status.state = reader_state);
     }
     // It never becomes empty again.
     if !session.trouble().is_empty() {

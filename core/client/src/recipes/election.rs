@@ -213,7 +213,7 @@ impl Election {
         struct Deposed<D> {
             deposed: Leader<D>,
         }
-        let args = Args::key(&self.key)?.with_meta("reason", &Some(reason.into()))?;
+        let args = Args::key(&self.key)?.with_reason(reason.into())?;
         Ok(self.instance.call_as::<Deposed<D>>("depose", args.with("token", token.map(|token| token.0))).await?.deposed)
     }
 
@@ -247,7 +247,8 @@ impl Election {
         &self,
     ) -> impl Stream<Item = Result<ElectionState<D>>> + Send + Unpin + 'static + use<D> {
         let watching = self.instance.client.watch(&self.instance.path(&format!("events/{}", self.key)));
-        let (this, instance) = (self.clone(), self.instance.clone());
+        let this = Self { instance: self.instance.for_watch(), ..self.clone() };
+        let instance = self.instance.clone();
         let read_state = move || {
             let this = this.clone();
             async move {

@@ -162,8 +162,7 @@ impl Lock {
         struct Broken<D> {
             broken: Vec<Holder<D>>,
         }
-        let reason = Some(reason.into());
-        let args = self.key()?.with_meta("reason", &reason)?.with("token", token.map(|token| token.0));
+        let args = self.key()?.with_reason(reason.into())?.with("token", token.map(|token| token.0));
         Ok(self.instance.call_as::<Broken<D>>("break", args).await?.broken)
     }
 
@@ -181,7 +180,7 @@ impl Lock {
         let key = self.keys.first().cloned().unwrap_or_default();
         let folder = self.instance.path(&format!("k/{key}"));
         let watching = self.instance.client.watch(&folder).recursive();
-        let this = self.clone();
+        let this = Self { instance: self.instance.for_watch(), ..self.clone() };
         let read_state = move || {
             let this = this.clone();
             async move { this.instance.list("holders", this.key()?).await }.boxed()

@@ -14,8 +14,8 @@ use super::{
 };
 use crate::types::{error::Error, hosts::Hosts};
 
-/// Longest wait for a connection to be made, in ms; less where a third of the session's timeout is less.
-pub(super) const DIAL_MAX_MS: u64 = 2_000;
+/// How long the first attempt at each host may take, with the TLS handshake, in ms.
+const DIAL_FIRST_MS: u64 = 2_000;
 
 /// Shortest wait for the answer to a Hello that opens a session, in ms: the cluster may be electing a leader.
 const OPEN_MIN_MS: u64 = 2_000;
@@ -90,6 +90,18 @@ impl<C: Call> Session<C> {
         }
     }
 
+    /// How long the next attempt to connect may take, in ms. It doubles with each round in which all hosts have failed,
+    /// for slow links. It is at most a third of the timeout, so that another host can be tried before the session ends.
+    pub(super) fn dial_limit_ms(&self) -> u64 {
+        let grown = DIAL_FIRST_MS << self.connection.hosts.failed_rounds().min(16);
+        grown.min(self.timeout_ms() / 3).max(1)
+    }
+
+    /// Whether connections are made without a session.
+    fn is_sessionless(&self) -> bool {
+        self.config.sessionless || self.reads_while_lost
+    }
+
     pub(super) fn generate_secrets(&mut self) {
         (self.entropy)(&mut self.identity.nonce);
         (self.entropy)(&mut self.identity.secret);
@@ -99,7 +111,7 @@ impl<C: Call> Session<C> {
     pub(super) fn hello(&mut self, now: u64) -> v1::Hello {
         let secret = |secret: &[u8]| Bytes::copy_from_slice(secret);
         let kind = match self.identity.live {
-            _ if self.config.sessionless => v1::hello::Kind::Sessionless(true),
+            _ if self.is_sessionless() => v1::hello::Kind::Sessionless(true),
             Some(live) => {
                 v1::hello::Kind::Attach(v1::AttachSession { session: live.id.0, secret: secret(&self.identity.secret) })
             }
@@ -139,7 +151,7 @@ impl<C: Call> Session<C> {
             return self.end(State::Closed, error);
         }
         self.identity.cluster = Bytes::new();
-        if self.config.sessionless {
+        if self.is_sessionless() {
             let wait = self.hosts_failed(&error.to_string());
             self.drop_connection(now, wait);
         } else {
@@ -200,7 +212,7 @@ impl<C: Call> Session<C> {
         }
         // A copy: the slice would keep the whole receive buffer alive.
         self.identity.cluster = Bytes::copy_from_slice(&welcome.cluster);
-        if !self.config.sessionless {
+        if !self.is_sessionless() {
             match self.identity.live {
                 None => {
                     self.identity.live = Some(LiveSession {
@@ -246,7 +258,9 @@ impl<C: Call> Session<C> {
         again.sort_unstable();
         self.calls.resend = again.into();
         self.watches.orders = self.watches.all.keys().copied().collect();
-        self.set_state(State::Connected);
+        if !self.reads_while_lost {
+            self.set_state(State::Connected);
+        }
     }
 
     pub(super) fn pong(&mut self, number: u64) {
@@ -280,10 +294,7 @@ impl<C: Call> Session<C> {
                     self.drop_connection(now, wait);
                 }
             }
-            Some(code @ Code::AuthFailed) => {
-                self.config.reopen = false;
-                self.handle_loss(now, Error::never(code, host, goodbye.message));
-            }
+            Some(code @ Code::AuthFailed) => self.handle_loss(now, Error::never(code, host, goodbye.message)),
             Some(Code::WrongCluster) => self.handle_wrong_cluster(now, goodbye.message),
             Some(
                 code @ (Code::NotInitialized

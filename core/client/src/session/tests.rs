@@ -12,6 +12,7 @@ use quorate_proto::convert::{Body, Completed, Op, Refused, Replied, WatchMessage
 
 use super::{calls::WITHDRAW_GRACE_MS, *};
 
+mod loss;
 mod model;
 mod parked;
 
@@ -33,7 +34,13 @@ pub(super) fn ticket(id: u64) -> Ticket {
 }
 
 pub(super) fn config() -> Config {
-    Config { timeout_ms: 9_000, sessionless: false, reopen: false, credentials: Vec::new(), cluster: Bytes::new() }
+    Config {
+        timeout_ms: 9_000,
+        sessionless: false,
+        reopen: Reopen::Never,
+        credentials: Vec::new(),
+        cluster: Bytes::new(),
+    }
 }
 
 pub(super) fn machine(config: Config, now: u64) -> Session<Ticket> {
@@ -612,7 +619,7 @@ fn close_without_a_connection_gives_up_at_its_deadline() {
 
 #[test]
 fn a_session_that_ends_while_it_is_closed_is_not_followed_by_another() {
-    let mut session = machine(Config { reopen: true, ..config() }, 0);
+    let mut session = machine(Config { reopen: Reopen::Always, ..config() }, 0);
     attach(&mut session, 0, 0);
     outputs(&mut session);
     session.close(ticket(1), u64::MAX);
@@ -626,7 +633,7 @@ fn a_session_that_ends_while_it_is_closed_is_not_followed_by_another() {
 
 #[test]
 fn reopen_begins_a_new_session() {
-    let mut session = machine(Config { reopen: true, ..config() }, 0);
+    let mut session = machine(Config { reopen: Reopen::Always, ..config() }, 0);
     attach(&mut session, 0, 0);
     session.submit(write("x"), ticket(1), u64::MAX);
     session.frame(0).expect("frame");
@@ -684,4 +691,23 @@ fn a_reply_that_nobody_understands_ends_its_call_only() {
     );
     assert_eq!(outputs(&mut session), ["1 MarshallingError Unknown", "2 MarshallingError Unknown"]);
     assert_eq!(session.state(), State::Connected);
+}
+
+#[test]
+fn the_time_for_connecting_grows_with_each_round_up_to_a_third_of_the_timeout() {
+    let mut session = machine(Config { timeout_ms: 30_000, ..config() }, 0);
+    let mut now = 0;
+    let mut limits = Vec::new();
+
+    while limits.len() < 13 {
+        let next = session.wake_at(now);
+        if matches!(actions(&mut session).last(), Some(Action::Connect(_))) {
+            limits.push(next - now);
+        }
+        now = next;
+        session.tick(now);
+    }
+
+    let first_of_each_round: Vec<u64> = limits.into_iter().step_by(3).collect();
+    assert_eq!(first_of_each_round, [2_000, 4_000, 8_000, 10_000, 10_000]);
 }
