@@ -16,6 +16,10 @@ use crate::{Reason, Standing, Strategy};
 /// After this many failed attempts to give a member a replica, [`Planner::level_out`] leaves it to longer chains.
 const REFUSALS: u32 = 4;
 
+/// With more zones than this, [`Planner::level_out`] treats all members as one zone. Each zone has too few members for
+/// it then, and a replica fits into nearly all of them.
+const ZONES_MAX: usize = 32;
+
 /// What is being balanced.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Aim {
@@ -142,8 +146,8 @@ impl Planner<'_> {
         }
         self.sums = sums(&self.state, &self.state.total);
         for aim in [Aim::Excess, Aim::Group] {
-            for resource in 0..self.state.parts.len() {
-                if self.is_even(&self.state.total) {
+            for resource in self.state.planned.clone() {
+                if !self.state.may_pass_over(resource) || self.is_even(&self.state.total) {
                     return;
                 }
                 if self.state.given(resource).strategy == Strategy::Sticky {
@@ -184,6 +188,9 @@ impl Planner<'_> {
             self.level_out(scope);
         }
         while let Some((gives, gets)) = self.extremes() {
+            if !self.state.may_improve(gives) {
+                return;
+            }
             let improved =
                 self.hand_over(gives, gets, scope) || self.improve_zones(scope) || self.improve_any(scope, gets);
             if !improved {
@@ -239,8 +246,12 @@ impl Planner<'_> {
     fn level_out(&mut self, scope: Scope) {
         let resource = self.state.resource;
         let all = self.replicas_and_shares(|_| true);
-        for zone in 0..self.state.zone_count(resource).max(1) {
-            let is_inside = |member: u16| usize::from(self.state.zone(resource, member)) == zone;
+        let zones = Some(self.state.zone_count(resource)).filter(|zones| *zones <= ZONES_MAX).unwrap_or(1);
+        for zone in 0..zones.max(1) {
+            if !self.state.effort.allows(self.state.members.len()) {
+                return;
+            }
+            let is_inside = |member: u16| zones == 1 || usize::from(self.state.zone(resource, member)) == zone;
             let fair = [all, self.replicas_and_shares(is_inside)];
             let members = (0..self.state.members.len() as u16).filter(|member| is_inside(*member));
             let mut gives: Vec<u16> = members.clone().filter(|member| self.has_too_many(*member, fair)).collect();
@@ -296,7 +307,7 @@ impl Planner<'_> {
         }
         let mut next = state.lists.first(from);
         let mut found = None;
-        while let Some(place) = next {
+        while let Some(place) = next.filter(|_| state.effort.allows(1)) {
             next = state.lists.next(place);
             let slot = state.slot(place);
             let moving = !state.had(slot, from);
@@ -326,6 +337,11 @@ impl Planner<'_> {
     /// Members that were reached without a result aren't examined again: they are no goal for members with fewer
     /// replicas either.
     fn improve_any(&mut self, scope: Scope, least: u16) -> bool {
+        // Sorting the members takes about this many steps.
+        if !self.state.effort.allows(8 * self.state.members.len()) {
+            return false;
+        }
+
         let mut order = core::mem::take(&mut self.order);
         let state = &self.state;
         let present = |member: &u16| state.members[usize::from(*member)].standing == Standing::Present;

@@ -80,7 +80,7 @@ impl Planner<'_> {
                 }
             }
         }
-        for resource in 0..self.state.parts.len() {
+        for resource in self.state.planned.clone() {
             self.lead(resource, first);
         }
     }
@@ -111,7 +111,7 @@ impl Planner<'_> {
             self.leaders.change(offset + slot.partition, leader);
         }
         self.slots = found;
-        if !self.state.problem.frozen {
+        if !self.state.problem.frozen && self.state.may_pass_over(resource) {
             self.balance_leaders(resource);
         }
         let (first, replicas) = (self.state.parts[resource].first_place, self.state.parts[resource].replicas);
@@ -176,7 +176,7 @@ impl Planner<'_> {
             return;
         }
         let mut listed = false;
-        loop {
+        while state.effort.allows(4 * state.members.len()) {
             let counts = leaders.counts(state);
             let least = members().reduce(|one, other| if counts.gets_before(other, one) { other } else { one });
             let most = members().reduce(|one, other| if counts.gives_before(other, one) { other } else { one });
@@ -237,6 +237,10 @@ impl Leaders {
     /// Gives one leadership of a member to the member that leads least, if that makes leaderships more
     /// even.
     fn hand_over(&mut self, state: &State, resource: usize, from: u16) -> bool {
+        if !state.effort.allows(self.held[usize::from(from)] as usize) {
+            return false;
+        }
+
         let counts = self.counts(state);
         let mut best: Option<(usize, u16)> = None;
         let mut listed = self.lists.first(from);
@@ -270,6 +274,9 @@ impl Leaders {
         self.queue.push(from);
         let mut next = 0;
         while let Some(member) = self.queue.get(next).copied() {
+            if !state.effort.allows(1 + self.held[usize::from(member)] as usize) {
+                return false;
+            }
             next += 1;
             let mut listed = self.lists.first(member);
             while let Some(partition) = listed {

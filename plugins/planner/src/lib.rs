@@ -17,6 +17,7 @@
 
 mod cost;
 mod counts;
+mod effort;
 mod explain;
 mod filling;
 mod heaps;
@@ -39,10 +40,11 @@ mod tables;
 mod violations;
 mod weights;
 
+pub use effort::Bounds;
 pub use explain::{Explanation, Obstacle, Other, Owner, Why, explain};
 pub use owners::Owners;
 pub use plan::{Change, Cost, Plan, Reason, Violation};
-pub use planner::plan;
+pub use planner::{plan, plan_within};
 pub use problem::{Member, NOBODY, Problem, Resource, Rule, Standing, Strategy};
 pub use simulate::{Event, Outcome, Simulation, rolling_restart, simulate};
 pub use stoppable::{Affected, Stoppable, stoppable};

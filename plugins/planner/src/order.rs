@@ -43,6 +43,22 @@ enum Adopted {
 }
 
 impl Planner<'_> {
+    /// Begins a round with the replicas of the resources before those that are planned. So a resource is meant for the
+    /// same members, whether it is planned alone or with them.
+    pub(crate) fn count_earlier_sequences(&mut self) {
+        self.sequence.total.clear();
+        self.sequence.total.resize(self.state.members.len(), 0);
+
+        let state = &self.state;
+        let is_in_order = |at: &usize| matches!(state.given(*at).strategy, Strategy::Range | Strategy::RoundRobin);
+        let earlier = (0..state.planned.start.min(state.parts.len())).filter(is_in_order);
+        for owner in earlier.flat_map(|resource| state.owners_of(resource)) {
+            if let Some(total) = self.sequence.total.get_mut(usize::from(*owner)) {
+                *total += 1;
+            }
+        }
+    }
+
     /// Gives each partition to the members that range or round robin intend for it.
     pub(crate) fn assign_in_order(&mut self, resource: usize) {
         if self.state.members.iter().any(|member| member.standing == Standing::Away) {
@@ -57,7 +73,7 @@ impl Planner<'_> {
             false => Adopted::NoRoom,
         };
         let mut progress = adopted == Adopted::TooManyMoves;
-        while progress {
+        while progress && self.state.may_pass_over(resource) {
             progress = false;
             for partition in 0..partitions {
                 progress |= self.differs(resource, partition, &sequence.target)
@@ -92,6 +108,9 @@ impl Planner<'_> {
             sorted.set(member, key(0, sequence.total[usize::from(member)], member));
         }
         for _ in 0..part.partitions * part.replicas {
+            if !state.effort.allows(zones) {
+                return false;
+            }
             let open = |zone: &usize| given.spread == 0 || sequence.zones[*zone] < partitions;
             let firsts = (0..zones).filter(open).filter_map(|zone| sorted.first(zone));
             let Some(member) = firsts.min_by_key(|member| sorted.key(*member)) else { return false };

@@ -158,6 +158,9 @@ impl Planner<'_> {
         self.sort();
         self.find(resource, |planner, slot| planner.state.owners[slot.place] == NONE);
         for at in 0..self.slots.len() {
+            if !self.state.may_place() {
+                return;
+            }
             let slot = self.slots[at];
             let pin = self.state.pin(slot);
             let pinned = pin != NONE
@@ -186,6 +189,9 @@ impl Planner<'_> {
         }
         self.enter(resource);
         for at in 0..self.slots.len() {
+            if !self.state.may_place() {
+                return;
+            }
             let slot = self.slots[at];
             if self.relocate(slot, Reason::Drained) == Some(false) {
                 self.report_cause(slot);

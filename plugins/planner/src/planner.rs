@@ -7,17 +7,21 @@
 
 use crate::cost;
 use crate::counts::Aim;
+use crate::effort::{Bounds, Effort};
 use crate::filling::Filling;
 use crate::heaps::Heaps;
 use crate::leaders::Leaders;
 use crate::order::Sequence;
 use crate::search::Search;
-use crate::state::{Slot, State};
+use crate::state::{NONE, Slot, State};
 use crate::violations::Available;
 use crate::{Plan, Problem, Rule, Standing, Strategy, Violation};
 
 /// Maximum number of rounds. Two or three are usual.
 const ROUNDS: usize = 16;
+
+/// Maximum number of empty places that a plan fills outside its resources.
+const OTHER_PLACES_MAX: usize = 500;
 
 /// The state that all steps share.
 pub(crate) struct Planner<'a> {
@@ -52,11 +56,26 @@ pub(crate) struct Planner<'a> {
 /// Nothing is proposed if the assignment is as good as possible or within the tolerance. The function never panics,
 /// whatever the problem contains: unknown members count as lost, and invalid values are ignored or reported.
 pub fn plan(problem: &Problem) -> Plan {
+    plan_within(problem, &Bounds { resources: 0..problem.resources.len(), must_stop: &|| false })
+}
+
+/// Does the same as [`plan`] for some of the resources, and ends early if the caller says so.
+pub fn plan_within(problem: &Problem, bounds: &Bounds) -> Plan {
     let mut planner = Planner::new(problem);
+    planner.state.planned = bounds.resources.start..bounds.resources.end.min(problem.resources.len());
+    planner.state.effort = Effort::new(bounds.must_stop);
+
+    // This is the largest vector. If it grew, the allocator of recipes would keep each of its sizes.
+    let places = planner.state.planned.clone().map(|resource| planner.state.places(resource).len());
+    planner.slots.reserve_exact(places.max().unwrap_or(0));
+
     let mut last = planner.state.owners.clone();
     let mut settled = false;
     for round in 0..ROUNDS {
         planner.round(round == 0);
+        if planner.state.effort.is_stopped() {
+            break;
+        }
         if planner.state.owners == last {
             settled = true;
             break;
@@ -95,34 +114,57 @@ impl<'a> Planner<'a> {
     fn round(&mut self, first: bool) {
         self.violations.clear();
         self.state.more = false;
-        self.sequence.total.clear();
-        self.sequence.total.resize(self.state.members.len(), 0);
+        self.count_earlier_sequences();
         self.state.divide();
-        let resources = 0..self.state.parts.len();
-        for resource in resources.clone() {
-            self.recover(resource);
+
+        self.for_each_resource(Planner::recover);
+        if first {
+            self.recover_others();
         }
         if self.state.members.iter().any(|member| member.standing == Standing::Drained) {
-            for resource in resources.clone() {
-                self.drain(resource);
-            }
+            self.for_each_resource(Planner::drain);
         }
         if !self.state.problem.frozen {
-            for resource in resources.clone() {
-                self.keep_pins(resource);
-                self.keep_rules(resource);
-            }
-            for resource in resources {
-                match self.state.given(resource).strategy {
-                    Strategy::Range | Strategy::RoundRobin => self.assign_in_order(resource),
-                    Strategy::Sticky => self.balance_by_count(resource, Aim::Resource),
-                    Strategy::Weighted => self.balance_by_weight(resource),
-                }
-            }
+            self.for_each_resource(|planner, resource| {
+                planner.keep_pins(resource);
+                planner.keep_rules(resource);
+            });
+            self.for_each_resource(|planner, resource| match planner.state.given(resource).strategy {
+                Strategy::Range | Strategy::RoundRobin => planner.assign_in_order(resource),
+                Strategy::Sticky => planner.balance_by_count(resource, Aim::Resource),
+                Strategy::Weighted => planner.balance_by_weight(resource),
+            });
             // Each resource is balanced first. Otherwise a new member would get too much from the first resources.
             self.balance_group();
         }
         self.choose_leaders(first);
+    }
+
+    /// Fills a few empty places of resources that aren't planned, so that the replicas of a lost member needn't wait
+    /// until other resources are balanced.
+    fn recover_others(&mut self) {
+        let planned = self.state.planned.clone();
+        let mut places = OTHER_PLACES_MAX;
+
+        for resource in (0..self.state.parts.len()).filter(|resource| !planned.contains(resource)) {
+            let empty = self.state.owners_of(resource).iter().filter(|owner| **owner == NONE).count();
+            // Members are divided only among the resources that are planned.
+            let is_apart = self.state.apart.from(resource).next().is_some();
+            if (1..=places).contains(&empty) && !is_apart && self.state.may_pass_over(resource) {
+                places -= empty;
+                self.recover(resource);
+            }
+        }
+    }
+
+    /// Runs a step for each resource that is planned, until the planner must stop.
+    fn for_each_resource(&mut self, step: impl Fn(&mut Self, usize)) {
+        for resource in self.state.planned.clone() {
+            if !self.state.may_pass_over(resource) {
+                return;
+            }
+            step(self, resource);
+        }
     }
 
     /// Records that a rule isn't kept for a partition.

@@ -17,6 +17,9 @@ impl Planner<'_> {
         self.enter(resource);
         let mut known = None;
         for (partition, number) in &given.pins {
+            if !self.state.may_place() {
+                return;
+            }
             let inside = (*partition as usize) < self.state.parts[resource].partitions;
             let partition = if inside { *partition as usize } else { usize::MAX };
             let slot = inside.then(|| self.state.slots(resource, partition).next()).flatten();
@@ -80,6 +83,9 @@ impl Planner<'_> {
         self.enter(resource);
         // The leader comes last. If another replica of the partition can go instead, the leader stays.
         for at in (0..self.slots.len()).rev() {
+            if !self.state.may_place() {
+                return;
+            }
             let slot = self.slots[at];
             let Some(rule) = RULES.into_iter().find(|rule| breaks(&self.state, slot, *rule)) else { continue };
             if self.relocate(slot, Reason::Rule(rule)) == Some(false) {

@@ -256,7 +256,7 @@ impl Search {
     pub(crate) fn run(&mut self, state: &State, scope: Scope, goal: impl Fn(u16) -> bool) -> bool {
         let mut next = 0;
         while let Some(Step { member, gets, .. }) = self.queue.get(next).copied() {
-            if self.work >= WORK_MAX {
+            if self.work >= WORK_MAX || !state.effort.allows(state.total[usize::from(member)] as usize) {
                 return false;
             }
             next += 1;
@@ -283,6 +283,9 @@ impl Search {
     fn look(&mut self, state: &State, step: usize, slot: Slot, scope: Scope, goal: &impl Fn(u16) -> bool) -> bool {
         let (all, soft) = scope.rules();
         let spread = state.spreads(slot.resource, soft) && state.has_same_zones(slot.resource, self.resource);
+        if !state.effort.allows(self.left.len() + self.revisit.len()) {
+            return false;
+        }
         self.work += 1 + self.revisit.len();
         let mut turn = 0;
         while let Some(zone) = self.left.get(turn).copied() {

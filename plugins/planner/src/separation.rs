@@ -16,6 +16,7 @@ pub(crate) struct Separation {
     of: Vec<Option<(usize, u16)>>,
     /// For each set the class of each member, or [`NONE`] if it may serve any.
     members: Vec<Vec<u16>>,
+    division: Division,
 }
 
 /// What a class has and needs.
@@ -52,7 +53,7 @@ impl Separation {
             }
             sets += 1;
         }
-        Separation { of, members: vec![vec![NONE; members]; sets] }
+        Separation { of, members: vec![vec![NONE; members]; sets], division: Division::default() }
     }
 
     /// Returns whether a member serves the class of a resource.
@@ -65,6 +66,7 @@ impl Separation {
 }
 
 /// What is known about the members of a set, for each class.
+#[derive(Default)]
 struct Division {
     classes: Vec<Class>,
     /// Replicas of each class by member.
@@ -77,16 +79,26 @@ struct Division {
 impl State<'_> {
     /// Divides the members among resources that must be apart.
     pub(crate) fn divide(&mut self) {
+        // All sets and rounds use the same vectors, because the allocator of recipes doesn't reuse memory.
+        let mut division = core::mem::take(&mut self.separation.division);
         for set in 0..self.separation.members.len() {
-            let serves = core::mem::take(&mut self.separation.members[set]);
-            self.separation.members[set] = self.division(set, serves).serves;
+            let mut planned = self.planned.clone().filter_map(|resource| self.separation.of[resource]);
+            if planned.any(|(known, _)| known == set) && self.effort.allows(self.members.len()) {
+                division = self.division(set, division);
+                self.separation.members[set].copy_from_slice(&division.serves);
+            }
         }
+        self.separation.division = division;
     }
 
-    fn division(&self, set: usize, mut serves: Vec<u16>) -> Division {
-        let members = serves.len();
-        serves.fill(NONE);
-        let mut division = Division { classes: Vec::new(), held: Vec::new(), tagged: Vec::new(), serves };
+    fn division(&self, set: usize, mut division: Division) -> Division {
+        let members = self.members.len();
+        division.classes.clear();
+        division.held.clear();
+        division.tagged.clear();
+        division.serves.clear();
+        division.serves.resize(members, NONE);
+
         for (resource, part) in self.parts.iter().enumerate() {
             let class = match self.separation.of[resource] {
                 Some((known, class)) if known == set => usize::from(class),
@@ -116,7 +128,7 @@ impl State<'_> {
         }
         apportion(&mut division.classes, (0..members).filter(there).count());
         let present = |member: usize| self.members[member].standing == Standing::Present;
-        while division.change(&present) {}
+        while self.effort.allows(members / 2) && division.change(&present) {}
         division
     }
 }

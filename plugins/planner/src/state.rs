@@ -10,6 +10,7 @@ mod checks;
 
 use core::ops::Range;
 
+use crate::effort::Effort;
 use crate::lists::Lists;
 use crate::separation::Separation;
 use crate::tables::{Apart, Zones};
@@ -49,6 +50,9 @@ pub(crate) struct Slot {
 
 pub(crate) struct State<'a> {
     pub(crate) problem: &'a Problem,
+    /// The resources that are planned.
+    pub(crate) planned: Range<usize>,
+    pub(crate) effort: Effort<'a>,
     pub(crate) members: Vec<&'a Member>,
     /// The members' shares, scaled down to 16 bits so that products with counts and loads fit into 64 bits.
     pub(crate) shares: Vec<u64>,
@@ -150,6 +154,8 @@ impl<'a> State<'a> {
         };
         let mut state = State {
             problem,
+            planned: 0..problem.resources.len(),
+            effort: Effort::new(&|| false),
             equal_shares: shares.iter().all(|share| *share > 0 && *share == shares[0]),
             present: members.iter().map(|member| member.standing == Standing::Present).collect(),
             shares,
@@ -217,6 +223,22 @@ impl<'a> State<'a> {
             }
         }
         self.before = self.owners.clone();
+    }
+
+    /// Counts a pass over all members and over the places of a resource. Returns `false` if the planner must stop.
+    pub(crate) fn may_pass_over(&self, resource: usize) -> bool {
+        self.effort.allows(self.members.len() + self.places(resource).len())
+    }
+
+    /// Counts the search for a member that takes one replica. Returns `false` if the planner must stop.
+    pub(crate) fn may_place(&self) -> bool {
+        // Most searches end at the first member, but some examine all.
+        self.effort.allows(16 + self.members.len() / 4)
+    }
+
+    /// Counts a pass over all members and over the replicas of one. Returns `false` if the planner must stop.
+    pub(crate) fn may_improve(&self, member: u16) -> bool {
+        self.effort.allows(self.members.len() + self.held[usize::from(member)] as usize / 8)
     }
 
     /// Returns the resource as it is in the problem.

@@ -59,6 +59,9 @@ impl Planner<'_> {
             self.state.list(Some(resource));
         }
         while let Some(member) = self.furthest(&allowed) {
+            if !self.state.may_improve(member) {
+                return;
+            }
             let over = self.ratios[usize::from(member)] > *allowed.end();
             match if over { self.relieve(member) } else { self.load_up(member) } {
                 Handed::Over(one, other) => {
@@ -106,7 +109,7 @@ impl Planner<'_> {
     fn nearest(&self, from: u16, to: u16) -> Option<Slot> {
         let state = &self.state;
         let difference = self.difference(from, to);
-        if difference == 0 {
+        if difference == 0 || !state.effort.allows(state.held[usize::from(from)] as usize) {
             return None;
         }
         let mut best: Option<(u64, Slot)> = None;
@@ -168,6 +171,10 @@ impl Planner<'_> {
             return Some(found);
         }
         order.clear();
+        // Sorting the members takes about this many steps.
+        if !state.effort.allows(8 * state.members.len()) {
+            return None;
+        }
         order.extend(others());
         order.sort_unstable_by_key(key);
         order.iter().find_map(|other| attempt(*other))
@@ -212,6 +219,9 @@ impl Planner<'_> {
         let mut next = state.lists.first(from);
         while let Some(place) = next {
             next = state.lists.next(place);
+            if !state.effort.allows(state.held[usize::from(to)] as usize) {
+                break;
+            }
             let heavy = state.slot(place);
             if state.pin(heavy) == from || !state.fits(heavy, to, Soft::Keep) {
                 continue;

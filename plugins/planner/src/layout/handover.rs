@@ -35,7 +35,15 @@ impl Entry {
         for (at, place) in self.targets[..usize::from(self.replicas)].iter_mut().enumerate() {
             *place = targets.get(at).copied().unwrap_or(NOBODY);
         }
-        before.into_iter().for_each(|member| self.note_removed(member));
+        let now = self.targets;
+        self.note_replaced(&before, &now);
+    }
+
+    /// Records the members that had a place before, and no longer have any.
+    fn note_replaced(&mut self, before: &[u16], now: &[u16]) {
+        for (before, _) in before.iter().zip(now).filter(|(before, now)| before != now) {
+            self.note_removed(*before);
+        }
     }
 
     /// Records a member that no longer has a place.
@@ -80,7 +88,9 @@ impl Entry {
                 *place = NOBODY;
             }
         }
-        named.0.into_iter().chain(named.1).for_each(|member| self.note_removed(member));
+        let now = (self.targets, self.holders);
+        self.note_replaced(&named.0[..count], &now.0);
+        self.note_replaced(&named.1[..=count], &now.1);
         let next = targets.iter().copied().find(|target| is(*target, Presence::Present));
         if let Some(next) = next.filter(|next| *next != leader) {
             if self.replicas == 1 || self.is_held_by(next) {
@@ -121,6 +131,14 @@ impl Entry {
         }
         self.advance(presence, zxid);
         true
+    }
+
+    /// Begins a new epoch with the same leader, so that confirmations and fences of the current one no longer count.
+    pub fn renew(&mut self, presence: &impl Fn(u16) -> Presence, zxid: u64) {
+        if self.leader().is_some() {
+            self.begin(zxid);
+        }
+        self.advance(presence, zxid);
     }
 
     fn begin(&mut self, zxid: u64) {

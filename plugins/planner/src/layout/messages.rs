@@ -10,8 +10,16 @@ use super::{
 /// Version of the messages below.
 const VERSION: u8 = 1;
 
-/// Maximum number of changes in a proposal. One call can apply and check this many.
+/// Maximum number of changes in a proposal. Fewer fit into one call if they are spread over many pages or resources.
 pub const PROPOSAL_CHANGES_MAX: usize = 150;
+
+/// Returns the fuel that applying one change usually needs. With limits on members (`limited`), their loads are checked
+/// too, also against each resource that must be `apart`.
+#[must_use]
+pub fn change_fuel(replicas: u8, limited: bool, apart: usize) -> usize {
+    let for_limits = if limited { 2_000 + 100 * apart } else { 0 };
+    3_500 + usize::from(replicas) * (900 + for_limits)
+}
 
 /// A piece of a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

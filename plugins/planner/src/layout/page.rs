@@ -53,6 +53,22 @@ pub fn next_with(member: u16, page: &[u8], replicas: u8, from: usize) -> Option<
     Some(from + (page.len() - rest.len() + 2 * found) / length)
 }
 
+/// Returns a page with another number of replicas. Each entry is what [`Entry::resized`] returns, for less fuel.
+#[must_use]
+pub fn resize_page(page: &[u8], before: u8, after: u8) -> Vec<u8> {
+    let targets = 2 * usize::from(before.min(after));
+    let old_holders = PLACES + 2 * usize::from(before);
+    let new_holders = PLACES + 2 * usize::from(after);
+
+    let mut resized = vec![0; page.len() / entry_bytes(before) * entry_bytes(after)];
+    for (old, new) in page.chunks_exact(entry_bytes(before)).zip(resized.chunks_exact_mut(entry_bytes(after))) {
+        new[..PLACES + targets].copy_from_slice(&old[..PLACES + targets]);
+        new[PLACES - 2..PLACES].copy_from_slice(&u16::MAX.to_le_bytes());
+        new[new_holders..new_holders + targets + 2].copy_from_slice(&old[old_holders..old_holders + targets + 2]);
+    }
+    resized
+}
+
 /// One partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
@@ -88,6 +104,20 @@ impl Entry {
             *place = members.next().unwrap_or(NOBODY);
         }
         entry
+    }
+
+    /// Returns the epoch and the leader of an entry without reading the rest, which needs much more fuel.
+    #[must_use]
+    #[inline]
+    pub fn epoch_and_leader(bytes: &[u8]) -> (u64, Option<u16>) {
+        let Some((&[ref epoch @ .., flags, _, _, _], places)) = bytes.split_first_chunk::<PLACES>() else {
+            return (0, None);
+        };
+
+        // There is one more holder than there are targets.
+        let holders = &places[places.len().saturating_sub(2) / 2..];
+        let first = holders.first_chunk().map_or(NOBODY, |two| u16::from_le_bytes(*two));
+        (u64::from_le_bytes(*epoch), Some(first).filter(|first| *first != NOBODY && flags & VACANT == 0))
     }
 
     /// Writes the entry over bytes of [`entry_bytes`].

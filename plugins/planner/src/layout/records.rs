@@ -2,7 +2,10 @@
 //!
 //! Not here: the names and metadata of members. The members' own znodes contain them as JSON.
 
-use super::codec::{Malformed, Reader, Writer};
+use super::{
+    codec::{Malformed, Reader, Writer},
+    seats::{BACKLOG_AT, TOKEN_AT},
+};
 use crate::{Standing, Strategy};
 
 /// Version of the records below.
@@ -68,6 +71,15 @@ impl Group {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::default();
+        self.write_head(&mut out);
+        for names in [&self.resources, &self.zones, &self.tags, &self.dimensions] {
+            out.list(names, |out, name| out.text(name));
+        }
+        out.0
+    }
+
+    /// Writes everything before the lists of names.
+    pub(super) fn write_head(&self, out: &mut Writer) {
         out.byte(VERSION);
         out.long(self.inputs);
         out.byte(self.maintenance as u8);
@@ -77,10 +89,6 @@ impl Group {
             out.word(number);
         }
         out.list(&self.tally, |out, count| out.word(*count));
-        for names in [&self.resources, &self.zones, &self.tags, &self.dimensions] {
-            out.list(names, |out, name| out.text(name));
-        }
-        out.0
     }
 
     /// Decodes the record.
@@ -89,7 +97,17 @@ impl Group {
     /// [`Malformed`].
     pub fn decode(bytes: &[u8]) -> Result<Group, Malformed> {
         let mut from = Reader(bytes);
-        version(&mut from)?;
+        let mut group = Group::read_head(&mut from)?;
+        for names in [&mut group.resources, &mut group.zones, &mut group.tags, &mut group.dimensions] {
+            *names = from.list(Reader::text)?;
+        }
+        from.end()?;
+        Ok(group)
+    }
+
+    /// Reads everything before the lists of names.
+    pub(super) fn read_head(from: &mut Reader<'_>) -> Result<Group, Malformed> {
+        version(from)?;
         let inputs = from.long()?;
         let maintenance = match from.byte()? {
             0 => Maintenance::Off,
@@ -98,7 +116,7 @@ impl Group {
             _ => return Err(Malformed),
         };
         let flags = from.byte()?;
-        let group = Group {
+        Ok(Group {
             inputs,
             maintenance,
             frozen: flags & 1 != 0,
@@ -109,13 +127,8 @@ impl Group {
             lost_max: from.word()?,
             lost: from.word()?,
             tally: from.list(Reader::word)?,
-            resources: from.list(Reader::text)?,
-            zones: from.list(Reader::text)?,
-            tags: from.list(Reader::text)?,
-            dimensions: from.list(Reader::text)?,
-        };
-        from.end()?;
-        Ok(group)
+            ..Group::default()
+        })
     }
 }
 
@@ -161,6 +174,17 @@ impl Settings {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::default();
+        self.write_head(&mut out);
+        out.list(&self.pins, |out, (partition, member)| {
+            out.word(*partition);
+            out.text(member);
+        });
+        self.write_tail(&mut out);
+        out.0
+    }
+
+    /// Writes everything before the pins.
+    pub(super) fn write_head(&self, out: &mut Writer) {
         out.byte(VERSION);
         out.word(self.partitions);
         out.byte(self.replicas);
@@ -172,16 +196,15 @@ impl Settings {
         out.word(self.member_max);
         out.word(self.tolerance);
         out.list(&self.apart, |out, id| out.short(*id));
-        out.list(&self.pins, |out, (partition, member)| {
-            out.word(*partition);
-            out.text(member);
-        });
+    }
+
+    /// Writes everything after the pins.
+    pub(super) fn write_tail(&self, out: &mut Writer) {
         out.list(&self.states, |out, (name, count)| {
             out.text(name);
             out.byte(*count);
         });
         out.bytes(&self.config);
-        out.0
     }
 
     /// Decodes the record.
@@ -190,7 +213,15 @@ impl Settings {
     /// [`Malformed`].
     pub fn decode(bytes: &[u8]) -> Result<Settings, Malformed> {
         let mut from = Reader(bytes);
-        version(&mut from)?;
+        let mut settings = Settings::read_head(&mut from)?;
+        settings.pins = from.list(|from| Ok((from.word()?, from.text()?)))?;
+        settings.read_tail(&mut from)?;
+        Ok(settings)
+    }
+
+    /// Reads everything before the pins.
+    pub(super) fn read_head(from: &mut Reader<'_>) -> Result<Settings, Malformed> {
+        version(from)?;
         let (partitions, replicas) = (from.word()?, from.byte()?);
         let strategy = match from.byte()? {
             0 => Strategy::Range,
@@ -200,7 +231,7 @@ impl Settings {
             _ => return Err(Malformed),
         };
         let (spread, flags) = (from.byte()?, from.byte()?);
-        let settings = Settings {
+        Ok(Settings {
             partitions,
             replicas,
             strategy,
@@ -212,12 +243,15 @@ impl Settings {
             member_max: from.word()?,
             tolerance: from.word()?,
             apart: from.list(Reader::short)?,
-            pins: from.list(|from| Ok((from.word()?, from.text()?)))?,
-            states: from.list(|from| Ok((from.text()?, from.byte()?)))?,
-            config: from.bytes()?.to_vec(),
-        };
-        from.end()?;
-        Ok(settings)
+            ..Settings::default()
+        })
+    }
+
+    /// Reads everything after the pins.
+    pub(super) fn read_tail(&mut self, from: &mut Reader<'_>) -> Result<(), Malformed> {
+        self.states = from.list(|from| Ok((from.text()?, from.byte()?)))?;
+        self.config = from.bytes()?.to_vec();
+        from.end()
     }
 
     /// Returns the name of a replica's state, by its place among the owners. The last state has all remaining places.
@@ -276,16 +310,16 @@ impl Seat {
         }
     }
 
-    /// Writes the seat with this number, and enlarges the roster if necessary.
+    /// Writes the seat with this number, and enlarges the roster if necessary. A member keeps its token and backlog.
     pub fn write(&self, roster: &mut Vec<u8>, number: u16) {
         let start = usize::from(number) * SEAT_BYTES;
         if roster.len() < start + SEAT_BYTES {
             roster.resize(start + SEAT_BYTES, 0);
         }
         let bytes = &mut roster[start..start + SEAT_BYTES];
-        bytes.fill(0);
+        bytes[BACKLOG_AT + 1..TOKEN_AT].fill(0);
         bytes[0] = match (self.standing, self.away) {
-            (None, _) => return,
+            (None, _) => return bytes.fill(0),
             (Some(Standing::Drained), true) => 4,
             (Some(Standing::Drained), false) => 3,
             (Some(_), true) => 2,

@@ -2,11 +2,26 @@
 //!
 //! Not here: reading the state. The recipe reads its znodes through its host, clients read them in their session.
 
+use std::collections::BTreeMap;
+
 use super::{
-    Entry, Group, Maintenance, PROPOSAL_CHANGES_MAX, Proposal, Retarget, SEAT_BYTES, Seat, Settings, entry_bytes,
-    next_with,
+    Entry, Group, Maintenance, PAGE_PARTITIONS, PROPOSAL_CHANGES_MAX, Proposal, Retarget, SEAT_BYTES, Seat, Settings,
+    change_fuel, entry_bytes, next_with,
 };
-use crate::{Member, Plan, Problem, Resource};
+use crate::{Change, Member, Plan, Problem, Resource};
+
+/// The fuel that a piece of a plan is meant to need in `propose`. If the estimate is too low, the recipe reports the
+/// rest of the piece as outdated, and the next plan contains it again.
+const PIECE_FUEL: usize = 1_500_000;
+
+/// A piece gets this many changes even if the group leaves little fuel for them.
+const PIECE_CHANGES_MIN: usize = 4;
+
+/// Fuel for decoding and checking a change for each replica, and for finding a page, a resource and one of its pins.
+const CHECK_FUEL: usize = 700;
+const PAGE_FUEL: usize = 6_000;
+const RESOURCE_FUEL: usize = 24_000;
+const PIN_FUEL: usize = 110;
 
 /// The state of one group, as far as planning needs it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,7 +82,9 @@ impl Snapshot {
     /// Returns the input for the planner.
     #[must_use]
     pub fn problem(&self) -> Problem {
-        let number_of = |id: &str| self.members.iter().find(|(name, _)| name == id).map(|(_, number)| *number);
+        // If an id is listed twice, the first one counts.
+        let numbers: BTreeMap<&str, u16> = self.members.iter().rev().map(|(id, number)| (&**id, *number)).collect();
+        let number_of = |id: &str| numbers.get(id).copied();
         let resource = |stored: &Stored| {
             let Settings { replicas, partitions, .. } = stored.settings;
             let mut owners = Vec::with_capacity(partitions as usize * usize::from(replicas));
@@ -123,36 +140,82 @@ impl Snapshot {
     /// maintenance, there are no others.
     #[must_use]
     pub fn proposals(&self, name: &str, cause: &str, plan: &Plan) -> Vec<Proposal> {
-        let maintenance = self.group.maintenance != Maintenance::Off;
-        let more = plan.more;
-        let mut changes = Vec::with_capacity(plan.changes.len());
-        for change in &plan.changes {
-            let Some(stored) = self.resources.iter().find(|stored| stored.id == change.resource) else { continue };
-            let entry = stored.entry(change.partition);
-            let has_owner = entry.leader().is_some();
-            if maintenance && has_owner {
-                continue;
+        self.pieces(name, cause, plan).collect()
+    }
+
+    /// Does the same as [`proposals`](Snapshot::proposals), and creates each piece only when it is needed.
+    pub fn pieces<'a>(&'a self, name: &'a str, cause: &'a str, plan: &'a Plan) -> impl Iterator<Item = Proposal> + 'a {
+        let is_in_maintenance = self.group.maintenance != Maintenance::Off;
+        let unowned = self.changes(plan).filter(|(_, _, entry)| entry.leader().is_none());
+        let owned = self.changes(plan).filter(move |(_, _, entry)| entry.leader().is_some() && !is_in_maintenance);
+        let mut changes = unowned.chain(owned).peekable();
+
+        let piece_fuel = self.piece_fuel();
+        let mut piece: Vec<Retarget> = Vec::with_capacity(PROPOSAL_CHANGES_MAX);
+        let mut is_complete = false;
+        core::iter::from_fn(move || {
+            if is_complete {
+                return None;
             }
-            let (resource, partition, epoch) = (change.resource, change.partition, entry.epoch);
-            changes.push((has_owner, Retarget { resource, partition, epoch, targets: change.owners.to_vec() }));
+
+            let mut fuel = 0;
+            while let Some((stored, change, entry)) = changes.peek() {
+                fuel += self.added_fuel(stored, change.partition, piece.last());
+                if piece.len() == PROPOSAL_CHANGES_MAX || (fuel > piece_fuel && piece.len() >= PIECE_CHANGES_MIN) {
+                    break;
+                }
+                let targets = change.owners.to_vec();
+                piece.push(Retarget { resource: stored.id, partition: change.partition, epoch: entry.epoch, targets });
+                changes.next();
+            }
+
+            is_complete = changes.peek().is_none();
+            Some(Proposal {
+                group: name.to_owned(),
+                inputs: self.group.inputs,
+                last: is_complete,
+                more: plan.more,
+                cause: cause.to_owned(),
+                changes: piece.drain(..).collect(),
+            })
+        })
+    }
+
+    /// Returns the changes of a plan, each with its resource and the partition as it is now.
+    fn changes<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = (&'a Stored, &'a Change, Entry)> + 'a {
+        plan.changes.chunk_by(|one, other| one.resource == other.resource).flat_map(|changes| {
+            let stored = self.resources.iter().find(|stored| stored.id == changes[0].resource);
+            changes.iter().filter_map(move |change| Some((stored?, change, stored?.entry(change.partition))))
+        })
+    }
+
+    /// Returns the fuel that a call of `propose` has for changes, after it has read and written the group.
+    fn piece_fuel(&self) -> usize {
+        let names = self.group.resources.iter().chain(&self.group.zones).chain(&self.group.tags);
+        let record = names.map(|name| name.len() + 4).sum::<usize>() + 20 * self.group.resources.len();
+        // The loads of the members are about half as large as the roster, and are written too.
+        let roster = if self.group.limited { 2 * self.roster.len() } else { self.roster.len() };
+
+        PIECE_FUEL.saturating_sub(2 * record + roster)
+    }
+
+    /// Returns the fuel that one more change adds to a piece.
+    fn added_fuel(&self, stored: &Stored, partition: u32, previous: Option<&Retarget>) -> usize {
+        let settings = &stored.settings;
+        let previous = previous.filter(|previous| previous.resource == stored.id);
+
+        let checking = CHECK_FUEL * (2 + usize::from(settings.replicas));
+        let mut fuel = checking + change_fuel(settings.replicas, self.group.limited, settings.apart.len());
+        if previous.is_none_or(|previous| previous.partition / PAGE_PARTITIONS != partition / PAGE_PARTITIONS) {
+            fuel += PAGE_FUEL + 2 * settings.partitions.min(PAGE_PARTITIONS) as usize * entry_bytes(settings.replicas);
         }
-        changes.sort_by_key(|(has_owner, _)| *has_owner);
-        let changes: Vec<Retarget> = changes.into_iter().map(|(_, change)| change).collect();
-        let piece = |changes: &[Retarget]| Proposal {
-            group: name.to_owned(),
-            inputs: self.group.inputs,
-            last: false,
-            more,
-            cause: cause.to_owned(),
-            changes: changes.to_vec(),
-        };
-        let mut pieces: Vec<Proposal> = changes.chunks(PROPOSAL_CHANGES_MAX).map(piece).collect();
-        if pieces.is_empty() {
-            pieces.push(piece(&[]));
+        if previous.is_none() {
+            fuel += RESOURCE_FUEL + settings.config.len() + PIN_FUEL * settings.pins.len();
         }
-        if let Some(last) = pieces.last_mut() {
-            last.last = true;
+        if previous.is_none() && self.group.limited {
+            let counts = (2 + settings.apart.len()) * (PAGE_FUEL + self.roster.len() / SEAT_BYTES * 2);
+            fuel += counts + stored.weights.iter().map(|weights| 4 * weights.len()).sum::<usize>();
         }
-        pieces
+        fuel
     }
 }
