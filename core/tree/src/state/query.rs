@@ -173,6 +173,16 @@ impl View {
         self.tree.get(path).map(|node| node.stat())
     }
 
+    /// The data of a znode if there is one, whatever its ACL and the grants are. For the server's own use.
+    pub fn peek_data(&self, path: &str) -> Option<&[u8]> {
+        self.tree.get(path).map(|node| node.data.as_deref().unwrap_or_default())
+    }
+
+    /// The names of a znode's children, sorted by bytes, whatever its ACL and the grants are. For the server's own use.
+    pub fn peek_names(&self, path: &str) -> impl Iterator<Item = &str> + use<'_> {
+        self.tree.children(path).unwrap_or(&self.no_children).iter().map(|child| path::name_of(child))
+    }
+
     /// Names of all children, sorted by bytes, in one list; and the parent's stat.
     ///
     /// Errors: NoNode, NoAuth.

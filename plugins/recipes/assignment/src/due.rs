@@ -1,6 +1,6 @@
-//! [`Due`]: what has to be done at a certain time: a grace period or a release is over, or a long sweep continues.
+//! [`Due`]: what has to be done at a certain time: a grace period or a release is over.
 //!
-//! Not here: doing it (`members.rs`, `handover.rs`).
+//! Not here: doing it (`work.rs`).
 
 use quorate_guest::{Failure, agenda, context};
 
@@ -10,12 +10,14 @@ pub(crate) const FOLDER: &str = "t";
 /// One thing that has to be done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Due {
-    /// The grace period of a member is over.
+    /// The grace period of a member is over, or its loss is still to be handled.
     Grace { group: String, id: String },
     /// The time for these leaders to release their partitions is over: resource, partition, epoch.
     Release { group: String, partitions: Vec<(u16, u32, u64)> },
-    /// A member has returned or left. Its partitions from this one of this resource on must still be updated.
+    /// The partitions of a member that has returned or left must still be updated. Only version 1.0.0 adds these.
     Sweep { group: String, number: u16, renewed: bool, resource: u16, partition: u32 },
+    /// Znodes of a deleted resource are left.
+    Removal { group: String, resource: String },
 }
 
 /// Adds an item to the agenda. Returns its name, with which it can be removed.
@@ -25,16 +27,27 @@ pub(crate) fn add(at_ms: u64, what: &Due) -> Result<String, Failure> {
 }
 
 impl Due {
-    fn encode(&self) -> Vec<u8> {
-        let (kind, group) = match self {
-            Due::Grace { group, .. } => (0, group),
-            Due::Release { group, .. } => (1, group),
-            Due::Sweep { group, .. } => (2, group),
+    pub(crate) fn group(&self) -> &str {
+        let (Due::Grace { group, .. }
+        | Due::Release { group, .. }
+        | Due::Sweep { group, .. }
+        | Due::Removal { group, .. }) = self;
+        group
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let group = self.group();
+        let kind = match self {
+            Due::Grace { .. } => 0,
+            Due::Release { .. } => 1,
+            Due::Sweep { .. } => 2,
+            Due::Removal { .. } => 3,
         };
+
         let mut out = vec![kind, group.len() as u8];
         out.extend_from_slice(group.as_bytes());
         match self {
-            Due::Grace { id, .. } => out.extend_from_slice(id.as_bytes()),
+            Due::Grace { id: name, .. } | Due::Removal { resource: name, .. } => out.extend_from_slice(name.as_bytes()),
             Due::Release { partitions, .. } => {
                 for (resource, partition, epoch) in partitions {
                     out.extend_from_slice(&resource.to_le_bytes());
@@ -72,6 +85,7 @@ impl Due {
                 resource: short(&rest[2..])?,
                 partition: word(&rest[4..])?,
             }),
+            3 => Some(Due::Removal { group, resource: String::from_utf8(rest.to_vec()).ok()? }),
             _ => None,
         }
     }

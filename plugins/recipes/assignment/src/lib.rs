@@ -3,24 +3,39 @@
 //! | to | read |
 //! |---|---|
 //! | know what is stored, and how partitions are handed over | `plugins/planner/src/layout` |
-//! | follow a member that joins, leaves or is drained | `members.rs` |
-//! | follow a plan and its hand-over | `handover.rs`, `rules.rs` |
-//! | see resources, offsets and queries | `resources.rs`, `offsets.rs`, `views.rs` |
+//! | follow a member that joins, leaves or is lost | `members.rs`, `loss.rs`, `sweep.rs` |
+//! | follow a plan | `plan.rs`, `parts.rs`, `propose.rs`, `rules.rs`, `loads.rs` |
+//! | follow a hand-over, and see how former owners are fenced | `handover.rs`, `guards.rs` |
+//! | see resources, offsets and queries | `resources.rs`, `removal.rs`, `offsets.rs`, `views.rs` |
+//! | know how work is bounded and continued | `store.rs`, `work.rs` |
 //!
-//! Recovery takes place in the entry that ends a session: from then on, other replicas lead what the member led.
+//! Recovery needs no plan: it begins in the entry that ends a session, and other replicas lead what the member led.
 //! Balance needs a plan: the cluster's leader runs the planner outside apply and calls `propose` with the result, just
 //! like a planner of a user. Promises and limits: docs/recipes/assignment.md.
 
 mod due;
+mod guards;
 mod handover;
 mod invariant;
+mod listing;
+mod loads;
+mod loss;
 mod members;
+mod names;
 mod offsets;
+mod page;
+mod parts;
 mod plan;
+mod propose;
+mod removal;
+mod request;
 mod resources;
 mod rules;
+mod scanner;
 mod store;
+mod sweep;
 mod views;
+mod work;
 
 use quorate_guest::{Args, Closed, Descriptor, Failure, Interest, Json, Method, Outcome, Recipe, export, tree};
 
@@ -50,9 +65,9 @@ const METHODS: &[Method] = &[
     Method::call("propose", "a piece of a plan, in bytes -> applied, outdated, refused?"),
     Method::call("commit", "group, resource, offsets: [[partition, offset, epoch]], rewind? -> {}"),
     Method::call("ends", "group, resource, offsets: [[partition, end]] -> {}"),
-    Method::query("invariant", "-> {}, or what must not be"),
+    Method::query("invariant", "after? -> next?, or what must not be"),
     Method::query("groups", "after?, limit? -> groups, next?"),
-    Method::query("group", "group -> resources, maintenance?, plans?, ..."),
+    Method::query("group", "group, after? -> resources, next?, maintenance?, plans?, ..."),
     Method::query("members", "group, after?, limit? -> members, next?"),
     Method::query("resource", "group, resource -> its settings"),
     Method::query("partitions", "group, resource, after?, limit? -> partitions, next?"),
@@ -64,7 +79,7 @@ impl Recipe for Assignment {
     fn describe() -> Descriptor {
         Descriptor {
             name: "assignment",
-            version: "1.0.0",
+            version: "1.1.0",
             state_version: 1,
             min_state_version: 1,
             methods: METHODS,
@@ -78,29 +93,39 @@ impl Recipe for Assignment {
     }
 
     fn call_bytes(method: &str, args: &[u8]) -> Option<Result<Json, Failure>> {
-        (method == "propose").then(|| handover::propose(args))
+        Some(match method {
+            "propose" => propose::propose(args),
+            "create" => with_data(args, "config", resources::create),
+            "configure" => with_data(args, "config", |group, args, config| {
+                resources::configure(Store::open_without_roster(group)?, args, config)
+            }),
+            "join" => with_data(args, "meta", |group, args, meta| members::join(Store::open(group)?, args, meta)),
+            "weigh" => with_list(args, &resources::WEIGHTS, |group, args, weights| {
+                resources::weigh(Store::open_without_roster(group)?, args, weights)
+            }),
+            "confirm" => with_list(args, &handover::CONFIRMED, |group, args, rows| {
+                handover::confirm(Store::open(group)?, args, rows)
+            }),
+            "commit" => with_list(args, &offsets::COMMITTED, |group, args, rows| {
+                offsets::commit(&Store::open(group)?, args, rows)
+            }),
+            "ends" => with_list(args, &offsets::ENDS, |group, args, rows| {
+                offsets::ends(&Store::open_without_roster(group)?, args, rows)
+            }),
+            _ => return None,
+        })
     }
 
     fn call(method: &str, args: &mut Args) -> Result<Outcome, Failure> {
         let group = args.key("group")?;
-        if method == "create" {
-            return resources::create(&group, args).map(Outcome::Reply);
-        }
-        let store = Store::open(&group)?;
         let reply = match method {
-            "configure" => resources::configure(store, args),
-            "weigh" => resources::weigh(store, args),
-            "delete" => resources::delete(store, args),
-            "join" => members::join(store, args),
-            "leave" => members::leave(store, args),
-            "drain" => members::drain(store, args),
-            "confirm" => handover::confirm(store, args),
-            "guard" => handover::guard(store, args),
-            "pin" => resources::pin(store, args),
-            "freeze" => resources::freeze(store, args),
-            "maintenance" => resources::maintenance(store, args),
-            "commit" => offsets::commit(&store, args),
-            "ends" => offsets::ends(&store, args),
+            "leave" => members::leave(Store::open(&group)?, args),
+            "drain" => members::drain(Store::open(&group)?, args),
+            "guard" => guards::guard(Store::open(&group)?, args),
+            "delete" => removal::delete(Store::open_without_roster(&group)?, args),
+            "pin" => resources::pin(Store::open_without_roster(&group)?, args),
+            "freeze" => resources::freeze(Store::open_without_roster(&group)?, args),
+            "maintenance" => resources::maintenance(Store::open_without_roster(&group)?, args),
             _ => Err(Failure::unknown_method(method)),
         };
         reply.map(Outcome::Reply)
@@ -110,27 +135,50 @@ impl Recipe for Assignment {
         match method {
             "groups" => return views::groups(args),
             "plan" => return plan::plan(args),
-            "invariant" => return invariant::check(),
+            "invariant" => return invariant::check(args),
             _ => {}
         }
-        let store = Store::open(&args.key("group")?)?;
+
+        let group = args.key("group")?;
         match method {
-            "group" => views::group(&store),
-            "members" => views::members(&store, args),
-            "resource" => views::resource(&store, args),
-            "partitions" => views::partitions(&store, args),
-            "offsets" => offsets::list(&store, args),
+            "group" => views::group(&Store::open_without_roster(&group)?, args),
+            "members" => views::members(&Store::open(&group)?, args),
+            "resource" => views::resource(&Store::open_without_roster(&group)?, args),
+            "partitions" => views::partitions(&Store::open_without_roster(&group)?, args),
+            "offsets" => offsets::list(&Store::open_without_roster(&group)?, args),
             _ => Err(Failure::unknown_method(method)),
         }
     }
 
     fn session_closed(closed: &Closed) -> Result<(), Failure> {
-        members::session_closed(closed)
+        loss::session_closed(closed)
     }
 
-    fn timer(_name: &str, _payload: &[u8]) -> Result<(), Failure> {
-        members::timer()
+    fn timer(name: &str, _payload: &[u8]) -> Result<(), Failure> {
+        work::timer(name)
     }
+}
+
+/// Runs a method whose arguments have a field with data of the application.
+fn with_data(
+    bytes: &[u8],
+    field: &str,
+    method: impl FnOnce(&str, &mut Args, Option<Json>) -> Result<Json, Failure>,
+) -> Result<Json, Failure> {
+    let (mut args, data) = request::with_data(bytes, field)?;
+    let reply = method(&args.key("group")?, &mut args, data)?;
+    args.finish().map(|()| reply)
+}
+
+/// Runs a method whose arguments have a long list of integers.
+fn with_list(
+    bytes: &[u8],
+    list: &request::List,
+    method: impl FnOnce(&str, &mut Args, &[u64]) -> Result<Json, Failure>,
+) -> Result<Json, Failure> {
+    let (mut args, numbers) = request::with_list(bytes, list)?;
+    let reply = method(&args.key("group")?, &mut args, &numbers)?;
+    args.finish().map(|()| reply)
 }
 
 #[cfg(test)]

@@ -3,164 +3,176 @@
 //! State: `o/<page>` below a resource, with 16 bytes for each partition: the offset and the end. Both are stored plus
 //! one, so that 0 means none. Not here: what an offset counts.
 
-use std::collections::BTreeMap;
-
 use quorate_guest::{Args, Failure, Json, Lifetime, object, tree};
 use quorate_planner::layout::PAGE_PARTITIONS;
 
 use crate::{
     handover::check_epoch,
+    listing::Listing,
+    page::{Page, page_path},
+    request::List,
     resources::check_partition,
-    store::{Held, Store},
+    store::{Cost, Held, Store},
 };
 
 /// Maximum number of offsets in one call.
 const OFFSETS_MAX: usize = 500;
 
+/// The offsets in one `commit`, and in one `ends`.
+pub(crate) const COMMITTED: List =
+    List { field: "offsets", row: Some(3), limit: OFFSETS_MAX, content: "[partition, offset, epoch]" };
+pub(crate) const ENDS: List = List { field: "offsets", row: Some(2), limit: OFFSETS_MAX, content: "[partition, end]" };
+
 /// Size of the data of one partition, in bytes.
 const LENGTH: usize = 16;
 
-fn page_path(held: &Held, page: u32) -> String {
-    format!("{}/o/{page:04}", held.path)
+/// Fuel for the pages of some partitions, and for each of these partitions.
+const PAGES_FUEL: usize = 60_000;
+const PARTITION_FUEL: usize = 500;
+
+/// One of the two numbers of a partition, as its offset in the partition's data.
+#[derive(Clone, Copy, Debug)]
+enum Field {
+    Offset = 0,
+    End = 8,
 }
 
-/// Takes the argument `offsets`, which is a list of lists with N integers.
-fn lists<const N: usize>(args: &mut Args, what: &str) -> Result<Vec<[u64; N]>, Failure> {
-    let wrong = || Failure::bad_arguments(format!("`offsets` is a list of {what}"));
-    let list = args.json("offsets");
-    let list = args.need("offsets", list)?;
-    let list = list.as_list().ok_or_else(wrong)?;
-    if list.len() > OFFSETS_MAX {
-        return Err(Failure::limit(format!("{} offsets in one call, limit {OFFSETS_MAX}", list.len())));
+/// The offsets and ends of 256 partitions.
+struct OffsetPage {
+    path: String,
+    bytes: Vec<u8>,
+    is_stored: bool,
+}
+
+impl OffsetPage {
+    fn read(held: &Held, number: u32) -> Result<OffsetPage, Failure> {
+        let path = page_path(held, 'o', number);
+        let node = tree::find(&path)?;
+        Ok(OffsetPage { path, is_stored: node.is_some(), bytes: node.map(|node| node.data).unwrap_or_default() })
     }
-    let one = |item: &Json| {
-        let numbers = item.as_list().filter(|numbers| numbers.len() == N)?;
-        let mut found = [0; N];
-        for (place, number) in found.iter_mut().zip(numbers) {
-            *place = number.as_u64().filter(|number| *number < u64::MAX)?;
+
+    fn get(&self, partition: u32, field: Field) -> Option<u64> {
+        let start = (partition % PAGE_PARTITIONS) as usize * LENGTH + field as usize;
+        u64::from_le_bytes(*self.bytes.get(start..)?.first_chunk()?).checked_sub(1)
+    }
+
+    fn set(&mut self, partition: u32, field: Field, number: u64) {
+        let start = (partition % PAGE_PARTITIONS) as usize * LENGTH;
+        if self.bytes.len() < start + LENGTH {
+            self.bytes.resize(start + LENGTH, 0);
         }
-        Some(found)
-    };
-    list.iter().map(|item| one(item).ok_or_else(wrong)).collect()
+        self.bytes[start + field as usize..][..8].copy_from_slice(&(number + 1).to_le_bytes());
+    }
+
+    fn write(self) -> Result<(), Failure> {
+        if self.is_stored {
+            tree::set(&self.path, &self.bytes, None)?;
+        } else {
+            tree::create(&self.path, &self.bytes, Lifetime::Persistent)?;
+        }
+        Ok(())
+    }
 }
 
-/// Writes one of the two numbers for each of these partitions.
-fn write(
+/// Calls `update` for each page that rows refer to, with its number and its rows, and stores the page. A row begins with
+/// its partition. Of several rows for one partition, the last one counts.
+fn update_pages(
     held: &Held,
-    numbers: &BTreeMap<u32, u64>,
-    place: usize,
-    refuse: impl Fn(u32, u64, u64) -> Result<(), Failure>,
+    list: &List,
+    numbers: &[u64],
+    mut update: impl FnMut(u32, &mut OffsetPage, &[&[u64]]) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
+    if numbers.contains(&u64::MAX) {
+        return Err(list.wrong());
+    }
+    let rows: Vec<&[u64]> = numbers.chunks_exact(list.row.unwrap_or(1)).collect();
+    for row in &rows {
+        check_partition(held, u32::try_from(row[0]).unwrap_or(u32::MAX))?;
+    }
+
+    // Single integers are sorted with the least fuel. Each has the partition, then the row's distance from the end.
+    let mut order: Vec<u64> = rows.iter().rev().zip(0..).map(|(row, from_end)| row[0] << 32 | from_end).collect();
+    order.sort_unstable();
+    order.dedup_by_key(|key| *key >> 32);
+    let rows: Vec<&[u64]> = order.iter().map(|key| rows[rows.len() - 1 - *key as u32 as usize]).collect();
+
     tree::ensure(&format!("{}/o", held.path))?;
-    let all: Vec<(u32, u64)> = numbers.iter().map(|(partition, number)| (*partition, *number)).collect();
-    for group in all.chunk_by(|a, b| a.0 / PAGE_PARTITIONS == b.0 / PAGE_PARTITIONS) {
-        let path = page_path(held, group[0].0 / PAGE_PARTITIONS);
-        let found = tree::find(&path)?;
-        let is_new = found.is_none();
-        let mut bytes = found.map(|node| node.data).unwrap_or_default();
-        for (partition, number) in group {
-            let start = (partition % PAGE_PARTITIONS) as usize * LENGTH + place;
-            if bytes.len() < start + LENGTH - place {
-                bytes.resize(start + LENGTH - place, 0);
-            }
-            let known = u64::from_le_bytes(bytes[start..start + 8].try_into().unwrap_or_default());
-            if let Some(known) = known.checked_sub(1) {
-                refuse(*partition, known, *number)?;
-            }
-            bytes[start..start + 8].copy_from_slice(&(number + 1).to_le_bytes());
+    let page_of = |row: &[u64]| row[0] as u32 / PAGE_PARTITIONS;
+    for rows in rows.chunk_by(|a, b| page_of(a) == page_of(b)) {
+        if !(Cost { fuel: PAGES_FUEL + PARTITION_FUEL * rows.len(), writes: 1 }).is_affordable() {
+            return Err(Failure::limit(
+                "the partitions of this call are too far apart: limit 16 pages of 256 partitions; sort them, and send \
+                 them in several calls",
+            ));
         }
-        if is_new {
-            tree::create(&path, &bytes, Lifetime::Persistent)?;
-        } else {
-            tree::set(&path, &bytes, None)?;
-        }
+        let mut page = OffsetPage::read(held, page_of(rows[0]))?;
+        update(page_of(rows[0]), &mut page, rows)?;
+        page.write()?;
     }
     Ok(())
 }
 
-pub(crate) fn commit(store: &Store, args: &mut Args) -> Result<Json, Failure> {
+pub(crate) fn commit(store: &Store, args: &mut Args, numbers: &[u64]) -> Result<Json, Failure> {
     let held = store.resource(&args.key("resource")?)?;
     let rewind = args.flag("rewind")?;
-    let (mut offsets, mut epochs) = (BTreeMap::new(), BTreeMap::new());
-    for [partition, offset, epoch] in lists(args, "[partition, offset, epoch]")? {
-        let partition = u32::try_from(partition).unwrap_or(u32::MAX);
-        check_partition(&held, partition)?;
-        offsets.insert(partition, offset);
-        epochs.insert(partition, epoch);
-    }
-    let partitions: Vec<u32> = epochs.keys().copied().collect();
-    for (entry, epoch) in store.some(&held, &partitions)?.iter().zip(epochs.values()) {
-        check_epoch(entry, None, *epoch)?;
-    }
-    write(&held, &offsets, 0, |partition, known, offset| {
-        if offset >= known || rewind {
-            return Ok(());
+
+    // A former owner must learn that it is one, so a low offset is reported only if all epochs are right.
+    let mut first_low = None;
+    update_pages(&held, &COMMITTED, numbers, |number, offsets, rows| {
+        let partitions = Page::read(&held, number)?;
+        for row in rows {
+            let partition = row[0] as u32;
+            check_epoch(store, partitions.raw(partition), None, row[2])?;
+
+            let higher = offsets.get(partition, Field::Offset).filter(|known| *known > row[1] && !rewind);
+            first_low = first_low.or(higher.map(|known| (partition, known, row[1])));
+            offsets.set(partition, Field::Offset, row[1]);
         }
-        let what = format!("partition {partition} is at offset {known}, and {offset} is before it");
-        Err(Failure::conflict(format!("{what}; `rewind` goes back")))
+        Ok(())
+    })?;
+
+    match first_low {
+        None => Ok(object([])),
+        Some((partition, known, offset)) => Err(Failure::conflict(format!(
+            "partition {partition} is at offset {known}, and {offset} is before it; `rewind` goes back"
+        ))),
+    }
+}
+
+pub(crate) fn ends(store: &Store, args: &mut Args, numbers: &[u64]) -> Result<Json, Failure> {
+    let held = store.resource(&args.key("resource")?)?;
+
+    update_pages(&held, &ENDS, numbers, |_, offsets, rows| {
+        for row in rows {
+            // Reports from several sources can overtake each other. So an end never goes back.
+            let known = offsets.get(row[0] as u32, Field::End).unwrap_or_default();
+            offsets.set(row[0] as u32, Field::End, known.max(row[1]));
+        }
+        Ok(())
     })?;
     Ok(object([]))
-}
-
-pub(crate) fn ends(store: &Store, args: &mut Args) -> Result<Json, Failure> {
-    let held = store.resource(&args.key("resource")?)?;
-    let mut ends = BTreeMap::new();
-    for [partition, end] in lists(args, "[partition, end]")? {
-        let partition = u32::try_from(partition).unwrap_or(u32::MAX);
-        check_partition(&held, partition)?;
-        ends.insert(partition, end);
-    }
-    // Reports from several sources can overtake each other. So an end never goes back.
-    let found: Vec<(u32, u64, u64)> = read(&held, 0, held.settings.partitions)?;
-    for (partition, _, end) in found {
-        if ends.get(&partition).is_some_and(|given| given + 1 < end) {
-            ends.remove(&partition);
-        }
-    }
-    write(&held, &ends, 8, |_, _, _| Ok(()))?;
-    Ok(object([]))
-}
-
-/// Returns partitions with their stored numbers, starting at `first`. The numbers are plus one; 0 means none.
-fn read(held: &Held, first: u32, limit: u32) -> Result<Vec<(u32, u64, u64)>, Failure> {
-    let last = first.saturating_add(limit).min(held.settings.partitions);
-    let mut found = Vec::new();
-    let mut partition = first;
-    while partition < last {
-        let page = partition / PAGE_PARTITIONS;
-        let node = tree::find(&page_path(held, page))?;
-        let bytes = node.map(|node| node.data).unwrap_or_default();
-        let end = last.min((page + 1) * PAGE_PARTITIONS);
-        for partition in partition..end {
-            let start = (partition % PAGE_PARTITIONS) as usize * LENGTH;
-            let number = |at: usize| {
-                let bytes = bytes.get(start + at..start + at + 8).and_then(|eight| eight.try_into().ok());
-                u64::from_le_bytes(bytes.unwrap_or_default())
-            };
-            found.push((partition, number(0), number(8)));
-        }
-        partition = end;
-    }
-    Ok(found)
 }
 
 pub(crate) fn list(store: &Store, args: &mut Args) -> Result<Json, Failure> {
     let held = store.resource(&args.key("resource")?)?;
     let first = crate::views::first(args)?;
     let limit = args.number("limit", 1..=1000)?.unwrap_or(100) as u32;
-    let found = read(&held, first, limit)?;
-    let next = found.last().map(|last| last.0).filter(|last| last + 1 < held.settings.partitions);
-    let next = next.map(|last| last.to_string());
-    let shown = |(partition, offset, end): &(u32, u64, u64)| {
-        let (offset, end) = (offset.checked_sub(1), end.checked_sub(1));
+    let end = first.saturating_add(limit).min(held.settings().partitions);
+
+    let mut listing = Listing::new("offsets");
+    let mut page = OffsetPage::read(&held, first.min(end) / PAGE_PARTITIONS)?;
+    let mut partition = first;
+    while partition < end && listing.has_room_for(PAGES_FUEL) {
+        if partition > first && partition % PAGE_PARTITIONS == 0 {
+            page = OffsetPage::read(&held, partition / PAGE_PARTITIONS)?;
+        }
+        let offset = page.get(partition, Field::Offset);
+        let end = page.get(partition, Field::End);
         let lag = end.map(|end| end.saturating_sub(offset.unwrap_or_default()));
-        object([
-            ("partition", u64::from(*partition).into()),
-            ("offset", offset.into()),
-            ("end", end.into()),
-            ("lag", lag.into()),
-        ])
-    };
-    let offsets: Vec<Json> = found.iter().map(shown).collect();
-    Ok(object([("offsets", offsets.into()), ("next", next.into())]))
+
+        listing.push_numbers([("end", end), ("lag", lag), ("offset", offset), ("partition", Some(partition.into()))]);
+        partition += 1;
+    }
+
+    Ok(listing.finish((partition < held.settings().partitions).then(|| (partition - 1).to_string())))
 }

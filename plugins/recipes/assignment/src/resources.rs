@@ -1,29 +1,46 @@
-//! Resources and settings: `create`, `configure`, `weigh`, `delete`, `pin`, `freeze` and `maintenance`.
+//! Resources and settings: `create`, `configure`, `weigh`, `pin`, `freeze` and `maintenance`.
 //!
-//! Not here: which members get the partitions.
+//! Not here: which members get the partitions, and `delete` (`removal.rs`).
 
 use quorate_guest::{Args, Failure, Json, Lifetime, object, tree};
 use quorate_planner::{
     Strategy,
-    layout::{Entry, Group, Maintenance, PAGE_PARTITIONS, REPLICAS_MAX, Settings, entry_bytes},
+    layout::{Group, Maintenance, Names, REPLICAS_MAX, Settings, entry_bytes, resize_page},
 };
 
 use crate::{
-    members::{ZONES, dimension, tag_bits},
-    store::{Held, Store},
+    loads,
+    members::{self, ZONES},
+    names,
+    page::page_path,
+    propose::TALLY_LENGTH,
+    removal::still_deleting,
+    request::List,
+    store::{self, Cost, Held, Store, damaged},
 };
 
-/// Maximum number of partitions of one resource. One call can examine this many.
+/// Maximum number of partitions of one resource.
 const PARTITIONS_MAX: u64 = 32_768;
 
-/// Maximum number of resources of one group.
-const RESOURCES_MAX: usize = 1_000;
+/// Maximum size of all pages of one resource, in bytes. One plan must have room for them.
+const PAGES_MAX_BYTES: usize = 900_000;
 
 /// Maximum number of partitions for a change of the number of replicas, because one call writes all of them.
 const RESIZED_MAX: u32 = 4_096;
 
-/// Maximum number of weights in one call.
-const WEIGHTS_MAX: usize = 4_096;
+/// What changing the number of replicas needs for one page.
+const RESIZING_PAGE: Cost = Cost { fuel: 90_000, writes: 1 };
+
+/// Maximum number of resources in the `apart` of one resource. Each is read for each piece of a plan.
+const APART_MAX: usize = 16;
+
+/// Maximum number of pins of one resource, and the length of their ids together, in bytes.
+const PINS_MAX: usize = 1_024;
+const PINS_MAX_BYTES: usize = 24 * 1024;
+
+/// The weights in one `weigh`.
+pub(crate) const WEIGHTS: List =
+    List { field: "weights", row: None, limit: 4_096, content: "integers up to 4294967295, one for each partition" };
 
 /// Default time for a leader to release a partition, in ms.
 const HANDOVER_MS: u64 = 30_000;
@@ -43,8 +60,14 @@ pub(crate) fn strategy_name(strategy: Strategy) -> &'static str {
     STRATEGIES.iter().find(|(_, known)| *known == strategy).map_or("", |(name, _)| name)
 }
 
+/// Takes the required argument `partition`.
+pub(crate) fn take_partition(args: &mut Args) -> Result<u32, Failure> {
+    let partition = args.number("partition", 0..=u64::from(u32::MAX))?;
+    Ok(args.need("partition", partition)? as u32)
+}
+
 pub(crate) fn check_partition(held: &Held, partition: u32) -> Result<(), Failure> {
-    let count = held.settings.partitions;
+    let count = held.settings().partitions;
     if partition < count {
         return Ok(());
     }
@@ -52,7 +75,7 @@ pub(crate) fn check_partition(held: &Held, partition: u32) -> Result<(), Failure
 }
 
 /// Applies the settings that are given, and leaves the others as they are.
-fn take(store: &mut Store, args: &mut Args, settings: &mut Settings) -> Result<(), Failure> {
+fn take(store: &mut Store, args: &mut Args, config: Option<Json>, settings: &mut Settings) -> Result<(), Failure> {
     if let Some(partitions) = args.number("partitions", 1..=PARTITIONS_MAX)? {
         if (partitions as u32) < settings.partitions {
             let have = settings.partitions;
@@ -85,7 +108,7 @@ fn take(store: &mut Store, args: &mut Args, settings: &mut Settings) -> Result<(
     }
     for (field, bits) in [("tags", &mut settings.tags), ("near", &mut settings.near)] {
         if let Some(tags) = args.json(field) {
-            *bits = tag_bits(store, field, &tags)?;
+            *bits = names::tag_bits(store, field, &tags)?;
         }
     }
     if let Some(max) = args.number("member-max", 0..=u64::from(u32::MAX))? {
@@ -95,18 +118,36 @@ fn take(store: &mut Store, args: &mut Args, settings: &mut Settings) -> Result<(
         settings.tolerance = tolerance as u32;
     }
     if let Some(apart) = args.json("apart") {
-        let wrong = || Failure::bad_arguments("`apart` is a list of resources");
-        let id = |name: &Json| store.resource(name.as_text().ok_or_else(wrong)?).map(|held| held.id);
-        settings.apart = apart.as_list().ok_or_else(wrong)?.iter().map(id).collect::<Result<_, _>>()?;
+        settings.apart = self::apart(store, &apart)?;
     }
-    store.group.limited |= settings.member_max > 0 || !settings.apart.is_empty();
+    store.record.head.limited |= settings.member_max > 0 || !settings.apart.is_empty();
     if let Some(states) = args.json("states") {
         settings.states = self::states(&states)?;
     }
-    if let Some(config) = args.meta("config")? {
+    if let Some(config) = config {
         settings.config = config.encode();
     }
     Ok(())
+}
+
+/// Returns the ids of the resources that `apart` names.
+fn apart(store: &Store, names: &Json) -> Result<Vec<u16>, Failure> {
+    let wrong = || Failure::bad_arguments("`apart` is a list of resources");
+    let names = names.as_list().ok_or_else(wrong)?;
+    if names.len() > APART_MAX {
+        let count = names.len();
+        return Err(Failure::limit(format!(
+            "{count} resources in `apart`: limit {APART_MAX}; separate them by `tags`"
+        )));
+    }
+
+    let names: Vec<&str> = names.iter().map(Json::as_text).collect::<Option<_>>().ok_or_else(wrong)?;
+    let positions = store.record.positions(Names::Resources, &names);
+    let id = |(name, position): (&&str, Option<usize>)| match position {
+        Some(position) if !name.is_empty() => Ok(position as u16),
+        _ => store.resource_id(name),
+    };
+    names.iter().zip(positions).map(id).collect()
 }
 
 fn states(states: &Json) -> Result<Vec<(String, u8)>, Failure> {
@@ -122,7 +163,13 @@ fn states(states: &Json) -> Result<Vec<(String, u8)>, Failure> {
         _ => None,
     };
     let states: Option<Vec<(String, u8)>> = states.as_list().ok_or_else(wrong)?.iter().map(one).collect();
-    states.filter(|states| states.first().is_some_and(|(_, count)| *count == 1)).ok_or_else(wrong)
+    let states = states.filter(|states| states.first().is_some_and(|(_, count)| *count == 1)).ok_or_else(wrong)?;
+
+    if states.len() > usize::from(REPLICAS_MAX) {
+        return Err(Failure::limit(format!("{} states: limit {REPLICAS_MAX}, one for each replica", states.len())));
+    }
+    states.iter().try_for_each(|(name, _)| names::check_length("states", name))?;
+    Ok(states)
 }
 
 fn take_group(args: &mut Args, group: &mut Group) -> Result<(), Failure> {
@@ -138,49 +185,56 @@ fn take_group(args: &mut Args, group: &mut Group) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(crate) fn create(name: &str, args: &mut Args) -> Result<Json, Failure> {
-    let resource = args.key("resource")?;
+/// Creates a group unless it exists.
+fn ensure_group(name: &str) -> Result<(), Failure> {
     let path = format!("g/{name}");
-    if tree::exists(&path)?.is_none() {
-        let group = Group { handover_ms: HANDOVER_MS, dimensions: vec!["load".into()], ..Group::default() };
-        tree::create(&path, &group.encode(), Lifetime::Persistent)?;
-        for folder in ["roster", "m", "a", "n", "r"] {
-            tree::create(&format!("{path}/{folder}"), b"", Lifetime::Persistent)?;
-        }
+    match tree::exists(&path)? {
+        Some(stat) if stat.data_length == 0 => return Err(still_deleting("group", name)),
+        Some(_) => return Ok(()),
+        None => {}
     }
-    let mut store = Store::open(name)?;
-    if store.group.resources.contains(&resource) {
+
+    let dimensions = vec!["load".into()];
+    let group = Group { handover_ms: HANDOVER_MS, tally: vec![0; TALLY_LENGTH], dimensions, ..Group::default() };
+    tree::create(&path, &group.encode(), Lifetime::Persistent)?;
+    for folder in ["roster", "m", "a", "n", "r"] {
+        tree::create(&format!("{path}/{folder}"), b"", Lifetime::Persistent)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn create(name: &str, args: &mut Args, config: Option<Json>) -> Result<Json, Failure> {
+    let resource = args.key("resource")?;
+    ensure_group(name)?;
+    let mut store = Store::open_without_roster(name)?;
+    if store.record.position(Names::Resources, &resource).is_some() {
         return Err(Failure::conflict(format!(
             "the group `{name}` has a resource `{resource}`; `configure` changes it"
         )));
     }
+    let path = format!("{}/r/{resource}", store.path);
+    if tree::exists(&path)?.is_some() {
+        return Err(still_deleting("resource", &resource));
+    }
+
     let states = vec![("leader".into(), 1), ("follower".into(), REPLICAS_MAX)];
     let mut settings = Settings { replicas: 1, strategy: Strategy::Sticky, states, ..Settings::default() };
-    take(&mut store, args, &mut settings)?;
-    take_group(args, &mut store.group)?;
+    take(&mut store, args, config, &mut settings)?;
+    take_group(args, &mut store.record.head)?;
     args.need("partitions", Some(settings.partitions).filter(|count| *count > 0))?;
     check_size(&settings)?;
-    let free = store.group.resources.iter().position(String::is_empty);
-    let id = free.unwrap_or(store.group.resources.len());
-    if id >= RESOURCES_MAX {
-        return Err(Failure::limit(format!("the group `{name}` has {RESOURCES_MAX} resources, the limit")));
-    }
-    match free {
-        Some(id) => store.group.resources[id] = resource.clone(),
-        None => store.group.resources.push(resource.clone()),
-    }
-    let path = format!("{path}/r/{resource}");
+
+    names::add_resource(&mut store, &resource)?;
     tree::create(&path, &settings.encode(), Lifetime::Persistent)?;
     tree::create(&format!("{path}/p"), b"", Lifetime::Persistent)?;
     store.want_plan(&format!("{resource} was created"))?;
     changed(store, &resource)
 }
 
-/// Checks that a resource's pages fit into one call.
+/// Checks the size of a resource's pages.
 fn check_size(settings: &Settings) -> Result<(), Failure> {
-    let bytes = settings.partitions as usize * entry_bytes(settings.replicas);
-    if bytes > 900_000 {
-        let most = 900_000 / entry_bytes(settings.replicas);
+    let most = PAGES_MAX_BYTES / entry_bytes(settings.replicas);
+    if settings.partitions as usize > most {
         let Settings { partitions, replicas, .. } = settings;
         return Err(Failure::limit(format!(
             "{partitions} partitions with {replicas} replicas: limit {most}; make several resources"
@@ -191,129 +245,98 @@ fn check_size(settings: &Settings) -> Result<(), Failure> {
 
 fn changed(store: Store, resource: &str) -> Result<Json, Failure> {
     store.emit(&object([("event", "configured".into()), ("resource", resource.into())]));
-    store.save(false)?;
+    store.save()?;
     Ok(object([]))
 }
 
-pub(crate) fn configure(mut store: Store, args: &mut Args) -> Result<Json, Failure> {
-    take_group(args, &mut store.group)?;
+pub(crate) fn configure(mut store: Store, args: &mut Args, config: Option<Json>) -> Result<Json, Failure> {
+    take_group(args, &mut store.record.head)?;
     let Some(name) = args.text("resource")? else {
+        if config.is_some() {
+            return Err(Failure::bad_arguments("unknown argument `config`"));
+        }
         store.want_plan("the group was configured")?;
         return changed(store, "");
     };
-    let mut held = store.resource(&name)?;
-    let before = held.settings.replicas;
-    take(&mut store, args, &mut held.settings)?;
-    check_size(&held.settings)?;
-    if before != held.settings.replicas {
-        resize(&held, before)?;
+
+    let held = store.resource(&name)?;
+    let mut settings = held.record.without_pins().map_err(damaged)?;
+    take(&mut store, args, config, &mut settings)?;
+    check_size(&settings)?;
+    tree::set(&held.path, &held.record.encode_with(&settings), None)?;
+    if settings.replicas != held.settings().replicas {
+        resize(&store, &held, &settings)?;
+        loads::discard(&store)?;
     }
-    tree::set(&held.path, &held.settings.encode(), None)?;
+
     store.want_plan(&format!("{name} was configured"))?;
     changed(store, &name)
 }
 
 /// Writes the pages again for another number of replicas. Members without a place lose the partition in the same way as
 /// by a plan, the leader last.
-fn resize(held: &Held, before: u8) -> Result<(), Failure> {
-    let (after, count) = (held.settings.replicas, held.settings.partitions);
+fn resize(store: &Store, held: &Held, settings: &Settings) -> Result<(), Failure> {
+    let count = settings.partitions;
     if count > RESIZED_MAX {
         let what = format!("the number of replicas of {count} partitions cannot be changed: limit {RESIZED_MAX}");
         return Err(Failure::limit(format!("{what}; create another resource")));
     }
-    for page in tree::scan(&format!("{}/p", held.path), None, PARTITIONS_MAX as u32 / PAGE_PARTITIONS)? {
-        let mut bytes = Vec::with_capacity(PAGE_PARTITIONS as usize * entry_bytes(after));
-        for raw in page.node.data.chunks_exact(entry_bytes(before)) {
-            Entry::read(raw, before).resized(after).append(&mut bytes);
+
+    for path in (0..held.pages()).map(|number| page_path(held, 'p', number)) {
+        if !store.affords(RESIZING_PAGE) {
+            return Err(Failure::limit("too much for one call: change `replicas` without the other settings"));
         }
-        tree::set(&format!("{}/p/{}", held.path, page.name), &bytes, None)?;
+        if let Some(page) = tree::find(&path)? {
+            tree::set(&path, &resize_page(&page.data, held.settings().replicas, settings.replicas), None)?;
+        }
     }
     Ok(())
 }
 
-/// Returns what each partition needs of each dimension.
-pub(crate) fn weights(held: &Held) -> Result<Vec<Vec<u32>>, Failure> {
-    let mut all = Vec::new();
-    for dimension in 0..quorate_planner::layout::DIMENSIONS_MAX {
-        let found = tree::find(&format!("{}/w{dimension}", held.path))?;
-        let data = found.map(|node| node.data).unwrap_or_default();
-        all.push(data.chunks_exact(4).map(|four| u32::from_le_bytes([four[0], four[1], four[2], four[3]])).collect());
-    }
-    Ok(all)
-}
-
-pub(crate) fn weigh(mut store: Store, args: &mut Args) -> Result<Json, Failure> {
+pub(crate) fn weigh(mut store: Store, args: &mut Args, weights: &[u64]) -> Result<Json, Failure> {
     let name = args.key("resource")?;
     let held = store.resource(&name)?;
     let dimension = args.text("dimension")?.unwrap_or_else(|| "load".into());
-    let dimension = self::dimension(&mut store, &dimension)?;
+    let dimension = names::dimension(&mut store, &dimension)?;
     let first = args.number("first", 0..=PARTITIONS_MAX)?.unwrap_or_default() as usize;
-    let wrong = || Failure::bad_arguments("`weights` is a list of integers up to 4294967295, one for each partition");
-    let given = args.json("weights");
-    let given = args.need("weights", given)?;
-    let given = given.as_list().ok_or_else(wrong)?;
-    if given.len() > WEIGHTS_MAX {
-        return Err(Failure::limit(format!("{} weights in one call, limit {WEIGHTS_MAX}; say `first`", given.len())));
+    let partitions = held.settings().partitions as usize;
+    if first + weights.len() > partitions {
+        check_partition(&held, (first + weights.len() - 1) as u32)?;
     }
-    if first + given.len() > held.settings.partitions as usize {
-        check_partition(&held, (first + given.len() - 1) as u32)?;
-    }
-    let path = format!("{}/w{dimension}", held.path);
-    let found = tree::find(&path)?;
-    let is_new = found.is_none();
-    let mut bytes = found.map(|node| node.data).unwrap_or_default();
+
     // Partitions without a given weight keep the weight that they had without a list.
-    while bytes.len() < 4 * held.settings.partitions as usize {
-        bytes.extend_from_slice(&u32::from(dimension == 0).to_le_bytes());
-    }
-    for (at, weight) in given.iter().enumerate() {
-        let weight = weight.as_u64().and_then(|weight| u32::try_from(weight).ok()).ok_or_else(wrong)?;
-        bytes[4 * (first + at)..4 * (first + at + 1)].copy_from_slice(&weight.to_le_bytes());
-    }
-    if is_new {
-        tree::create(&path, &bytes, Lifetime::Persistent)?;
+    let path = loads::weights_path(&held, dimension);
+    let mut bytes = tree::find(&path)?.map(|node| node.data).unwrap_or_default();
+    let missing = partitions.saturating_sub(bytes.len() / 4);
+    let defaults = u32::from(dimension == 0).to_le_bytes().repeat(missing);
+    if bytes.is_empty() {
+        bytes = defaults;
     } else {
-        tree::set(&path, &bytes, None)?;
+        bytes.extend_from_slice(&defaults);
     }
+
+    for (stored, weight) in bytes[4 * first..].chunks_exact_mut(4).zip(weights) {
+        stored.copy_from_slice(&u32::try_from(*weight).map_err(|_| WEIGHTS.wrong())?.to_le_bytes());
+    }
+    store::put(&path, &bytes)?;
+    loads::discard_dimension(&store, dimension)?;
+
     store.want_plan(&format!("{name} has other weights"))?;
     changed(store, &name)
 }
 
-pub(crate) fn delete(mut store: Store, args: &mut Args) -> Result<Json, Failure> {
-    let Some(name) = args.text("resource")? else {
-        if !tree::children(&format!("{}/m", store.path), None, 1)?.is_empty() {
-            return Err(Failure::conflict(format!("the group `{}` has members; they leave first", store.name)));
-        }
-        store.emit(&object([("event", "deleted".into())]));
-        tree::delete_tree(&store.path)?;
-        let marker = format!("planning/{}", store.name);
-        if tree::exists(&marker)?.is_some() {
-            tree::delete(&marker, None)?;
-        }
-        return Ok(object([]));
-    };
-    let held = store.resource(&name)?;
-    tree::delete_tree(&held.path)?;
-    store.group.resources[usize::from(held.id)].clear();
-    store.want_plan(&format!("{name} was deleted"))?;
-    store.emit(&object([("event", "deleted".into()), ("resource", name.as_str().into())]));
-    store.save(false)?;
-    Ok(object([]))
-}
-
 pub(crate) fn pin(mut store: Store, args: &mut Args) -> Result<Json, Failure> {
-    let (name, id) = (args.key("resource")?, args.text("id")?);
-    let mut held = store.resource(&name)?;
-    let partition = args.number("partition", 0..=u64::from(u32::MAX))?;
-    let partition = args.need("partition", partition)? as u32;
+    let name = args.key("resource")?;
+    let id = args.text("id")?;
+    let held = store.resource(&name)?;
+    let partition = take_partition(args)?;
     check_partition(&held, partition)?;
     if let Some(id) = &id {
-        crate::members::member(&store, id)?;
+        members::member(&store, id)?;
+        check_room_for_pin(&held, partition, id)?;
     }
-    held.settings.pins.retain(|(pinned, _)| *pinned != partition);
-    held.settings.pins.extend(id.clone().map(|id| (partition, id)));
-    held.settings.pins.sort_unstable();
-    tree::set(&held.path, &held.settings.encode(), None)?;
+
+    tree::set(&held.path, &held.record.encode_with_pin(partition, id.as_deref()), None)?;
     let cause = match &id {
         Some(id) => format!("{name} {partition} was pinned to {id}"),
         None => format!("{name} {partition} is not pinned any more"),
@@ -322,18 +345,40 @@ pub(crate) fn pin(mut store: Store, args: &mut Args) -> Result<Json, Failure> {
     changed(store, &name)
 }
 
+/// Checks the limits on the pins of a resource. Above them, a pin can still go to an id that isn't longer.
+fn check_room_for_pin(held: &Held, partition: u32, id: &str) -> Result<(), Failure> {
+    let mut count = 1;
+    let mut bytes = id.len();
+    for (pinned, other) in held.record.pins() {
+        if pinned != partition {
+            count += 1;
+            bytes += other.len();
+        } else if id.len() <= other.len() {
+            return Ok(());
+        }
+    }
+
+    if count > PINS_MAX || bytes > PINS_MAX_BYTES {
+        return Err(Failure::limit(format!(
+            "too many pins in this resource: limit {PINS_MAX}, with ids of {PINS_MAX_BYTES} bytes together; remove \
+             some, or place partitions by `tags`"
+        )));
+    }
+    Ok(())
+}
+
 pub(crate) fn freeze(mut store: Store, args: &mut Args) -> Result<Json, Failure> {
     let undo = args.flag("undo")?;
     match args.text("resource")? {
         Some(name) => {
-            let mut held = store.resource(&name)?;
-            held.settings.frozen = !undo;
-            tree::set(&held.path, &held.settings.encode(), None)?;
+            let held = store.resource(&name)?;
+            let settings = Settings { frozen: !undo, ..held.record.without_pins().map_err(damaged)? };
+            tree::set(&held.path, &held.record.encode_with(&settings), None)?;
             store.want_plan(&format!("{name} was {}", if undo { "thawed" } else { "frozen" }))?;
             changed(store, &name)
         }
         None => {
-            store.group.frozen = !undo;
+            store.record.head.frozen = !undo;
             store.want_plan(if undo { "the group was thawed" } else { "the group was frozen" })?;
             changed(store, "")
         }
@@ -342,8 +387,8 @@ pub(crate) fn freeze(mut store: Store, args: &mut Args) -> Result<Json, Failure>
 
 pub(crate) fn maintenance(mut store: Store, args: &mut Args) -> Result<Json, Failure> {
     let undo = args.flag("undo")?;
-    store.group.maintenance = if undo { Maintenance::Off } else { Maintenance::Manual };
-    store.group.lost = 0;
+    store.record.head.maintenance = if undo { Maintenance::Off } else { Maintenance::Manual };
+    store.record.head.lost = 0;
     store.want_plan(if undo { "maintenance is over" } else { "maintenance began" })?;
     changed(store, "")
 }

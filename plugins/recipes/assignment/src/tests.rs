@@ -56,6 +56,7 @@ struct Seen {
 
 fn partitions(b: &mut B) -> Vec<Seen> {
     let reply = b.query("partitions", r#"{"group":"g","resource":"r","limit":1000}"#).expect("partitions");
+    let reply = Json::decode(&reply.encode()).expect("JSON");
     let texts = |list: &Json| {
         let texts = list.as_list()?.iter().map(|id| id.as_text().unwrap_or("?").to_owned());
         Some(texts.collect::<Vec<String>>())
