@@ -33,6 +33,7 @@ export interface PartitionMembership extends Lease, AsyncIterable<Order> {
    * The next owner waits for the confirmation of `release`, and a follower counts only after that of `acquire`.
    */
   confirm(orders: Order | Order[], options?: Waiting): Promise<boolean>
+  /** Fails with `SessionExpiredError` if the membership is lost or was taken over. */
   owned(resource: string, options?: Waiting): Promise<OwnedPartition[]>
   /** For `step.guard`: the transaction is applied only while this member owns the partition. */
   fence(owned: OwnedPartition, options?: Waiting): Promise<Pick<Lease, 'paths' | 'token'>>

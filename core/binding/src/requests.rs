@@ -398,8 +398,9 @@ impl Client {
                         let to_value = |(partition, epoch): (u32, Zxid)| {
                             json!({"partition": partition, "epoch": epoch.0.to_string()})
                         };
-                        let owned: Vec<_> = member.owned(&resource).into_iter().map(to_value).collect();
-                        ready(Ok(to_json(&owned))).boxed()
+                        let owned = member.try_owned(&resource);
+                        let owned = owned.map(|owned| owned.into_iter().map(to_value).collect::<Vec<_>>());
+                        ready(owned.map(|owned| to_json(&owned))).boxed()
                     })
                 }
                 _ => return Err(unknown(name, LEASE_REQUESTS)),

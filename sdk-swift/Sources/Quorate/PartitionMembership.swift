@@ -142,7 +142,8 @@ public struct PartitionMembership: AsyncSequence, Sendable {
         return try await client.request("assignment.confirm", with: lease, arguments)
     }
 
-    /// Returns the partitions that this member owns, with their epochs.
+    /// Returns the partitions that this member owns, with their epochs. Throws `sessionExpired` if the membership is
+    /// lost or was taken over.
     public func owned(_ resource: String) async throws -> [Int: UInt64] {
         struct Owned: Decodable {
             let partition: Int

@@ -67,7 +67,7 @@ class PartitionMembership(Lease):
         return bool(self._ask("assignment.confirm", orders=[order.to_json() for order in orders]))
 
     def owned(self, resource: str) -> list[OwnedPartition]:
-        """The partitions that it owns."""
+        """The partitions that it owns. Raises SessionExpiredError if the membership is lost or was taken over."""
         owned = self._ask("assignment.owned", resource=resource)
         return [OwnedPartition(resource, one["partition"], int(one["epoch"])) for one in owned]
 

@@ -17,11 +17,11 @@ use quorate_planner::layout::Entry;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Assignment,
+    Assignment, pieces,
     table::{Table, TableState},
 };
 use crate::{
-    recipes::{Args, Guard, Payload, check_key, guard::Grant, payload},
+    recipes::{Args, Guard, Loss, Payload, check_key, guard::Grant, payload},
     types::{
         error::{Error, Result},
         sync::lock,
@@ -193,6 +193,9 @@ impl Joining {
 
     /// Joins. Dropping the membership leaves the group.
     ///
+    /// If another process had the id and has made [fences](Membership::fence), this waits until none of them is valid
+    /// any more, at most for the client's timeout.
+    ///
     /// Errors: `NotFound`: there is no such group; `Conflict`: another session has the id.
     pub async fn join(self) -> Result<Membership> {
         let Self { assignment, id, args, meta, grace } = self;
@@ -207,11 +210,47 @@ impl Joining {
         let grant = Grant { instance, acquire: ("join", args), release, holder: id.clone(), lease: None };
         let (guard, granted) = grant.obtain(limit).await?;
         let number = granted.number.unwrap_or_default();
-        Ok(Membership { assignment, id, number, guard, table, work: Mutex::default(), returned: granted.returned })
+        let returned = granted.returned;
+        let member = Membership { assignment, id, number, guard, table, work: Mutex::default(), returned };
+
+        if returned {
+            member.wait_for_fences_of_predecessor().await;
+        }
+        Ok(member)
     }
 }
 
 impl Membership {
+    /// Waits until no partition has a fence of the process that had this id before. The takeover deletes as many fences
+    /// as one log entry can. Each of the others ends before this member gets the partition, so giving up is safe.
+    async fn wait_for_fences_of_predecessor(&self) {
+        let token = self.guard.token();
+        let is_old_fence =
+            |entry: Entry| entry.is_guarded() && entry.leader() == Some(self.number) && entry.epoch < token.0;
+        let has_no_old_fence = |state: &TableState| {
+            let mut partitions = state.snapshot.resources.iter().flat_map(|stored| stored.partitions_of(self.number));
+            state.token_of(self.number) >= Some(token) && !partitions.any(|(_, entry)| is_old_fence(entry))
+        };
+
+        let mut table = self.table.clone();
+        tokio::select! {
+            _ = table.wait_for(has_no_old_fence) => {}
+            _ = self.guard.lost() => {}
+            () = tokio::time::sleep(self.assignment.instance.client.inner.operation_timeout) => {}
+        }
+    }
+
+    /// Returns whether a table means this process by its member number. It doesn't before it shows that this process
+    /// has joined, and after it shows a successor. That can be known before the guard reports the loss.
+    fn is_meant_by(&self, state: &TableState) -> bool {
+        state.token_of(self.number) == Some(self.guard.token())
+    }
+
+    /// Returns the error for a membership that is lost.
+    fn lost(&self, loss: &Loss) -> Error {
+        Error::never(Code::SessionExpired, self.id.as_str(), loss.to_string())
+    }
+
     /// Its id.
     pub fn id(&self) -> &str {
         &self.id
@@ -242,7 +281,9 @@ impl Membership {
             let order = {
                 let state = table.see();
                 let mut work = lock(&self.work);
-                if work.orders.is_empty() {
+                if !self.is_meant_by(&state) {
+                    work.orders.clear();
+                } else if work.orders.is_empty() {
                     let new = new_orders(&state, (self.number, self.guard.token()), &mut work.last_orders);
                     work.orders.extend(new);
                 }
@@ -253,9 +294,7 @@ impl Membership {
                 return Ok(order);
             }
             tokio::select! { biased;
-                loss = self.guard.lost() => {
-                    return Err(Error::never(Code::SessionExpired, self.id.as_str(), loss.to_string()));
-                }
+                loss = self.guard.lost() => return Err(self.lost(&loss)),
                 changed = table.changed() => if !changed && !self.guard.is_lost() { return Ok(None) },
             }
         }
@@ -282,10 +321,11 @@ impl Membership {
                 }
             }
         }
-        for (id, orders) in waited_for {
-            for orders in orders.chunks(CONFIRMED_MAX) {
-                valid += self.confirm_partitions(id, orders).await?;
-            }
+        for (id, mut orders) in waited_for {
+            orders.sort_by_key(|order| order.partition);
+            let pieces = pieces::by_partition(orders.iter().map(|order| order.partition), CONFIRMED_MAX);
+            let confirmed = pieces::send(pieces, |piece| self.confirm_partitions(id, &orders[piece])).await?;
+            valid += confirmed.iter().sum::<usize>();
         }
         Ok(valid)
     }
@@ -325,12 +365,30 @@ impl Membership {
         }
     }
 
-    /// Returns the partitions that it owns, with their epochs.
+    /// Returns the partitions that it owns, with their epochs. After a loss of the membership there are none;
+    /// [`Membership::try_owned`] reports the loss.
     pub fn owned(&self, resource: &str) -> Vec<(u32, Zxid)> {
+        self.try_owned(resource).unwrap_or_default()
+    }
+
+    /// Returns the partitions that it owns, with their epochs. These are never the epochs of another process that had or
+    /// has the same id.
+    ///
+    /// Errors: `SessionExpired`: the membership is lost, and all partitions with it.
+    pub fn try_owned(&self, resource: &str) -> Result<Vec<(u32, Zxid)>> {
+        if let Some(loss) = self.guard.loss() {
+            return Err(self.lost(&loss));
+        }
         let state = self.table.now();
-        let Some(stored) = state.resource(resource) else { return Vec::new() };
-        let own = stored.partitions_of(self.number).filter(|(_, entry)| entry.leader() == Some(self.number));
-        own.map(|(partition, entry)| (partition, Zxid(entry.epoch))).collect()
+        let own = (self.number, self.guard.token());
+        if state.token_of(self.number) > Some(self.guard.token()) {
+            return Err(self.lost(&Loss::Taken("taken over by another session".into())));
+        }
+
+        let Some(stored) = state.resource(resource).filter(|_| self.is_meant_by(&state)) else { return Ok(Vec::new()) };
+        let leads = |entry: &Entry| matches!(role_of(entry, own), Some(Role::Leader | Role::Releasing));
+        let led = stored.partitions_of(self.number).filter(|(_, entry)| leads(entry));
+        Ok(led.map(|(partition, entry)| (partition, Zxid(entry.epoch))).collect())
     }
 
     /// Creates a znode that [`step::guard`](crate::step::guard) can check in a transaction, and returns its path and

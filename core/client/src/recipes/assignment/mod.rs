@@ -22,11 +22,13 @@
 //! what a partition means to the application.
 
 mod member;
+mod pieces;
 mod settings;
 mod table;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
+use quorate_model::Code;
 use quorate_planner::layout::Proposal;
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +46,13 @@ pub use table::{Owner, PartitionView, Table, TableState};
 
 /// Maximum number of offsets in one call.
 const OFFSETS_MAX: usize = 500;
+
+/// Number of offsets, and of weights, in one call of a longer list. Version 1.0.0 of the recipe has fuel for these too.
+const OFFSETS_PIECE: usize = 250;
+const WEIGHTS_PIECE: usize = 2_048;
+
+/// The pause before `create` is tried again, while the resource or group that had the name is still being deleted.
+const DELETION_PAUSE: Duration = Duration::from_millis(100);
 
 /// A group of members that share partitions.
 #[derive(Clone, Debug)]
@@ -153,9 +162,21 @@ impl Assignment {
 
     /// Creates a resource, and the group if it is the first.
     ///
-    /// Errors: `Conflict`: there is one already.
+    /// Errors: `Conflict`: there is one already; `WouldBlock`: the deletion of an earlier one with this name has taken
+    /// longer than the client's timeout.
     pub async fn create(&self, resource: &str, settings: &ResourceSettings) -> Result<()> {
-        self.call("create", settings.add_to(self.of(resource)?)).await
+        let args = settings.add_to(self.of(resource)?);
+        let begun = tokio::time::Instant::now();
+        let is_in_time = || begun.elapsed() < self.instance.client.inner.operation_timeout;
+
+        loop {
+            match self.call("create", args.clone()).await {
+                Err(error) if error.code() == Code::WouldBlock && is_in_time() => {
+                    tokio::time::sleep(DELETION_PAUSE).await;
+                }
+                created => return created,
+            }
+        }
     }
 
     /// Changes settings of a resource; those that are `None` stay.
@@ -173,12 +194,14 @@ impl Assignment {
     /// Sets the weights of partitions in a dimension, from the first partition on. The strategy `weighted` balances the
     /// dimension `load`.
     pub async fn weigh(&self, resource: &str, dimension: &str, weights: &[u32]) -> Result<()> {
-        // 4,096 weights fit into one call.
-        for (at, weights) in weights.chunks(4096).enumerate() {
-            let args = self.of(resource)?.with("dimension", dimension).with("first", at * 4096);
-            self.call("weigh", args.with("weights", weights.to_vec())).await?;
-        }
-        Ok(())
+        let args = self.of(resource)?.with("dimension", dimension);
+        let firsts = (0..weights.len()).step_by(WEIGHTS_PIECE);
+        let pieces = firsts.map(|first| first..weights.len().min(first + WEIGHTS_PIECE)).collect();
+
+        let sent = pieces::send(pieces, |piece| {
+            self.call("weigh", args.clone().with("first", piece.start).with_json("weights", &&weights[piece]))
+        });
+        sent.await.map(drop)
     }
 
     /// Deletes a resource with its partitions and offsets.
@@ -204,7 +227,20 @@ impl Assignment {
     ///
     /// Errors: `NotFound`.
     pub async fn info(&self) -> Result<GroupSettings> {
-        Ok(self.instance.query("group", self.args()?).await?.0)
+        #[derive(Deserialize)]
+        struct Page {
+            #[serde(flatten)]
+            group: GroupSettings,
+            next: Option<String>,
+        }
+
+        let (Page { mut group, mut next }, _) = self.instance.query("group", self.args()?).await?;
+        while let Some(after) = next {
+            let (page, _): (Page, _) = self.instance.query("group", self.args()?.with("after", after)).await?;
+            group.resources.extend(page.group.resources);
+            next = page.next;
+        }
+        Ok(group)
     }
 
     /// Moves the partitions of a member to others, one after the other; it stays a member without any.
@@ -241,35 +277,40 @@ impl Assignment {
 
     /// Stores how far partitions were processed: partition, offset, and the epoch in which that was done.
     ///
-    /// Up to 500 offsets are stored together, or none of them.
+    /// Up to 500 offsets are stored together, or none of them, if the recipe can do that in one call: it can if they are
+    /// on at most 16 pages of 256 partitions. Other lists are stored in pieces, in the order of the partitions.
     ///
     /// Errors: `StaleFence`: a partition has another owner by now; `Conflict`: an offset is lower than the stored one.
     pub async fn commit(&self, resource: &str, offsets: &[(u32, u64, u64)]) -> Result<()> {
-        for offsets in offsets.chunks(OFFSETS_MAX) {
-            self.commit_as("commit", resource, &offsets, false).await?;
-        }
-        Ok(())
+        self.commit_with(self.of(resource)?, offsets).await
     }
 
     /// As [`Assignment::commit`], but also accepts lower offsets.
     pub async fn rewind(&self, resource: &str, offsets: &[(u32, u64, u64)]) -> Result<()> {
-        for offsets in offsets.chunks(OFFSETS_MAX) {
-            self.commit_as("commit", resource, &offsets, true).await?;
-        }
-        Ok(())
+        self.commit_with(self.of(resource)?.with("rewind", true), offsets).await
+    }
+
+    async fn commit_with(&self, args: Args, offsets: &[(u32, u64, u64)]) -> Result<()> {
+        let mut offsets = offsets.to_vec();
+        offsets.sort_by_key(|(partition, ..)| *partition);
+        let pieces = match offsets.len() {
+            count @ 1..=OFFSETS_MAX => std::iter::once(0..count).collect(),
+            _ => pieces::by_partition(offsets.iter().map(|(partition, ..)| *partition), OFFSETS_PIECE),
+        };
+
+        let commit = |piece: Range<usize>| self.call("commit", args.clone().with_json("offsets", &&offsets[piece]));
+        pieces::send(pieces, commit).await.map(drop)
     }
 
     /// Stores the end offsets of partitions, from which the lag is computed. An end offset never goes back.
     pub async fn ends(&self, resource: &str, ends: &[(u32, u64)]) -> Result<()> {
-        for ends in ends.chunks(OFFSETS_MAX) {
-            self.commit_as("ends", resource, &ends, false).await?;
-        }
-        Ok(())
-    }
+        let args = self.of(resource)?;
+        let mut ends = ends.to_vec();
+        ends.sort_by_key(|(partition, _)| *partition);
+        let pieces = pieces::by_partition(ends.iter().map(|(partition, _)| *partition), OFFSETS_PIECE);
 
-    async fn commit_as(&self, method: &str, resource: &str, offsets: &impl Serialize, rewind: bool) -> Result<()> {
-        let args = self.of(resource)?.with_json("offsets", offsets);
-        self.call(method, args.with("rewind", rewind.then_some(true))).await
+        let report = |piece: Range<usize>| self.call("ends", args.clone().with_json("offsets", &&ends[piece]));
+        pieces::send(pieces, report).await.map(drop)
     }
 
     /// Offsets of all partitions.
@@ -286,6 +327,6 @@ impl Assignment {
 
     fn missing(&self) -> Error {
         let detail = format!("there is no group `{}`; create a resource to make it", self.group);
-        Error::never(quorate_model::Code::NotFound, self.group.as_str(), detail)
+        Error::never(Code::NotFound, self.group.as_str(), detail)
     }
 }

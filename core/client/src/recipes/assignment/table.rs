@@ -65,6 +65,8 @@ pub struct TableState {
     /// The last change that was read, by page and by member. Events that are not later are ignored.
     pages: BTreeMap<(u16, u32), Zxid>,
     joined: BTreeMap<u16, Zxid>,
+    /// The token of the latest process with each member number. It is never older than the partitions.
+    tokens: BTreeMap<u16, Zxid>,
 }
 
 /// The owner of a key or a partition.
@@ -146,17 +148,28 @@ impl TableState {
         Some(Owner { partition, epoch: Zxid(entry.epoch), member })
     }
 
+    /// Returns the token of the latest process that has a member number.
+    pub(super) fn token_of(&self, number: u16) -> Option<Zxid> {
+        self.tokens.get(&number).copied()
+    }
+
     /// Applies an event. Returns `false` if the group has to be read again.
     fn apply_event(&mut self, zxid: Zxid, payload: &[u8]) -> bool {
         if payload.first() == Some(&DELTA_MARK) {
             return Delta::decode(payload).is_ok_and(|delta| self.apply(zxid, &delta));
         }
-        let Ok(GroupEvent { event, number }) = serde_json::from_slice(payload) else { return false };
+        let Ok(GroupEvent { event, number, token }) = serde_json::from_slice(payload) else { return false };
         let is_old = self.joined.get(&number).is_some_and(|joined| zxid <= *joined);
         match event.as_str() {
             _ if is_old => {}
+            // Version 1.0.0 of the recipe doesn't say whether this is a takeover. The member's znode does.
+            "joined" if token.is_none() && self.members.get(&number).is_some_and(|known| known.present) => {
+                return false;
+            }
             "joined" => match serde_json::from_slice::<Member>(payload) {
                 Ok(member) => {
+                    let known = self.tokens.entry(number).or_default();
+                    *known = token.unwrap_or(zxid).max(*known);
                     self.joined.insert(number, zxid);
                     self.members.insert(number, member);
                 }
@@ -206,6 +219,8 @@ struct GroupEvent {
     event: String,
     #[serde(default)]
     number: u16,
+    #[serde(default)]
+    token: Option<Zxid>,
 }
 
 impl Table {
@@ -364,36 +379,35 @@ fn damaged(path: &str) -> Error {
 
 /// Reads the whole group, in several steps. For each page and each member it stores the last change that it shows.
 async fn read(assignment: &Assignment) -> Result<TableState> {
-    let client = &assignment.instance.client;
     let path = assignment.path("");
-    let (bytes, _) = data(assignment, &path).await?.ok_or_else(|| assignment.missing())?;
-    let group = Group::decode(&bytes).map_err(|_| damaged(&path))?;
-    let roster = data(assignment, &assignment.path("/roster")).await?.map(|(data, _)| data.to_vec());
-    let roster = roster.unwrap_or_default();
-    let (mut members, mut joined) = (BTreeMap::new(), BTreeMap::new());
-    let mut listed = client.children(assignment.path("/n")).with_stat().with_data().stream();
-    while let Some(child) = listed.next().await {
-        let child = child?;
-        let bytes = child.data.unwrap_or_default();
-        let mut member: Member = serde_json::from_slice(&bytes).map_err(|_| damaged(&path))?;
-        let seat = quorate_planner::layout::Seat::read(&roster, member.number);
-        member.present = !seat.away;
-        member.drained = seat.standing == Some(quorate_planner::Standing::Drained);
-        joined.insert(member.number, child.stat.map(|stat| stat.mzxid).unwrap_or_default());
-        members.insert(member.number, member);
-    }
-    let (mut resources, mut changed) = (Vec::new(), BTreeMap::new());
+    // The record of a group that is being deleted is empty.
+    let record = data(assignment, &path).await?.filter(|(bytes, _)| !bytes.is_empty());
+    let (bytes, _) = record.ok_or_else(|| assignment.missing())?;
+
+    let mut state = TableState::default();
+    state.snapshot.group = Group::decode(&bytes).map_err(|_| damaged(&path))?;
+
+    // Members come last. So if a partition shows the epoch of a successor, the members show the takeover.
+    read_resources(assignment, &mut state).await?;
+    read_members(assignment, &mut state).await?;
+    read_tokens(assignment, &mut state).await?;
+    Ok(state)
+}
+
+async fn read_resources(assignment: &Assignment, state: &mut TableState) -> Result<()> {
+    let Snapshot { group, resources, .. } = &mut state.snapshot;
     for (id, name) in group.resources.iter().enumerate().filter(|(_, name)| !name.is_empty()) {
         let path = assignment.path(&format!("/r/{name}"));
         // It was deleted meanwhile. An event reports that, and the group is read again.
         let Some((bytes, _)) = data(assignment, &path).await? else { continue };
         let settings = Settings::decode(&bytes).map_err(|_| damaged(&path))?;
+
         let mut entries = Vec::with_capacity(settings.partitions as usize * entry_bytes(settings.replicas));
-        let mut pages = client.children(format!("{path}/p")).with_stat().with_data().stream();
+        let mut pages = assignment.instance.client.children(format!("{path}/p")).with_stat().with_data().stream();
         while let Some(page) = pages.next().await {
             let page = page?;
             let number: u32 = page.name.parse().map_err(|_| damaged(&path))?;
-            changed.insert((id as u16, number), page.stat.map(|stat| stat.mzxid).unwrap_or_default());
+            state.pages.insert((id as u16, number), page.stat.map(|stat| stat.mzxid).unwrap_or_default());
             // Pages that no plan has changed don't exist.
             let start = (number * PAGE_PARTITIONS) as usize * entry_bytes(settings.replicas);
             entries.resize(start.max(entries.len()), 0);
@@ -401,7 +415,38 @@ async fn read(assignment: &Assignment) -> Result<TableState> {
         }
         resources.push(Stored { id: id as u16, settings, entries, weights: Vec::new() });
     }
-    let ids = members.values().map(|member| (member.id.clone(), member.number)).collect();
-    let snapshot = Snapshot { group, roster, members: ids, resources };
-    Ok(TableState { snapshot, members, pages: changed, joined })
+    Ok(())
+}
+
+async fn read_members(assignment: &Assignment, state: &mut TableState) -> Result<()> {
+    let roster = data(assignment, &assignment.path("/roster")).await?;
+    state.snapshot.roster = roster.map(|(data, _)| data.to_vec()).unwrap_or_default();
+
+    let path = assignment.path("/n");
+    let mut listed = assignment.instance.client.children(&path).with_stat().with_data().stream();
+    while let Some(child) = listed.next().await {
+        let child = child?;
+        let mut member: Member = serde_json::from_slice(&child.data.unwrap_or_default()).map_err(|_| damaged(&path))?;
+        let seat = quorate_planner::layout::Seat::read(&state.snapshot.roster, member.number);
+        member.present = !seat.away;
+        member.drained = seat.standing == Some(quorate_planner::Standing::Drained);
+
+        state.joined.insert(member.number, child.stat.map(|stat| stat.mzxid).unwrap_or_default());
+        state.members.insert(member.number, member);
+    }
+
+    state.snapshot.members = state.members.values().map(|member| (member.id.clone(), member.number)).collect();
+    Ok(())
+}
+
+/// Reads the tokens of the members that have a session. Each has a znode with its number, whose czxid is the token.
+async fn read_tokens(assignment: &Assignment, state: &mut TableState) -> Result<()> {
+    let path = assignment.path("/m");
+    let mut listed = assignment.instance.client.children(&path).with_stat().with_data().stream();
+    while let Some(child) = listed.next().await {
+        let child = child?;
+        let number = child.data.as_deref().and_then(<[u8]>::first_chunk).ok_or_else(|| damaged(&path))?;
+        state.tokens.insert(u16::from_le_bytes(*number), child.stat.map(|stat| stat.czxid).unwrap_or_default());
+    }
+    Ok(())
 }
