@@ -16,6 +16,8 @@ tests:
         values: '0x90'
       - series: 'quorate_disk_free_bytes'
         values: '1000000000x90'
+      - series: 'quorate_part_plan_failing'
+        values: '0x90'
       - series: 'quorate_part_unowned_partitions'
         values: '0x90'
       - series: 'quorate_part_moving_partitions'
@@ -86,6 +88,17 @@ tests:
         eval_time: 10m
         exp_samples:
           - labels: '{alertname="QuorateNoSpareNode"}'
+            value: 1
+  - name: QuorateGroupWithoutPlan
+    interval: 1m
+    input_series:
+      - series: 'quorate_part_plan_failing'
+        values: '1x10'
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - labels: '{alertname="QuorateGroupWithoutPlan"}'
             value: 1
   - name: QuoratePartitionsWithoutOwner
     interval: 1m

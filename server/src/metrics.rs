@@ -114,7 +114,7 @@ fn cpu_seconds() -> Option<f64> {
 /// A metric of each group: its name, its help text and how to read its value.
 type GroupGauge = (&'static str, &'static str, fn(&GroupCount) -> u64);
 
-const GROUP_GAUGES: [GroupGauge; 5] = [
+const GROUP_GAUGES: [GroupGauge; 6] = [
     ("part_members", "Connected members of a group that shares partitions", |group| group.members),
     ("part_members_away", "Disconnected members of a group that may come back within their grace period", |group| {
         group.members_away
@@ -122,6 +122,9 @@ const GROUP_GAUGES: [GroupGauge; 5] = [
     ("part_partitions", "Partitions of a group", |group| group.partitions),
     ("part_unowned_partitions", "Partitions without an owner; alert if this stays above 0", |group| group.unowned),
     ("part_moving_partitions", "Partitions that are still being moved to other members", |group| group.moving),
+    ("part_plan_failing", "On the leader: 1 while plans for a group fail, and its status has the reason", |group| {
+        u64::from(group.is_plan_failing)
+    }),
 ];
 
 /// The metrics in OpenMetrics format. Without `numbers`, for a node that belongs to no cluster yet, only those of the
@@ -490,6 +493,7 @@ mod tests {
                 instance: "assignment".into(),
                 group: "orders".into(),
                 unowned: 3,
+                is_plan_failing: true,
                 ..GroupCount::default()
             }],
             ..Numbers::default()
@@ -512,6 +516,7 @@ mod tests {
             "quorate_wal_fsync_max_seconds 0.0",
             "quorate_raft_fault_margin -1",
             "quorate_part_unowned_partitions{instance=\"assignment\",group=\"orders\"} 3",
+            "quorate_part_plan_failing{instance=\"assignment\",group=\"orders\"} 1",
             "quorate_part_moves_total 0.0",
             "quorate_raft_peer_rtt_seconds{peer=\"2\"} 0.25",
             "quorate_requests_total{op=\"set\",proto=\"native\",code=\"BadVersion\"} 2",

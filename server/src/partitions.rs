@@ -1,10 +1,11 @@
 //! [`groups`]: counts members and partitions of the assignment recipe's groups, for metrics and for the leader, which
 //! measures how long a group takes to settle.
 //!
-//! Not here: who owns which partition; clients read that from the znodes.
+//! The counts are the same whether or not the cluster requires grants. Not here: who owns which partition; clients read
+//! that from the znodes.
 
 use quorate_planner::layout::{Entry, Group, PAGE_PARTITIONS, Presence, SEAT_BYTES, Settings, entry_bytes, presence};
-use quorate_tree::{Subject, View};
+use quorate_tree::{View, recipe::InstanceInfo};
 
 /// Maximum number of groups that are counted, in the order of their names: each is a label of several metrics.
 const GROUPS_MAX: usize = 100;
@@ -26,63 +27,80 @@ pub struct GroupCount {
     pub unowned: u64,
     /// Number of partitions that are still moving to the members of the plan.
     pub moving: u64,
+    /// Whether this node leads, and its last plan for the group has failed.
+    pub is_plan_failing: bool,
 }
 
-/// Counts the groups of all instances that have the assignment's layout.
+/// Returns the instances that have the assignment's layout.
+fn assignments(view: &View) -> impl Iterator<Item = InstanceInfo> {
+    view.instances().filter(|instance| {
+        let plugin = instance.facts.plugin.and_then(|id| view.plugin(id));
+        plugin.is_some_and(|plugin| plugin.descriptor.name == "assignment")
+    })
+}
+
+/// Counts the first groups of all instances that have the assignment's layout.
 pub fn groups(view: &View) -> Vec<GroupCount> {
     let mut counts = Vec::new();
-    for instance in view.instances() {
-        let plugin = instance.facts.plugin.and_then(|id| view.plugin(id));
-        if plugin.is_none_or(|plugin| plugin.descriptor.name != "assignment") {
-            continue;
-        }
-        let root = format!("{}/g", instance.facts.root);
-        for group in names(view, &root) {
-            if counts.len() == GROUPS_MAX {
-                return counts;
-            }
-            counts.extend(count(view, &instance.name, &format!("{root}/{group}"), group));
+    for instance in assignments(view) {
+        let names = view.peek_names(&format!("{}/g", instance.facts.root));
+        let room = GROUPS_MAX - counts.len();
+        counts.extend(names.filter_map(|name| count(view, &instance, name)).take(room));
+    }
+    counts
+}
+
+/// Does the same as [`groups`], and marks or adds the groups (instance, name) whose plans fail.
+pub fn groups_with_failing(view: &View, failing: &[(String, String)]) -> Vec<GroupCount> {
+    let mut counts = groups(view);
+    for (instance, name) in failing.iter().take(GROUPS_MAX) {
+        if let Some(known) = counts.iter_mut().find(|known| known.instance == *instance && known.group == *name) {
+            known.is_plan_failing = true;
+        } else {
+            let counted = group(view, instance, name).unwrap_or_default();
+            counts.push(GroupCount {
+                instance: instance.clone(),
+                group: name.clone(),
+                is_plan_failing: true,
+                ..counted
+            });
         }
     }
     counts
 }
 
-fn names(view: &View, path: &str) -> Vec<String> {
-    let names = view.names(&Subject::default(), path).map(|(names, _)| names.map(str::to_owned).collect());
-    names.unwrap_or_default()
+/// Counts one group; `None` if there is none, or if the instance has another layout.
+pub fn group(view: &View, instance: &str, name: &str) -> Option<GroupCount> {
+    count(view, &assignments(view).find(|known| known.name == instance)?, name)
 }
 
-fn read<T>(view: &View, path: &str, then: impl FnOnce(&[u8]) -> Option<T>) -> Option<T> {
-    view.with_data(&Subject::default(), path, |data, _| then(data.unwrap_or_default())).ok().flatten()
-}
+fn count(view: &View, instance: &InstanceInfo, name: &str) -> Option<GroupCount> {
+    let path = format!("{}/g/{name}", instance.facts.root);
+    let resources = Group::decode(view.peek_data(&path)?).ok()?.resources;
+    let mut count = GroupCount { instance: instance.name.clone(), group: name.into(), ..GroupCount::default() };
 
-fn count(view: &View, instance: &str, path: &str, group: String) -> Option<GroupCount> {
-    let mut count = GroupCount { instance: instance.into(), group, ..GroupCount::default() };
-    let resources = read(view, path, |data| Group::decode(data).ok())?.resources;
-    read(view, &format!("{path}/roster"), |roster| {
-        for number in 1..roster.len() / SEAT_BYTES {
-            match presence(roster, number as u16) {
-                Presence::Present => count.members += 1,
-                Presence::Away => count.members_away += 1,
-                Presence::Gone => {}
-            }
+    let roster = view.peek_data(&format!("{path}/roster")).unwrap_or_default();
+    for number in 1..roster.len() / SEAT_BYTES {
+        match presence(roster, number as u16) {
+            Presence::Present => count.members += 1,
+            Presence::Away => count.members_away += 1,
+            Presence::Gone => {}
         }
-        Some(())
-    });
+    }
+
     for resource in resources.iter().filter(|name| !name.is_empty()) {
         let path = format!("{path}/r/{resource}");
-        let settings = read(view, &path, |data| Settings::decode(data).ok())?;
+        let settings = Settings::decode(view.peek_data(&path)?).ok()?;
         let (mut owned, mut settled) = (0, 0);
         for page in 0..settings.partitions.div_ceil(PAGE_PARTITIONS) {
-            read(view, &format!("{path}/p/{page:04}"), |data| {
-                for raw in data.chunks_exact(entry_bytes(settings.replicas)) {
-                    let entry = Entry::read(raw, settings.replicas);
-                    owned += u64::from(entry.leader().is_some());
-                    settled += u64::from(entry.is_settled());
-                }
-                Some(())
-            });
+            let data = view.peek_data(&format!("{path}/p/{page:04}")).unwrap_or_default();
+            for raw in data.chunks_exact(entry_bytes(settings.replicas)) {
+                let entry = Entry::read(raw, settings.replicas);
+                owned += u64::from(entry.leader().is_some());
+                settled += u64::from(entry.is_settled());
+            }
         }
+
         let partitions = u64::from(settings.partitions);
         count.partitions += partitions;
         count.unowned += partitions.saturating_sub(owned);

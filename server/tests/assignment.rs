@@ -11,7 +11,8 @@ use std::{
 
 use quorate_client::{
     Client,
-    model::{Code, Zxid},
+    admin::Admin,
+    model::{Code, PluginId, Zxid},
     recipes::assignment::{Membership, OrderKind, ResourceSettings, Table, TableState},
     step,
 };
@@ -199,6 +200,121 @@ async fn a_table_that_is_read_again_takes_nothing_back() {
         assert!(!reader.is_finished(), "its assertion has failed");
         reader.abort();
     }
+}
+
+/// Starts a node whose assignment is version 1.0.0 of the recipe, as in a cluster that was upgraded.
+async fn cluster_with_released_recipe() -> LocalCluster {
+    let cluster = LocalCluster::start(1).await.expect("a node");
+    let admin = Admin::new(&cluster.target()).expect("well formed").timeout(PATIENCE);
+    let plugin = admin.install(&include_bytes!("released/05db317/assignment.wasm")[..]).await.expect("admitted");
+    admin.activate("assignment", PluginId::parse(&plugin.id).expect("a hash"), "").await.expect("activated");
+    cluster
+}
+
+async fn until_all_are_led(table: &Table) {
+    let is_led = |state: &TableState| !epochs(state).contains(&0);
+    timeout(PATIENCE, table.clone().wait_for(is_led)).await.expect("it is planned").expect("open");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_member_owns_nothing_and_its_successor_only_new_epochs() {
+    for cluster in [cluster(1).await, cluster_with_released_recipe().await] {
+        let (ann, bob) = (client(&cluster).await, client(&cluster).await);
+        let group = ann.assignment("g");
+        group.create("r", &settings(2_000, 1)).await.expect("created");
+        let old = group.member("w").join().await.expect("joins");
+        until_all_are_led(old.table()).await;
+
+        // Joining again in the same session is no takeover.
+        let _again = group.member("w").zone("a").join().await.expect("joins");
+        old.table().refresh().await.expect("reads");
+        let owned = old.try_owned("r").expect("a member");
+        assert_eq!(owned.len(), 2_000);
+
+        // These are more fences than one log entry can delete.
+        let fences = owned[1_700..].iter().map(|(partition, epoch)| old.fence("r", *partition, *epoch));
+        let fences = futures::future::try_join_all(fences).await.expect("it owns them");
+        let new = bob.assignment("g").member("w").takeover().join().await.expect("joins");
+        let token = new.guard().token();
+
+        for (path, token) in fences.iter().rev() {
+            assert_eq!(
+                ann.multi(vec![step::guard(path, *token)]).await.expect_err("replaced").code(),
+                Code::GuardFailed
+            );
+        }
+        assert!(new.owned("r").iter().all(|(_, epoch)| *epoch >= token));
+        old.table().refresh().await.expect("reads");
+        assert_eq!(old.try_owned("r").expect_err("replaced").code(), Code::SessionExpired);
+        assert_eq!(old.owned("r"), []);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_successor_does_not_own_what_the_takeover_has_not_renewed_yet() {
+    let cluster = cluster(1).await;
+    let (ann, bob) = (client(&cluster).await, client(&cluster).await);
+    let group = ann.assignment("g");
+    group.create("r", &settings(8_000, 1)).await.expect("created");
+    let old = group.member("w").join().await.expect("joins");
+    until_all_are_led(old.table()).await;
+    let (partition, epoch) = *old.owned("r").last().expect("it owns all");
+
+    let new = bob.assignment("g").member("w").takeover().join().await.expect("joins");
+    assert!(new.owned("r").iter().all(|(_, epoch)| *epoch >= new.guard().token()));
+    assert_eq!(group.commit("r", &[(partition, 1, epoch.0)]).await.expect_err("replaced").code(), Code::StaleFence);
+    assert_eq!(new.fence("r", partition, epoch).await.expect_err("not its epoch").code(), Code::StaleFence);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_lists_are_sent_in_pieces_that_each_version_of_the_recipe_manages() {
+    for cluster in [cluster(1).await, cluster_with_released_recipe().await] {
+        let client = client(&cluster).await;
+        let group = client.assignment("g");
+        group.create("r", &settings(5_000, 1)).await.expect("created");
+        let member = group.member("w").join().await.expect("joins");
+        until_all_are_led(member.table()).await;
+
+        let offsets = |offset: u64| member.owned("r").into_iter().rev().map(move |(at, epoch)| (at, offset, epoch.0));
+        group.commit("r", &offsets(u64::MAX - 3).step_by(10).collect::<Vec<_>>()).await.expect("500 offsets");
+        group.commit("r", &offsets(u64::MAX - 2).collect::<Vec<_>>()).await.expect("all offsets");
+        group.ends("r", &(0..5_000).map(|at| (at, u64::MAX - 1)).collect::<Vec<_>>()).await.expect("all ends");
+        let stored = group.offsets("r").await.expect("offsets");
+        assert_eq!(stored.iter().filter(|offset| offset.lag == Some(1)).count(), 5_000);
+
+        let weights: Vec<u32> = (0..5_000).map(|at| u32::MAX - at).collect();
+        group.weigh("r", "load", &weights).await.expect("all weights");
+        assert!(group.read_for_planning().await.expect("a group").snapshot.resources[0].weights[0] == weights);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_group_is_deleted_and_its_name_used_again() {
+    let cluster = cluster(1).await;
+    let client = client(&cluster).await;
+    let group = client.assignment("g");
+    for at in 0..400 {
+        group.create(&format!("r{at}"), &settings(3, 1)).await.expect("created");
+    }
+
+    group.delete_group().await.expect("deleted");
+    assert_eq!(group.table().await.expect_err("it is gone").code(), Code::NotFound);
+    group.create("r", &settings(1, 1)).await.expect("it waits for the name");
+    assert_eq!(group.info().await.expect("a group").resources, ["r"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_are_counted_when_grants_are_required() {
+    let cluster = cluster(1).await;
+    client(&cluster).await.assignment("g").create("r", &settings(4, 1)).await.expect("created");
+    let admin = Admin::new(&cluster.target()).expect("well formed").timeout(PATIENCE);
+    admin.require_grants(true).await.expect("an administrator");
+
+    let reader = cluster.node(0).expect("it runs").shell().active().expect("it serves").reader.clone();
+    let view = reader.view(Instant::now() + PATIENCE).await.expect("a view");
+    let count = partitions::group(&view, "assignment", "g").expect("the planner sees the group");
+    assert_eq!(count.unowned, 4);
+    assert_eq!(partitions::groups(&view), [count]);
 }
 
 fn epochs(state: &TableState) -> Vec<u64> {

@@ -350,3 +350,53 @@ fn scenarios_are_simulated_without_a_cluster() {
     assert_eq!(output.status.code(), Some(2), "{message}");
     assert!(message.contains("wrong.toml: line 3") && message.contains("there are a, b, c"), "{message}");
 }
+
+/// Version 1.0.0 of the recipe accepts a group that it can't plan.
+#[test]
+fn a_group_without_a_plan_is_reported_by_every_node_until_a_newer_recipe_plans_it() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let cluster = Dev::start(&dir.path().join("data"), &[], false);
+    let stage = Stage { dir, cluster };
+    let activate = |component: &str| {
+        let installed =
+            stage.cluster.json(&["recipe", "install", &format!("{}/{component}", env!("CARGO_MANIFEST_DIR"))]);
+        stage.cluster.json(&[
+            "recipe",
+            "activate",
+            "assignment",
+            "--component",
+            installed["component"].as_str().expect("a hash"),
+        ]);
+    };
+    activate("tests/released/05db317/assignment.wasm");
+    for at in 0..4 {
+        stage.does(&["create", &format!("orders/r{at}"), "--partitions", "25000"]);
+    }
+    let _member = stage.join("w", &[], &["cat"]);
+
+    let warning = "the group `orders` of the recipe `assignment` has no plan: ";
+    let output = |endpoint: &str, arguments: &[&str]| {
+        let output = dev::quorate(endpoint, arguments);
+        (output.status.code(), String::from_utf8(output.stdout).expect("text"))
+    };
+    let endpoints: Vec<&str> = stage.cluster.endpoints.split(',').collect();
+    assert_eq!(endpoints.len(), 3);
+    for endpoint in &endpoints {
+        wait(Instant::now() + PATIENCE, "the status warns", || {
+            output(endpoint, &["cluster", "status"]).1.contains(warning)
+        });
+        let (code, findings) = output(endpoint, &["check"]);
+        assert!(code == Some(1) && findings.contains(warning), "{code:?}: {findings}");
+    }
+
+    let reason = stage.part(&["describe", "orders"])["no_plan"].clone();
+    assert!(reason.as_str().is_some_and(|reason| reason.contains("activate") && !reason.starts_with(';')), "{reason}");
+    let why = stage.part(&["why", "orders/r0", "0"]);
+    assert_eq!((&why["no_plan"], &why["condition"]), (&reason, &json!("no owner yet: it waits for a plan")));
+
+    activate("../plugins/recipes/assignment/assignment.wasm");
+    wait(Instant::now() + PATIENCE, "the warning ends", || {
+        !output(endpoints[0], &["cluster", "status"]).1.contains(warning)
+    });
+    wait(Instant::now() + PATIENCE, "it has an owner", || stage.part(&["why", "orders/r0", "0"])["leader"] == "w");
+}

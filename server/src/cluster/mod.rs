@@ -18,6 +18,7 @@ pub mod members;
 mod memory;
 pub mod moving;
 pub mod numbers;
+pub mod plan_failures;
 pub mod planning;
 pub mod recipes;
 pub mod reconfig;

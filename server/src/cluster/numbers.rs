@@ -60,6 +60,6 @@ pub async fn numbers(shell: &Shell) -> Option<Numbers> {
         disk_low: active.disk_low.load(Ordering::Relaxed),
         certificates: shell.tls().expiries(),
         disk_free_bytes: shell.seams().disk.free_bytes(&shell.options().data).ok(),
-        groups: partitions::groups(&view),
+        groups: partitions::groups_with_failing(&view, &active.plan_failures.groups()),
     })
 }

@@ -3,12 +3,12 @@
 //! A recipe that has the query `plan` and the method `propose` requests a plan by writing a znode below `planning`. The
 //! leader then runs `plan` on a view of the state, on a thread of its own and with more fuel than a call has, and
 //! proposes the result piece by piece, each as one call of `propose`. Requests that are written within a short time
-//! lead to one plan. A plan that fails changes nothing, and is tried again.
+//! lead to one plan. A plan that fails changes nothing, is reported (`plan_failures.rs`), and is tried again.
 //!
 //! Not here: the content of a plan, and whether it is still valid; the recipe knows both.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{Arc, Weak, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -23,7 +23,10 @@ use tokio::{
     time::{Instant, MissedTickBehavior},
 };
 
-use super::recipes::order;
+use super::{
+    plan_failures::{GroupKey, reason_of},
+    recipes::order,
+};
 use crate::{
     engine::STACK_BYTES,
     error::Trouble,
@@ -38,6 +41,9 @@ const UNOWNED_WAIT_MAX: Duration = Duration::from_millis(300);
 
 /// After this time everything is planned, even if changes keep coming.
 const WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// After this time the rest of a plan is dropped if other groups wait for one. The next plan contains it again.
+const TURN_MAX: Duration = Duration::from_secs(1);
 
 /// The first wait after a plan that failed; it doubles up to [`AGAIN_MAX`].
 const AGAIN_FIRST: Duration = Duration::from_millis(500);
@@ -65,8 +71,77 @@ impl std::fmt::Debug for Planner {
 #[derive(Clone, Copy, Debug)]
 struct Failed {
     requested: Zxid,
-    again: Instant,
+    at: Instant,
+    /// The wait for the same request, and that for a newer one.
     wait: Duration,
+    least_wait: Duration,
+}
+
+impl Failed {
+    /// Records a failure after the one before. `took`: how long the plan has kept other groups waiting.
+    fn after(before: Option<Failed>, requested: Zxid, took: Duration) -> Failed {
+        let least_wait = (2 * took).clamp(AGAIN_FIRST, AGAIN_MAX);
+        let doubled = before.filter(|before| before.requested == requested).map(|before| 2 * before.wait);
+        let wait = doubled.unwrap_or_default().clamp(least_wait, AGAIN_MAX);
+        Failed { requested, at: Instant::now(), wait, least_wait }
+    }
+
+    fn is_waiting(&self, requested: Zxid) -> bool {
+        self.at.elapsed() < if requested == self.requested { self.wait } else { self.least_wait }
+    }
+}
+
+/// What the leader remembers about the requests for plans.
+#[derive(Debug, Default)]
+struct Requests {
+    failed: BTreeMap<GroupKey, Failed>,
+    /// Since when groups have been changing.
+    unsettled: BTreeMap<GroupKey, Instant>,
+    /// Requests that wait until changes stop: the last change that was seen, and since when they wait.
+    put_off: BTreeMap<GroupKey, (Zxid, Instant)>,
+}
+
+/// How much of a plan is proposed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Extent {
+    Whole,
+    /// Only the first piece, which has the partitions without an owner.
+    Urgent,
+}
+
+impl Requests {
+    /// Updates what is known about the groups from the current requests. Returns how long groups took to settle.
+    fn update(&mut self, view: &View, wanted: &BTreeMap<GroupKey, Zxid>) -> Vec<Duration> {
+        self.failed.retain(|key, _| wanted.contains_key(key));
+        // The urgent part may have been the whole plan.
+        self.put_off.retain(|key, _| wanted.contains_key(key));
+        for key in wanted.keys() {
+            self.unsettled.entry(key.clone()).or_insert_with(Instant::now);
+        }
+
+        let mut settled = Vec::new();
+        self.unsettled.retain(|key, since| {
+            let is_moving = || partitions::group(view, &key.0, &key.1).is_some_and(|group| group.moving > 0);
+            let is_unsettled = wanted.contains_key(key) || is_moving();
+            settled.extend((!is_unsettled).then(|| since.elapsed()));
+            is_unsettled
+        });
+        settled
+    }
+
+    /// Returns how much to plan for a request now; `None` if it has to wait.
+    fn due_extent(&mut self, view: &View, key: &GroupKey, requested: Zxid) -> Option<Extent> {
+        if self.failed.get(key).is_some_and(|failed| failed.is_waiting(requested)) {
+            return None;
+        }
+
+        let (seen, since) = self.put_off.remove(key).unwrap_or((Zxid(0), Instant::now()));
+        if seen == requested || since.elapsed() >= WAIT_MAX {
+            return Some(Extent::Whole);
+        }
+        self.put_off.insert(key.clone(), (requested, since));
+        (since.elapsed() >= UNOWNED_WAIT_MAX && has_unowned(view, key)).then_some(Extent::Urgent)
+    }
 }
 
 impl Planner {
@@ -98,111 +173,109 @@ impl Planner {
 pub async fn run(shell: Weak<Shell>, planner: Planner, every: Duration) {
     let mut tick = tokio::time::interval(every);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut failed: BTreeMap<(String, String), Failed> = BTreeMap::new();
-    let mut unsettled: BTreeMap<(String, String), Instant> = BTreeMap::new();
-    let mut put_off: BTreeMap<(String, String), (Zxid, Instant)> = BTreeMap::new();
+    let mut requests = Requests::default();
     loop {
         tick.tick().await;
         let Some(shell) = shell.upgrade() else { return };
         let Some(active) = shell.active() else { continue };
         if !active.handle.leadership().borrow().is_leader {
-            failed.clear();
-            unsettled.clear();
-            put_off.clear();
+            requests = Requests::default();
+            active.plan_failures.retain(|_| false);
             continue;
         }
+
         let Some(view) = read_state(&active.handle, State::view).await else { return };
-        let requests = view.planning_requests();
-        for (instance, name, _) in &requests {
-            unsettled.entry((instance.clone(), name.clone())).or_insert_with(Instant::now);
-        }
-        if !unsettled.is_empty() && requests.is_empty() {
-            let moving = partitions::groups(&view).into_iter().filter(|group| group.moving > 0);
-            let moving: BTreeSet<(String, String)> = moving.map(|group| (group.instance, group.group)).collect();
-            unsettled.retain(|key, since| {
-                let settled = !moving.contains(key);
-                if settled {
-                    shell.meters().part_settle.time(since.elapsed());
-                }
-                !settled
-            });
-        }
-        let is_wanted =
-            |key: &(String, String)| requests.iter().any(|(instance, name, _)| (instance, name) == (&key.0, &key.1));
-        failed.retain(|key, _| is_wanted(key));
-        // The urgent part may have been the whole plan.
-        put_off.retain(|key, _| is_wanted(key));
-        for (instance, name, zxid) in requests {
-            let key = (instance, name);
-            let before = failed.get(&key).copied();
-            if before.is_some_and(|before| before.requested == zxid && Instant::now() < before.again) {
-                continue;
-            }
-            let (seen, since) = put_off.get(&key).copied().unwrap_or((Zxid(0), Instant::now()));
-            put_off.insert(key.clone(), (zxid, since));
-            let is_whole = seen == zxid || since.elapsed() >= WAIT_MAX;
-            if !is_whole && (since.elapsed() < UNOWNED_WAIT_MAX || !has_unowned(&view, &key)) {
-                continue;
-            }
-            if is_whole {
-                put_off.remove(&key);
-            }
-            let since = Instant::now();
-            match carry_out(&active, &planner, &view, &key, zxid, is_whole).await {
+        let wanted = wanted_plans(&view);
+        active.plan_failures.retain(|key| wanted.contains_key(key));
+        requests.update(&view, &wanted).into_iter().for_each(|took| shell.meters().part_settle.time(took));
+
+        for (key, requested) in wanted {
+            let Some(extent) = requests.due_extent(&view, &key, requested) else { continue };
+            let begun = Instant::now();
+            let result = carry_out(&active, &planner, &key, requested, extent).await;
+
+            let before = requests.failed.remove(&key);
+            match &result {
                 Ok(moves) => {
-                    failed.remove(&key);
-                    shell.meters().part_moves.fetch_add(moves, Relaxed);
-                    shell.meters().plan.time(since.elapsed());
+                    shell.meters().part_moves.fetch_add(*moves, Relaxed);
+                    shell.meters().plan.time(begun.elapsed());
                 }
-                Err(trouble) => {
-                    let wait =
-                        before.filter(|before| before.requested == zxid).map_or(AGAIN_FIRST, |failed| 2 * failed.wait);
-                    let wait = wait.min(AGAIN_MAX);
-                    let (node, seconds) = (active.identity.node, wait.as_secs_f32());
-                    tracing::warn!(%node, instance = key.0, group = key.1, %trouble, again_in_s = seconds, "no plan");
-                    failed.insert(key, Failed { requested: zxid, again: Instant::now() + wait, wait });
-                }
+                Err(_) => drop(requests.failed.insert(key.clone(), Failed::after(before, requested, begun.elapsed()))),
             }
+            report(&active, &key, result.err(), extent);
         }
     }
 }
 
-/// Creates a plan and proposes all of it, or only its first piece, which has the partitions without an owner. Returns
-/// how many partitions it moves to other members. `wanted`: zxid of the request.
+/// Returns the groups that request a plan, each with the zxid of its request.
+fn wanted_plans(view: &View) -> BTreeMap<GroupKey, Zxid> {
+    view.planning_requests().into_iter().map(|(instance, name, zxid)| ((instance, name), zxid)).collect()
+}
+
+/// Records the result of a plan for the status and the metrics, and logs it if it is news.
+fn report(active: &Active, key: &GroupKey, trouble: Option<Trouble>, extent: Extent) {
+    let node = active.identity.node;
+    match trouble.as_ref().map(reason_of) {
+        Some(reason) if active.plan_failures.record(key, &reason) => {
+            tracing::warn!(%node, instance = key.0, group = key.1, reason, "no plan; it is tried again");
+        }
+        // A first piece can succeed although later ones fail.
+        None if extent == Extent::Whole && active.plan_failures.remove(key) => {
+            tracing::info!(%node, instance = key.0, group = key.1, "the group has a plan again");
+        }
+        _ => {}
+    }
+}
+
+/// Creates a plan and proposes it. Returns how many partitions it moves to other members. `requested` is the zxid of the
+/// request.
 async fn carry_out(
     active: &Active,
     planner: &Planner,
-    view: &View,
-    key: &(String, String),
+    key: &GroupKey,
     requested: Zxid,
-    is_whole: bool,
+    extent: Extent,
 ) -> Result<u64, Trouble> {
-    let (begun, (instance, name)) = (Instant::now(), key);
-    let plan = planner.plan(view.clone(), instance, name).await?;
+    // The plans of other groups may have taken a while, so the view is a new one.
+    let view = read_state(&active.handle, State::view).await.ok_or(Code::Closing)?;
+    let (instance, name) = key;
+    let begun = Instant::now();
+    let plan = planner.plan(view, instance, name).await?;
+
+    // Proposing gets at least as long as planning took, so that a large group doesn't spend its turns on planning.
+    let turn_ends = Instant::now() + TURN_MAX.max(begun.elapsed());
     let mut moves = 0;
     for args in pieces(&plan)? {
         // Proposals of other recipes don't decode, and are not counted.
         moves += Proposal::decode(&args).map_or(0, |proposal| proposal.changes.len() as u64);
         order(active, RecipeOrder::Propose { instance: instance.clone(), args }).await?;
-        if !is_whole || begun.elapsed() > UNOWNED_WAIT_MAX && is_outdated(active, key, requested).await {
+
+        if extent == Extent::Urgent {
+            break;
+        }
+        if begun.elapsed() > UNOWNED_WAIT_MAX && is_superseded(active, key, requested, turn_ends).await {
             break;
         }
     }
     Ok(moves)
 }
 
-/// Whether there is a newer request and some partitions have no owner. Then the next plan replaces the rest of this
-/// one.
-async fn is_outdated(active: &Active, key: &(String, String), requested: Zxid) -> bool {
+/// Returns whether the rest of a plan is left to the next one: because there is a newer request and some partitions have
+/// no owner, or because its turn has ended and another group waits.
+async fn is_superseded(active: &Active, key: &GroupKey, requested: Zxid, turn_ends: Instant) -> bool {
     let Some(view) = read_state(&active.handle, State::view).await else { return true };
-    let is_newer =
-        |(instance, name, zxid): &(String, String, Zxid)| (instance, name) == (&key.0, &key.1) && *zxid > requested;
-    view.planning_requests().iter().any(is_newer) && has_unowned(&view, key)
+    let wanted = wanted_plans(&view);
+
+    let has_newer_request = wanted.get(key).is_some_and(|zxid| *zxid > requested);
+    let is_another_waiting = || {
+        let failing = active.plan_failures.groups();
+        wanted.keys().any(|other| other != key && !failing.contains(other))
+    };
+    (has_newer_request && has_unowned(&view, key)) || (Instant::now() >= turn_ends && is_another_waiting())
 }
 
-fn has_unowned(view: &View, key: &(String, String)) -> bool {
-    let groups = partitions::groups(view);
-    groups.iter().any(|group| (&group.instance, &group.group) == (&key.0, &key.1) && group.unowned > 0)
+fn has_unowned(view: &View, (instance, name): &GroupKey) -> bool {
+    partitions::group(view, instance, name).is_some_and(|group| group.unowned > 0)
 }
 
 /// Splits a plan into the arguments of `propose`; each comes after its length.

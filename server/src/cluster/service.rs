@@ -78,6 +78,7 @@ impl PeerCalls {
             wire::ABILITIES => Ok(wire::encode(&super::rounds::abilities(shell.options()))),
             wire::GRANTS_REQUIRED => Ok(wire::encode(&shell.options().grants_required)),
             wire::NAME => Ok(wire::encode(&shell.options().name)),
+            wire::PLAN_FAILURES => Ok(wire::encode(&shell.require_active()?.plan_failures.warnings())),
             wire::CLIENT_ADDRESSES => {
                 let sessions: Vec<SessionId> = wire::decode(&data)?;
                 Ok(wire::encode(&super::clients::addresses_here(&*shell.require_active()?, &sessions)))

@@ -74,12 +74,14 @@ pub async fn status(shell: &Arc<Shell>) -> Result<v1::StatusReply, Trouble> {
         member
     });
     let would_answer = active.reader.would_answer(Instant::now() + ASK_DEADLINE);
-    let (members, healthy): (Vec<v1::Member>, bool) =
-        futures::future::join(futures::future::join_all(members), would_answer).await;
+    let plan_warnings = super::plan_failures::warnings_of_leader(&active, ASK_DEADLINE);
+    let (members, healthy, plan_warnings): (Vec<v1::Member>, bool, _) =
+        futures::future::join3(futures::future::join_all(members), would_answer, plan_warnings).await;
     let groups = handle.voter_groups();
     let margin = fault_margin(&groups, |id| members.iter().any(|member| member.id == id.0 && member.reachable));
     let mut warnings = shell.options().warnings.clone();
     warnings.extend(shell.tls().warnings());
+    warnings.extend(plan_warnings);
     if let Some(leader) = leadership.leader.filter(|_| !healthy) {
         warnings.push(format!(
             "node {own} can't serve reads or writes: no quorum confirms that node {leader} is the leader, or this node \

@@ -47,6 +47,9 @@ pub const NAME: u32 = 111;
 /// with `Vec<(SessionId, String)>`.
 pub const CLIENT_ADDRESSES: u32 = 112;
 
+/// Asks the leader for its warnings about groups without a plan. Answered with a `Vec<String>`.
+pub const PLAN_FAILURES: u32 = 113;
+
 /// The content of [`ADDRESS_REPORT`]: only the member itself may send it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddressReport {

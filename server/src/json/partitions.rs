@@ -15,6 +15,11 @@ use serde_json::{Value, json};
 
 use super::id;
 
+/// Returns how the warning about a group without a plan begins in the cluster's status. The reason follows.
+pub fn no_plan_warning(instance: &str, group: &str) -> String {
+    format!("the group `{group}` of the recipe `{instance}` has no plan: ")
+}
+
 /// Returns a partition with its members.
 pub fn partition(state: &TableState, resource: &str, partition: u32, entry: &Entry) -> Value {
     json!({
@@ -108,8 +113,8 @@ fn ids(state: &TableState, numbers: &[u16]) -> Vec<String> {
     numbers.iter().filter(|number| **number != NOBODY).map(|number| state.id_of(*number)).collect()
 }
 
-/// Describes the current condition of a partition.
-fn condition(state: &TableState, entry: &Entry) -> String {
+/// Describes the current condition of a partition. `is_assignable`: whether a plan would give it to a member.
+fn condition(state: &TableState, entry: &Entry, is_assignable: impl FnOnce() -> bool) -> String {
     let names = |numbers: Vec<u16>| numbers.iter().map(|number| state.id_of(*number)).collect::<Vec<_>>().join(", ");
     let Some(leader) = entry.leader() else {
         return match entry.holders().first().filter(|first| **first != NOBODY) {
@@ -117,6 +122,7 @@ fn condition(state: &TableState, entry: &Entry) -> String {
             None if entry.targets().iter().any(|target| *target != NOBODY) => {
                 "no owner yet: it is being assigned".into()
             }
+            None if is_assignable() => "no owner yet: it waits for a plan".into(),
             None => "no owner: no member can have it".into(),
         };
     };
@@ -176,6 +182,7 @@ pub fn explanation(state: &TableState, resource: &str, partition: u32) -> Option
     let stored = state.resource(resource).filter(|stored| partition < stored.settings.partitions)?;
     let entry = stored.entry(partition);
     let explanation = planner::explain(&state.snapshot.problem(), stored.id, partition)?;
+    let is_assignable = || explanation.others.iter().any(|other| matches!(other.obstacle, Obstacle::None));
     let place = |place: usize| stored.settings.state(place);
     let owners = explanation.owners.iter().enumerate().map(|(at, owner)| {
         let member = (owner.member != NOBODY).then(|| state.id_of(owner.member));
@@ -204,7 +211,7 @@ pub fn explanation(state: &TableState, resource: &str, partition: u32) -> Option
         "partition": partition,
         "leader": entry.leader().map(|leader| state.id_of(leader)),
         "epoch": id(entry.epoch),
-        "condition": condition(state, &entry),
+        "condition": condition(state, &entry, is_assignable),
         "held_back": held_back,
         "members": owners.collect::<Vec<_>>(),
         "others": others.collect::<Vec<_>>(),

@@ -60,6 +60,14 @@ pub const ALERTS: &[Alert] = &[
         action: "Run `quorate member ls`, and start or replace the missing node",
     },
     Alert {
+        name: "QuorateGroupWithoutPlan",
+        severity: CRITICAL,
+        expression: "quorate_part_plan_failing > 0",
+        lasts: "1m",
+        summary: "No plan can be made for the group {{ $labels.group }}, so its partitions get no new owners",
+        action: "Run `quorate part describe`: it shows the reason",
+    },
+    Alert {
         name: "QuoratePartitionsWithoutOwner",
         severity: CRITICAL,
         expression: "quorate_part_unowned_partitions > 0",
@@ -145,7 +153,7 @@ pub const ALERTS: &[Alert] = &[
         expression: "quorate_part_moving_partitions > 0",
         lasts: "1h",
         summary: "Partitions of the group {{ $labels.group }} have been moving for an hour",
-        action: "Run `quorate part show`: a member may not confirm that it has given a partition up",
+        action: "Run `quorate part describe`: a member may not confirm that it has given a partition up",
     },
     Alert {
         name: "QuorateVersionsDiffer",

@@ -21,6 +21,7 @@ use crate::{
         self, credentials,
         digests::Points,
         members::Admission,
+        plan_failures::PlanFailures,
         planning::{self, Planner},
     },
     engine,
@@ -76,6 +77,8 @@ pub struct Active {
     pub flags: Arc<Sets>,
     /// Alarms for operators: shown in the status as long as they apply.
     pub alarms: Mutex<Vec<String>>,
+    /// The groups for which this node, as the leader, can't make a plan.
+    pub plan_failures: PlanFailures,
     /// Digests of the points that this node has passed (rules.md 26).
     pub points: Arc<Points>,
     /// Whether this node's disk is low (rules.md 4).
@@ -265,6 +268,7 @@ impl Shell {
             relay,
             flags,
             alarms: Mutex::default(),
+            plan_failures: PlanFailures::default(),
             points,
             disk_low: AtomicBool::new(false),
             neighbours: Mutex::default(),

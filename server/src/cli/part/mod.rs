@@ -196,8 +196,12 @@ pub struct Instance {
 }
 
 impl Instance {
+    fn name(&self) -> &str {
+        self.instance.as_deref().unwrap_or("assignment")
+    }
+
     fn group(&self, client: &Client, group: &str) -> Assignment {
-        client.assignment(group).on(self.instance.as_deref().unwrap_or("assignment"))
+        client.assignment(group).on(self.name())
     }
 }
 

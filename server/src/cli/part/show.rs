@@ -6,16 +6,17 @@ use quorate_client::{
     Client,
     recipes::assignment::{Assignment, GroupSettings, PlanRecord, ResourceInfo, TableState, planner},
 };
+use quorate_proto::v1;
 use serde_json::{Value, json};
 
 use super::{Instance, Name, Target, not_found, resources, show_rows};
 use crate::{
     cli::{
-        Globals, connect,
+        Globals, admin, connect,
         exit::Outcome,
         output::{Output, id},
     },
-    json::partitions::{self, Counts},
+    json::partitions::{self, Counts, no_plan_warning},
 };
 
 /// Arguments of `ls`.
@@ -159,7 +160,7 @@ pub(super) async fn describe(globals: &Globals, args: Describe) -> Outcome {
     let assignment = target.group(&client);
     let state = assignment.read_for_planning().await?;
     let info = assignment.info().await?;
-    let group = json!({
+    let mut group = json!({
         "group": target.name.group,
         "maintenance": info.maintenance,
         "frozen": info.frozen,
@@ -167,6 +168,7 @@ pub(super) async fn describe(globals: &Globals, args: Describe) -> Outcome {
         "moves_max": info.moves_max,
         "lost_max": info.lost_max,
         "planning": info.planning,
+        "no_plan": plan_failure(globals, &target).await,
     });
     let resources = resource_rows(&assignment, &target, &state).await?;
     let members = partitions::members(&state);
@@ -178,6 +180,9 @@ pub(super) async fn describe(globals: &Globals, args: Describe) -> Outcome {
             all[name] = rows.into();
         }
         return output.show(&all);
+    }
+    if let Some(fields) = group.as_object_mut() {
+        fields.retain(|name, value| name != "no_plan" || !value.is_null());
     }
     output.show(&group)?;
     for (title, rows) in [
@@ -192,6 +197,14 @@ pub(super) async fn describe(globals: &Globals, args: Describe) -> Outcome {
         }
     }
     Ok(())
+}
+
+/// Returns why the cluster's leader can't make a plan for the group, if its status says so.
+pub(super) async fn plan_failure(globals: &Globals, target: &Target) -> Option<String> {
+    // The rest of the answer is useful without the status, so errors are ignored.
+    let status = admin::connect(globals).await.ok()?.status(v1::StatusRequest {}).await.ok()?.into_inner();
+    let beginning = no_plan_warning(target.instance.name(), &target.name.group);
+    status.warnings.iter().find_map(|warning| warning.strip_prefix(&beginning)).map(str::to_owned)
 }
 
 async fn resource_rows(assignment: &Assignment, target: &Target, state: &TableState) -> Outcome<Vec<Value>> {

@@ -9,7 +9,11 @@ use quorate_client::recipes::assignment::{
 };
 use serde_json::{Value, json};
 
-use super::{Target, not_found, resources, show::check_partition, show_rows};
+use super::{
+    Target, not_found, resources,
+    show::{check_partition, plan_failure},
+    show_rows,
+};
 use crate::{
     cli::{
         Globals, connect,
@@ -45,12 +49,15 @@ pub(super) async fn why(globals: &Globals, args: WhyArgs) -> Outcome {
     check_partition(&resource, partition, stored.settings.partitions)?;
     let explained = partitions::explanation(&state, &resource, partition);
     let mut all = explained.ok_or_else(|| not_found(format!("{resource} has no partition {partition}")))?;
+    all["no_plan"] = plan_failure(globals, &target).await.into();
     if output.is_json() {
         return output.show(&all);
     }
     let tables = ["members", "others"].map(|name| remove(&mut all, name).as_array().cloned().unwrap_or_default());
-    if all["held_back"].is_null() {
-        remove(&mut all, "held_back");
+    for name in ["held_back", "no_plan"] {
+        if all[name].is_null() {
+            remove(&mut all, name);
+        }
     }
     output.show(&all)?;
     for rows in tables.into_iter().filter(|rows| !rows.is_empty()) {
@@ -72,7 +79,9 @@ fn present(state: &TableState) -> Problem {
         let replicas = usize::from(resource.replicas);
         for (places, entry) in resource.owners.chunks_exact_mut(replicas.max(1)).zip(stored.partitions()) {
             if entry.holders().iter().any(|holder| *holder != NOBODY) {
-                places.copy_from_slice(&entry.holders()[..replicas]);
+                // A follower that has replaced another one is in the spare place, behind an empty one.
+                let mut holders = entry.holders().iter().copied().filter(|holder| *holder != NOBODY);
+                places.fill_with(|| holders.next().unwrap_or(NOBODY));
             }
         }
     }
