@@ -400,3 +400,22 @@ fn a_group_without_a_plan_is_reported_by_every_node_until_a_newer_recipe_plans_i
     });
     wait(Instant::now() + PATIENCE, "it has an owner", || stage.part(&["why", "orders/r0", "0"])["leader"] == "w");
 }
+
+#[test]
+fn a_follower_that_has_replaced_another_counts_for_stoppable() {
+    let stage = Stage::new(&[]);
+    stage.does(&["create", "orders", "--partitions", "12", "--replicas", "2"]);
+    let _first = ["w1", "w2"].map(|id| stage.join(id, &[], &["cat"]));
+    let has_replicas = |id: &str| {
+        let members = stage.part(&["members", "orders"]);
+        members.as_array().expect("rows").iter().any(|row| row["id"] == id && row["replicas"].as_u64() >= Some(8))
+    };
+    wait(Instant::now() + PATIENCE, "two members have all", || has_replicas("w1") && has_replicas("w2"));
+
+    let _third = stage.join("w3", &[], &["cat"]);
+    wait(Instant::now() + PATIENCE, "the third has its share", || has_replicas("w3"));
+    stage.settled(&["w1", "w2", "w3"]);
+    for id in ["w1", "w2", "w3"] {
+        stage.does(&["stoppable", "orders", id]);
+    }
+}

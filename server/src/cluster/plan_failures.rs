@@ -113,7 +113,8 @@ mod tests {
 
         let failures = PlanFailures::default();
         let group = ("assignment".to_owned(), "g".to_owned());
-        let logged = [&trapped, &trapped, "another", "another"].map(|reason| failures.record(&group, reason));
+        let logged =
+            [trapped.as_str(), trapped.as_str(), "another", "another"].map(|reason| failures.record(&group, reason));
         assert_eq!(logged, [true, false, true, false]);
         assert_eq!(failures.warnings(), ["the group `g` of the recipe `assignment` has no plan: another"]);
 
