@@ -79,13 +79,16 @@ pub async fn status(shell: &Arc<Shell>) -> Result<v1::StatusReply, Trouble> {
         (member, level)
     });
     let would_answer = active.reader.would_answer(Instant::now() + ASK_DEADLINE);
-    let (members, healthy) = futures::future::join(futures::future::join_all(members), would_answer).await;
+    let plan_warnings = super::plan_failures::warnings_of_leader(&active, ASK_DEADLINE);
+    let (members, healthy, plan_warnings) =
+        futures::future::join3(futures::future::join_all(members), would_answer, plan_warnings).await;
     let levels: Vec<(NodeId, u32)> = members.iter().filter_map(|(_, level)| *level).collect();
     let members: Vec<v1::Member> = members.into_iter().map(|(member, _)| member).collect();
     let groups = handle.voter_groups();
     let margin = fault_margin(&groups, |id| members.iter().any(|member| member.id == id.0 && member.reachable));
     let mut warnings = shell.options().warnings.clone();
     warnings.extend(shell.tls().warnings());
+    warnings.extend(plan_warnings);
     if grants_required && shell.options().administrators.everybody && !shell.options().insecure {
         warnings.push(LOOPBACK_WARNING.into());
     }

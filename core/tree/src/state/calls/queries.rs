@@ -150,7 +150,8 @@ impl InstanceProblem {
         let hook = instance.pending.get_min().and_then(|(_, pending)| match &**pending {
             Pending::Hook(Export::SessionClosed { session, .. }) => Some(format!("the end of session {session}")),
             Pending::Hook(Export::CallLost(call)) => Some(format!("a lost call of session {}", call.session)),
-            Pending::Hook(Export::Timer { name, .. }) => Some(format!("the timer {name:?}")),
+            // The name of a timer may contain a key, and the status is for every client.
+            Pending::Hook(Export::Timer { .. }) => Some("a timer".into()),
             _ => None,
         });
         Some(Self { name: name.to_owned(), status: facts.status_name(), fault, hook })
