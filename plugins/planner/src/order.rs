@@ -84,6 +84,15 @@ impl Planner<'_> {
         if adopted == Adopted::NoRoom {
             self.balance_by_count(resource, Aim::Resource);
         }
+
+        // Pins and limits keep replicas from their intended members. Later resources go by where the replicas are,
+        // as they do in a plan that leaves this resource out.
+        if adopted != Adopted::TooManyMoves {
+            let Sequence { total, quotas, .. } = &mut self.sequence;
+            for ((total, quota), held) in total.iter_mut().zip(&*quotas).zip(&self.state.held) {
+                *total = *total - quota + held;
+            }
+        }
     }
 
     /// Calculates how many replicas each member should have. Returns whether there is a member for each replica.

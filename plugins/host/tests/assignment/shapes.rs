@@ -355,6 +355,11 @@ fn all_limits_are_reached_together() {
 }
 
 #[test]
+fn ranges_that_are_planned_in_parts_come_to_rest_despite_pins() {
+    live(Shape { strategy: "range", ..Shape::drawn(35) });
+}
+
+#[test]
 fn two_members_share_the_largest_resource() {
     live(Shape { first_partitions: 32_768, ..SMALLEST });
 }

@@ -65,12 +65,16 @@ pub(crate) fn plan(args: &mut Args) -> Result<Json, Failure> {
     // A part that was narrowed for a difficult resource grows again after it.
     let was_easy = context::fuel_left() > EASY_FUEL;
     let width = if was_easy { part.width.saturating_mul(4) } else { part.width };
+    let is_narrowed = was_stopped && planned.len() > 1;
     let next = match snapshot.resources.get(planned.end) {
-        _ if was_stopped && planned.len() > 1 => Some(Part { width: planned.len().div_ceil(4) as u16, ..part }),
+        _ if is_narrowed => Some(Part { width: planned.len().div_ceil(4) as u16, ..part }),
         Some(stored) => Some(Part { first_planned: stored.id, width, ..part }),
         None => first_unread.map(Part::starting_at),
     };
-    Ok(Json::Raw(encode(&snapshot, (&name, &cause), &plan, PartEnd { next, is_unfinished: was_stopped })))
+
+    // The narrower parts plan the same resources again, so they need no further round.
+    let end = PartEnd { next, is_unfinished: was_stopped && !is_narrowed };
+    Ok(Json::Raw(encode(&snapshot, (&name, &cause), &plan, end)))
 }
 
 /// Plans some resources. Also returns whether the planner had to stop early.
