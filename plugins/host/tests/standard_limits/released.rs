@@ -7,6 +7,11 @@ use serde_json::{Value, json};
 
 use crate::instance::Instance;
 
+/// Returns the file of a released component, relative to this crate.
+fn released(recipe: &str) -> String {
+    format!("../../server/tests/released/05db317/{recipe}.wasm")
+}
+
 /// Metadata with structure, of about this many bytes.
 fn meta(bytes: usize) -> Value {
     vec![json!({"count": 2, "id": 1000, "sku": "A-0"}); bytes / 34].into()
@@ -15,7 +20,7 @@ fn meta(bytes: usize) -> Value {
 /// Ends the session that `prepare` returns, three times: before the upgrade, which has to resume the instance; after
 /// it; and after the current component has taken the state over. `check` must pass each time.
 fn end_session(recipe: &str, prepare: impl Fn(&mut Instance) -> SessionId, check: impl Fn(&mut Instance)) {
-    let released = format!("tests/released/{recipe}.wasm");
+    let released = released(recipe);
     let is_healthy = |instance: &mut Instance| {
         assert_eq!(instance.bench.state.instance_problems(), []);
         assert_eq!(instance.info().pending, 0);
@@ -109,7 +114,7 @@ fn large_items_return_to_their_queue() {
 
 #[test]
 fn only_new_queues_delay_their_retries() {
-    let mut queue = Instance::new("queue", "tests/released/queue.wasm", FEATURE_LEVEL_BOUNDED_HOOKS);
+    let mut queue = Instance::new("queue", &released("queue"), FEATURE_LEVEL_BOUNDED_HOOKS);
     let session = queue.open();
     queue.call(session, "put", json!({"key": "old", "data": 1}));
     queue.activate("../recipes/queue/queue.wasm");
@@ -120,4 +125,21 @@ fn only_new_queues_delay_their_retries() {
         queue.call(session, "nack", json!({"key": key, "id": item["id"], "token": item["token"]}));
         assert_eq!(queue.query("stats", json!({"key": key}))["ready"], ready, "{key}");
     }
+}
+
+#[test]
+fn a_member_of_a_group_with_a_thousand_resources_leaves() {
+    let prepare = |assignment: &mut Instance| {
+        let session = assignment.open();
+        for resource in 0..1000 {
+            let create = json!({"group": "shop", "resource": format!("topic-{resource}"), "partitions": 3});
+            assignment.call(session, "create", create);
+            if resource == 0 {
+                assignment.call(session, "join", json!({"group": "shop", "id": "w1"}));
+            }
+        }
+        session
+    };
+    let is_gone = |assignment: &mut Instance| assert_eq!(assignment.list("members", json!({"group": "shop"})).len(), 0);
+    end_session("assignment", prepare, is_gone);
 }

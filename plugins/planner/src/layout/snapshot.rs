@@ -176,6 +176,8 @@ impl Snapshot {
                 last: is_complete,
                 more: plan.more,
                 cause: cause.to_owned(),
+                // The buffer is used again, because a recipe's allocator doesn't free what a growing list leaves behind.
+                #[expect(clippy::drain_collect)]
                 changes: piece.drain(..).collect(),
             })
         })
