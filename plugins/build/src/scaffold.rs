@@ -92,7 +92,7 @@ mod tests {
     fn every_file_of_the_guest_crate_is_part_of_it() {
         let guest = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the folder `plugins`").join("guest");
         let mut there = BTreeSet::from(["quorate-guest/Cargo.toml".to_owned()]);
-        for folder in ["src", "src/testing"] {
+        for folder in ["src", "src/opaque", "src/testing"] {
             for entry in fs::read_dir(guest.join(folder)).expect("the folder is read") {
                 let name = entry.expect("an entry").file_name().to_string_lossy().into_owned();
                 if name.contains('.') {

@@ -166,7 +166,10 @@ fn frames_that_overflow_the_native_stack_are_a_trap() {
            (if (i64.eqz (local.get 0)) (then {before} (call $wide (i64.const 1)) {after}))
            (call $wide (i64.add (local.get 0) (i64.const 1))))"
     );
-    assert_eq!(code_of("(call $wide (i64.const 1)) unreachable", &wide), Code::Trapped);
+
+    let apply = std::thread::Builder::new().stack_size(quorate_plugin_host::STACK_BYTES);
+    let apply = apply.spawn(move || code_of("(call $wide (i64.const 1)) unreachable", &wide)).expect("a thread");
+    assert_eq!(apply.join().expect("the node doesn't stop"), Code::Trapped);
 }
 
 #[test]
