@@ -81,17 +81,12 @@ impl Hosts {
         }
         // Retries for a while, because a person types more slowly than a node starts.
         let deadline = Instant::now() + PATIENCE;
-        let mut retried = false;
         loop {
             let output = command.output().expect("runs");
             let complaint = String::from_utf8_lossy(&output.stderr).into_owned();
-            // An election can fail a `member add` whose change commits all the same.
-            let added_before = retried && complaint.contains("of this cluster already");
-            if output.status.success() || added_before {
+            if output.status.success() {
                 return String::from_utf8_lossy(&output.stdout).into_owned() + &complaint;
             }
-
-            retried = true;
             assert!(Instant::now() < deadline, "{line}: {complaint}\n{}", self.logs());
             sleep(Duration::from_millis(100));
         }
