@@ -4,7 +4,7 @@
 //! run one after the other, in alternating order, and the tables have the medians of the rounds.
 //!
 //! Kafka assigns partitions without replicas, weights, zones or limits, so only that can be compared. A second table
-//! has the planner's times for three replicas in three zones. The measurements themselves are in `plugins/planner`:
+//! has the planner's times for three replicas in three zones. The measurements themselves are in `core/planner`:
 //! `examples/measure.rs` and `benches/kafka`.
 
 use std::{
@@ -83,7 +83,7 @@ fn install_kafka() -> Result<String> {
         step::has("mvn") && step::has("javac"),
         "`mvn` or `javac` is missing: Kafka's assignor needs Maven and a JDK"
     );
-    let source = step::root().join("plugins/planner/benches/kafka");
+    let source = step::root().join("core/planner/benches/kafka");
     let home = step::target().join("tools/kafka");
     let (jars, classes) = (home.join("jars"), home.join("classes"));
     let wanted = fs::read_to_string(source.join("pom.xml"))?;

@@ -106,7 +106,7 @@ const BULK: [&str; 4] =
 const BULK_MEMORY: &str = r#"target.wasm32-unknown-unknown.rustflags=["-C","target-feature=+bulk-memory"]"#;
 
 /// Libraries of the recipes.
-const LIBRARIES: [&str; 2] = ["plugins/guest", "plugins/planner"];
+const LIBRARIES: [&str; 2] = ["plugins/guest", "core/planner"];
 
 /// Folders of guests in C. Each has a single source file with the folder's name.
 const C: [&str; 1] = ["examples/hits-in-c"];
@@ -350,7 +350,7 @@ publish = false
 
 [workspace.dependencies]
 quorate-guest = {{ path = "plugins/guest" }}
-quorate-planner = {{ path = "plugins/planner" }}
+quorate-planner = {{ path = "core/planner" }}
 
 [workspace.lints.rust]
 

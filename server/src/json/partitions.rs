@@ -1,6 +1,6 @@
 //! The JSON forms of groups that share partitions: members, partitions, and why a partition is where it is.
 //!
-//! `quorate part` and the HTTP API return the same. Not here: how partitions are assigned (`plugins/planner`).
+//! `quorate part` and the HTTP API return the same. Not here: how partitions are assigned (`core/planner`).
 
 use std::collections::BTreeMap;
 

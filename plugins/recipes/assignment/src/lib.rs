@@ -2,7 +2,7 @@
 //!
 //! | to | read |
 //! |---|---|
-//! | know what is stored, and how partitions are handed over | `plugins/planner/src/layout` |
+//! | know what is stored, and how partitions are handed over | `core/planner/src/layout` |
 //! | follow a member that joins, leaves or is lost | `members.rs`, `loss.rs`, `sweep.rs` |
 //! | follow a plan | `plan.rs`, `parts.rs`, `propose.rs`, `rules.rs`, `loads.rs` |
 //! | follow a hand-over, and see how former owners are fenced | `handover.rs`, `guards.rs` |

@@ -2,7 +2,7 @@
 //!
 //! The cluster's leader runs it, with more fuel than other queries, when `planning/<group>` was written. Its memory,
 //! fuel and result are limited, so a large group needs several plans (`parts.rs`). Not here: the planner itself
-//! (`plugins/planner`), and carrying out a plan (`propose.rs`).
+//! (`core/planner`), and carrying out a plan (`propose.rs`).
 
 use std::{
     cell::Cell,

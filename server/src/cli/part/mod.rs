@@ -9,7 +9,7 @@
 //! | try out settings and failures without a cluster | `simulate.rs`, `scenario.rs` |
 //! | commit offsets | `offsets.rs` |
 //!
-//! Not here: how partitions are assigned (`plugins/planner`) and handed over (`plugins/recipes/assignment`).
+//! Not here: how partitions are assigned (`core/planner`) and handed over (`plugins/recipes/assignment`).
 
 use std::str::FromStr;
 

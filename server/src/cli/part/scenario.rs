@@ -1,6 +1,6 @@
 //! [`Scenario`]: the members, resources and events that `part simulate` reads, and the group that they describe.
 //!
-//! Errors name the line and the field. Not here: the simulation (`plugins/planner`), and its output (`simulate.rs`).
+//! Errors name the line and the field. Not here: the simulation (`core/planner`), and its output (`simulate.rs`).
 
 use std::{collections::BTreeMap, ops::Range};
 
