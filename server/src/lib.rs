@@ -1,55 +1,44 @@
-//! The server: one binary, with protocol adapters around the state machine.
+//! The program `quorate`: the list of its commands, and those that run a node or work on its files.
 //!
-//! Modules in the order in which a write passes them (ARCHITECTURE.md): `protocol` decodes, `session` admits, `propose`
-//! sends to the leader, `raft` makes durable and applies (`core/tree`), `session` delivers, `protocol` encodes. Reads
-//! take a shorter path through `read`. `node` creates all of these; `cluster` creates the cluster and changes its
-//! members; `cli` is a client like any other.
+//! The node is `quorate_node`, consensus is `quorate_raft`, and most commands are in `quorate_cli` (ARCHITECTURE.md).
+//! This crate exports their modules under the paths that they had in 0.1.0.
 
 #![forbid(unsafe_code)]
 // The types of nested futures are deep, and how deep the compiler recurses into them depends on what it has cached.
 #![recursion_limit = "256"]
 
-pub mod access;
-pub mod audit;
-pub mod auth;
 pub mod cli;
-pub mod cluster;
-pub mod config;
-mod console;
-pub mod descriptors;
-pub mod directory;
-pub mod engine;
-pub mod error;
-pub mod flags;
-pub mod http;
-mod http_server;
-pub mod identity;
-pub mod json;
-pub mod leader;
-pub mod listener;
-pub mod log_filter;
-pub mod meters;
-pub mod metrics;
 pub mod monitoring;
-pub mod node;
-pub mod offline;
-pub mod partial;
-pub mod partitions;
-pub mod peer;
-pub mod printable;
-pub mod propose;
-pub mod protocol;
-pub mod raft;
-pub mod read;
-pub mod recent_log;
-pub mod recording;
+#[cfg(test)]
+mod released_paths_test;
 pub mod replay;
-pub mod session;
-pub mod signature;
-pub mod standard;
-#[cfg(feature = "testing")]
-pub mod testing;
-pub mod tls;
-pub mod traces;
-pub mod warnings;
 pub mod zoo_cfg;
+
+pub use quorate_common::{access, audit, auth, error, json, listener, meters, partial, printable, tls, traces};
+#[cfg(feature = "testing")]
+pub use quorate_node::testing;
+pub use quorate_node::{
+    cluster::health::warnings,
+    config::{self, log_filter},
+    http::{self, flags},
+    metrics,
+    node::{self, descriptors, directory, identity, offline},
+    protocol, recent_log,
+    recipes::{engine, partitions, recording, signature, standard},
+    replication::{leader, peer, propose, read},
+    session,
+};
+pub use quorate_raft as raft;
+
+/// Creates the cluster, changes its members, and reports their status.
+pub mod cluster {
+    pub use quorate_node::{
+        cluster::{
+            admin::{access, credentials, guard, recipes, recorder, service},
+            health::{digests, numbers, rounds, status},
+            membership::{config, init, joining, members, moving, reconfig},
+            wire,
+        },
+        recipes::{plan_failures, planning},
+    };
+}

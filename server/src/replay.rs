@@ -17,16 +17,17 @@ use std::path::Path;
 
 use bytes::Bytes;
 use quorate_model::{CallAnswer, EventKind, Failure, PluginId, Reply, SessionId, Write, Zxid};
+use quorate_node::{
+    node::offline::{self, OfflineError},
+    recipes::{
+        engine::{self, Admitted, STACK_BYTES},
+        recording::{Head, Reader, RecordingError},
+    },
+};
 use quorate_tree::{
     Applied, Body, Command, OriginReply, RecipeOrder, State, Verdict,
     command::{Decoder, zxid_of},
     recipe::{InstanceInfo, Plugin, Recipes, Status},
-};
-
-use crate::{
-    engine::{self, Admitted, STACK_BYTES},
-    offline::{self, OfflineError},
-    recording::{Head, Reader, RecordingError},
 };
 
 /// What a recording contains.
@@ -469,7 +470,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::recording::{self, Entry};
+    use quorate_node::recipes::recording::{self, Entry};
 
     /// Applies entries on a single state and records them.
     struct Cluster {

@@ -1,7 +1,8 @@
 //! Tests how each line of a `zoo.cfg` is handled.
 
+use quorate_node::config::KEYS;
+
 use super::*;
-use crate::config::KEYS;
 
 fn no_file(path: &Path) -> io::Result<String> {
     Err(io::Error::new(io::ErrorKind::NotFound, format!("no {}", path.display())))
@@ -103,7 +104,7 @@ fn reconfig_is_taken_over() {
     for value in ["true", "false"] {
         let reading = read("z", &format!("reconfigEnabled={value}\n"), &no_file).expect("good");
         assert_eq!(setting(&reading, "zookeeper.reconfig_enabled"), Some(value));
-        let config = crate::config::Layers { zoo: reading.settings, ..Default::default() }.load().expect("good");
+        let config = quorate_node::config::Layers { zoo: reading.settings, ..Default::default() }.load().expect("good");
         assert_eq!(config.zookeeper.reconfig_enabled, value == "true");
     }
 }

@@ -1,6 +1,6 @@
 //! One of three nodes is down while the others write: the leader's log doesn't fill up with messages about it.
 //!
-//! Not here: how often the leader tries to reconnect (server/src/raft), the cost for other members (`cargo xtask
+//! Not here: how often the leader tries to reconnect (server/raft/src), the cost for other members (`cargo xtask
 //! gaps`).
 
 mod serve;

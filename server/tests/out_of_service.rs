@@ -1,7 +1,7 @@
 //! Tests the answers of a node that can't serve requests, because it is starting or has lost its quorum: to operators,
 //! to monitoring, and to new clients.
 //!
-//! Not here: what it still serves (node.rs), elections (server/src/raft).
+//! Not here: what it still serves (node.rs), elections (server/raft/src).
 
 use std::time::Duration;
 

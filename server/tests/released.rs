@@ -2,7 +2,7 @@
 //! recording.
 //!
 //! Not here: clients and nodes of earlier releases together with the current ones. Examples of their messages are in
-//! `core/proto` and `server/src/raft/codec.rs`.
+//! `core/proto` and `server/raft/src/codec.rs`.
 
 mod serve;
 

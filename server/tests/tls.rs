@@ -1,6 +1,6 @@
 //! Tests TLS with whole nodes: three nodes with certificates, clients with and without, renewal, and errors.
 //!
-//! Not here: single handshakes and files (server/src/tls/tests.rs), the command line (cert.rs).
+//! Not here: single handshakes and files (server/common/src/tls/tests.rs), the command line (cert.rs).
 
 use std::{
     fs,

@@ -6,6 +6,7 @@
 //! would track. The tests at the end of each file use sources in memory.
 
 mod links;
+mod modules;
 mod rules;
 mod source;
 
@@ -16,7 +17,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use rules::{BANS, CRATES, EXCEPTIONS, GENERATED, LAYERS, MODULES, SHARED_MODULES};
+use rules::{BANS, CRATES, EXCEPTIONS, GENERATED, LAYERS};
 use serde_json::Value;
 
 use crate::{limits, step};
@@ -152,9 +153,29 @@ fn check_source(file: &str, text: &str, used: &mut BTreeSet<usize>) -> Vec<Strin
             complain(line, format!("`{}` is banned here: {}", ban.name, ban.instead));
         }
     }
-    check_module_imports(file, &code, &paths, &mut excused, &mut complain);
+    modules::check_imports(file, &code, &paths, &mut excused, &mut complain);
     check_layers(file, &paths, &mut complain);
+    check_log_targets(file, &code, &mut complain);
     out
+}
+
+/// The crates whose events have the module names of 0.1.0, which operators have in their filters and alerts.
+const LOGGING_CRATES: [&str; 3] = ["server/common/src/", "server/node/src/", "server/raft/src/"];
+
+/// Checks that every event of these crates names its module itself.
+fn check_log_targets(file: &str, code: &str, complain: &mut dyn FnMut(usize, String)) {
+    if !LOGGING_CRATES.iter().any(|place| file.starts_with(place)) {
+        return;
+    }
+
+    for start in ["error!(", "warn!(", "info!(", "debug!(", "trace!("] {
+        for (at, _) in code.match_indices(start) {
+            if !code[at + start.len()..].trim_start().starts_with("target: LOG_TARGET") {
+                let line = 1 + code[..at].matches('\n').count();
+                complain(line, "begin the event with `target: LOG_TARGET`, a name below `quorate_server`".into());
+            }
+        }
+    }
 }
 
 /// Checks that a file in a layer uses no higher one, and nothing that the crate exports again at its top.
@@ -170,55 +191,6 @@ fn check_layers(file: &str, paths: &[(usize, String)], complain: &mut dyn FnMut(
             if !lower.iter().any(|layer| within(path, layer)) {
                 complain(*line, format!("`crate::{path}` is not in this layer or a lower one: {}", lower.join(", ")));
             }
-        }
-    }
-}
-
-/// Checks the table of imports between the modules of the server.
-fn check_module_imports(
-    file: &str,
-    code: &str,
-    paths: &[(usize, String)],
-    excused: &mut dyn FnMut(&str) -> bool,
-    complain: &mut dyn FnMut(usize, String),
-) {
-    if !file.starts_with("server/src/") || code.trim().is_empty() {
-        return;
-    }
-    let Some(module) =
-        MODULES.iter().filter(|module| file.starts_with(module.place)).max_by_key(|module| module.place.len())
-    else {
-        complain(1, "this file is in no row of xtask/src/tidy/rules.rs: add one".into());
-        return;
-    };
-    // In a file at the top, and in a folder's `mod.rs`, `super` refers to another module of the table, too.
-    let inside = &file["server/src/".len()..];
-    let own = inside.split('/').next().unwrap_or_default().trim_end_matches(".rs");
-    let at_top = !inside.contains('/') || inside.ends_with("/mod.rs");
-    for (line, path) in paths {
-        if within(path, "super::super") {
-            complain(*line, format!("`{path}`: write `crate::`, so that imports between modules can be seen"));
-        }
-        let Some(path) = path.strip_prefix("crate::").or(path.strip_prefix("super::").filter(|_| at_top)) else {
-            continue;
-        };
-        let may = |name: &&str| **name == *"*" || within(path, name);
-        let allowed = within(path, own) || module.may.iter().chain(SHARED_MODULES).any(&may);
-        if !allowed && !excused(path) {
-            complain(
-                *line,
-                format!("{} may not import `crate::{path}`: see \"Dependencies\" in ARCHITECTURE.md", module.place),
-            );
-        }
-    }
-    for name in module.never {
-        if let Some(at) = code.lines().position(|line| has_word(line, name))
-            && !excused(name)
-        {
-            complain(
-                at + 1,
-                format!("{} may not name `{name}`: see \"Dependencies\" in ARCHITECTURE.md", module.place),
-            );
         }
     }
 }
@@ -316,11 +288,14 @@ mod tests {
     }
 
     #[test]
-    fn openraft_is_named_in_one_room_only() {
+    fn openraft_is_named_in_one_crate_only() {
         let text = "//! Head. openraft in words is fine.\nuse openraft::Raft;\n";
-        let got = complaints("server/src/read.rs", text);
-        assert!(got.iter().any(|c| c.starts_with("server/src/read.rs:2: `openraft` is banned here")), "{got:?}");
-        assert!(complaints("server/src/raft/mod.rs", text).is_empty());
+        let got = complaints("server/node/src/replication/read.rs", text);
+        assert!(
+            got.iter().any(|c| c.starts_with("server/node/src/replication/read.rs:2: `openraft` is banned here")),
+            "{got:?}"
+        );
+        assert!(complaints("server/raft/src/lib.rs", text).is_empty());
     }
 
     #[test]
@@ -334,18 +309,29 @@ mod tests {
     }
 
     #[test]
-    fn rooms_import_by_the_table() {
-        let text = "//! Head.\nuse super::registry::Registry;\nuse crate::{error::Trouble, propose::Proposer, raft::Deliver};\n\
-                    fn f(x: crate::raft::Handle, y: crate::protocol::native::N) {}\n";
-        let got = complaints("server/src/session/x.rs", text);
+    fn modules_import_by_the_table() {
+        let text = "//! Head.\nuse super::registry::Registry;\nuse crate::{config::Config, replication::propose::Proposer};\n\
+                    fn f(x: crate::protocol::native::N, y: quorate_raft::Handle) {}\n";
+        let got = complaints("server/node/src/session/x.rs", text);
         assert_eq!(got.len(), 2, "{got:?}");
-        assert!(got[0].contains("4: server/src/session/ may not import `crate::raft::Handle`"), "{got:?}");
-        assert!(got[1].contains("may not import `crate::protocol::native::N`"), "{got:?}");
-        assert!(complaints("server/src/node.rs", text).is_empty());
-        let hidden =
-            complaints("server/src/session/mod.rs", "//! Head.\nuse super::raft::Handle;\nuse super::super::a;\n");
+        assert!(got[0].contains("4: server/node/src/session/ may not import `crate::protocol::native::N`"), "{got:?}");
+        assert!(got[1].contains("may not name `quorate_raft`"), "{got:?}");
+        assert!(complaints("server/node/src/node.rs", text).is_empty());
+
+        let relative = "//! Head.\nuse super::protocol::N;\nuse super::super::a;\n";
+        let hidden = complaints("server/node/src/session/mod.rs", relative);
         assert_eq!(hidden.len(), 3, "{hidden:?}");
-        assert!(complaints("server/src/strange.rs", "//! Head.\nuse a::b;\n")[0].contains("is in no row"));
+        assert!(complaints("server/node/src/strange.rs", "//! Head.\nuse a::b;\n")[0].contains("is in no row"));
+    }
+
+    #[test]
+    fn events_of_the_node_name_their_module() {
+        let text =
+            "//! Head.\nfn f() {\n    tracing::warn!(\n        target: LOG_TARGET, a);\n    tracing::info!(b);\n}\n";
+        let got = complaints("server/raft/src/x.rs", text);
+        assert_eq!(got.len(), 1, "{got:?}");
+        assert!(got[0].starts_with("server/raft/src/x.rs:5: begin the event with `target"), "{got:?}");
+        assert!(complaints("core/client/src/x.rs", text).is_empty());
     }
 
     #[test]

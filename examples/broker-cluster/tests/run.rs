@@ -2,7 +2,7 @@
 
 use std::{process::Stdio, time::Duration};
 
-use quorate_server::{node::NodeOptions, testing::LocalCluster};
+use quorate_node::{node::NodeOptions, testing::LocalCluster};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::Command,

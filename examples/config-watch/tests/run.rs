@@ -3,7 +3,7 @@
 use std::{process::Stdio, time::Duration};
 
 use quorate_client::Client;
-use quorate_server::testing::LocalCluster;
+use quorate_node::testing::LocalCluster;
 use tokio::{
     io::{AsyncBufReadExt, BufReader, Lines},
     process::{ChildStdout, Command},

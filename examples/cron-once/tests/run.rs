@@ -4,7 +4,7 @@
 use std::{fs, path::Path, process::Stdio, time::Duration};
 
 use quorate_client::{Client, model::Code};
-use quorate_server::testing::LocalCluster;
+use quorate_node::testing::LocalCluster;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{
     process::{Child, Command},

@@ -21,14 +21,14 @@ use std::{
 use futures::FutureExt;
 use parking_lot::Mutex;
 use quorate_model::NodeId;
+use quorate_node::{
+    cluster::membership::init,
+    node::{Active, Node, NodeOptions, Seams},
+};
+use quorate_raft::SnapshotPolicy;
 use quorate_seam::{
     BoxFuture, LaneKind, Listener, Net, Stream,
     sim::{SimClock, SimDisk, SimNet, SimRandom},
-};
-use quorate_server::{
-    cluster::init,
-    node::{Active, Node, NodeOptions, Seams},
-    raft::SnapshotPolicy,
 };
 use tokio::time::{Instant, sleep, timeout};
 

@@ -250,7 +250,7 @@ async fn wait_until_settled(world: &Arc<World>, last: Zxid) {
 }
 
 async fn read_state<T: Send + 'static>(
-    handle: &quorate_server::raft::Handle,
+    handle: &quorate_raft::Handle,
     question: impl FnOnce(&State) -> T + Send + 'static,
 ) -> Option<T> {
     let (sender, answer) = oneshot::channel();

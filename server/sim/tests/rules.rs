@@ -5,8 +5,8 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_client::{Called, Client, State, WatchItem};
+use quorate_common::meters::Op;
 use quorate_model::{EventKind, PluginId};
-use quorate_server::meters::Op;
 use quorate_sim::{
     cluster::{Cluster, End},
     oracle::Oracle,
@@ -228,7 +228,7 @@ async fn rule_17_a_snapshot_install_loses_nobody() {
 
 /// Installs the instance `basic`. It is compiled before, in real time: simulated time would advance too far meanwhile.
 async fn basic(world: &World, leader: usize) {
-    let host = quorate_server::engine::host().expect("an engine");
+    let host = quorate_node::recipes::engine::host().expect("an engine");
     let admitted = host.admit(BASIC).expect("a recipe");
     host.prepare(admitted.plugin, &admitted.component);
     let deadline = std::time::Instant::now() + Duration::from_secs(120);

@@ -18,17 +18,16 @@ use std::{
 };
 
 use clap::Subcommand;
-use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
-
-use super::{
+use quorate_cli::{
     Globals,
     exit::{Exit, Failure, Outcome},
 };
-use crate::{
+use quorate_common::{
     json::hex,
     tls::{self, Authority, Certificate, Issued, MEMBERS_MAX},
 };
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 /// The CA for connections between nodes.
 const PEER_CA: &str = "peer-ca";

@@ -1,6 +1,9 @@
 //! Tests of the command line's structure: commands, help texts and flags.
 
+use std::time::Duration;
+
 use clap::CommandFactory;
+use quorate_cli::output::Format;
 
 use super::*;
 
@@ -87,12 +90,4 @@ fn flags_of_every_verb_stay_out_of_help() {
     let globals = parsed.expect("well-formed").globals;
     assert_eq!(globals.endpoints.as_deref(), Some("h:1"));
     assert_eq!((globals.output, globals.timeout()), (Format::Json, Duration::from_secs(2)));
-}
-
-#[test]
-fn durations_need_a_unit() {
-    assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
-    assert_eq!(duration("2m"), Ok(Duration::from_secs(120)));
-    assert!(duration("10").is_err() && duration("s").is_err() && duration("99999999999999999999s").is_err());
-    assert!(duration("18446744073709551615h").is_err());
 }

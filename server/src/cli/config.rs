@@ -7,18 +7,16 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use quorate_client::text_file;
-use serde_json::json;
-use toml::{Table, Value};
-
-use super::{
+use quorate_cli::{
     Globals,
     exit::{Failure, Outcome},
 };
-use crate::{
-    config::Layers,
-    zoo_cfg::{self, Reading},
-};
+use quorate_client::text_file;
+use quorate_node::config::Layers;
+use serde_json::json;
+use toml::{Table, Value};
+
+use crate::zoo_cfg::{self, Reading};
 
 /// Commands of `config`.
 #[derive(Clone, Debug, Subcommand)]

@@ -1,7 +1,7 @@
 //! `debug bundle`: one archive with what is needed to find a fault. `debug precompile`: a step of packaging.
 //!
 //! A bundle has the state of the cluster, and of each node the settings, the newest events of its log and its metrics.
-//! It has no data, credentials or keys. Not here: collecting this on a node (`cluster/debug.rs`).
+//! It has no data, credentials or keys. Not here: collecting this on a node (`server/node/src/cluster/admin/debug.rs`).
 
 use std::{
     collections::BTreeSet,
@@ -14,18 +14,18 @@ use std::{
 
 use clap::Subcommand;
 use flate2::{Compression, write::GzEncoder};
-use quorate_client::{hosts::Target, tls, transport::Tcp};
-use quorate_proto::v1;
-use quorate_seam::{Clock, SystemClock};
-use serde_json::{Value, json};
-
-use super::{
+use quorate_cli::{
     Globals, admin, check,
     connect::credentials,
     context,
     exit::{Exit, Failure, Outcome},
 };
-use crate::{engine::precompiled, json::status_value, standard::STANDARD};
+use quorate_client::{hosts::Target, tls, transport::Tcp};
+use quorate_common::json::status_value;
+use quorate_node::recipes::{engine::precompiled, standard::STANDARD};
+use quorate_proto::v1;
+use quorate_seam::{Clock, SystemClock};
+use serde_json::{Value, json};
 
 /// Commands of `debug`.
 #[derive(Clone, Debug, Subcommand)]

@@ -18,6 +18,11 @@ use std::{
     time::Duration,
 };
 
+use quorate_cli::parent::PARENT_VARIABLE;
+use quorate_cli::{
+    Globals, admin, block_on, cluster,
+    exit::{Failure, Outcome},
+};
 use quorate_proto::v1;
 use quorate_seam::free_ports;
 use rustix::{
@@ -33,17 +38,12 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use super::{
-    Globals, admin, block_on, cluster,
-    exit::{Failure, Outcome},
-    ports,
-};
+use super::ports;
+
+pub use quorate_cli::parent::die_with_parent;
 
 /// Configures where nodes store compiled recipes.
 const COMPILED_VARIABLE: &str = "QUORATE_RECIPES__COMPILED_DIR";
-
-/// The id of the process with which a node must exit. `dev` sets it, and [`die_with_parent`] reads it.
-pub(super) const PARENT_VARIABLE: &str = "QUORATE_PARENT";
 
 /// The ports of node 1 for clients, peers, HTTP and ZooKeeper's clients. Each further node uses the next higher ones.
 const FIRST_PORTS: [u16; 4] = [2281, 2381, 9181, 2181];
@@ -100,33 +100,6 @@ struct Dev {
     layout: Layout,
     members: Vec<Member>,
     ended: mpsc::UnboundedSender<(usize, u32, io::Result<ExitStatus>)>,
-}
-
-/// Has the system kill this process when its parent exits, if the parent asked for that. `serve` calls this first.
-///
-/// Errors: Failed if the parent has exited already.
-pub fn die_with_parent() -> Outcome {
-    signal_on_parent_exit(Signal::KILL)
-}
-
-/// Has the system send this process a signal when its parent exits, if the parent asked for that.
-///
-/// Errors: Failed if the parent has exited already.
-pub(super) fn signal_on_parent_exit(signal: Signal) -> Outcome {
-    rustix::process::set_parent_process_death_signal(parent().map(|_| signal))
-        .map_err(|error| Failure::failed(error.to_string()))?;
-    // The parent may have exited before the call above.
-    if parent_is_gone() { Err(Failure::failed("the process that started this one is gone")) } else { Ok(()) }
-}
-
-/// Whether the process that set [`PARENT_VARIABLE`] has exited.
-pub(super) fn parent_is_gone() -> bool {
-    let now = rustix::process::getppid().map(|pid| pid.as_raw_nonzero().get());
-    parent().is_some_and(|parent| now != Some(parent))
-}
-
-fn parent() -> Option<i32> {
-    std::env::var(PARENT_VARIABLE).ok()?.parse().ok()
 }
 
 /// Runs the cluster until a signal or `quit`.
@@ -654,7 +627,8 @@ fn last_line(log: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::exit::Exit, *};
+    use super::*;
+    use quorate_cli::exit::Exit;
 
     fn globals() -> Globals {
         use clap::Parser;

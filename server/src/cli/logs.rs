@@ -17,15 +17,17 @@ use std::{
     time::{Duration, Instant},
 };
 
+use quorate_cli::exit::{Failure, Outcome};
+use quorate_node::{
+    config::{Log, log_filter},
+    recent_log::RECENT,
+};
 use tracing::{Event, Metadata, Subscriber, callsite::Identifier};
 use tracing_subscriber::{
     Layer,
     layer::{Context, Filter, SubscriberExt},
     util::SubscriberInitExt,
 };
-
-use super::exit::{Failure, Outcome};
-use crate::{config::Log, log_filter, recent_log::RECENT};
 
 /// Starts logging. Call it once, before the first event.
 ///

@@ -1,60 +1,37 @@
-//! The command line: a client like any other, with one file for each group of commands.
+//! The list of all commands, and the commands that need more than a client.
 //!
-//! Results go to standard output (`-o table|json`), other messages to standard error. The exit code says what happened
-//! (see [`exit`]): 0 ok, 1 failed, 2 usage, 3 no quorum or unreachable, 4 conflict, 5 denied, 6 not found. A command
-//! that runs another program exits with the code of that program. Commands have zkCli's names if zkCli has them. Only
-//! `serve` and `dev` start nodes, and only `snapshot restore` and `recover` touch a data directory, which they lock.
+//! Only `serve` and `dev` start nodes, and only `snapshot restore` and `recover` touch a data directory, which they lock.
+//! `recipe` needs the engine for recipes.
 //!
-//! Not here: special access to the server. The command line only uses APIs that are open to every program.
+//! Not here: the commands that only need a client (`quorate_cli`), benchmarks and migration (`quorate_tools`). Their
+//! modules are exported here, too.
 
-use std::{path::PathBuf, time::Duration};
-
-use clap::{Args, CommandFactory, Parser, Subcommand};
-
-pub mod access;
-pub mod acl;
-pub mod admin;
-pub mod audit;
-mod before_init;
-pub mod bench;
 pub mod cert;
-pub mod check;
-pub mod cluster;
 pub mod config;
-pub mod connect;
-pub mod context;
-pub mod data;
 pub mod debug;
 pub mod dev;
-pub mod exit;
-pub mod export;
-pub mod files;
-pub mod flags;
 pub mod help;
-pub mod import;
 pub mod logs;
-pub mod migrate;
 pub mod monitoring;
-pub mod output;
-pub mod part;
-pub mod parts;
 mod ports;
-pub mod quota;
 pub mod recipes;
 pub mod serve;
-pub mod session;
 pub mod snapshot;
 mod systemd;
-pub mod txn;
-pub mod watch;
-pub mod zkcli;
-mod zookeeper;
+
+use std::path::PathBuf;
+
+use clap::{CommandFactory, Parser, Subcommand};
+use quorate_cli::block_on;
 
 use exit::{Failure, Outcome};
-use output::{Format, Output};
+use output::Output;
 
-/// Default time limit for answers of the cluster.
-const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
+pub use quorate_cli::{
+    Globals, access, acl, admin, audit, check, cluster, connect, context, data, exit, export, files, flags, import,
+    output, part, parts, quota, session, txn, watch, zkcli,
+};
+pub use quorate_tools::{bench, migrate};
 
 /// The command line as a whole.
 #[derive(Clone, Debug, Parser)]
@@ -72,56 +49,6 @@ pub struct Cli {
     /// The command to run.
     #[command(subcommand)]
     pub command: Commands,
-}
-
-/// Flags that every command accepts; `quorate options` lists them.
-#[derive(Clone, Debug, Args)]
-pub struct Globals {
-    /// Nodes of the cluster: host:port separated by commas, quorate://h1,h2/namespace, or with TLS
-    /// quorates://h1,h2/namespace?ca=FILE [env: QUORATE_ENDPOINTS].
-    #[arg(long, global = true, hide = true, value_name = "HOSTS")]
-    pub endpoints: Option<String>,
-    /// Use this named context; see `quorate context`.
-    #[arg(long, global = true, hide = true, value_name = "NAME")]
-    pub context: Option<String>,
-    /// Output format: table or json. In JSON, ids and zxids are strings.
-    #[arg(short, long, global = true, hide = true, value_enum, default_value_t)]
-    pub output: Format,
-    /// Time limit for answers of the cluster, such as 500ms, 10s or 2m; by default 10s. Commands that wait for their
-    /// turn, such as `lock run`, have no limit by default.
-    #[arg(long, global = true, hide = true, value_name = "TIME", value_parser = duration)]
-    pub timeout: Option<Duration>,
-    /// Print only results and errors, without hints and progress.
-    #[arg(short, long, global = true, hide = true)]
-    pub quiet: bool,
-    /// TLS: the CA (PEM file) that signed the nodes' certificates [env: QUORATE_TLS_CA].
-    #[arg(long, global = true, hide = true, value_name = "FILE")]
-    pub tls_ca: Option<PathBuf>,
-    /// TLS: a certificate (PEM file) that identifies this client [env: QUORATE_TLS_CERT].
-    #[arg(long, global = true, hide = true, value_name = "FILE")]
-    pub tls_cert: Option<PathBuf>,
-    /// TLS: the private key of the certificate (PEM file) [env: QUORATE_TLS_KEY].
-    #[arg(long, global = true, hide = true, value_name = "FILE")]
-    pub tls_key: Option<PathBuf>,
-    /// TLS: the name in the nodes' certificates, if it differs from the endpoints [env: QUORATE_TLS_SERVER_NAME].
-    #[arg(long, global = true, hide = true, value_name = "NAME")]
-    pub tls_server_name: Option<String>,
-    /// Credential: digest:USER:PASSWORD or token:SECRET; repeat the flag for several [env: QUORATE_AUTH,
-    /// QUORATE_TOKEN].
-    #[arg(long, global = true, hide = true, value_name = "SCHEME:CREDENTIAL")]
-    pub auth: Vec<String>,
-}
-
-impl Globals {
-    /// Returns how and where to print results.
-    pub fn output(&self) -> Output {
-        Output { format: self.output, quiet: self.quiet }
-    }
-
-    /// Returns the time limit for answers of the cluster.
-    pub fn timeout(&self) -> Duration {
-        self.timeout.unwrap_or(TIMEOUT_DEFAULT)
-    }
 }
 
 /// All commands.
@@ -327,14 +254,8 @@ pub fn run(cli: Cli) -> Outcome {
     }
 }
 
-/// Runs a future on this thread. The command line doesn't need more threads.
-pub(crate) fn block_on<T>(command: impl Future<Output = Outcome<T>>) -> Outcome<T> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|error| Failure::failed(format!("no runtime: {error}")))?.block_on(command)
-}
-
 fn options(output: Output) -> Outcome {
-    let keys: Vec<_> = crate::config::KEYS
+    let keys: Vec<_> = quorate_node::config::KEYS
         .iter()
         .map(|key| serde_json::json!({"key": key.name, "default": key.default, "about": key.about}))
         .collect();
@@ -349,26 +270,11 @@ fn options(output: Output) -> Outcome {
         text += &format!("  {short}--{long:<15} {help}\n");
     }
     text += "\nKeys of the configuration (file: [section] key; environment: QUORATE_SECTION__KEY; flag: --set KEY=VALUE):\n";
-    for key in crate::config::KEYS {
+    for key in quorate_node::config::KEYS {
         let default = if key.default.is_empty() { "-" } else { key.default };
         text += &format!("  {:<26} {default:<18} {}\n", key.name, key.about);
     }
     output.line(text.trim_end())
-}
-
-/// Parses a duration: `500ms`, `10s`, `2m`, `1h`, `30d`.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit = match &text[digits.len()..] {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return Err("expected a number with its unit, such as 500ms, 10s, 2m".into()),
-    };
-    let number: u64 = digits.parse().map_err(|_| "expected a whole number with its unit, such as 10s".to_owned())?;
-    number.checked_mul(unit).map(Duration::from_millis).ok_or_else(|| "too long".into())
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! `monitoring`: prints the files that connect a cluster to Prometheus and Grafana.
 
 use clap::Subcommand;
+use quorate_cli::{Globals, exit::Outcome};
 
-use super::{Globals, exit::Outcome};
 use crate::monitoring::{alerts, dashboard};
 
 /// Commands of `monitoring`.

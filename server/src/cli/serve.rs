@@ -3,7 +3,7 @@
 //! A wrong configuration, a port in use or an unusable directory causes an error of one sentence and exit code 2,
 //! before anything runs. `--check-config` stops at that point, and shows every key with its value and origin. With
 //! `cluster.single` the first start creates the cluster. SIGTERM and SIGINT drain the node; SIGHUP reloads the
-//! certificates. Not here: the node itself (`node.rs`).
+//! certificates. Not here: the node itself (`server/node/src/node.rs`).
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +13,17 @@ use std::{
     time::Duration,
 };
 
+use quorate_cli::{
+    Globals, admin,
+    exit::{Failure, Outcome},
+    parent::die_with_parent,
+};
 use quorate_client::{admin::Admin, text_file};
+use quorate_common::tls::Tls;
+use quorate_node::{
+    config::{Config, Layers, Setting},
+    node::{Node, NodeOptions, Seams, SettingText, Shell, StartError, descriptors, offline::Member, set_key_seed},
+};
 use quorate_proto::v1;
 use quorate_seam::{LaneKind, Random, SystemClock, SystemDisk, SystemNet, SystemRandom};
 use serde_json::json;
@@ -23,21 +33,8 @@ use tokio::{
     time::timeout,
 };
 
-use super::{
-    Globals, admin,
-    config::read_zoo,
-    dev::{Stop, die_with_parent},
-    exit::{Failure, Outcome},
-    logs, ports, systemd,
-};
-use crate::{
-    config::{Config, Layers, Setting},
-    descriptors,
-    node::{Node, NodeOptions, Seams, SettingText, Shell, StartError, set_key_seed},
-    offline::Member,
-    tls::Tls,
-    zoo_cfg::Reading,
-};
+use super::{config::read_zoo, dev::Stop, logs, ports, systemd};
+use crate::zoo_cfg::Reading;
 
 /// Flags of `serve`. Each one sets a key of the configuration.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -236,7 +233,7 @@ fn serve(config: &Config, join_token: Option<String>, settings: Vec<SettingText>
         let shell = starting.shell().clone();
         starting.shell().spawn(async move {
             let failing = shell.clone();
-            if let Err(error) = crate::http::serve(http, shell, names).await {
+            if let Err(error) = quorate_node::http::serve(http, shell, names).await {
                 failing.fail(format!("the HTTP listener ended: {error}"));
             }
         });

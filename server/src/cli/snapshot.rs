@@ -7,10 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use indicatif::ProgressBar;
-use quorate_proto::v1;
-use serde_json::json;
-
-use super::{
+use quorate_cli::{
     Globals, admin, block_on,
     exit::{Failure, Outcome},
     files::Destination,
@@ -18,10 +15,10 @@ use super::{
     output::id,
     recipes::signals::unless_signalled,
 };
-use crate::{
-    config::is_loopback,
-    offline::{self, Member, OfflineError, Renewed},
-};
+use quorate_common::config::is_loopback;
+use quorate_node::node::offline::{self, Member, Renewed};
+use quorate_proto::v1;
+use serde_json::json;
 
 /// Commands of `snapshot`.
 #[derive(Clone, Debug, Subcommand)]
@@ -95,15 +92,6 @@ pub struct RecoverArgs {
     /// Suspend this recipe instance in the new cluster, if its hook or timer stops every node. Can be repeated.
     #[arg(long, value_name = "INSTANCE")]
     suspend: Vec<String>,
-}
-
-impl From<OfflineError> for Failure {
-    fn from(error: OfflineError) -> Self {
-        match error {
-            OfflineError::Unusable(text) => Self::usage(text),
-            OfflineError::Damaged(text) => Self::failed(text),
-        }
-    }
 }
 
 /// Runs a `snapshot` command.

@@ -1,19 +1,18 @@
 //! What monitoring systems need: the table of metrics, alert rules for Prometheus and a dashboard for Grafana.
 //!
 //! `quorate monitoring` prints the rules and the dashboard. The dashboard has a panel for every metric, so a new metric
-//! appears in it by itself. Not here: the values of the metrics (`metrics.rs`).
+//! appears in it by itself. Not here: the values of the metrics (`server/node/src/metrics.rs`).
 
 pub mod alerts;
 pub mod dashboard;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use quorate_common::meters::{Bound, Meters, Op, Outcome, Proto};
 use quorate_model::Code;
-
-use crate::{
-    meters::{Bound, Meters, Op, Outcome, Proto},
+use quorate_node::{
     metrics::{self, Numbers},
-    partitions::GroupCount,
+    recipes::partitions::GroupCount,
 };
 
 /// A metric, as `/metrics` describes it.

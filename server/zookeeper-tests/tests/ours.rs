@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use anyhow::{Context, Result};
 use quorate_model::Identity;
-use quorate_server::testing::LocalCluster;
+use quorate_node::testing::LocalCluster;
 use quorate_zookeeper_tests::genuine::SUPER_DIGEST;
 use tokio::runtime::Runtime;
 

@@ -1,9 +1,9 @@
-//! The repository's rules as tables: which modules may import each other, which names are forbidden where, and the
+//! The repository's rules as tables: which crates may depend on each other, which names are forbidden where, and the
 //! exceptions with their reasons.
 //!
-//! `ARCHITECTURE.md` explains the modules, and these tables enforce their boundaries. Each forbidden name has a
+//! `ARCHITECTURE.md` explains the crates, and these tables enforce their boundaries. Each forbidden name has a
 //! replacement. An exception that no code needs any more is reported, so that the list stays up to date. Not here: the
-//! checks (`../tidy.rs`).
+//! checks (`../tidy.rs`), the modules of the node (`modules.rs`).
 
 /// A crate of this repository, and what it may depend on, except in tests.
 pub(super) struct Crate {
@@ -31,9 +31,17 @@ const ALL: &[&str] = &[
     "quorate-plugin-host",
     "quorate-recipe-build",
     "quorate-recipe-sim",
+    "quorate-common",
+    "quorate-raft",
+    "quorate-node",
+    "quorate-cli",
+    "quorate-tools",
     "quorate-server",
     "quorate-torture",
 ];
+
+/// What only a node needs.
+const NO_NODE: &[&str] = &["quorate-tree", "openraft", "wasmtime", "redb"];
 
 /// The dependencies of every crate of the workspace.
 pub(super) const CRATES: &[Crate] = &[
@@ -129,6 +137,57 @@ pub(super) const CRATES: &[Crate] = &[
         external: Some(&["bytes", "serde", "serde_json", "thiserror", "toml"]),
         never: &["openraft", "redb"],
     },
+    Crate {
+        name: "quorate-common",
+        // From the client: its JSON formats, and the texts of TLS errors.
+        internal: &["quorate-client", "quorate-model", "quorate-proto", "quorate-seam"],
+        external: None,
+        never: NO_NODE,
+    },
+    Crate {
+        name: "quorate-raft",
+        internal: &["quorate-common", "quorate-model", "quorate-proto", "quorate-seam", "quorate-tree", "quorate-wal"],
+        external: None,
+        never: &["wasmtime"],
+    },
+    Crate {
+        name: "quorate-node",
+        internal: &[
+            "quorate-client",
+            "quorate-common",
+            "quorate-flags",
+            "quorate-jute",
+            "quorate-model",
+            "quorate-planner",
+            "quorate-plugin-host",
+            "quorate-proto",
+            "quorate-raft",
+            "quorate-seam",
+            "quorate-tree",
+        ],
+        external: None,
+        never: &["quorate-cli", "clap"],
+    },
+    // The command line is a client like any other.
+    Crate {
+        name: "quorate-cli",
+        internal: &[
+            "quorate-client",
+            "quorate-common",
+            "quorate-flags",
+            "quorate-model",
+            "quorate-proto",
+            "quorate-seam",
+        ],
+        external: None,
+        never: NO_NODE,
+    },
+    Crate {
+        name: "quorate-tools",
+        internal: &["quorate-cli", "quorate-client", "quorate-jute", "quorate-model", "quorate-resolver"],
+        external: None,
+        never: NO_NODE,
+    },
     Crate { name: "quorate-server", internal: ALL, external: None, never: &[] },
     Crate { name: "quorate-sim", internal: ALL, external: None, never: &[] },
     Crate {
@@ -193,6 +252,7 @@ pub(super) const CRATES: &[Crate] = &[
         external: None,
         never: &["quorate-tree", "openraft"],
     },
+    Crate { name: "shared-features", internal: ALL, external: None, never: &[] },
     Crate { name: "xtask", internal: &[], external: None, never: &["quorate-model"] },
 ];
 
@@ -213,249 +273,6 @@ const fn sdk(name: &'static str) -> Crate {
 
 /// Generated source files. A test compares them with the output of the generator.
 pub(super) const GENERATED: &[&str] = &["plugins/guest/src/bindings.rs"];
-
-/// A module of `server/src`, and what it may import from the others.
-pub(super) struct Module {
-    /// A folder ending in `/`, or a file. The longest match is used.
-    pub(super) place: &'static str,
-    /// Modules or items of the server crate that it may import. `*` allows everything.
-    pub(super) may: &'static [&'static str],
-    /// Crates that it must not use.
-    pub(super) never: &'static [&'static str],
-}
-
-/// Modules that every other module may import: values and settings without behaviour.
-pub(super) const SHARED_MODULES: &[&str] =
-    &["audit", "error", "config", "json", "meters", "metrics", "partial", "traces", "warnings", "zoo_cfg"];
-
-const NO_STATE: &[&str] =
-    &["quorate_tree", "quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"];
-
-/// The modules of `server/src`. Every file belongs to one of them.
-pub(super) const MODULES: &[Module] = &[
-    Module {
-        place: "server/src/protocol/",
-        may: &["session", "auth"],
-        never: &["quorate_tree", "quorate_wal", "quorate_client", "openraft", "redb"],
-    },
-    Module {
-        place: "server/src/session/",
-        may: &[
-            "access::explain",
-            "auth::Certificate",
-            "propose",
-            "read",
-            "raft::Deliver",
-            "cluster::digests",
-            "engine::STACK_BYTES",
-        ],
-        never: &["quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
-    },
-    Module {
-        place: "server/src/propose.rs",
-        may: &["raft", "peer"],
-        never: &["quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
-    },
-    Module {
-        place: "server/src/read.rs",
-        may: &["raft", "propose"],
-        never: &["quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
-    },
-    Module {
-        place: "server/src/peer.rs",
-        may: &["raft", "propose", "read", "session::expiry", "session::registry"],
-        never: &["quorate_wal", "quorate_client", "openraft", "redb"],
-    },
-    Module {
-        place: "server/src/leader.rs",
-        may: &["raft", "propose", "session::expiry"],
-        never: &["quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
-    },
-    Module { place: "server/src/raft/", may: &["tls"], never: &["quorate_client", "wasmtime"] },
-    Module {
-        place: "server/src/identity.rs",
-        may: &["raft::Member"],
-        never: &["quorate_tree", "quorate_proto", "quorate_wal", "quorate_client", "openraft", "tonic"],
-    },
-    Module {
-        place: "server/src/directory.rs",
-        may: &["identity", "node::StartError"],
-        never: &["quorate_tree", "quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
-    },
-    Module {
-        place: "server/src/cluster/",
-        // From the ZooKeeper listener only the trait with which it requests a change of the membership.
-        may: &[
-            "access::LOOPBACK_WARNING",
-            "auth",
-            "protocol::zookeeper",
-            "partitions",
-            "engine",
-            "flags::SyncService",
-            "identity",
-            "leader",
-            "listener",
-            "node",
-            "peer",
-            "raft",
-            "recent_log",
-            "recording",
-            "session::registry",
-            "session::tokens",
-            "signature",
-            "standard",
-            "tls",
-        ],
-        never: &["quorate_wal", "quorate_client", "openraft", "redb"],
-    },
-    Module {
-        place: "server/src/listener.rs",
-        may: &["auth", "tls"],
-        never: &["quorate_tree", "quorate_wal", "quorate_client", "openraft", "redb"],
-    },
-    Module { place: "server/src/access.rs", may: &["auth"], never: NO_STATE },
-    Module { place: "server/src/audit.rs", may: &[], never: NO_STATE },
-    Module { place: "server/src/auth.rs", may: &["tls"], never: NO_STATE },
-    // The messages for TLS errors are those of the client.
-    Module {
-        place: "server/src/tls/",
-        may: &[],
-        never: &["quorate_tree", "quorate_proto", "quorate_wal", "openraft", "redb", "tonic"],
-    },
-    Module { place: "server/src/error.rs", may: &[], never: NO_STATE },
-    // Converts the settings to the options of a node.
-    Module {
-        place: "server/src/config",
-        may: &["access", "log_filter", "node::NodeOptions", "raft", "protocol::zookeeper::words", "signature"],
-        never: NO_STATE,
-    },
-    // Calculates the maximum number of connections from the settings.
-    Module { place: "server/src/descriptors.rs", may: &["node::NodeOptions"], never: NO_STATE },
-    Module { place: "server/src/zoo_cfg.rs", may: &[], never: NO_STATE },
-    Module { place: "server/src/log_filter.rs", may: &[], never: NO_STATE },
-    // Escapes text from other systems for terminals and logs.
-    Module { place: "server/src/printable.rs", may: &[], never: NO_STATE },
-    // A cluster for tests, which needs a cargo feature.
-    Module { place: "server/src/testing.rs", may: &["*"], never: &["openraft"] },
-    Module { place: "server/src/meters.rs", may: &[], never: NO_STATE },
-    Module { place: "server/src/metrics.rs", may: &["partitions::GroupCount"], never: NO_STATE },
-    Module { place: "server/src/monitoring/", may: &["partitions::GroupCount"], never: NO_STATE },
-    Module {
-        place: "server/src/partitions.rs",
-        may: &[],
-        never: &["quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
-    },
-    Module { place: "server/src/recent_log.rs", may: &[], never: NO_STATE },
-    // Only this module and its collector speak OpenTelemetry's protocol.
-    Module {
-        place: "server/src/traces.rs",
-        may: &[],
-        never: &["quorate_tree", "quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb"],
-    },
-    Module { place: "server/src/partial.rs", may: &[], never: NO_STATE },
-    Module {
-        place: "server/src/json",
-        may: &[],
-        // Uses the client's JSON formats, like the SDKs.
-        never: &["quorate_tree", "quorate_wal", "openraft", "redb"],
-    },
-    Module {
-        place: "server/src/http.rs",
-        may: &[
-            "access::explain",
-            "auth",
-            "cluster",
-            "console",
-            "descriptors",
-            "flags::ofrep",
-            "http_server",
-            "node",
-            "protocol::zookeeper",
-        ],
-        never: &["quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
-    },
-    // A client like any other, connected inside the process. Only what gRPC guards by a permission uses the cluster.
-    Module {
-        place: "server/src/console/",
-        may: &["auth", "cluster", "http::refuse", "node::Shell", "protocol::native"],
-        never: &["quorate_tree", "quorate_wal", "openraft", "redb", "tonic"],
-    },
-    // Serves flag sets to OpenFeature clients, over gRPC and HTTP.
-    Module {
-        place: "server/src/flags/",
-        may: &[
-            "access::explain",
-            "auth",
-            "cluster",
-            "node::Shell",
-            "read",
-            "session::deliver::FlagNews",
-            "tls::TlsEndpoint",
-        ],
-        never: &["quorate_wal", "quorate_client", "openraft", "redb"],
-    },
-    Module { place: "server/src/http_server.rs", may: &["auth", "listener", "tls"], never: NO_STATE },
-    // The only module that knows the engine for recipes.
-    Module {
-        place: "server/src/engine.rs",
-        may: &["printable"],
-        never: &["quorate_tree", "quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
-    },
-    Module { place: "server/src/engine/", may: &[], never: NO_STATE },
-    Module {
-        place: "server/src/signature.rs",
-        may: &["engine"],
-        never: &["quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
-    },
-    Module {
-        place: "server/src/warnings.rs",
-        may: &[],
-        never: &["quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
-    },
-    Module { place: "server/src/standard.rs", may: &[], never: NO_STATE },
-    // Works on the files of stopped nodes.
-    Module {
-        place: "server/src/offline.rs",
-        may: &["directory::DATA", "engine", "identity", "raft"],
-        never: &["quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
-    },
-    Module {
-        place: "server/src/recording.rs",
-        may: &["raft::RecordedEntry"],
-        never: &["quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
-    },
-    Module {
-        place: "server/src/replay.rs",
-        may: &["engine", "offline", "recording"],
-        never: &["quorate_proto", "quorate_wal", "quorate_client", "openraft", "redb", "tonic"],
-    },
-    // The command line is a client like any other, except for the commands that start nodes or read files of stopped
-    // ones.
-    Module {
-        place: "server/src/cli/",
-        may: &[
-            "access::LOOPBACK_WARNING",
-            "descriptors",
-            "engine::precompiled",
-            "http",
-            "log_filter",
-            "node",
-            "offline",
-            "monitoring",
-            "printable",
-            "recent_log",
-            "replay",
-            "signature",
-            "standard",
-            "tls",
-        ],
-        never: &["quorate_tree", "quorate_wal", "openraft", "redb"],
-    },
-    // These connect the other modules, and make no decisions.
-    Module { place: "server/src/node", may: &["*"], never: &["openraft"] },
-    Module { place: "server/src/lib.rs", may: &["*"], never: &["openraft"] },
-    Module { place: "server/src/main.rs", may: &["*"], never: &["openraft"] },
-];
 
 /// A forbidden name.
 pub(super) struct Ban {
@@ -479,12 +296,10 @@ pub(super) const LAYERS: &[(&str, &[&str])] = &[
 
 /// Modules that also run in the simulation: everything between the listeners and the disk of a server.
 const SIMULATED: &[&str] = &[
-    "server/src/raft/",
-    "server/src/session/",
-    "server/src/protocol/",
-    "server/src/propose.rs",
-    "server/src/read.rs",
-    "server/src/peer.rs",
+    "server/raft/src/",
+    "server/node/src/session/",
+    "server/node/src/protocol/",
+    "server/node/src/replication/",
     "server/wal/src/",
 ];
 const PURE: &[&str] = &["core/tree/src/", "core/model/src/"];
@@ -501,9 +316,9 @@ pub(super) const BANS: &[Ban] = &[
     Ban {
         name: "openraft",
         below: &[""],
-        but: &["server/src/raft/"],
+        but: &["server/raft/src/"],
         tests: true,
-        instead: "use it only in server/src/raft, behind types of this project",
+        instead: "use it only in server/raft/src, behind types of this project",
     },
     Ban {
         name: "wasmtime",
@@ -557,49 +372,54 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         why: "injected bugs are switched on for one simulation, and are compiled only for its test",
     },
     Exception {
-        file: "server/src/protocol/mod.rs",
-        name: "raft",
+        file: "server/node/src/protocol/mod.rs",
+        name: "quorate_raft",
         why: "only the handle: a listener waits until this node has applied what the client has seen",
     },
     Exception {
-        file: "server/src/protocol/mod.rs",
+        file: "server/node/src/protocol/mod.rs",
         name: "quorate_tree",
         why: "the commands that open and attach a session belong to no session yet, so the listeners create them",
     },
     Exception {
-        file: "server/src/protocol/zookeeper/connection.rs",
+        file: "server/node/src/protocol/zookeeper/connection.rs",
         name: "quorate_tree",
         why: "a read is answered from the published view without leaving the connection's task",
     },
     Exception {
-        file: "server/src/protocol/zookeeper/connection/replies.rs",
+        file: "server/node/src/protocol/zookeeper/connection/replies.rs",
         name: "quorate_tree",
         why: "a read is answered from the published view without leaving the connection's task",
     },
     Exception {
-        file: "server/src/protocol/zookeeper/connection/requests.rs",
+        file: "server/node/src/protocol/zookeeper/connection/requests.rs",
         name: "quorate_tree",
         why: "a read is answered from the published view without leaving the connection's task",
     },
     Exception {
-        file: "server/src/protocol/zookeeper/words.rs",
+        file: "server/node/src/protocol/zookeeper/words.rs",
         name: "quorate_tree",
         why: "`dump` and `hash` look at the state between two batches",
     },
     Exception {
-        file: "server/src/protocol/zookeeper/reads.rs",
+        file: "server/node/src/protocol/zookeeper/reads.rs",
         name: "quorate_tree",
         why: "a read is answered from the published view without leaving the connection's task",
     },
     Exception {
-        file: "server/src/protocol/native.rs",
-        name: "raft",
+        file: "server/node/src/protocol/native.rs",
+        name: "quorate_raft",
         why: "only the handle: the listener waits until this node has applied what the client has seen, and registers watches there",
     },
     Exception {
-        file: "server/src/protocol/native.rs",
+        file: "server/node/src/protocol/native.rs",
         name: "quorate_tree",
         why: "the commands that open and attach a session belong to no session yet, so the listener creates them",
+    },
+    Exception {
+        file: "server/node/src/session/deliver.rs",
+        name: "quorate_raft",
+        why: "only the trait `Deliver`, through which applied entries reach the sessions",
     },
     Exception {
         file: "server/wal/src/writer.rs",

@@ -10,7 +10,7 @@ use quorate_model::Zxid;
 use serde::Deserialize;
 
 use super::{
-    Args, EventAction, FromPayload, Guard, Holder, Instance, Payload, check_key, guard::Grant, observe, or_none,
+    Args, EventAction, FromPayload, Guard, Holder, Instance, Payload, check_key, guard::Grant, layout, observe, or_none,
 };
 use crate::{
     client::Client,
@@ -178,7 +178,7 @@ impl Lock {
         &self,
     ) -> impl Stream<Item = Result<Vec<Holder<D>>>> + Send + Unpin + 'static + use<D> {
         let key = self.keys.first().cloned().unwrap_or_default();
-        let folder = self.instance.path(&format!("k/{key}"));
+        let folder = self.instance.path(&layout::key_folder(&key));
         let watching = self.instance.client.watch(&folder).recursive();
         let this = Self { instance: self.instance.for_watch(), ..self.clone() };
         let read_state = move || {
@@ -186,9 +186,7 @@ impl Lock {
             async move { this.instance.list("holders", this.key()?).await }.boxed()
         };
         let on_event = move |_, path: &str, _| {
-            // The names of holders' znodes begin like this; those of waiting acquires don't.
-            let holder = path.strip_prefix(&folder).is_some_and(|name| name.starts_with("/h"));
-            Ok(if holder { EventAction::ReadState } else { EventAction::Skip })
+            Ok(if layout::is_holder(&folder, path) { EventAction::ReadState } else { EventAction::Skip })
         };
         observe(watching, Box::new(read_state), Box::new(on_event))
     }

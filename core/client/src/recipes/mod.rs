@@ -58,6 +58,7 @@ pub mod counter;
 pub mod election;
 pub mod group;
 mod guard;
+pub mod layout;
 pub mod lock;
 mod payload;
 pub mod queue;

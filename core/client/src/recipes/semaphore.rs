@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Args, EventAction, FromPayload, Guard, Holder, Instance, Payload, check_range,
     guard::{Grant, Granted},
-    millis, observe, or_none,
+    layout, millis, observe, or_none,
 };
 use crate::{
     client::Client,
@@ -197,7 +197,7 @@ impl Semaphore {
     pub fn observe_as<D: FromPayload>(
         &self,
     ) -> impl Stream<Item = Result<Vec<Holder<D>>>> + Send + Unpin + 'static + use<D> {
-        let folder = self.instance.path(&format!("k/{}", self.key));
+        let folder = self.instance.path(&layout::key_folder(&self.key));
         let watching = self.instance.client.watch(&folder).recursive();
         let this = Self { instance: self.instance.for_watch(), ..self.clone() };
         let read_state = move || {
@@ -205,8 +205,7 @@ impl Semaphore {
             async move { this.instance.list("holders", Args::key(&this.key)?).await }.boxed()
         };
         let on_event = move |_, path: &str, _| {
-            let holder = path.strip_prefix(&folder).is_some_and(|name| name.starts_with("/h"));
-            Ok(if holder { EventAction::ReadState } else { EventAction::Skip })
+            Ok(if layout::is_holder(&folder, path) { EventAction::ReadState } else { EventAction::Skip })
         };
         observe(watching, Box::new(read_state), Box::new(on_event))
     }

@@ -14,14 +14,13 @@ use std::{
 };
 
 use clap::Subcommand;
-use quorate_plugin_host::{Admitted, Host};
-use quorate_recipe_sim::{Card, Faults, Plan, Run, Scenario, Subject};
-use serde_json::{Value, json};
-
-use crate::cli::{
+use quorate_cli::{
     Globals,
     exit::{Failure, Outcome},
 };
+use quorate_plugin_host::{Admitted, Host};
+use quorate_recipe_sim::{Card, Faults, Plan, Run, Scenario, Subject};
+use serde_json::{Value, json};
 
 /// The compilation target of recipes.
 const TARGET: &str = "wasm32-unknown-unknown";

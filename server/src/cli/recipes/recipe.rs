@@ -6,22 +6,20 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::Subcommand;
+use quorate_cli::{
+    Globals,
+    access::with_credentials,
+    context,
+    exit::{Exit, Failure, Outcome},
+    files,
+    output::Output,
+};
 use quorate_client::admin::{Admin, Instance, MIGRATING, Migration, Plugin};
 use quorate_model::{PluginId, limits::PLUGIN_MAX_BYTES};
+use quorate_node::recipes::standard::STANDARD;
 use serde_json::{Value, json};
 
 use super::sign;
-use crate::{
-    cli::{
-        Globals,
-        access::with_credentials,
-        context,
-        exit::{Exit, Failure, Outcome},
-        files,
-        output::Output,
-    },
-    standard::STANDARD,
-};
 
 /// Default time limit. Every voter compiles a component before it is activated, which can take long.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(120);

@@ -10,20 +10,20 @@ use std::{
 
 use base64::Engine as _;
 use clap::Subcommand;
+use quorate_cli::{
+    Globals, admin, block_on,
+    exit::{Failure, Outcome},
+    files::Destination,
+    import,
+    output::id,
+    recipes::signals::unless_signalled,
+};
 use quorate_model::CallAnswer;
 use quorate_proto::v1;
 use serde_json::{Value, json};
 
-use super::signals::unless_signalled;
 use crate::{
-    cli::{
-        Globals, admin, block_on,
-        exit::{Failure, Outcome},
-        files::Destination,
-        import,
-        output::id,
-        snapshot::Incoming,
-    },
+    cli::snapshot::Incoming,
     replay::{self, Divergence, Facts, Report, VisibleOutput},
 };
 

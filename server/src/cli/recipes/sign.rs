@@ -10,16 +10,14 @@ use std::{
 };
 
 use clap::Subcommand;
+use quorate_cli::{
+    Globals,
+    exit::{Exit, Failure, Outcome},
+};
+use quorate_node::recipes::signature::{self, Signature};
 use serde_json::json;
 
 use super::author;
-use crate::{
-    cli::{
-        Globals,
-        exit::{Exit, Failure, Outcome},
-    },
-    signature::{self, Signature},
-};
 
 /// Commands for keys and signatures.
 #[derive(Clone, Debug, Subcommand)]

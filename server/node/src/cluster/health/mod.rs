@@ -1,0 +1,11 @@
+//! The checks that every node repeats, such as those of its disk and its digest, and the status and the numbers that
+//! report their results.
+
+pub mod digests;
+pub(crate) mod disk;
+mod instance_log;
+pub(crate) mod memory;
+pub mod numbers;
+pub mod rounds;
+pub mod status;
+pub mod warnings;

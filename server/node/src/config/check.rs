@@ -1,0 +1,136 @@
+//! Checks a configuration for contradictions, and for unsafe settings that the operator has not explicitly allowed.
+
+use std::net::SocketAddr;
+
+use quorate_common::access::{self, Administrators};
+use quorate_model::Identity;
+
+use super::{Config, Raft, ZooKeeper};
+use crate::{
+    config::{ConfigError, is_loopback, log_filter},
+    protocol::zookeeper::words,
+    recipes::signature,
+};
+
+impl Config {
+    /// Checks for contradictions, and for unsafe settings that are not explicitly allowed.
+    pub(super) fn check(&self) -> Result<(), ConfigError> {
+        let fail = |text: String| Err(ConfigError(text));
+        let Raft { heartbeat_ms, election_min_ms, election_max_ms, .. } = self.raft;
+        if election_min_ms < 2 * heartbeat_ms {
+            return fail(format!(
+                "raft.election_min_ms is {election_min_ms}, less than twice raft.heartbeat_ms ({heartbeat_ms}): one late \
+                 heartbeat would cause an election; raise it to {} or more",
+                4 * heartbeat_ms
+            ));
+        }
+        if election_max_ms <= election_min_ms {
+            return fail(format!(
+                "raft.election_max_ms is {election_max_ms}, not above raft.election_min_ms ({election_min_ms}): votes would \
+                 split; set it to {}",
+                2 * election_min_ms
+            ));
+        }
+        if self.cluster.single && !self.cluster.join.is_empty() {
+            return fail(
+                "cluster.single creates a cluster of this one node, but cluster.join lists several; remove one of them"
+                    .into(),
+            );
+        }
+        self.tls.check()?;
+        if let Err(why) = log_filter::read(&self.log.level) {
+            return fail(format!("log.level: {why}"));
+        }
+        let known = |word: &str| word == "*" || words::WORDS.contains(&word);
+        if let Some(word) = self.zookeeper.words.split(',').map(str::trim).find(|word| !word.is_empty() && !known(word))
+        {
+            return fail(format!(
+                "zookeeper.words has {word:?}, which is no four-letter word here; there are {}",
+                words::WORDS.join(", ")
+            ));
+        }
+        let ZooKeeper { min_session_timeout_ms: min, max_session_timeout_ms: max, .. } = self.zookeeper;
+        if min > max {
+            return fail(format!(
+                "zookeeper.min_session_timeout_ms is {min}, above zookeeper.max_session_timeout_ms ({max}); raise the latter"
+            ));
+        }
+        let superuser = &self.auth.super_digest;
+        let hashed = |who: &str| who.split_once(':').is_some_and(|(user, hash)| !user.is_empty() && hash.len() == 28);
+        if !superuser.is_empty() && !hashed(superuser) {
+            return fail(
+                "auth.super_digest is not user:hash, where the hash is the base64 of a SHA-1; `quorate whoami --auth \
+                 digest:USER:PASSWORD` shows it"
+                    .into(),
+            );
+        }
+        if let Err(why) = signature::keys(&self.recipes.trusted_keys) {
+            return fail(format!("recipes.trusted_keys: {why}; `quorate recipe keygen` shows one"));
+        }
+        let listen = &self.listen;
+        let mut listeners =
+            vec![("listen.client", &listen.client), ("listen.peer", &listen.peer), ("listen.http", &listen.http)];
+        if !listen.zookeeper.is_empty() {
+            listeners.push(("listen.zookeeper", &listen.zookeeper));
+        }
+        for (at, (name, address)) in listeners.iter().enumerate() {
+            if !listen.insecure && !is_loopback(address) && !self.encrypted(name) {
+                let section = match *name {
+                    "listen.peer" => "give it certificates in [tls.peer]",
+                    "listen.http" => "set tls.http with certificates in [tls.client]",
+                    _ if self.tls.client.is_on() => "leave tls.client.plain_too out",
+                    _ => "give it certificates in [tls.client]",
+                };
+                return fail(format!(
+                    "{name} is {address}, which others can reach in plain text; {section} (`quorate cert` makes them), \
+                     listen on 127.0.0.1, or add --insecure if the network is trusted"
+                ));
+            }
+            if let Some((other, _)) =
+                listeners[..at].iter().find(|(_, seen)| seen == address && !address.ends_with(":0"))
+            {
+                return fail(format!("{other} and {name} are both {address}; give each its own port"));
+            }
+        }
+        let advertised = [
+            ("listen.client", &listen.client, "listen.advertise_client", &listen.advertise_client),
+            ("listen.peer", &listen.peer, "listen.advertise_peer", &listen.advertise_peer),
+        ];
+        for (name, address, key, advertised_address) in advertised {
+            let every = address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
+            if every && advertised_address.is_empty() {
+                return fail(format!(
+                    "{name} is {address}, to which other machines cannot connect; set {key} to a name or address of \
+                     this host"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Config {
+    /// Returns the clients that may administrate without a grant. These are all clients if only this machine reaches
+    /// the node and `access.trust_loopback` is on, or if `listen.insecure` says that the network is trusted.
+    pub fn administrators(&self) -> Administrators {
+        let listen = &self.listen;
+        let reached = [&listen.client, &listen.peer, &listen.zookeeper, &listen.http];
+        let is_local = reached.iter().all(|address| address.is_empty() || is_loopback(address));
+        let superuser = (!self.auth.super_digest.is_empty()).then(|| Identity::new("digest", &self.auth.super_digest));
+        let listed = self.access.admins.iter().filter_map(|text| text.split_once(':'));
+        Administrators {
+            everybody: listen.insecure || is_local && self.access.trust_loopback,
+            identities: listed.map(|(scheme, id)| Identity::new(scheme, id)).chain(superuser).collect(),
+            socket: self.node.data.join(access::SOCKET),
+        }
+    }
+
+    /// Whether a listener (by the name of its key) accepts only encrypted connections.
+    pub fn encrypted(&self, listener: &str) -> bool {
+        match listener {
+            "listen.peer" => self.tls.peer.is_on(),
+            "listen.http" => self.tls.http && self.tls.client.is_on(),
+            _ => self.tls.client.is_on() && !self.tls.client.plain_too,
+        }
+    }
+}

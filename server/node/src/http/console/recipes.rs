@@ -1,0 +1,225 @@
+//! Recipes: instances, the names in use in an instance, the state behind a name, and any query.
+//!
+//! The names are children of the instance's znodes, so listing them runs no recipe. Not here: partitions
+//! (`partitions.rs`), changes (`writes.rs`).
+
+use axum::{
+    Json,
+    extract::{Path, Query, State},
+};
+use futures::future::try_join_all;
+use quorate_client::{
+    Client, Error,
+    recipes::{RECIPES_ROOT, layout::KEYS_FOLDER, queue::DeadLetter},
+};
+use quorate_common::{error::Trouble, json::id};
+use quorate_model::{ChildEntry, Code};
+use quorate_proto::v1;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{Answer, Console, Refused, Visitor, bad_request, client};
+use crate::cluster::admin::recipes;
+
+/// The standard recipes with the folders that have their names, and what these are.
+const FOLDERS: &[(&str, &[(&str, &str)])] = &[
+    ("lock", &[(KEYS_FOLDER, "lock")]),
+    ("semaphore", &[(KEYS_FOLDER, "semaphore")]),
+    ("election", &[(KEYS_FOLDER, "election")]),
+    ("queue", &[("q", "queue")]),
+    ("group", &[("g", "group")]),
+    ("counter", &[("n", "number"), ("v", "value"), ("b", "bucket"), ("i", "ids")]),
+    ("barrier", &[("w", "barrier"), ("d", "double barrier"), ("g", "gate"), ("l", "latch")]),
+];
+
+/// Number of names in a page. For a queue, each costs a query.
+const NAMES_PAGE: u32 = 100;
+
+/// Maximum number of holders, waiters or members that are shown; their number is always complete.
+const SHOWN_MAX: usize = 500;
+
+/// Number of dead letters in a page. Each has up to 32 KiB.
+const LETTERS_PAGE: u32 = 20;
+
+/// Returns the name of the recipe that an instance runs; empty if it is not active.
+fn recipe_of<'a>(listed: &'a v1::ListRecipesReply, instance: &v1::Instance) -> &'a str {
+    listed.plugins.iter().find(|plugin| plugin.id == instance.plugin).map_or("", |plugin| &plugin.name)
+}
+
+/// Lists the instances of all recipes.
+pub(super) async fn instances(State(console): State<Console>) -> Answer {
+    let listed = recipes::list(&console.shell, "").await?;
+    let instance = |instance: &v1::Instance| {
+        let plugin = listed.plugins.iter().find(|plugin| plugin.id == instance.plugin);
+        json!({
+            "instance": instance.name,
+            "recipe": recipe_of(&listed, instance),
+            "version": plugin.map(|plugin| &plugin.version),
+            "status": instance.status,
+            "parked": instance.parked,
+            "timers": instance.timers,
+            "faults": instance.faults,
+            "last_fault": Some(&instance.last_fault).filter(|fault| !fault.is_empty()),
+            "migrating": instance.migration.is_some(),
+        })
+    };
+    let instances: Vec<Value> = listed.instances.iter().map(instance).collect();
+    Ok(Json(json!({"instances": instances, "standard_pending": listed.standard_pending, "zxid": id(listed.zxid)})))
+}
+
+async fn recipe_named(console: &Console, instance: &str) -> Result<String, Refused> {
+    let listed = recipes::list(&console.shell, instance).await?;
+    Ok(listed.instances.first().map_or("", |found| recipe_of(&listed, found)).to_owned())
+}
+
+#[derive(Deserialize)]
+pub(super) struct KeysQuery {
+    kind: Option<String>,
+    after: Option<String>,
+    limit: Option<u32>,
+}
+
+/// Lists the names in use in an instance: locks, queues, and so on. `kind` selects one kind, whose pages can be read
+/// with `after`.
+pub(super) async fn keys(
+    State(console): State<Console>,
+    visitor: Visitor,
+    Path(instance): Path<String>,
+    Query(query): Query<KeysQuery>,
+) -> Answer {
+    let recipe = recipe_named(&console, &instance).await?;
+    let folders = FOLDERS.iter().find(|(name, _)| *name == recipe).map_or(&[][..], |(_, folders)| *folders);
+    let client = client::reader(&console.shell, &visitor).await?;
+    let mut kinds = Vec::new();
+    for (folder, kind) in folders.iter().filter(|(_, kind)| query.kind.as_ref().is_none_or(|only| only == kind)) {
+        let limit = query.limit.unwrap_or(NAMES_PAGE).clamp(1, NAMES_PAGE);
+        let path = format!("{RECIPES_ROOT}/{instance}/{folder}");
+        let mut listing = client.children(path).with_stat().page_size(limit);
+        if let Some(after) = &query.after {
+            listing = listing.after(after);
+        }
+        let (entries, more) = match listing.page().await {
+            Ok(page) => (page.entries, page.more),
+            // The recipe creates this znode together with the first name.
+            Err(error) if error.code() == Code::NoNode => (Vec::new(), false),
+            Err(error) => return Err(error.into()),
+        };
+        let rows = entries.into_iter().map(|entry| row(&client, &instance, &recipe, entry));
+        let rows: Vec<Value> = try_join_all(rows).await?.into_iter().flatten().collect();
+        kinds.push(json!({"kind": kind, "keys": rows, "more": more}));
+    }
+    Ok(Json(json!({"instance": instance, "recipe": recipe, "kinds": kinds})))
+}
+
+/// Returns a name with the number of clients; for a queue, with the number of its items. `None`: it was deleted in the
+/// meantime.
+async fn row(client: &Client, instance: &str, recipe: &str, entry: ChildEntry) -> Result<Option<Value>, Error> {
+    if recipe != "queue" {
+        let count = entry.stat.map(|stat| stat.num_children);
+        return Ok(Some(json!({"key": entry.name, "count": count})));
+    }
+    match client.queue(&entry.name).on(instance).stats().await {
+        Ok(stats) => Ok(Some(json!({
+            "key": entry.name, "ready": stats.ready, "delayed": stats.delayed, "in_flight": stats.in_flight,
+            "dead": stats.dead,
+        }))),
+        Err(error) if error.code() == Code::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+#[derive(Deserialize)]
+pub(super) struct StateQuery {
+    after: Option<String>,
+}
+
+/// Returns the state behind a name: who holds a lock and who waits for it, the items of a queue, and so on.
+pub(super) async fn state(
+    State(console): State<Console>,
+    visitor: Visitor,
+    Path((instance, key)): Path<(String, String)>,
+    Query(query): Query<StateQuery>,
+) -> Answer {
+    let recipe = recipe_named(&console, &instance).await?;
+    let client = client::reader(&console.shell, &visitor).await?;
+    let on = instance.as_str();
+    let state = match recipe.as_str() {
+        "lock" => {
+            let lock = client.lock(&key).on(on);
+            json!({"holders": first(lock.holders().await?), "waiters": first(lock.waiters().await?)})
+        }
+        "semaphore" => {
+            let semaphore = client.semaphore(&key).on(on);
+            let permits = semaphore.state().await?;
+            let (holders, waiters) = (first(semaphore.holders().await?), first(semaphore.waiters().await?));
+            json!({"limit": permits.limit, "used": permits.used, "holders": holders, "waiters": waiters})
+        }
+        "election" => {
+            let election = client.election(&key).on(on);
+            json!({"leader": election.leader().await?, "candidates": first(election.candidates().await?)})
+        }
+        "group" => json!({"members": first(client.group(&key).on(on).members().await?)}),
+        "barrier" => json!({"state": client.barrier(&key).on(on).state().await?}),
+        "counter" => {
+            let (number, value) =
+                (client.counter(&key).on(on).get().await?, client.shared_value(&key).on(on).get().await?);
+            json!({"number": number.map(|number| number.to_string()), "value": value.value, "version": value.version.to_string()})
+        }
+        "queue" => {
+            let stats = client.queue(&key).on(on).stats().await?;
+            let letters = dead_letters(&client, on, &key, query.after.as_deref()).await?;
+            json!({"stats": stats, "dead_letters": letters.items, "next": letters.next})
+        }
+        _ => return Err(bad_request(format!("{instance} is no standard recipe; `quorate query {instance}` reads it"))),
+    };
+    Ok(Json(json!({"instance": instance, "recipe": recipe, "key": key, "state": state})))
+}
+
+/// Returns a list with its complete length.
+fn first<T: Serialize>(mut all: Vec<T>) -> Value {
+    let count = all.len();
+    all.truncate(SHOWN_MAX);
+    json!({"count": count, "first": all})
+}
+
+#[derive(Deserialize)]
+struct Letters {
+    items: Vec<DeadLetter>,
+    #[serde(default)]
+    next: Option<String>,
+}
+
+/// Returns a page of dead letters. The client's own method reads them all, which can be hundreds of megabytes.
+async fn dead_letters(client: &Client, instance: &str, key: &str, after: Option<&str>) -> Result<Letters, Refused> {
+    let mut arguments = json!({"key": key, "limit": LETTERS_PAGE});
+    if let Some(after) = after {
+        arguments["after"] = after.into();
+    }
+    let answer = client.query(instance, "dead-letters", arguments.to_string()).await?;
+    serde_json::from_slice(&answer.reply).map_err(|error| unreadable(instance, &error))
+}
+
+fn unreadable(instance: &str, error: &serde_json::Error) -> Refused {
+    Trouble::new(Code::MarshallingError, format!("the answer of {instance} is not as expected: {error}")).into()
+}
+
+#[derive(Deserialize)]
+pub(super) struct Arguments {
+    args: Option<String>,
+}
+
+/// Runs any query of an instance, like `quorate query`.
+pub(super) async fn query(
+    State(console): State<Console>,
+    visitor: Visitor,
+    Path((instance, method)): Path<(String, String)>,
+    Query(arguments): Query<Arguments>,
+) -> Answer {
+    let client = client::reader(&console.shell, &visitor).await?;
+    let answer = client.query(&instance, &method, arguments.args.unwrap_or_default()).await?;
+    let (reply, encoding) = match serde_json::from_slice::<Value>(&answer.reply) {
+        Ok(reply) => (reply, json!("json")),
+        Err(_) => quorate_common::json::data(Some(&answer.reply[..])),
+    };
+    Ok(Json(json!({"reply": reply, "encoding": encoding, "zxid": id(answer.zxid.0)})))
+}

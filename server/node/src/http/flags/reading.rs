@@ -1,0 +1,270 @@
+//! [`Reading`]: one client that reads a flag set, once or as long as its stream is open.
+//!
+//! It needs the same permissions as on the other endpoints: credentials, grants and the ACL. They are checked before
+//! each document that it receives, and whenever one of them has changed. So a stream ends when its token is revoked or
+//! expires.
+//!
+//! Not here: the protocols.
+
+use std::{sync::Arc, time::Duration};
+
+use http::HeaderMap;
+use quorate_common::{access::explain, audit, auth::Caller, error::Trouble};
+use quorate_flags::{FLAGS_ROOT, SET_NAME_RULE, is_set_name};
+use quorate_model::{Code, Identity, Permissions, Read, Stat, Zxid};
+use quorate_tree::{
+    Subject, View,
+    access::{TOKEN, needs_of_read},
+};
+use tokio::{
+    sync::{OwnedSemaphorePermit, watch},
+    time::{Instant, sleep, timeout},
+};
+
+use super::{Document, Sets, Version, highest};
+use crate::{
+    cluster::admin::access::{Requester, requester},
+    node::Shell,
+};
+
+/// Maximum time for a node to catch up or to read a document.
+const DEADLINE: Duration = Duration::from_secs(5);
+
+/// Maximum time between two checks whether the credentials of an open stream have expired: the clock may be set
+/// meanwhile.
+const EXPIRY_CHECK: Duration = Duration::from_secs(60);
+
+/// Maximum number of flag sets that an error message lists.
+const LISTED_MAX: usize = 20;
+
+/// A client that reads a flag set.
+pub(super) struct Reading {
+    sets: Arc<Sets>,
+    client: Client,
+    path: String,
+    versions: watch::Receiver<Version>,
+    sent: Option<Arc<Document>>,
+    /// Counts an open stream for the limit of this node.
+    _place: Option<OwnedSemaphorePermit>,
+}
+
+struct Client {
+    caller: Caller,
+    who: Requester,
+    /// The generation of the TLS files with which its certificate was last checked.
+    trusted: Option<u64>,
+    /// The name of the protocol in the audit log.
+    action: &'static str,
+}
+
+impl Reading {
+    /// Starts reading the set that a selector names; without a selector, the only set that the client may read.
+    ///
+    /// Errors: `AuthFailed`, `NoAuth`; `BadArguments` for an invalid or missing selector; `NoNode` if there is no set.
+    pub(super) async fn begin(
+        shell: &Shell,
+        caller: Caller,
+        headers: &HeaderMap,
+        selector: &str,
+        action: &'static str,
+    ) -> Result<Self, Trouble> {
+        let active = shell.require_active()?;
+        let sets = active.flags.clone();
+        let who = match requester(shell, &caller, headers).await {
+            Ok(who) => who,
+            Err(trouble) => {
+                let identities = caller.identities().unwrap_or_default();
+                log_refusal(&sets, &identities, &caller, action, "", trouble.code);
+                return Err(trouble);
+            }
+        };
+        let mut client = Client { caller, who, trusted: None, action };
+        let view = active.reader.view(Instant::now() + DEADLINE).await?;
+        let name = match name_of(selector)? {
+            Some(name) => name,
+            None => client.only_set(&view)?,
+        };
+        let path = format!("{FLAGS_ROOT}/{name}");
+        client.check(&sets, &view, &path)?;
+        Ok(Self { versions: sets.follow(&name), sets, client, path, sent: None, _place: None })
+    }
+
+    /// Counts this client as an open stream.
+    ///
+    /// Errors: `Overloaded` if the node has too many.
+    pub(super) fn reserve_stream(mut self) -> Result<Self, Trouble> {
+        let place = self.sets.streams.clone().try_acquire_owned();
+        let text = "this node has too many open streams (limits.connections); connect to another node";
+        self._place = Some(place.map_err(|_| Trouble::new(Code::Overloaded, text))?);
+        Ok(self)
+    }
+
+    /// Returns the current document; `None`: the set has never been valid since this node began to read it.
+    ///
+    /// Errors: why the client may not read it, or no longer; `Behind` if this node is too busy; `Closing`.
+    pub(super) async fn current(&mut self) -> Result<Option<Arc<Document>>, Trouble> {
+        let timeout_error = |_| Trouble::new(Code::Behind, "this node is too busy to read the flag set; try again");
+        timeout(DEADLINE, self.newest()).await.map_err(timeout_error)?
+    }
+
+    /// Returns the next document that the client doesn't have yet; the first one at once.
+    ///
+    /// Errors: as of [`Reading::current`]; then the stream has ended.
+    pub(super) async fn next(&mut self) -> Result<Arc<Document>, Trouble> {
+        loop {
+            if let Some(document) = self.newest().await?
+                && self.sent.as_ref().is_none_or(|sent| !Arc::ptr_eq(sent, &document))
+            {
+                self.sent = Some(document.clone());
+                return Ok(document);
+            }
+            self.changed().await?;
+        }
+    }
+
+    async fn newest(&mut self) -> Result<Option<Arc<Document>>, Trouble> {
+        loop {
+            let version = self.versions.borrow_and_update().clone();
+            if let Some(view) = self.sets.reader.view_at(Zxid(0)) {
+                let stat = self.client.check(&self.sets, &view, &self.path)?;
+                // An older version is served only to clients that its own ACL allowed to read it.
+                let is_newest = match stat {
+                    Some(stat) => version.since == stat.mzxid,
+                    None => version.since > Zxid(0) && !version.exists,
+                };
+                let subject = self.client.subject();
+                if is_newest && (version.is_present || view.allows(&version.acl, &subject, Permissions::READ)) {
+                    return Ok(version.document);
+                }
+                if is_newest {
+                    return Ok(None);
+                }
+            }
+            self.changed().await?;
+        }
+    }
+
+    /// Resolves when the document or the client's permissions have to be checked again.
+    async fn changed(&mut self) -> Result<(), Trouble> {
+        let expires = self.client.expires_in(&self.sets);
+        tokio::select! { biased;
+            () = self.sets.closing.cancelled() => Err(Code::Closing.into()),
+            changed = self.versions.changed() => changed.map_err(|_| Code::Closing.into()),
+            () = sleep(expires) => Ok(()),
+        }
+    }
+}
+
+impl Client {
+    fn subject(&self) -> Subject {
+        Subject { session: None, identities: self.who.identities.clone() }
+    }
+
+    /// Checks whether the client may read a znode now. Returns the stat; `None`: there is no such znode.
+    fn check(&mut self, sets: &Sets, view: &View, path: &str) -> Result<Option<Stat>, Trouble> {
+        let checked = self.known(sets, view).and_then(|()| match view.stat(&self.subject(), path) {
+            Ok(stat) => Ok(Some(stat)),
+            Err(Code::NoNode) => Ok(None),
+            Err(code) => {
+                let missing = view.access().missing(&self.who.identities, &needs_of_read(&Read::Get(path.to_owned())));
+                Err(Trouble::new(code, explain(&self.who.identities, missing.as_ref(), path)))
+            }
+        });
+        checked.inspect_err(|trouble| {
+            log_refusal(sets, &self.who.identities, &self.caller, self.action, path, trouble.code);
+        })
+    }
+
+    /// Checks whether the client's credentials are still valid.
+    fn known(&mut self, sets: &Sets, view: &View) -> Result<(), Trouble> {
+        let refused = |text: String| Err(Trouble::new(Code::AuthFailed, text));
+        let wall_ms = sets.clock.wall_ms();
+        let mut tokens = self.who.logged.iter().filter(|who| who.scheme == TOKEN);
+        if tokens.any(|who| !view.access().is_valid(who, wall_ms)) {
+            return refused("the token was revoked or has expired; connect with another one".into());
+        }
+        let Some(certificate) = &self.caller.certificate else { return Ok(()) };
+        if expiry_ms(certificate.not_after) <= wall_ms {
+            return refused("the certificate of this connection has expired; connect with a new one".into());
+        }
+        let generation = sets.tls_endpoint.as_ref().map(|tls_endpoint| tls_endpoint.generation());
+        if std::mem::replace(&mut self.trusted, generation) != generation
+            && let Some(tls_endpoint) = &sets.tls_endpoint
+            && let Err(why) = tls_endpoint.trusts(certificate)
+        {
+            return refused(format!("the certificate of this connection is not accepted any more: {why}"));
+        }
+        Ok(())
+    }
+
+    /// Returns the time until its credentials may have expired.
+    fn expires_in(&self, sets: &Sets) -> Duration {
+        let view = sets.reader.view_at(Zxid(0));
+        let token = |who: &Identity| view.as_ref()?.access().token(who.id.rsplit_once('@')?.0)?.expires_ms;
+        let tokens = self.who.logged.iter().filter(|who| who.scheme == TOKEN).filter_map(token);
+        let certificate = self.caller.certificate.as_ref().map(|certificate| expiry_ms(certificate.not_after));
+        let Some(first) = tokens.chain(certificate).min() else { return Duration::MAX };
+        Duration::from_millis(first.saturating_sub(sets.clock.wall_ms())).min(EXPIRY_CHECK)
+    }
+
+    /// Returns the name of the only set that the client may read.
+    fn only_set(&self, view: &View) -> Result<String, Trouble> {
+        let (highest, subject) = (highest(), self.subject());
+        let names = view.names(&highest, FLAGS_ROOT).map(|(names, _)| names);
+        let may_read = |name: &&str| view.stat(&subject, &format!("{FLAGS_ROOT}/{name}")).is_ok();
+        let found = names.into_iter().flatten().filter(|name| is_set_name(name)).filter(may_read);
+        let mut found: Vec<&str> = found.take(LISTED_MAX + 1).collect();
+        match &*found {
+            [only] => Ok((*only).to_owned()),
+            [] => {
+                let text = "there is no flag set that you may read; `quorate flags set NAME FILE` creates one";
+                Err(Trouble::new(Code::NoNode, text))
+            }
+            _ => {
+                if found.len() > LISTED_MAX {
+                    found[LISTED_MAX] = "...";
+                }
+                let text = format!("there are several flag sets, choose one of them: {}", found.join(", "));
+                Err(Trouble::new(Code::BadArguments, text))
+            }
+        }
+    }
+}
+
+/// Converts seconds since 1970 to ms.
+fn expiry_ms(not_after: i64) -> u64 {
+    u64::try_from(not_after).unwrap_or(0).saturating_mul(1_000)
+}
+
+fn log_refusal(sets: &Sets, identities: &[Identity], caller: &Caller, action: &str, path: &str, code: Code) {
+    let event = if code == Code::NoAuth { audit::Event::Denied } else { audit::Event::AuthFailed };
+    let (address, refused, zxid) = (&*caller.address, Some(code), Zxid(0));
+    sets.meters.audit.log(audit::Entry { event, identities, address, action, path, refused, zxid });
+}
+
+/// Returns the name in a selector: `app`, `flagSetId=app` or `/flags/app`; `None` for an empty one.
+fn name_of(selector: &str) -> Result<Option<String>, Trouble> {
+    let selector = selector.trim();
+    let name = selector.strip_prefix("flagSetId=").or(selector.strip_prefix("/flags/")).unwrap_or(selector);
+    if selector.is_empty() || is_set_name(name) {
+        return Ok((!selector.is_empty()).then(|| name.to_owned()));
+    }
+    let text = format!("{selector:?} selects no flag set; expected its name, of {SET_NAME_RULE}");
+    Err(Trouble::new(Code::BadArguments, text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn selectors_have_three_forms() {
+        for selector in ["app", "flagSetId=app", "/flags/app", " app "] {
+            assert_eq!(name_of(selector).expect("well-formed").as_deref(), Some("app"), "{selector}");
+        }
+        assert_eq!(name_of("").expect("well-formed"), None);
+        for wrong in [".history", "flagSetId=", "/flags/", "/other/app", "a/b", "source=app", &"a".repeat(129)] {
+            assert_eq!(name_of(wrong).expect_err("is refused").code, Code::BadArguments, "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,595 @@
+//! [`Connection`] and [`Attached`]: one client as this node sees it, and its writes in order.
+//!
+//! Admission (step 4 in the path of a write): the client numbers its writes. A write is kept here as encoded bytes
+//! until this node has applied it and answers it, and is proposed again, in order, whenever it may have been lost
+//! (rules.md 11). A read waits for the writes that its session sent before it. The number of unanswered writes is
+//! bounded; beyond that, a write is refused with a code.
+//!
+//! Not here: what a write does (core/tree), when to propose again (`registry.rs`), how many calls are in the log at
+//! once (`pacing.rs`), the protocols.
+
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
+use quorate_common::{
+    access::explain,
+    audit,
+    auth::Certificate,
+    error::Trouble,
+    meters::{Bound, Meters, Op, Outcome, Proto},
+    traces::{self, Contexts},
+};
+use quorate_model::{Code, Identity, NodeId, Refusal, SessionId, Write, Zxid, limits};
+use quorate_tree::{
+    Access, Body, Command, Subject, Verdict,
+    access::{self, Need},
+    command,
+};
+use tokio::time::Instant;
+
+use super::{
+    lane::{Lane, Pending},
+    outbox::{Out, Outbox},
+    pacing::{Client, Pacing},
+};
+use crate::replication::propose::{Effect, Proposer};
+
+/// The name of this module in the log and in `log.level`.
+const LOG_TARGET: &str = "quorate_server::session::handle";
+
+/// Maximum number of unanswered reads of one connection, besides its unanswered writes.
+pub const READS_MAX: u64 = 1_000;
+
+/// A request that took at least this long is logged.
+const SLOW: Duration = Duration::from_secs(1);
+
+/// One client connected to this node.
+#[derive(Debug)]
+pub struct Connection {
+    /// Unique on this node.
+    pub id: u64,
+    /// The id of the node, for the log.
+    pub node: NodeId,
+    /// The client's protocol.
+    pub proto: Proto,
+    /// The client's address, for operators.
+    pub peer: String,
+    /// The client's name for itself, for operators.
+    pub client: String,
+    /// Messages that wait to be sent.
+    pub outbox: Outbox,
+    /// Number of reads that are admitted and not yet answered.
+    pub reads: AtomicU64,
+    identities: RwLock<Who>,
+    /// The client's certificate.
+    certificate: OnceLock<Arc<Certificate>>,
+    /// When a token or the certificate expires, in ms since the Unix epoch.
+    expires_ms: AtomicU64,
+    /// The identity of the super user, to whom no ACL applies.
+    superuser: Option<Identity>,
+    dirty: AtomicBool,
+    traced: Contexts,
+    attached: OnceLock<Attached>,
+    /// The client whose room in the log its calls use; `None`: they are not paced.
+    paced_as: Option<Arc<Client>>,
+    meters: Arc<Meters>,
+}
+
+/// The identities of a client.
+#[derive(Clone, Debug)]
+struct Who {
+    /// For commands in the log, where a token's identity also names the entry that created the token.
+    logged: Arc<[Identity]>,
+    /// For all other uses.
+    named: Arc<[Identity]>,
+}
+
+impl From<Vec<Identity>> for Who {
+    fn from(logged: Vec<Identity>) -> Self {
+        let logged: Arc<[Identity]> = logged.into();
+        Self { named: access::named(&logged), logged }
+    }
+}
+
+/// A session attached to a connection of this node.
+#[derive(Debug)]
+pub struct Attached {
+    /// Id of the session.
+    pub session: SessionId,
+    /// The generation that this attach started.
+    pub generation: u32,
+    /// Session timeout, in ms.
+    pub timeout_ms: u32,
+    /// The highest number of a write that was applied before the attach.
+    pub last_seq: u64,
+    lane: Arc<Mutex<Lane>>,
+}
+
+/// What admission needs to know about a write whose command is encoded.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Encoded {
+    pub(super) xid: u64,
+    seq: u64,
+    pub(super) op: Op,
+    effect: Effect,
+    /// Size of the command.
+    pub(super) bytes: usize,
+}
+
+impl Encoded {
+    pub(super) fn new(xid: u64, seq: u64, write: &Write, bytes: usize) -> Self {
+        Self { xid, seq, op: write.into(), effect: write.into(), bytes }
+    }
+
+    /// Returns the number of the write that follows this one.
+    pub(super) fn next_seq(&self) -> Option<u64> {
+        self.seq.checked_add(1)
+    }
+}
+
+/// Why writes were not admitted.
+#[derive(Debug)]
+pub(super) enum NotAdmitted {
+    /// One of them was admitted before, and is not answered yet.
+    Duplicate,
+    /// They would exceed a limit for unanswered writes.
+    Throttled(Bound, Trouble),
+    Refused(Trouble),
+}
+
+/// Returns the error for a write on a connection without a session.
+pub(super) fn no_session() -> Trouble {
+    Trouble::new(Code::UnknownSession, "a write needs a session: this connection has none")
+}
+
+impl Connection {
+    /// Creates a connection without a session.
+    pub fn new(
+        id: u64,
+        node: NodeId,
+        proto: Proto,
+        peer: String,
+        client: String,
+        identities: Vec<Identity>,
+        meters: Arc<Meters>,
+    ) -> Self {
+        Self {
+            id,
+            node,
+            proto,
+            peer,
+            client,
+            identities: RwLock::new(identities.into()),
+            certificate: OnceLock::new(),
+            expires_ms: AtomicU64::new(u64::MAX),
+            superuser: None,
+            outbox: Outbox::new(meters.clone()),
+            reads: AtomicU64::new(0),
+            dirty: AtomicBool::new(false),
+            traced: Contexts::default(),
+            attached: OnceLock::new(),
+            paced_as: None,
+            meters,
+        }
+    }
+
+    /// Returns the node's counters and timings.
+    pub fn meters(&self) -> &Meters {
+        &self.meters
+    }
+
+    /// Counts a finished request, and logs it if it was slow. `code` is `None` for success.
+    pub fn ended(&self, xid: u64, zxid: Zxid, op: Op, outcome: Outcome, code: Option<Code>, took: Duration) {
+        self.meters.request(self.proto, op, outcome, code, took);
+        if self.meters.traces.is_on() {
+            let session = self.attached().map_or(SessionId(0), |attached| attached.session);
+            self.meters.traces.record(&self.traced, traces::Request { xid, op, session, zxid, code, took });
+        }
+        if took >= SLOW {
+            let (node, session) = (self.node, self.attached().map_or(SessionId(0), |attached| attached.session));
+            let (op, code, ms) = (op.label(), code.map_or("Ok", Code::name), took.as_millis() as u64);
+            tracing::warn!(target: LOG_TARGET, %node, %session, xid, %zxid, op, code, ms, "slow request");
+        }
+    }
+
+    /// Remembers the trace context that a request carries, until [`Connection::ended`].
+    pub fn trace(&self, xid: u64, context: &[u8]) {
+        self.meters.traces.remember(&self.traced, xid, context);
+    }
+
+    /// Sets the identity of the super user.
+    pub fn superuser(mut self, superuser: Option<Identity>) -> Self {
+        let identities = with_super_identity(self.identities.get_mut().logged.to_vec(), superuser.as_ref());
+        *self.identities.get_mut() = identities.into();
+        self.superuser = superuser;
+        self
+    }
+
+    /// Has its calls paced together with those of the same client.
+    pub(super) fn paced_by(mut self, pacing: &Pacing) -> Self {
+        self.paced_as = Some(pacing.client(&self.logged()));
+        self
+    }
+
+    /// Records the fuel that recipes have used for one of its writes. Call it before [`Connection::answer`].
+    pub(super) fn count_fuel(&self, fuel: u64) {
+        if let Some(client) = &self.paced_as {
+            client.count_fuel(fuel);
+        }
+    }
+
+    /// Hands its calls in the log over to `pacing`, because the connection gets no more answers.
+    pub(super) fn abandon_calls(&self, proposer: &Proposer, pacing: &Pacing) {
+        let (Some(attached), Some(client)) = (self.attached(), &self.paced_as) else { return };
+        let calls = attached.lane.lock().stop_pacing();
+        pacing.abandon(proposer, client, attached.session, calls);
+    }
+
+    /// Attaches a session; called once, on the apply thread, when the attach is applied.
+    pub fn attach(&self, session: SessionId, generation: u32, timeout_ms: u32, last_seq: u64) {
+        let lane = Lane::new(self.paced_as.clone());
+        let attached = Attached { session, generation, timeout_ms, last_seq, lane };
+        assert!(self.attached.set(attached).is_ok(), "a connection is attached once");
+    }
+
+    /// Returns the attached session, if there is one.
+    pub fn attached(&self) -> Option<&Attached> {
+        self.attached.get()
+    }
+
+    /// Returns session and identities, for permission checks of reads and watches.
+    pub fn subject(&self) -> Subject {
+        Subject { session: self.attached().map(|a| a.session), identities: self.identities.read().named.clone() }
+    }
+
+    /// Returns the identities for commands in the log.
+    pub fn logged(&self) -> Arc<[Identity]> {
+        self.identities.read().logged.clone()
+    }
+
+    /// Stores the client's certificate, and its expiry.
+    pub fn show(&self, certificate: &Arc<Certificate>) {
+        // This can't fail: it is called only once, when the client connects.
+        let _ = self.certificate.set(certificate.clone());
+        self.expires_at(u64::try_from(certificate.not_after).unwrap_or(0).saturating_mul(1_000));
+    }
+
+    /// Returns the client's certificate, if it has one.
+    pub fn certificate(&self) -> Option<&Arc<Certificate>> {
+        self.certificate.get()
+    }
+
+    /// Sets when a credential of the client expires, in ms since the Unix epoch. The earliest one counts.
+    pub fn expires_at(&self, ms: u64) {
+        self.expires_ms.fetch_min(ms, Ordering::Relaxed);
+    }
+
+    /// Whether a credential of the client has expired.
+    pub fn is_over(&self, wall_ms: u64) -> bool {
+        wall_ms >= self.expires_ms.load(Ordering::Relaxed)
+    }
+
+    /// Closes the connection, because its credentials are no longer valid.
+    pub fn close_unauthenticated(&self, why: &str) {
+        let event = audit::Event::AuthFailed;
+        self.audit(event, "connection", "", Some(Code::AuthFailed), Zxid(0));
+        self.outbox.close(Code::AuthFailed, why);
+        self.wake();
+    }
+
+    /// Writes an action of this client to the audit log.
+    pub fn audit(&self, event: audit::Event, action: &str, path: &str, refused: Option<Code>, zxid: Zxid) {
+        let identities = self.identities.read().named.clone();
+        let (identities, address) = (&*identities, &*self.peer);
+        self.meters.audit.log(audit::Entry { event, identities, address, action, path, refused, zxid });
+    }
+
+    /// Returns why a request was refused: a missing grant, or else an ACL. Also writes the refusal to the audit log.
+    pub fn refused(&self, op: Op, needs: &[Need<'_>], granted: &Access, zxid: Zxid) -> String {
+        let identities = self.identities.read().named.clone();
+        let missing = granted.missing(&identities, needs);
+        let path = missing.as_ref().map(|grant| &*grant.path).or(needs.first().map(|need| &*need.path));
+        let path = path.unwrap_or("/");
+        self.audit(audit::Event::Denied, op.label(), path, Some(Code::NoAuth), zxid);
+        explain(&identities, missing.as_ref(), path)
+    }
+
+    /// Adds an authenticated identity; it applies to all requests from now on.
+    ///
+    /// Errors: `LimitExceeded` beyond [`limits::IDENTITIES_MAX`].
+    pub fn authenticate(&self, identity: Identity) -> Result<(), Trouble> {
+        let mut identities = self.identities.write();
+        if identities.logged.contains(&identity) {
+            return Ok(());
+        }
+        if identities.logged.len() >= limits::IDENTITIES_MAX {
+            return Err(Trouble::new(
+                Code::LimitExceeded,
+                format!("too many identities on one connection: limit {}", limits::IDENTITIES_MAX),
+            ));
+        }
+        let more = identities.logged.iter().cloned().chain([identity]).collect();
+        *identities = with_super_identity(more, self.superuser.as_ref()).into();
+        Ok(())
+    }
+
+    /// Marks the connection as having something to send; call it after filling the outbox. Returns `true` the first
+    /// time since [`Connection::wake`]: then the caller must call that.
+    pub fn mark_dirty(&self) -> bool {
+        !self.dirty.swap(true, Ordering::Relaxed)
+    }
+
+    /// Wakes the connection's writer.
+    pub fn wake(&self) {
+        self.dirty.store(false, Ordering::Relaxed);
+        self.outbox.wake();
+    }
+
+    /// Admits a write and proposes it.
+    ///
+    /// Errors: `UnknownSession` without a session, `TooLarge` beyond a limit (the connection has to be closed: the
+    /// number is not used up, and the client is broken), `Overloaded` if too many writes of the session or the node are
+    /// unanswered, `DiskLow` or `DigestSplit` while the node refuses writes (none of these uses up the number).
+    pub fn submit(&self, proposer: &Proposer, xid: u64, seq: u64, acked: u64, write: &Write) -> Result<(), Trouble> {
+        let attached = self.attached().ok_or_else(no_session)?;
+        write.check_limits().map_err(|what| Trouble::new(Code::TooLarge, what))?;
+        let body = command::encode_write(attached.session, attached.generation, seq, acked, &self.logged(), write);
+        self.admit(proposer, Encoded::new(xid, seq, write, body.len()), body, Instant::now())
+    }
+
+    /// As [`Connection::submit`], for a write that is encoded.
+    pub(super) fn admit(
+        &self,
+        proposer: &Proposer,
+        write: Encoded,
+        body: Bytes,
+        since: Instant,
+    ) -> Result<(), Trouble> {
+        match self.admit_all(proposer, &[write], body, since) {
+            Ok(()) | Err(NotAdmitted::Duplicate) => Ok(()),
+            Err(NotAdmitted::Refused(trouble)) => Err(trouble),
+            Err(NotAdmitted::Throttled(bound, trouble)) => {
+                self.meters.throttle(bound);
+                Err(trouble)
+            }
+        }
+    }
+
+    /// Admits and proposes writes with consecutive numbers: all or none. `bodies` has their commands, one after another.
+    pub(super) fn admit_all(
+        &self,
+        proposer: &Proposer,
+        writes: &[Encoded],
+        mut bodies: Bytes,
+        since: Instant,
+    ) -> Result<(), NotAdmitted> {
+        let attached = self.attached().ok_or_else(|| NotAdmitted::Refused(no_session()))?;
+        let (Some(first), Some(last)) = (writes.first(), writes.last()) else { return Ok(()) };
+        let mut lane = attached.lane.lock();
+        let index = lane.index_from(first.seq);
+        if lane.unanswered().get(index).is_some_and(|pending| pending.seq <= last.seq) {
+            return Err(NotAdmitted::Duplicate);
+        }
+        // Checked before the order of numbers: writes after a refused one skip its number, and must get the same error.
+        let effect = writes.iter().fold(first.effect, |effect, write| effect.max(write.effect));
+        proposer.admits(effect).map_err(NotAdmitted::Refused)?;
+        let next = lane.submitted.max(attached.last_seq) + 1;
+        if first.seq > next {
+            let detail = format!("write number {} skips {next}; send {next} first", first.seq);
+            return Err(NotAdmitted::Refused(Trouble::new(Code::OutOfOrder, detail)));
+        }
+        if lane.unanswered().len() + writes.len() > limits::SESSION_WINDOW {
+            let detail = format!("too many unanswered writes: limit {}", limits::SESSION_WINDOW);
+            return Err(NotAdmitted::Throttled(Bound::Window, Trouble::new(Code::Overloaded, detail)));
+        }
+        proposer.reserve(bodies.len()).map_err(|trouble| NotAdmitted::Throttled(Bound::Bytes, trouble))?;
+        self.meters.write_bytes.add(bodies.len() as u64);
+        if lane.unanswered().is_empty() {
+            lane.progress = Some(since);
+        }
+        lane.submitted = lane.submitted.max(last.seq);
+        for (index, &Encoded { xid, seq, op, bytes, .. }) in (index..).zip(writes) {
+            let body = bodies.split_to(bytes);
+            // Under the lock, so that a concurrent re-proposal cannot put a later number in front of this one for good.
+            lane.insert(proposer, index, Pending { seq, xid, op, since, body, has_place: false });
+        }
+        Ok(())
+    }
+
+    /// Handles the result of one of the session's writes, on the apply thread. Returns `true` if its writes have to be
+    /// proposed again.
+    pub fn answer(&self, proposer: &Proposer, seq: u64, verdict: Verdict, (applied, granted): (Zxid, &Access)) -> bool {
+        let Some(attached) = self.attached() else { return false };
+        let mut lane = attached.lane.lock();
+        let (zxid, result) = match verdict {
+            Verdict::Answered { zxid, result } => (zxid, result.map_err(Ok)),
+            Verdict::Ignored(Code::OutOfOrder) => return lane.index_of(seq).is_some(),
+            // A late copy of a write from the session's previous connection. If the session had been taken from this
+            // connection, the attach that took it would have closed the connection.
+            Verdict::Ignored(Code::SessionMoved) => return false,
+            Verdict::Ignored(code) => (applied, Err(Err(code))),
+        };
+        let Some(pending) = lane.remove(seq) else { return false };
+        let now = Instant::now();
+        lane.progress = Some(now);
+        drop(lane);
+
+        proposer.release(pending.body.len());
+        if let Some(client) = self.paced_as.as_ref().filter(|_| pending.has_place) {
+            client.leave(proposer);
+        }
+
+        let xid = pending.xid;
+        let (outcome, code) = match &result {
+            Ok(_) => (Outcome::Done, None),
+            Err(Ok(refusal)) => (Outcome::Refused, Some(refusal.code)),
+            Err(Err(code)) => (Outcome::Trouble, Some(*code)),
+        };
+        self.ended(xid, zxid, pending.op, outcome, code, now - pending.since);
+        let mut detail = String::new();
+        if code == Some(Code::NoAuth) || self.meters.audit.has_writes() {
+            detail = self.audited(&pending, zxid, code, granted);
+        }
+        match result {
+            Ok(reply) => self.outbox.push(Out::Written { xid, zxid, result: Ok(reply), detail: String::new() }),
+            Err(Ok(refusal)) => self.outbox.push(Out::Written { xid, zxid, result: Err(refusal), detail }),
+            Err(Err(code @ Code::SessionExpired)) => {
+                self.outbox.push(Out::Goodbye { code, message: code.text().into() });
+            }
+            Err(Err(code)) => self.outbox.push(Out::Written { xid, zxid, result: Err(Refusal::from(code)), detail }),
+        }
+        false
+    }
+
+    /// Writes the result of a write to the audit log. Returns an explanation if it was refused for a missing
+    /// permission.
+    fn audited(&self, pending: &Pending, zxid: Zxid, code: Option<Code>, granted: &Access) -> String {
+        // This node encoded the command itself, so it decodes.
+        let Ok(Command { body: Body::Write { write, .. }, .. }) = Command::decode(&pending.body) else {
+            return String::new();
+        };
+        let needs = access::needs_of_write(&write);
+        if code == Some(Code::NoAuth) {
+            return self.refused(pending.op, &needs, granted, zxid);
+        }
+        let path = needs.first().map_or("", |need| &need.path);
+        self.audit(audit::Event::Write, pending.op.label(), path, code, zxid);
+        String::new()
+    }
+
+    /// Returns the number up to which writes have to be answered before a read that arrives now.
+    pub fn submitted(&self) -> u64 {
+        self.attached().map_or(0, |attached| attached.lane.lock().submitted)
+    }
+
+    /// Counts a write that [`Connection::submit`] refused as finished.
+    pub fn turned_away(&self, xid: u64, op: Op, trouble: &Trouble) {
+        self.ended(xid, Zxid(0), op, Outcome::Trouble, Some(trouble.code), Duration::ZERO);
+    }
+
+    /// Whether all writes up to a number are answered.
+    pub fn answered_through(&self, seq: u64) -> bool {
+        seq == 0
+            || self
+                .attached()
+                .is_none_or(|attached| attached.lane.lock().unanswered().front().is_none_or(|first| first.seq > seq))
+    }
+
+    /// Proposes all unanswered writes again, in order. With `stale`, only if nothing was answered since then.
+    pub fn propose_again(&self, proposer: &Proposer, stale: Option<Instant>) {
+        let Some(attached) = self.attached() else { return };
+        let mut lane = attached.lane.lock();
+        if lane.unanswered().is_empty() || stale.is_some_and(|since| lane.progress.is_some_and(|last| last > since)) {
+            return;
+        }
+        lane.progress = Some(Instant::now());
+        lane.propose_again(proposer);
+    }
+
+    /// Returns the number of requests that were admitted and not yet answered.
+    pub fn inflight(&self) -> u64 {
+        let writes = self.attached().map_or(0, |attached| attached.lane.lock().unanswered().len());
+        writes as u64 + self.reads.load(Ordering::Relaxed)
+    }
+
+    /// Returns the numbers of the unanswered writes, in order.
+    pub fn unanswered(&self) -> Vec<u64> {
+        self.attached().map_or_else(Vec::new, |attached| {
+            attached.lane.lock().unanswered().iter().map(|pending| pending.seq).collect()
+        })
+    }
+
+    /// Drops the unanswered writes of a closed connection. The state keeps their results for the client's next
+    /// connection.
+    pub fn release(&self, proposer: &Proposer) {
+        self.outbox.drop_all();
+        if let Some(attached) = self.attached() {
+            for pending in attached.lane.lock().take_all() {
+                proposer.release(pending.body.len());
+            }
+        }
+    }
+}
+
+/// Adds the identity that has every permission, if the super user's is among them. The super user's own identity stays,
+/// because `auth` in an ACL means that one; it is replaced only if there is no space for both.
+fn with_super_identity(mut identities: Vec<Identity>, superuser: Option<&Identity>) -> Vec<Identity> {
+    let highest = Identity::new("super", "");
+    let at = superuser.and_then(|superuser| identities.iter().position(|identity| identity == superuser));
+    match at.filter(|_| !identities.contains(&highest)) {
+        Some(at) if identities.len() < limits::IDENTITIES_MAX => identities.insert(at, highest),
+        Some(at) => identities[at] = highest,
+        None => {}
+    }
+    identities
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_model::Reply;
+    use tokio::sync::watch;
+
+    use super::*;
+
+    #[test]
+    fn a_late_copy_of_another_connection_s_write_is_not_this_one_s() {
+        let (proposer, _queue) = Proposer::new(watch::channel(Default::default()).1, 1 << 20);
+        let connection =
+            Connection::new(1, NodeId(1), Proto::Native, String::new(), String::new(), Vec::new(), Arc::default());
+        connection.attach(SessionId(1), 2, 10_000, 4);
+        let write = Write::Delete { path: "/a".into(), version: -1 };
+        connection.submit(&proposer, 7, 5, 0, &write).expect("admitted");
+        assert!(!connection.answer(&proposer, 5, Verdict::Ignored(Code::SessionMoved), (Zxid(8), &Access::default())));
+        assert_eq!((connection.unanswered(), connection.outbox.is_closed()), (vec![5], false));
+        let verdict = Verdict::Answered { zxid: Zxid(9), result: Ok(Reply::Deleted) };
+        assert!(!connection.answer(&proposer, 5, verdict, (Zxid(9), &Access::default())));
+        assert_eq!((connection.unanswered(), connection.outbox.delivered_up_to()), (vec![], Zxid(9)));
+    }
+
+    /// With `OutOfOrder` instead, the client would send the second write again and again, and report the wrong error.
+    #[test]
+    fn while_writes_are_held_each_hears_why() {
+        let (proposer, _queue) = Proposer::new(watch::channel(Default::default()).1, 1 << 20);
+        let connection =
+            Connection::new(1, NodeId(1), Proto::Native, String::new(), String::new(), Vec::new(), Arc::default());
+        connection.attach(SessionId(1), 2, 10_000, 4);
+        proposer.refuse_writes(Some(Code::DigestSplit));
+        let write = Write::Delete { path: "/a".into(), version: -1 };
+        for seq in [5, 6] {
+            let trouble = connection.submit(&proposer, seq, seq, 4, &write).expect_err("held");
+            assert_eq!(trouble.code, Code::DigestSplit, "{seq}");
+        }
+        proposer.refuse_writes(None);
+        assert_eq!(connection.submit(&proposer, 6, 6, 4, &write).expect_err("a gap").code, Code::OutOfOrder);
+    }
+
+    #[test]
+    fn the_super_user_passes_everywhere_and_nobody_else() {
+        let (root, ann) = (Identity::new("digest", "super:h"), Identity::new("digest", "ann:h"));
+        let highest = Identity::new("super", "");
+        let connection = |identities: Vec<Identity>, superuser: Option<&Identity>| {
+            Connection::new(1, NodeId(1), Proto::Native, String::new(), String::new(), identities, Arc::default())
+                .superuser(superuser.cloned())
+        };
+        let identities_of = |connection: &Connection| connection.subject().identities.to_vec();
+        assert_eq!(identities_of(&connection(vec![root.clone()], None)), std::slice::from_ref(&root));
+        assert_eq!(identities_of(&connection(vec![ann.clone()], Some(&root))), std::slice::from_ref(&ann));
+        assert_eq!(identities_of(&connection(vec![root.clone()], Some(&root))), [highest.clone(), root.clone()]);
+        let later = connection(vec![ann], Some(&root));
+        later.authenticate(root.clone()).expect("there is room");
+        later.authenticate(Identity::new("digest", "bob:h")).expect("there is room");
+        assert_eq!(identities_of(&later).iter().filter(|identity| **identity == highest).count(), 1);
+        let mut many: Vec<Identity> =
+            (1..limits::IDENTITIES_MAX).map(|number| Identity::new("digest", format!("{number}:h"))).collect();
+        many.push(root.clone());
+        let full = identities_of(&connection(many, Some(&root)));
+        assert!(full.len() == limits::IDENTITIES_MAX && full.contains(&highest));
+    }
+}
