@@ -11,7 +11,7 @@ use std::{
 
 use quorate_model::PluginId;
 pub use quorate_plugin_host::{Admitted, Refused, STACK_BYTES, feature_level};
-use quorate_plugin_host::{Cache, Host};
+use quorate_plugin_host::{Cache, Host, UserCache};
 use quorate_seam::{Disk, Open};
 
 use crate::printable;
@@ -24,7 +24,18 @@ static HOST: OnceLock<Result<Host, String>> = OnceLock::new();
 ///
 /// Errors: a sentence, if this machine cannot run one.
 pub fn host() -> Result<Host, String> {
-    HOST.get_or_init(|| Host::new(Arc::new(log_line)).map_err(|fault| fault.to_string())).clone()
+    let create = || Host::with_user_cache(Arc::new(log_line), user_cache()).map_err(|fault| fault.to_string());
+    HOST.get_or_init(create).clone()
+}
+
+/// Opens the user's cache if the environment names one. `quorate dev` does that for its nodes; a service has none.
+fn user_cache() -> Option<UserCache> {
+    let folder = UserCache::configured_folder()?;
+    let opened = UserCache::open(&folder).inspect_err(|error| {
+        let variable = UserCache::VARIABLE;
+        tracing::warn!(folder = %folder.display(), %error, "the cache of recipes isn't used; name another one in {variable}");
+    });
+    opened.ok()
 }
 
 /// Whether some node of this process waits for a recipe to be compiled.

@@ -10,7 +10,7 @@
 //! | follow a run | `call.rs`, then `imports.rs` |
 //! | know when an instance serves another run | `reset.rs`, `instances.rs` |
 //! | know who is responsible for an error | `error.rs` |
-//! | see which compiled components a node stores | `cache.rs` |
+//! | see which compiled components a node stores | `cache.rs`, `user_cache.rs` |
 //!
 //! Each component is compiled once, on a separate thread, and runs wait for it. This is the only crate that uses
 //! wasmtime. Not here: the log, instances, and what effects do (`core/tree`); async, WASI, time.
@@ -24,11 +24,15 @@ mod imports;
 mod instances;
 mod module;
 mod reset;
+mod user_cache;
 
 use std::{
     collections::{BTreeMap, VecDeque},
     ops::RangeInclusive,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
     thread,
 };
 
@@ -45,6 +49,7 @@ use crate::instances::{Guest, Idle};
 pub use cache::Cache;
 pub use engine::RUNS_MAX;
 pub use module::{Refused, feature_level};
+pub use user_cache::UserCache;
 
 /// The engine epochs that this build can run. The last one is defined by `engine.rs` and `module.rs`.
 pub const EPOCHS: RangeInclusive<u32> = EPOCH_FIRST..=EPOCH_FIRST;
@@ -100,6 +105,10 @@ struct Inner {
     queries: Mutex<u32>,
     /// The cache for compiled components, if one was set.
     cache: OnceLock<Arc<dyn Cache>>,
+    /// The cache that is shared with the user's other processes. It is read if `cache` lacks a component.
+    user_cache: Option<UserCache>,
+    /// Number of times that the compiler was run.
+    compilations: AtomicU64,
 }
 
 /// The engine with its compiled components. Clones share both.
@@ -113,17 +122,27 @@ impl std::fmt::Debug for Host {
 }
 
 impl Host {
-    /// Creates an engine without components.
+    /// Creates an engine without components. If [`UserCache::VARIABLE`] names a usable folder, it uses that cache.
     ///
     /// Errors: this machine can't run it, with the engine's reason.
     pub fn new(log: Arc<Log>) -> Result<Self, NodeFault> {
-        Ok(Self(Arc::new(Inner::new(log)?)))
+        Self::with_user_cache(log, configured_user_cache())
+    }
+
+    /// As [`Host::new`], but with this cache or none, whatever the environment says.
+    pub fn with_user_cache(log: Arc<Log>, user_cache: Option<UserCache>) -> Result<Self, NodeFault> {
+        Ok(Self(Arc::new(Inner::new(log, user_cache)?)))
     }
 
     /// As [`Host::new`], but components are compiled as they are, and each run creates an instance. This gives the same
     /// results more slowly; tests compare the two.
     pub fn without_reuse(log: Arc<Log>) -> Result<Self, NodeFault> {
-        Ok(Self(Arc::new(Inner { reuses: false, ..Inner::new(log)? })))
+        Ok(Self(Arc::new(Inner { reuses: false, ..Inner::new(log, configured_user_cache())? })))
+    }
+
+    /// Returns how many components this engine has compiled, and not loaded from a cache.
+    pub fn compilations(&self) -> u64 {
+        self.0.compilations.load(Ordering::Relaxed)
     }
 
     /// Returns the number of instances that were reset and wait for another run.
@@ -191,6 +210,10 @@ pub fn precompile(author: &[u8]) -> Result<(PluginId, Vec<u8>), Refused> {
     Ok((plugin, cache::with_checksum(&compiled)))
 }
 
+fn configured_user_cache() -> Option<UserCache> {
+    UserCache::open(&UserCache::configured_folder()?).ok()
+}
+
 fn check_descriptor(descriptor: &Descriptor) -> Result<(), Refused> {
     let refuse = |why: String| Err(Refused(format!("its `describe` says {why}")));
     if descriptor.min_state_version > descriptor.state_version {
@@ -228,7 +251,7 @@ const METHODS_MAX: usize = 256;
 const DOCS_MAX_BYTES: usize = 64 * 1024;
 
 impl Inner {
-    fn new(log: Arc<Log>) -> Result<Self, NodeFault> {
+    fn new(log: Arc<Log>, user_cache: Option<UserCache>) -> Result<Self, NodeFault> {
         let fault = |error: wasmtime::Error| NodeFault(format!("no engine: {error:#}"));
         let engine = engine::engine().map_err(fault)?;
         let mut linker = Linker::new(&engine);
@@ -243,6 +266,8 @@ impl Inner {
             reuses: true,
             queries: Mutex::default(),
             cache: OnceLock::new(),
+            user_cache,
+            compilations: AtomicU64::new(0),
         })
     }
 
@@ -253,8 +278,8 @@ impl Inner {
             Some(component) => component,
             None => {
                 // The added export can exceed a limit, or have a name that is taken. That must not refuse a component.
-                let extended = resettable.as_ref().and_then(|it| Component::new(&self.engine, &it.component).ok());
-                let component = extended.map_or_else(|| Component::new(&self.engine, component), Ok);
+                let extended = resettable.as_ref().and_then(|it| self.machine_code(&it.component).ok());
+                let component = extended.map_or_else(|| self.machine_code(component), Ok);
                 let component = component.map_err(|error| format!("it does not compile: {error:#}"))?;
                 if let Some(cache) = cache {
                     cache::store(cache, &self.engine, plugin, &component);
@@ -266,6 +291,18 @@ impl Inner {
             self.linker.instantiate_pre(&component).map_err(|error| format!("it does not fit this host: {error:#}"))?;
         call::Ready::new(&component, pre, resettable.map(|resettable| resettable.data))
             .map_err(|error| format!("it does not export what a recipe exports: {error:#}"))
+    }
+
+    /// Compiles exactly these bytes, unless the user's cache has the result.
+    fn machine_code(&self, bytes: &[u8]) -> wasmtime::Result<Component> {
+        let compile = || {
+            self.compilations.fetch_add(1, Ordering::Relaxed);
+            Component::new(&self.engine, bytes)
+        };
+        match &self.user_cache {
+            Some(user_cache) => cache::load_or_compile(user_cache, &self.engine, bytes, compile),
+            None => compile(),
+        }
     }
 
     /// Compiles all waiting components, one after the other, because each compilation already uses all processors.

@@ -18,6 +18,7 @@ use std::{
     time::Duration,
 };
 
+use quorate_plugin_host::UserCache;
 use quorate_proto::v1;
 use quorate_seam::free_ports;
 use rustix::{
@@ -48,8 +49,9 @@ pub(super) const PARENT_VARIABLE: &str = "QUORATE_PARENT";
 /// The ports of node 1 for clients, peers, HTTP and ZooKeeper's clients. Each further node uses the next higher ones.
 const FIRST_PORTS: [u16; 4] = [2281, 2381, 9181, 2181];
 
-/// If a cluster isn't ready after this time, waiting longer won't help.
-const READY_DEADLINE: Duration = Duration::from_secs(60);
+/// If a cluster isn't ready after this time, waiting longer won't help. It includes compiling the standard recipes in an
+/// unoptimised build on a busy machine.
+const READY_DEADLINE: Duration = Duration::from_secs(180);
 
 /// Time limit for draining a node, in ms; then it exits anyway.
 const DRAIN_MS: u64 = 3_000;
@@ -97,6 +99,8 @@ struct Member {
 
 struct Dev {
     dir: PathBuf,
+    /// The user's cache of compiled recipes, if it can be used.
+    cache: Option<PathBuf>,
     layout: Layout,
     members: Vec<Member>,
     ended: mpsc::UnboundedSender<(usize, u32, io::Result<ExitStatus>)>,
@@ -153,11 +157,18 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
     let started = Instant::now();
     let mut stop = Stop::new()?;
     let (ended, mut endings) = mpsc::unbounded_channel();
+    let mut layout = choose(globals, args, dir)?;
+
+    // On standard error, because programs expect the addresses in the first line of standard output.
+    let nodes = layout.ports.len();
+    globals.output().remark(&format!("Starting {nodes} node(s). The first start on a machine compiles the recipes."));
+    let cache = user_cache(globals);
+
     let mut attempt = 1;
     let mut dev = loop {
-        let layout = choose(globals, args, dir)?;
         let fresh = !layout.initialised;
-        let mut dev = Dev { dir: dir.to_path_buf(), layout, members: Vec::new(), ended: ended.clone() };
+        let mut dev =
+            Dev { dir: dir.to_path_buf(), cache: cache.clone(), layout, members: Vec::new(), ended: ended.clone() };
         let ready = tokio::select! {
             ready = dev.start(&mut endings) => ready,
             () = stop.wait() => Err(Failure::failed("interrupted")),
@@ -175,6 +186,7 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
                     fs::remove_dir_all(dir.join(format!("node-{id}")))?;
                 }
                 fs::remove_file(layout_file(dir))?;
+                layout = choose(globals, args, dir)?;
             }
         }
     };
@@ -207,6 +219,33 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
     globals.output().remark("Draining; Ctrl-C again stops it at once.");
     dev.end(&mut stop, &mut endings, false).await;
     Ok(())
+}
+
+/// Returns the folder of the user's cache of compiled recipes, or says why there is none.
+fn user_cache(globals: &Globals) -> Option<PathBuf> {
+    let problem = match UserCache::folder() {
+        None => "HOME is not set".to_owned(),
+        Some(folder) => match UserCache::open(&folder) {
+            Ok(_) => return Some(folder),
+            Err(error) => format!("{}: {error}", folder.display()),
+        },
+    };
+
+    globals.output().remark(&format!(
+        "There is no cache for compiled recipes, so each new cluster compiles them: {problem}; name a folder of your \
+         own in {}.",
+        UserCache::VARIABLE
+    ));
+    None
+}
+
+/// Returns the folder of this program if the command `quorate` doesn't start it, as after `cargo run`.
+fn folder_missing_in_path() -> Option<PathBuf> {
+    let program = std::env::current_exe().ok().filter(|program| program.ends_with("quorate"))?;
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let found = std::env::split_paths(&path).find_map(|folder| folder.join("quorate").canonicalize().ok());
+
+    if found.as_ref() == Some(&program) { None } else { program.parent().map(Path::to_owned) }
 }
 
 fn layout_file(dir: &Path) -> PathBuf {
@@ -304,7 +343,7 @@ impl Dev {
         self.dir.join(format!("node-{id}.log"))
     }
 
-    /// Starts all nodes, and waits until each of them knows a leader.
+    /// Starts all nodes, and waits until each of them knows a leader and the standard recipes are installed.
     async fn start(&mut self, endings: &mut mpsc::UnboundedReceiver<(usize, u32, io::Result<ExitStatus>)>) -> Outcome {
         for id in 1..=self.layout.ports.len() {
             let member = self.spawn(id)?;
@@ -320,7 +359,7 @@ impl Dev {
             ready = timeout(READY_DEADLINE, self.become_ready()) => match ready {
                 Ok(ready) => ready?,
                 Err(_) => {
-                    let text = format!("not ready after {} s; see the logs in {}", READY_DEADLINE.as_secs(), self.dir.display());
+                    let text = format!("not ready after {} s{}", READY_DEADLINE.as_secs(), self.last_lines());
                     return Err(Failure::failed(text));
                 }
             },
@@ -334,6 +373,13 @@ impl Dev {
         }
         self.layout.initialised = true;
         save(&self.dir, &self.layout)
+    }
+
+    /// Quotes the end of each node's log, because temporary logs are deleted before the user can read them.
+    fn last_lines(&self) -> String {
+        let quoted =
+            self.members.iter().map(|member| format!("; node {}: {}", member.id, last_line(&self.log(member.id))));
+        format!("{}; see the logs in {} (--data keeps them)", quoted.collect::<String>(), self.dir.display())
     }
 
     async fn become_ready(&self) -> Outcome {
@@ -395,6 +441,10 @@ impl Dev {
         if std::env::var_os(COMPILED_VARIABLE).is_none() {
             command.env(COMPILED_VARIABLE, self.dir.join("compiled"));
         }
+        match &self.cache {
+            Some(folder) => command.env(UserCache::VARIABLE, folder),
+            None => command.env_remove(UserCache::VARIABLE),
+        };
         let mut child =
             command.spawn().map_err(|error| Failure::failed(format!("node {id} cannot be started: {error}")))?;
         let pid =
@@ -446,6 +496,10 @@ impl Dev {
         }
         text += &format!("\nWeb console: http://{}/\n", self.address(1, 2));
         text += "\nIn another terminal:\n\n";
+        if let Some(folder) = folder_missing_in_path() {
+            let quoted = folder.display().to_string().replace('\'', r"'\''");
+            text += &format!("  export PATH='{quoted}':$PATH\n");
+        }
         text += &format!("  export QUORATE_ENDPOINTS={}\n", endpoints.join(","));
         text += "  quorate create /hello world\n  quorate watch / --recursive\n  quorate cluster status\n";
         output.line(&text)

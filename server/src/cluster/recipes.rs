@@ -9,12 +9,12 @@
 //! Not here: what an order does (core/tree), which components are accepted (plugins/host).
 
 use std::{
-    sync::{Arc, Weak},
+    sync::{Arc, LazyLock, Weak},
     time::Duration,
 };
 
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::{StreamExt, future::join_all, stream};
 use quorate_model::{Code, Failure, NodeId, PluginId, limits::PLUGIN_CHUNK_MAX_BYTES};
 use quorate_proto::v1;
 use quorate_tree::{Body, FEATURE_LEVEL_SECOND, OriginReply, RecipeOrder, State, View, recipe, recipe::EPOCH_FIRST};
@@ -42,14 +42,20 @@ const ORDER_DEADLINE: Duration = Duration::from_secs(20);
 /// Maximum time for the voters to compile a component: a large one on a small machine takes seconds.
 const COMPILE_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Time between two checks whether the voters have compiled it.
+/// Time before the second check whether the voters have compiled it. It is short, because they may have it in a cache.
+const COMPILED_AGAIN_FIRST: Duration = Duration::from_millis(5);
+
+/// Longest time between two such checks.
 const COMPILED_AGAIN: Duration = Duration::from_millis(50);
 
 /// Maximum time for one voter's answer to such a check; a voter that does not answer is ignored.
 const COMPILED_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Time between two checks of the leader whether the standard recipes are installed.
-const STANDARD_EVERY: Duration = Duration::from_millis(500);
+/// Time between two checks of the leader whether the standard recipes are installed. A new cluster waits for it.
+const STANDARD_EVERY: Duration = Duration::from_millis(25);
+
+/// Time after which the leader tries again to install them.
+const STANDARD_RETRY: Duration = Duration::from_millis(500);
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -132,6 +138,7 @@ pub(super) async fn install(active: &Active, admitted: &Admitted, signature: &By
 async fn wait_until_compiled(active: &Active, plugin: PluginId) -> Result<(), Trouble> {
     let deadline = Instant::now() + COMPILE_DEADLINE;
     let own = active.identity.node;
+    let mut pause = COMPILED_AGAIN_FIRST;
     loop {
         let members = active.handle.membership().members;
         let voters = members.into_iter().filter(|seen| seen.voter).map(|seen| seen.id);
@@ -155,7 +162,8 @@ async fn wait_until_compiled(active: &Active, plugin: PluginId) -> Result<(), Tr
                 format!("component {plugin}: nodes {missing:?} have not compiled it yet"),
             ));
         }
-        tokio::time::sleep(COMPILED_AGAIN).await;
+        tokio::time::sleep(pause).await;
+        pause = COMPILED_AGAIN.min(pause * 2);
     }
 }
 
@@ -197,9 +205,13 @@ fn plugin_message(id: PluginId, author: [u8; 32], bytes: usize, descriptor: &rec
 /// Returns the author's hash of the standard component that this build contains for an instance, if the instance has
 /// another one (rules.md 24): a newer build does not replace it by itself, but reports the difference.
 fn shipped(info: &recipe::InstanceInfo, view: &View) -> Option<[u8; 32]> {
-    let (_, bytes) = STANDARD.iter().find(|(name, _)| *name == info.name)?;
+    // Computed once, because clients that wait for a new cluster ask for the list again and again.
+    static HASHES: LazyLock<Vec<[u8; 32]>> =
+        LazyLock::new(|| STANDARD.iter().map(|(_, bytes)| Sha256::digest(bytes).into()).collect());
+
+    let position = STANDARD.iter().position(|(name, _)| *name == info.name)?;
     let has = view.plugin(info.facts.plugin?)?.author;
-    let ours = <[u8; 32]>::from(Sha256::digest(bytes));
+    let ours = HASHES[position];
     (has != ours).then_some(ours)
 }
 
@@ -397,13 +409,18 @@ pub async fn standard(shell: Weak<Shell>) {
         if let Err(trouble) = set_up(&active).await {
             // The next round continues, as a new leader would.
             tracing::warn!(node = %active.identity.node, %trouble, "the standard recipes are not all installed yet");
+            tick.reset_after(STANDARD_RETRY);
         }
     }
 }
 
 async fn set_up(active: &Active) -> Result<(), Trouble> {
-    for (name, component) in STANDARD {
-        let admitted = admit(Bytes::from_static(component)).await?;
+    // The next component is admitted while the cluster stores and loads the current one.
+    let admissions: Vec<_> = STANDARD.iter().map(|(_, component)| admit(Bytes::from_static(component))).collect();
+    let mut admissions = stream::iter(admissions).buffered(2);
+
+    for (name, _) in STANDARD {
+        let Some(admitted) = admissions.next().await.transpose()? else { break };
         install(active, &admitted, &Bytes::new()).await?;
         wait_until_compiled(active, admitted.plugin).await?;
         let activation = RecipeOrder::Activate {

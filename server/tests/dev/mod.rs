@@ -48,7 +48,9 @@ impl Dev {
         let mut command = Command::new(BINARY);
         command.args(["dev", "--random-ports", "-o", "json", "--data"]).arg(data).args(flags);
         // All tests share the compiled recipes: compiling them takes a node longer than everything else.
-        command.env("QUORATE_RECIPES__COMPILED_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/compiled"));
+        if std::env::var_os("QUORATE_CACHE_DIR").is_none() {
+            command.env("QUORATE_CACHE_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/recipes"));
+        }
         set(&mut command);
         let mut child = command.stdout(Stdio::piped()).stdin(Stdio::null()).spawn().expect("dev starts");
         let mut line = String::new();

@@ -119,7 +119,16 @@ pub(super) const CRATES: &[Crate] = &[
     Crate {
         name: "quorate-plugin-host",
         internal: &["quorate-model", "quorate-tree"],
-        external: Some(&["bytes", "parking_lot", "sha2", "thiserror", "wasm-encoder", "wasmparser", "wasmtime"]),
+        external: Some(&[
+            "bytes",
+            "parking_lot",
+            "rustix",
+            "sha2",
+            "thiserror",
+            "wasm-encoder",
+            "wasmparser",
+            "wasmtime",
+        ]),
         never: &["tokio", "openraft", "redb"],
     },
     // Everything to simulate a recipe, without sockets and without a server.
