@@ -250,7 +250,12 @@ impl Node {
                     .boxed()
             }
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, socket = %socket.display(), %error, "there is no socket for administration on this machine");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    socket = %socket.display(),
+                    %error,
+                    "there is no socket for administration on this machine"
+                );
                 futures::stream::empty().boxed()
             }
         };

@@ -125,7 +125,12 @@ pub(super) async fn run(
             waits = shortage.is_some();
             match shortage {
                 Some(reason) => {
-                    tracing::error!(target: LOG_TARGET, node = %published.node, %reason, "the log waits for its next segment")
+                    tracing::error!(
+                        target: LOG_TARGET,
+                        node = %published.node,
+                        %reason,
+                        "the log waits for its next segment"
+                    )
                 }
                 None => tracing::warn!(target: LOG_TARGET, node = %published.node, "the log continues"),
             }

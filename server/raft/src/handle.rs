@@ -172,7 +172,11 @@ impl Handle {
                 continue;
             }
             if let Err(reason) = self.check_feature_level(&bytes) {
-                tracing::warn!(target: LOG_TARGET, reason, "a proposal is dropped, because it would stop members with an older release");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    reason,
+                    "a proposal is dropped, because it would stop members with an older release"
+                );
                 continue;
             }
             let mut write = self.inner.raft.write(Payload(bytes)).with_leader(term);

@@ -164,7 +164,12 @@ impl RaftLogStorage<Types> for LogStore {
         let done = Box::new(move |result| {
             let took = started.elapsed();
             if took >= SLOW {
-                tracing::warn!(target: LOG_TARGET, node = %published.node, ms = took.as_millis() as u64, "slow log write");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    node = %published.node,
+                    ms = took.as_millis() as u64,
+                    "slow log write"
+                );
             }
             callback.io_completed(report_failure(&published, result));
         });

@@ -188,7 +188,13 @@ impl Handle {
     /// is a promise not to vote for another node in that term, which is always allowed.
     async fn end_transfer(&self, term: u64, to: NodeId) -> Result<(), Error> {
         let raft = &self.inner.raft;
-        tracing::warn!(target: LOG_TARGET, node = %self.id(), term, %to, "the leadership was not taken over; the voters elect again");
+        tracing::warn!(
+            target: LOG_TARGET,
+            node = %self.id(),
+            term,
+            %to,
+            "the leadership was not taken over; the voters elect again"
+        );
         while self.leadership().borrow().leader == Some(self.id()) && self.leadership().borrow().term == term {
             // Nothing is appended during a transfer, so the metrics soon show the last entry; a vote needs it.
             let last = raft.data_metrics().borrow_watched().last_log;
@@ -278,7 +284,11 @@ pub(super) async fn complete_joint_memberships(raft: Consensus, id: NodeId, chan
             .with_preconditions([Precondition::LastMembershipLogId { last_membership_log_id: found }]);
         match raft.change_membership_with_payload(request).await {
             Ok(_) => {
-                tracing::info!(target: LOG_TARGET, node = %id, "a change of voters that an earlier leader began is complete")
+                tracing::info!(
+                    target: LOG_TARGET,
+                    node = %id,
+                    "a change of voters that an earlier leader began is complete"
+                )
             }
             Err(RaftError::Fatal(_)) => return,
             // There was another change or a new leader first: the next round checks again.

@@ -523,7 +523,12 @@ impl Connection {
             reply = client.snapshot(frames) => reply.map_err(|s| rpc_error(failed(&peer, &s)))?,
             () = stalled(&progress, SNAPSHOT_IDLE_LIMIT) => {
                 let limit_ms = SNAPSHOT_IDLE_LIMIT.as_millis() as u64;
-                tracing::warn!(target: LOG_TARGET, %peer, limit_ms, "a snapshot's transfer has stalled and is tried again");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    %peer,
+                    limit_ms,
+                    "a snapshot's transfer has stalled and is tried again"
+                );
                 return Err(rpc_error(PeerError::Timeout { peer, limit_ms }));
             }
         };

@@ -34,7 +34,13 @@ impl Reachable {
     pub(super) fn note_answer(&self, me: NodeId, peer: NodeId) {
         let since = self.lost.lock().remove(&peer);
         if let Some(since) = since {
-            tracing::info!(target: LOG_TARGET, node = %me, %peer, seconds = since.elapsed().as_secs(), "peer found again");
+            tracing::info!(
+                target: LOG_TARGET,
+                node = %me,
+                %peer,
+                seconds = since.elapsed().as_secs(),
+                "peer found again"
+            );
         }
     }
 

@@ -173,7 +173,11 @@ impl PeerService {
                         tokio::spawn(self.clone().part(Incoming::new(plain, &cut), calls.clone()));
                     }
                     (Err(error), _) if error.kind() == io::ErrorKind::QuotaExceeded => {
-                        tracing::warn!(target: LOG_TARGET, %error, "too many open files: a new connection of a peer was closed");
+                        tracing::warn!(
+                            target: LOG_TARGET,
+                            %error,
+                            "too many open files: a new connection of a peer was closed"
+                        );
                     }
                     // Out of file descriptors, or the peer closed the connection before it was accepted: the listener
                     // still works.
@@ -470,7 +474,12 @@ impl Node {
     fn note_conflict(&self, leader: NodeId) {
         if !self.published.conflict.swap(true, Ordering::Relaxed) {
             let node = self.peers.identity().id;
-            tracing::error!(target: LOG_TARGET, %node, %leader, "the leader lacks changes that were committed; this node accepts nothing from it");
+            tracing::error!(
+                target: LOG_TARGET,
+                %node,
+                %leader,
+                "the leader lacks changes that were committed; this node accepts nothing from it"
+            );
         }
     }
 
@@ -553,7 +562,12 @@ impl Node {
         let mut request = VoteRequest::new(refused, last);
         request.leadership_transfer = true;
         if self.raft.vote(request).await.is_ok_and(|reply| reply.vote_granted) {
-            tracing::info!(target: LOG_TARGET, %leader, %successor, "the successor's log is shorter; this node starts an election");
+            tracing::info!(
+                target: LOG_TARGET,
+                %leader,
+                %successor,
+                "the successor's log is shorter; this node starts an election"
+            );
             // With a round of pre-votes, so that a node that leads by now is not disturbed. Fails only while this node
             // stops.
             let _ = self.raft.trigger().elect(true).await;

@@ -349,7 +349,11 @@ impl Store {
         let shared = self.shared.clone();
         self.shared.files.start(move || {
             if let Err(error) = shared.remove_older().and_then(|()| more()) {
-                tracing::warn!(target: LOG_TARGET, %error, "old files could not be removed from a disk that is almost full");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    %error,
+                    "old files could not be removed from a disk that is almost full"
+                );
             }
         });
     }

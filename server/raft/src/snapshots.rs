@@ -105,7 +105,12 @@ impl Snapshots {
             }
             Err(error) => {
                 if !self.failing.swap(true, Relaxed) {
-                    tracing::error!(target: LOG_TARGET, %node, %error, "snapshot failed; the node continues and tries again every 2 s");
+                    tracing::error!(
+                        target: LOG_TARGET,
+                        %node,
+                        %error,
+                        "snapshot failed; the node continues and tries again every 2 s"
+                    );
                 }
                 Err(error)
             }

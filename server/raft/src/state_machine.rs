@@ -543,7 +543,14 @@ impl RaftStateMachine<Types> for StateMachine {
         self.lane.run_job(|done| Job::Install { state, last, done }).await?.map_err(io::Error::other)?;
         let (node, took) = (self.published.node, started.elapsed());
         self.published.meters.snapshot_install.time(took);
-        tracing::info!(target: LOG_TARGET, %node, %zxid, index = last.index, ms = took.as_millis() as u64, "snapshot installed");
+        tracing::info!(
+            target: LOG_TARGET,
+            %node,
+            %zxid,
+            index = last.index,
+            ms = took.as_millis() as u64,
+            "snapshot installed"
+        );
         self.applied = Some(last);
         self.membership = meta.last_membership.clone();
         Ok(())

@@ -567,13 +567,30 @@ impl<T: Send + 'static> Handshakes<T> {
                 Ok(Ok(secured)) => drop(done.send((secured, with)).await),
                 // Nodes connect without sending anything to check whether the port is open.
                 Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                    tracing::debug!(target: LOG_TARGET, %peer, endpoint = endpoint.files.name(), reason = %error, "not let in");
+                    tracing::debug!(
+                        target: LOG_TARGET,
+                        %peer,
+                        endpoint = endpoint.files.name(),
+                        reason = %error,
+                        "not let in"
+                    );
                 }
                 Ok(Err(error)) => {
-                    tracing::info!(target: LOG_TARGET, %peer, endpoint = endpoint.files.name(), reason = %error, "not let in")
+                    tracing::info!(
+                        target: LOG_TARGET,
+                        %peer,
+                        endpoint = endpoint.files.name(),
+                        reason = %error,
+                        "not let in"
+                    )
                 }
                 Err(_) => {
-                    tracing::info!(target: LOG_TARGET, %peer, endpoint = endpoint.files.name(), "no TLS handshake within 10 s: closed")
+                    tracing::info!(
+                        target: LOG_TARGET,
+                        %peer,
+                        endpoint = endpoint.files.name(),
+                        "no TLS handshake within 10 s: closed"
+                    )
                 }
             }
         });

@@ -85,7 +85,11 @@ pub(crate) async fn serve<I: Clone + Send + Sync + 'static>(
             }
             Err(_) => {
                 meters.throttle(Bound::Connections);
-                tracing::warn!(target: LOG_TARGET, limit = CONNECTIONS_MAX, "too many HTTP connections: a new one was closed");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    limit = CONNECTIONS_MAX,
+                    "too many HTTP connections: a new one was closed"
+                );
             }
         }
     }

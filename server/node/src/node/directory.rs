@@ -76,7 +76,11 @@ impl Directory {
         let aside = set_aside(disk, dir, "damaged", &DATA)
             .map_err(unusable(format!("{why}, and what is left in {} cannot be set aside", dir.display())))?;
         let aside = aside.unwrap_or_default();
-        tracing::error!(target: LOG_TARGET, "{why}; this node starts as a new one, and its old data are in {}", aside.display());
+        tracing::error!(
+            target: LOG_TARGET,
+            "{why}; this node starts as a new one, and its old data are in {}",
+            aside.display()
+        );
         let (store, identity) = read(disk, dir).map_err(&refused)?;
         Ok(Self { lock, store, identity })
     }

@@ -232,7 +232,14 @@ fn report(active: &Active, key: &GroupKey, trouble: Option<Trouble>, extent: Ext
     let node = active.identity.node;
     match trouble.as_ref().map(reason_of) {
         Some(reason) if active.plan_failures.record(key, &reason) => {
-            tracing::warn!(target: LOG_TARGET, %node, instance = key.0, group = key.1, reason, "no plan; it is tried again");
+            tracing::warn!(
+                target: LOG_TARGET,
+                %node,
+                instance = key.0,
+                group = key.1,
+                reason,
+                "no plan; it is tried again"
+            );
         }
         // A first piece can succeed although later ones fail.
         None if extent == Extent::Whole && active.plan_failures.remove(key) => {

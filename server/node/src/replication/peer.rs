@@ -323,7 +323,11 @@ pub fn serve(
                     }
                 }
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, %error, "a peer sent a frame that does not decode; its link is closed");
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        %error,
+                        "a peer sent a frame that does not decode; its link is closed"
+                    );
                     return;
                 }
             }

@@ -41,7 +41,14 @@ pub async fn run(registry: Arc<Registry>, watches: Arc<Mutex<Watches>>, limit: u
         };
         for (bytes, connection) in over_limit(usage, limit) {
             let (node, peer) = (connection.node, &connection.peer);
-            tracing::warn!(target: LOG_TARGET, %node, peer, bytes, limit, "connections use too much memory: the largest one was closed");
+            tracing::warn!(
+                target: LOG_TARGET,
+                %node,
+                peer,
+                bytes,
+                limit,
+                "connections use too much memory: the largest one was closed"
+            );
             let message = format!(
                 "the watches and queues of all connections use more than {limit} bytes (limits.connection_bytes), and \
                  this connection uses most"

@@ -130,10 +130,28 @@ impl Delivery {
             let (node, peer, client) = (self.registry.node(), &connection.peer, &connection.client);
             match reply {
                 OriginReply::Opened { .. } => {
-                    tracing::info!(target: LOG_TARGET, %node, %session, %zxid, peer, client, timeout_ms, "session opened");
+                    tracing::info!(
+                        target: LOG_TARGET,
+                        %node,
+                        %session,
+                        %zxid,
+                        peer,
+                        client,
+                        timeout_ms,
+                        "session opened"
+                    );
                 }
                 _ => {
-                    tracing::info!(target: LOG_TARGET, %node, %session, %zxid, peer, client, generation, "session attached")
+                    tracing::info!(
+                        target: LOG_TARGET,
+                        %node,
+                        %session,
+                        %zxid,
+                        peer,
+                        client,
+                        generation,
+                        "session attached"
+                    )
                 }
             }
         }
@@ -153,7 +171,15 @@ impl Delivery {
                     connection.attached().is_some_and(|attached| attached.generation < generation)
                 });
                 if older {
-                    tracing::info!(target: LOG_TARGET, node = %here, %session, %zxid, to = %node, generation, "session moved");
+                    tracing::info!(
+                        target: LOG_TARGET,
+                        node = %here,
+                        %session,
+                        %zxid,
+                        to = %node,
+                        generation,
+                        "session moved"
+                    );
                     self.registry.detach(session, Code::SessionMoved);
                 }
             }

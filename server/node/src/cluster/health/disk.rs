@@ -67,7 +67,13 @@ pub(crate) async fn watch(shell: &Shell, active: &Active) {
         Ok(is_low) => {
             if is_low != was_low {
                 let next_snapshot = needs.snapshot;
-                tracing::warn!(target: LOG_TARGET, node = %active.identity.node, low = is_low, next_snapshot, "disk space");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    node = %active.identity.node,
+                    low = is_low,
+                    next_snapshot,
+                    "disk space"
+                );
             }
             active.disk_low.store(is_low, Ordering::Relaxed);
             active.handle.set_disk_low(is_low);

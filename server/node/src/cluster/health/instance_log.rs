@@ -25,7 +25,13 @@ impl InstanceLog {
         let mut before = std::mem::take(&mut self.0);
         for problem in problems {
             if before.remove(&problem.name) != Some(problem.status) {
-                tracing::error!(target: LOG_TARGET, %node, instance = problem.name, "{}", warnings::of_instance(&problem));
+                tracing::error!(
+                    target: LOG_TARGET,
+                    %node,
+                    instance = problem.name,
+                    "{}",
+                    warnings::of_instance(&problem)
+                );
             }
             self.0.insert(problem.name, problem.status);
         }

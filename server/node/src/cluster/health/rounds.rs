@@ -87,13 +87,22 @@ pub async fn run(shell: Weak<Shell>) {
         let node = active.identity.node;
         match verdict {
             Verdict::Split { zxid } if split.is_none() => {
-                tracing::error!(target: LOG_TARGET, %node, zxid, "the nodes' states differ and no majority agrees: writes are stopped");
+                tracing::error!(
+                    target: LOG_TARGET,
+                    %node,
+                    zxid,
+                    "the nodes' states differ and no majority agrees: writes are stopped"
+                );
                 keep_split(&shell, Some(zxid));
                 split = Some(zxid);
                 dump(&shell, &active, zxid).await;
             }
             Verdict::Alike if split.is_some() => {
-                tracing::warn!(target: LOG_TARGET, %node, "a majority agrees with this node again: writes are accepted");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    %node,
+                    "a majority agrees with this node again: writes are accepted"
+                );
                 keep_split(&shell, None);
                 split = None;
             }
@@ -191,7 +200,12 @@ async fn hand_over(active: &Active, right: &[NodeId]) {
         && let Err(error) = active.handle.transfer_leader(*successor).await
     {
         // The node stops its services next, which ends its leadership, too.
-        tracing::warn!(target: LOG_TARGET, node = %active.identity.node, %error, "a leader with a different state could not hand over");
+        tracing::warn!(
+            target: LOG_TARGET,
+            node = %active.identity.node,
+            %error,
+            "a leader with a different state could not hand over"
+        );
     }
 }
 
@@ -212,7 +226,14 @@ async fn dump(shell: &Shell, active: &Active, zxid: u64) {
     match written.map_err(io::Error::other).and_then(|written| written) {
         Ok(()) => tracing::error!(target: LOG_TARGET, %node, zxid, path = %path.display(), "the state was dumped"),
         Err(error) => {
-            tracing::error!(target: LOG_TARGET, %node, zxid, path = %path.display(), %error, "the state could not be dumped")
+            tracing::error!(
+                target: LOG_TARGET,
+                %node,
+                zxid,
+                path = %path.display(),
+                %error,
+                "the state could not be dumped"
+            )
         }
     }
 }

@@ -64,7 +64,12 @@ pub(crate) async fn publish_later(shell: &Shell, active: &Active) {
         return;
     }
     if let Err(trouble) = publish(shell, active).await {
-        tracing::info!(target: LOG_TARGET, node = %active.identity.node, reason = %trouble, "/zookeeper/config is updated later");
+        tracing::info!(
+            target: LOG_TARGET,
+            node = %active.identity.node,
+            reason = %trouble,
+            "/zookeeper/config is updated later"
+        );
     }
 }
 

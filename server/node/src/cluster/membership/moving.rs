@@ -158,7 +158,12 @@ async fn report(shell: &Arc<Shell>, active: &Active, own: &Member) -> Vec<Result
                 }
                 // The peer belongs to another cluster, or its version knows no reports.
                 Err(PeerError::Refused { reason, .. }) => {
-                    tracing::debug!(target: LOG_TARGET, %peer, reason, "a report of this node's address was not accepted");
+                    tracing::debug!(
+                        target: LOG_TARGET,
+                        %peer,
+                        reason,
+                        "a report of this node's address was not accepted"
+                    );
                     None
                 }
                 Err(_) => None,

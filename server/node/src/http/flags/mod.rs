@@ -220,7 +220,12 @@ impl Sets {
                 Version { since, judged, document, is_present: true, acl: acl(view, path), exists }
             }
             Err(problem) => {
-                tracing::warn!(target: LOG_TARGET, set = name, %problem, "an invalid flag set is not served; `quorate flags check` shows all problems");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    set = name,
+                    %problem,
+                    "an invalid flag set is not served; `quorate flags check` shows all problems"
+                );
                 Version { since, judged, is_present: false, exists, ..before }
             }
         }

@@ -184,7 +184,12 @@ pub async fn serve(
                     }
                     None => {
                         let peer = caller.address;
-                        tracing::warn!(target: LOG_TARGET, peer, limit, "too many connections from one address: closed");
+                        tracing::warn!(
+                            target: LOG_TARGET,
+                            peer,
+                            limit,
+                            "too many connections from one address: closed"
+                        );
                     }
                 }
             }

@@ -53,7 +53,14 @@ pub(in crate::protocol::zookeeper) async fn run(service: &ZooKeeperService, mut 
         Ok(opened) => Some(opened),
         Err(trouble) => {
             let (registry, code) = (&service.services.registry, trouble.code.name());
-            tracing::warn!(target: LOG_TARGET, node = %registry.node(), peer = caller.address, code, detail = %trouble, "connection refused");
+            tracing::warn!(
+                target: LOG_TARGET,
+                node = %registry.node(),
+                peer = caller.address,
+                code,
+                detail = %trouble,
+                "connection refused"
+            );
             registry.meters().refuse_connection(trouble.code);
             service.services.refused(&caller, &trouble);
             // Only these two mean that the session has ended; after other errors the client tries another server.

@@ -118,7 +118,12 @@ impl<'a> Driver<'a> {
                         continue;
                     }
                     Err(trouble) => {
-                        tracing::info!(target: LOG_TARGET, peer = %self.connection.peer, reason = %trouble, "reconfig refused");
+                        tracing::info!(
+                            target: LOG_TARGET,
+                            peer = %self.connection.peer,
+                            reason = %trouble,
+                            "reconfig refused"
+                        );
                         let Some(error) = codes::number(trouble.code) else { return self.end() };
                         let zxid = self.floor.max(self.applied);
                         codes::put_error(&mut self.output, *xid, zxid.as_i64(), error);
