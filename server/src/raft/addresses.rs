@@ -5,16 +5,24 @@
 //! have all moved could never elect the leader that has to record the new addresses. A report applies only to the entry
 //! that it corrects, so a later membership always wins.
 //!
+//! A node that catches up passes through old memberships, in which the leader may have another address. [`LeaderAddress`]
+//! records at which address the leader was really found.
+//!
 //! Not here: which reports are accepted (`crate::cluster::moving`), connections (`network.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use quorate_model::NodeId;
+use tokio::time::Instant;
 
 use super::types::Member;
+
+/// Time before an address at which the leader wasn't found is tried again.
+const PROBE_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Addresses {
@@ -78,6 +86,47 @@ impl Addresses {
         let mut all = recorded.clone();
         all.extend(reported.iter().map(|(id, report)| (*id, report.reached.clone())));
         self.reached.store(Arc::new(all));
+    }
+}
+
+/// The address at which the leader has accepted a connection of this node. Only there does a refused connection show
+/// that the leader has failed.
+#[derive(Default)]
+pub(super) struct LeaderAddress(Mutex<Option<Probe>>);
+
+/// The last attempt to connect to a leader.
+struct Probe {
+    term: u64,
+    address: String,
+    began: Instant,
+    is_accepted: bool,
+}
+
+impl LeaderAddress {
+    /// Returns whether the caller should connect to the leader of a term at this address now.
+    pub(super) fn begin_probe(&self, term: u64, address: &str) -> bool {
+        let mut last = self.0.lock();
+        let is_needless = last.as_ref().is_some_and(|last| {
+            let is_same = last.term == term && last.address == address;
+            last.term > term || is_same && (last.is_accepted || last.began.elapsed() < PROBE_PAUSE)
+        });
+        if !is_needless {
+            *last = Some(Probe { term, address: address.to_owned(), began: Instant::now(), is_accepted: false });
+        }
+        !is_needless
+    }
+
+    /// Records that the leader of a term has accepted a connection.
+    pub(super) fn confirm(&self, term: u64, address: &str) {
+        if let Some(probe) = self.0.lock().as_mut().filter(|probe| probe.term == term && probe.address == address) {
+            probe.is_accepted = true;
+        }
+    }
+
+    /// Returns the address at which the leader of a term was found.
+    pub(super) fn confirmed(&self, term: u64) -> Option<String> {
+        let last = self.0.lock();
+        last.as_ref().filter(|probe| probe.term == term && probe.is_accepted).map(|probe| probe.address.clone())
     }
 }
 

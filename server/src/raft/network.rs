@@ -300,12 +300,21 @@ impl Peers {
 
     /// Whether a member's port refuses connections now; `None` if that is unclear.
     pub(super) async fn refuses(&self, id: NodeId) -> Option<bool> {
-        let address = self.shared.addresses.peer(id)?;
-        match timeout(CONNECT_LIMIT, self.shared.net.connect(&address)).await {
+        self.is_refused_at(&self.shared.addresses.peer(id)?).await
+    }
+
+    /// Whether connections to an address are refused now; `None` if that is unclear.
+    pub(super) async fn is_refused_at(&self, address: &str) -> Option<bool> {
+        match timeout(CONNECT_LIMIT, self.shared.net.connect(address)).await {
             Ok(Ok(_)) => Some(false),
             Ok(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => Some(true),
             _ => None,
         }
+    }
+
+    /// Whether an address accepts a connection; with TLS, also whether its certificate is that of the member.
+    pub(super) async fn is_listening_at(&self, id: NodeId, address: &str) -> bool {
+        self.shared.in_time(address, self.shared.dial(address, Some(id))).await.is_ok()
     }
 
     fn hello(&self, to: NodeId) -> Bytes {

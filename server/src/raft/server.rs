@@ -5,7 +5,7 @@
 //! both ids. With TLS, a peer's certificate must be valid for the node that it claims to be. Requests of one line are
 //! answered in order; a snapshot is installed only after it was verified. When a line of the current leader closes and
 //! its port refuses connections, the other nodes agree on the lowest other voter and elect it at once, or one with a
-//! longer log. Silence alone never causes that.
+//! longer log. Silence alone never causes that, nor does an address at which the leader was never found.
 //!
 //! Not here: certificates (`tls/`), retries, the sending side (`network.rs`).
 
@@ -37,6 +37,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::addresses::LeaderAddress;
 use super::codec::{self, Hello, Offer, Offered};
 use super::conflict::{self, Committed};
 use super::line::Line;
@@ -92,6 +93,7 @@ pub(super) struct Node {
     peers: Peers,
     store: Store,
     published: Arc<Published>,
+    leader_address: LeaderAddress,
     /// The last term for which a successor was proposed because the leader's port was closed.
     hinted: AtomicU64,
     /// Seeds the tasks that openraft starts for a stream.
@@ -423,6 +425,7 @@ fn requests(
                     end.node.note_conflict(end.from);
                     return None;
                 }
+                end.node.probe_leader(end.from, request.vote.leader_id().term);
                 quiet.lock().push_back(frame.quiet);
                 Some((request, (frames, end, quiet, committed)))
             }
@@ -452,7 +455,32 @@ impl Drop for End {
 
 impl Node {
     pub(super) fn new(raft: Consensus, peers: Peers, store: Store, published: Arc<Published>, seed: u64) -> Self {
-        Self { raft, peers, store, published, hinted: AtomicU64::new(0), streams: AtomicU64::new(seed) }
+        Self {
+            raft,
+            peers,
+            store,
+            published,
+            leader_address: LeaderAddress::default(),
+            hinted: AtomicU64::new(0),
+            streams: AtomicU64::new(seed),
+        }
+    }
+
+    /// Connects to the leader of a term, unless it was found at its address already.
+    fn probe_leader(self: &Arc<Self>, leader: NodeId, term: u64) {
+        let members = self.peers.members();
+        let Some(member) = members.get(&leader) else { return };
+        if !self.leader_address.begin_probe(term, &member.peer) {
+            return;
+        }
+
+        let node = self.clone();
+        let address = member.peer.clone();
+        tokio::spawn(async move {
+            if node.peers.is_listening_at(leader, &address).await {
+                node.leader_address.confirm(term, &address);
+            }
+        });
     }
 
     /// Returns the last entry that this node knows to be committed; `Err` once consensus has stopped.
@@ -498,12 +526,14 @@ impl Node {
         if !vote.is_committed() || vote.leader_id().voted_for != leader || leader == me {
             return;
         }
+        let Some(address) = self.leader_address.confirmed(vote.leader_id().term) else { return };
+
         // Once per term: the lines for entries and for heartbeats close together.
         if self.hinted.fetch_max(vote.leader_id().term, Ordering::Relaxed) >= vote.leader_id().term {
             return;
         }
         for attempt in 0.. {
-            if self.peers.refuses(leader).await == Some(true) {
+            if self.peers.is_refused_at(&address).await == Some(true) {
                 break;
             }
             if attempt == HINT_TRIES {

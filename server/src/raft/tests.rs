@@ -451,6 +451,42 @@ async fn a_refused_port_of_the_leader_elects_its_successor_at_once() {
     assert_eq!(second.facts().await.2, 20);
 }
 
+/// A node that catches up after a restore has such a membership for a while, and its lines close when it gets its vote.
+#[tokio::test(start_paused = true)]
+async fn a_refusal_at_an_outdated_address_of_the_leader_starts_no_election() {
+    let net = SimNet::new(1);
+    let timing = Timing { heartbeat_ms: 1000, election_min_ms: 60_000, election_max_ms: 120_000 };
+    let world = World { lanes: LaneKind::task(), timing, ..World::real() };
+    let node = Node::start(&world, 2, "/data".into(), Arc::new(SimDisk::new(2)), net.host("n2"), "n2:1").await;
+
+    // The test acts as the leader, node 1. Nothing listens at the address that its first entry has for it.
+    let peers = Peers::new(Identity { cluster: CLUSTER, id: NodeId(1) }, net.host("n1"), None);
+    let mut connection = network::Factory { peers }.new_client(NodeId(2), &node.member()).await;
+    let outdated = Member { peer: "n1:1".into(), ..Member::default() };
+    let members = BTreeMap::from([(NodeId(1), outdated), (NodeId(2), node.member())]);
+    let membership = openraft::Membership::new(vec![members.keys().copied().collect()], members).unwrap();
+    let payloads = [types::EntryPayload::Membership(membership), types::EntryPayload::Blank];
+
+    // Each entry has a line of its own, which is closed after the answer.
+    for (index, payload) in (0_u64..).zip(payloads) {
+        let request = AppendRequest {
+            vote: types::Vote::new_committed(5, NodeId(1)),
+            prev_log_id: index.checked_sub(1).map(|before| types::log_id(5, before)),
+            entries: vec![types::Entry::new(types::log_id(5, index), payload)],
+            leader_commit: None,
+        };
+        let input = futures::stream::iter([request]).chain(futures::stream::pending());
+        let mut replies = connection.stream_append(input, RPCOption::new(PATIENCE)).await.unwrap();
+        assert_eq!(replies.next().await, Some(Ok(Ok(Some(types::log_id(5, index))))));
+        drop(replies);
+
+        // In paused time, everything that the closed line causes happens first.
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let leadership = *node.handle().leadership().borrow();
+        assert_eq!((leadership.leader, leadership.term), (Some(NodeId(1)), 5));
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_successor_with_a_shorter_log_is_replaced_at_once() {
     // The number of nodes, and the followers that have the last entries. Node 2 is the successor.
