@@ -219,7 +219,10 @@ async fn execute_change(shell: &Arc<Shell>, active: &Active, change: MembershipC
     let handle = &active.handle;
     match change {
         MembershipChange::Add { peer, voter } => {
-            let (node, votes, replaces) = add_as_learner(shell, active, &peer, voter, None).await?;
+            let (node, votes, replaces) = match added_before(shell, active, &peer).await {
+                Some((node, replaces)) => (node, voter || replaces.is_some(), replaces),
+                None => add_as_learner(shell, active, &peer, voter, None).await?,
+            };
             if votes { make_voter(active, node, replaces, CHANGE_DEADLINE).await } else { Ok(()) }
         }
         MembershipChange::Promote(node) => {
@@ -259,6 +262,21 @@ async fn execute_change(shell: &Arc<Shell>, active: &Active, change: MembershipC
             handle.transfer_leader(node).await.map_err(trouble)
         }
     }
+}
+
+/// Returns the id of the node at an address if it is a member with this address already, and the voter that it has still
+/// to replace. A repeated `member add` then does only what is left.
+async fn added_before(shell: &Shell, active: &Active, peer: &str) -> Option<(NodeId, Option<NodeId>)> {
+    let members = active.handle.membership().members;
+    let expected = members.iter().find(|seen| seen.member.peer == peer).map(|seen| seen.id);
+    let answer = shell.peers().call_at(peer, expected, wire::INFO, bytes::Bytes::new(), ASK_DEADLINE).await.ok()?;
+    let info: Info = wire::decode(&answer).ok()?;
+    let node = info.node.filter(|_| !info.dormant && info.cluster == Some(active.identity.cluster))?;
+
+    let at_its_address = || members.iter().filter(|seen| seen.member.peer == info.address.peer);
+    let is_member = at_its_address().any(|seen| seen.id == node);
+    let replaces = at_its_address().find(|seen| seen.voter && seen.id != node).map(|seen| seen.id);
+    is_member.then_some((node, replaces))
 }
 
 /// Handles a request of a joining node: to be added, or to get its vote.
