@@ -51,11 +51,13 @@ use crate::{
     },
 };
 
+mod clock;
 #[cfg(feature = "admin")]
 mod grpc;
 pub(crate) mod mailbox;
 pub(crate) mod queue;
 mod socket;
+pub use clock::{BootClock, Clock};
 #[cfg(feature = "admin")]
 pub use grpc::{Node, dial, dial_within};
 
@@ -95,38 +97,6 @@ impl Connect for Tcp {
             }
             Resolver::system().resolve(host).await.map(drop)
         })
-    }
-}
-
-/// A clock that never stops and never goes back, not even while the machine sleeps. Its zero is arbitrary.
-pub trait Clock: Send + Sync + 'static {
-    /// Returns the ms since that zero.
-    fn now_ms(&self) -> u64;
-}
-
-/// The machine's clock since boot; it counts the time that a laptop or phone slept.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct BootClock;
-
-#[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
-impl Clock for BootClock {
-    fn now_ms(&self) -> u64 {
-        // On all of these systems `Instant` stands still during sleep. Apple's `CLOCK_MONOTONIC` doesn't, unlike Linux's.
-        #[cfg(target_vendor = "apple")]
-        let clock = rustix::time::ClockId::Monotonic;
-        #[cfg(not(target_vendor = "apple"))]
-        let clock = rustix::time::ClockId::Boottime;
-
-        let now = rustix::time::clock_gettime(clock);
-        now.tv_sec as u64 * 1000 + now.tv_nsec as u64 / 1_000_000
-    }
-}
-
-#[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
-impl Clock for BootClock {
-    fn now_ms(&self) -> u64 {
-        static ZERO: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
-        ZERO.get_or_init(std::time::Instant::now).elapsed().as_millis() as u64
     }
 }
 
