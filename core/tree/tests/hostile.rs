@@ -1,16 +1,12 @@
 //! Hostile bytes in stored data: commands of the log and snapshots. They are refused, or applied with all invariants
-//! intact. Also valid commands that are built to make apply slow.
+//! intact.
 //!
 //! Commands come from the generator of the other tests and are damaged by seed. A log's checksums would have detected
 //! that, so this is the last line of defence. Snapshots carry checksums, so no damage at all may pass. Not here: the
 //! log itself (server/wal).
 
-use quorate_model::{Acl, Create, Reply, SessionId, Step, Write};
 use quorate_seam::sim::{SimRandom, mutated};
-use quorate_tree::{
-    Body, Caller, Command, Origin, Stamp, State, Verdict, command::OpenSession, generate::Generator, recipe::NoRecipes,
-    snapshot,
-};
+use quorate_tree::{Command, State, generate::Generator, recipe::NoRecipes, snapshot};
 
 #[test]
 fn damaged_commands_are_refused_or_keep_the_invariants() {
@@ -48,35 +44,4 @@ fn damaged_snapshots_are_refused() {
         let bytes = mutated(&good, &random);
         assert!(bytes == good || snapshot::read(&mut bytes.as_slice()).is_err(), "damage was not found");
     }
-}
-
-/// A walk of the subtree for each step would visit 600 million znodes, and not end in time.
-#[test]
-fn a_multi_that_creates_a_quota_again_and_again_counts_its_usage_once() {
-    let mut state = State::new();
-    let apply = |state: &mut State, body| {
-        state.apply(state.last_zxid().next(), 1, &Command { stamp: Stamp::default(), body }, &NoRecipes)
-    };
-    let open = OpenSession { nonce: 1, secret_hash: [0; 32], timeout_ms: 10_000, origin: Origin::default() };
-    let session = SessionId(apply(&mut state, Body::Open(open)).zxid.0);
-    let mut multi = |seq, steps| {
-        let caller = Caller { session, generation: 1, seq, acked: seq - 1, identities: [].into() };
-        let applied = apply(&mut state, Body::Write { caller, write: Write::Multi(steps) });
-        // This compares the usage of each quota with a walk of its subtree.
-        assert_eq!(state.invariants(), Ok(()));
-        matches!(applied.reply, Some((_, _, Verdict::Answered { result: Ok(Reply::Multi(_)), .. })))
-    };
-
-    let limits = "/zookeeper/quota/q/zookeeper_limits";
-    let create = |path: &str| Step::Create(Create { path: path.into(), acl: Acl::open(), ..Create::default() });
-    let delete = |path: &str| Step::Delete { path: path.into(), version: -1 };
-    let children = (0..60_000).map(|number| create(&format!("/q/{number}")));
-    assert!(multi(
-        1,
-        [create("/q"), create("/zookeeper/quota/q"), create(limits)].into_iter().chain(children).collect()
-    ));
-
-    let round = |number| [delete(limits), delete(&format!("/q/{number}")), create(limits)];
-    assert!(multi(2, (0..10_000).flat_map(round).collect()));
-    assert!(!multi(3, (10_000..10_010).flat_map(round).chain([delete("/absent")]).collect()));
 }

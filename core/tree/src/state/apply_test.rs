@@ -655,3 +655,26 @@ fn digest_and_answers_do_not_depend_on_views_and_clones() {
     };
     assert_eq!(run(true), run(false));
 }
+
+#[test]
+fn a_multi_that_creates_a_quota_again_and_again_counts_its_usage_once() {
+    let mut bench = Bench::new();
+    let session = bench.open(1);
+    let limits = "/zookeeper/quota/q/zookeeper_limits";
+    let creation = |path: &str| Step::Create(create(path));
+    let deletion = |path: &str| Step::Delete { path: path.into(), version: -1 };
+    let children = (0..200).map(|number| creation(&format!("/q/{number}")));
+    let parents = [creation("/q"), creation("/zookeeper/quota/q"), creation(limits)];
+    bench.write(session, Write::Multi(parents.into_iter().chain(children).collect())).unwrap();
+
+    // After each write, the bench compares the usage of the quota with a walk of its subtree.
+    let round = |number| [deletion(limits), deletion(&format!("/q/{number}")), creation(limits)];
+    let mut walks_in = |rounds: std::ops::Range<u32>| {
+        let multi = Write::Multi(rounds.flat_map(round).collect());
+        crate::types::work_test::steps_of(|| assert_eq!(bench.code(session, multi), Ok(())))
+    };
+    assert_eq!(walks_in(0..100), walks_in(100..101));
+
+    let refused = (101..110).flat_map(round).chain([deletion("/absent")]).collect();
+    assert_eq!(bench.code(session, Write::Multi(refused)), Err(Code::NoNode));
+}

@@ -10,3 +10,5 @@ pub(crate) mod effects;
 pub mod mutants;
 pub(crate) mod recipe;
 pub mod trust;
+#[cfg(test)]
+pub(crate) mod work_test;

@@ -185,6 +185,8 @@ pub(crate) fn canonical_block(text: &str) -> Option<String> {
 
 /// Returns whether a block is IPv4, and its prefix length.
 pub(crate) fn length_of(text: &str) -> Option<(bool, u32)> {
+    #[cfg(test)]
+    crate::types::work_test::step();
     block(text).map(|(host, bits)| (host.is_ipv4(), bits))
 }
 

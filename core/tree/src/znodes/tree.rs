@@ -435,6 +435,8 @@ impl Tree {
     }
 
     fn usage(&self, path: &str) -> (i64, i64) {
+        #[cfg(test)]
+        crate::types::work_test::step();
         self.walk(path).fold((0, 0), |(count, bytes), node| (count + 1, bytes + node.data_len() as i64))
     }
 

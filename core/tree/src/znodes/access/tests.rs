@@ -255,7 +255,6 @@ fn callers_are_judged_by_the_grants_of_the_moment() {
     }
 }
 
-/// It has more holders than a cluster allows, so that work for all of them at each change would not end in time.
 #[test]
 fn removing_a_role_updates_the_index_of_addresses_holder_by_holder() {
     let mut access = Access::default();
@@ -265,14 +264,16 @@ fn removing_a_role_updates_the_index_of_addresses_holder_by_holder() {
     order(&mut access, grant("ip:192.168.0.1", &["read:/own"]));
 
     let with_role = Holding { roles: ["fleet".into()].into(), ..Holding::default() };
-    for number in 0..60_000 {
+    for number in 0..500 {
         let address = acl::canonical_block(&format!("10.1.{}.{}", number / 256, number % 256)).expect("an address");
         access.set_holding(&Identity::new("ip", address), Some(with_role.clone()));
     }
-    assert!(access.grants(&[who("ip:10.1.2.3")], Permission::Read, "/app"));
+    assert!(access.grants(&[who("ip:10.1.1.3")], Permission::Read, "/app"));
 
-    order(&mut access, AccessOrder::RemoveRole { role: "fleet".into() });
-    assert!(!access.grants(&[who("ip:10.1.2.3")], Permission::Read, "/app"));
+    let remove = AccessOrder::RemoveRole { role: "fleet".into() };
+    let parsed = crate::types::work_test::steps_of(|| _ = order(&mut access, remove));
+    assert_eq!(parsed, 500, "the address of each holder is parsed once");
+    assert!(!access.grants(&[who("ip:10.1.1.3")], Permission::Read, "/app"));
     assert!(access.grants(&[who("ip:192.168.0.1")], Permission::Read, "/own"));
 
     order(&mut access, revoke("ip:192.168.0.1", &["read:/own"]));
