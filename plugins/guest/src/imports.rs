@@ -7,6 +7,13 @@
 pub mod tree {
     use crate::{host, Child, Lifetime, Node, Stat, TreeError};
 
+    /// Returns the data for a znode whose guard also fails once the znode at `path` is deleted or created again. That
+    /// znode must not be newer than the guarded one. Nodes of release 0.1.0 ignore this.
+    #[must_use]
+    pub fn depends_on(path: &str) -> Vec<u8> {
+        ["quorate:depends-on:", path].concat().into_bytes()
+    }
+
     /// Reads a znode.
     ///
     /// # Errors

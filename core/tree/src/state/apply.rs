@@ -214,6 +214,7 @@ impl State {
             identities,
             server: false,
             tokens: meta.feature_level >= FEATURE_LEVEL_FIFTH,
+            dependent_guards: meta.feature_level >= FEATURE_LEVEL_BOUNDED_HOOKS,
         };
         let mut edit = Edit::new(&mut self.tree, context);
         let result = change(&mut edit);

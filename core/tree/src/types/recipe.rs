@@ -11,6 +11,10 @@ use crate::types::effects::Child;
 /// All instances have their roots below this; ordinary writes there are refused (rules.md 20).
 pub const RECIPES_ROOT: &str = "/quorate/recipes";
 
+/// The data of a recipe's znode begin with this if a guard on it also needs another znode of the instance. The path of
+/// that znode follows, from the instance's root (rules.md 20).
+pub(crate) const DEPENDS_ON: &[u8] = b"quorate:depends-on:";
+
 /// The first engine epoch. An epoch identifies the engine, its settings, the cost table, the WIT and the rewriting of
 /// components (rules.md 25).
 pub const EPOCH_FIRST: u32 = 1;

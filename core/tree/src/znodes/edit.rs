@@ -23,7 +23,7 @@ use crate::{
         applied::Change,
         config::{CONFIG_PATH, Config, Server},
         digest::Digest,
-        recipe::RECIPES_ROOT,
+        recipe::{DEPENDS_ON, RECIPES_ROOT},
     },
     znodes::{
         acl::{self, AclList},
@@ -46,12 +46,23 @@ pub(crate) struct Context<'a> {
     pub(crate) server: bool,
     /// Whether ACLs may name tokens.
     pub(crate) tokens: bool,
+    /// Whether a guard also checks the znode that the guarded one depends on.
+    pub(crate) dependent_guards: bool,
 }
 
 impl Context<'static> {
     /// The context of a change that no client asked for.
     pub(crate) fn of_server(zxid: Zxid, wall_ms: u64, tick_ms: u64) -> Self {
-        Self { zxid, wall_ms, tick_ms, session: SessionId(0), identities: &[], server: true, tokens: false }
+        Self {
+            zxid,
+            wall_ms,
+            tick_ms,
+            session: SessionId(0),
+            identities: &[],
+            server: true,
+            tokens: false,
+            dependent_guards: false,
+        }
     }
 }
 
@@ -614,13 +625,26 @@ impl<'a> Edit<'a> {
                 None => Ok(StepReply::Checked),
             },
             Step::Guard { path, token } => match self.readable(path)? {
-                Some(node) if node.czxid == *token => Ok(StepReply::Checked),
+                Some(node) if node.czxid == *token && !self.has_lost_dependency(path, &node) => Ok(StepReply::Checked),
                 _ => Err(Code::GuardFailed),
             },
             Step::RaiseCounter { path, created } => {
                 self.raise_counter(path, *created).map(|stat| StepReply::Set { stat })
             }
         }
+    }
+
+    /// Whether a recipe's znode depends on another one that was deleted since. This lets a recipe end any number of
+    /// guards with one write.
+    fn has_lost_dependency(&self, path: &str, node: &Znode) -> bool {
+        let dependency = node.data.as_deref().and_then(|data| data.strip_prefix(DEPENDS_ON));
+        let Some(dependency) = dependency.filter(|_| self.context.dependent_guards) else { return false };
+        let below = path.strip_prefix(RECIPES_ROOT).and_then(|rest| rest.strip_prefix('/'));
+        let Some((instance, _)) = below.and_then(|below| below.split_once('/')) else { return false };
+
+        let Ok(dependency) = std::str::from_utf8(dependency) else { return true };
+        let found = self.tree.get(&format!("{RECIPES_ROOT}/{instance}/{dependency}"));
+        found.is_none_or(|found| found.czxid > node.czxid)
     }
 
     /// Raises a znode's counter of created children. No event is sent, since no child was added or removed.

@@ -97,11 +97,11 @@ fn the_entry_of_a_takeover_fences_all_partitions_of_the_old_process() {
         let path = format!("{ROOT}/{}", guard["path"].as_str().expect("a path"));
         Write::Multi(vec![Step::Guard { path, token: Zxid(guard["token"].as_u64().expect("a token")) }])
     };
-    let writes: Vec<Write> = (7_800..8_000).map(guarded_write).collect();
+    let writes: Vec<Write> = (5_000..8_000).map(guarded_write).collect();
     assert!(matches!(reply(&stage.bench.write(old, writes[0].clone())), Ok(Reply::Multi(_))));
 
     let new = stage.join("g", "w", json!({"takeover": true}));
-    assert_eq!(stage.entries("g", "r")[7_800].epoch, before[7_800].epoch, "the sweep has not come that far");
+    assert_eq!(stage.entries("g", "r")[5_000].epoch, before[5_000].epoch, "the sweep has not come that far");
     for write in writes {
         assert_eq!(reply(&stage.bench.write(old, write)), Err(Code::GuardFailed));
     }
@@ -114,6 +114,23 @@ fn the_entry_of_a_takeover_fences_all_partitions_of_the_old_process() {
     let after = stage.entries("g", "r");
     assert!(before.iter().zip(&after).all(|(before, after)| after.leader().is_some() && after.epoch > before.epoch));
     stage.call(new, "commit", &args(json!({"offsets": [[7_999, 1, after[7_999].epoch]]})));
+}
+
+#[test]
+fn the_entry_in_which_a_member_leaves_ends_all_its_guards() {
+    let mut stage = Stage::new();
+    stage.create("g", "r", json!({"partitions": 8_000}));
+    let session = stage.join("g", "w", json!({}));
+    stage.plan("g");
+    let epoch = stage.entries("g", "r")[7_999].epoch;
+    let guard = stage.call(session, "guard", &args(json!({"id": "w", "partition": 7_999, "epoch": epoch})));
+    let path = format!("{ROOT}/{}", guard["path"].as_str().expect("a path"));
+    let write = Write::Multi(vec![Step::Guard { path, token: Zxid(guard["token"].as_u64().expect("a token")) }]);
+    assert!(matches!(reply(&stage.bench.write(session, write.clone())), Ok(Reply::Multi(_))));
+
+    stage.call(session, "leave", &json!({"group": "g", "id": "w"}));
+    assert_eq!(stage.entries("g", "r")[7_999].epoch, epoch, "the sweep has not come that far");
+    assert_eq!(reply(&stage.bench.write(session, write)), Err(Code::GuardFailed));
 }
 
 #[test]

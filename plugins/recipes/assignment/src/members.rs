@@ -11,7 +11,7 @@ use quorate_planner::{
 };
 
 use crate::{
-    guards, loads, loss, names,
+    loads, loss, names,
     store::{self, Store},
     sweep::{self, Cause},
 };
@@ -177,9 +177,6 @@ pub(crate) fn join(mut store: Store, args: &mut Args, meta: Option<Json>) -> Res
     store::put(&shown_path(&store, number), &shown)?;
     store.emit(&with_fields(&format!(r#""event":"joined","token":{token},"#), &shown));
 
-    if let Predecessor::OtherSession(_) = predecessor {
-        guards::delete_all_of(&store, number)?;
-    }
     if predecessor != Predecessor::SameSession {
         // From here on, lower epochs are refused, also in partitions that the sweep hasn't reached.
         set_token(store.roster_mut(), number, token);

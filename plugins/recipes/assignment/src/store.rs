@@ -96,8 +96,6 @@ pub(crate) struct Store {
     changed_bytes: usize,
     /// Leaders that were asked to release a partition: resource, partition, epoch.
     revoked: Vec<(u16, u32, u64)>,
-    /// Guards that were deleted: member, resource, partition.
-    unguarded: Vec<(u16, u16, u32)>,
 }
 
 /// One resource.
@@ -206,7 +204,6 @@ impl Store {
             changed: BTreeMap::new(),
             changed_bytes: 0,
             revoked: Vec::new(),
-            unguarded: Vec::new(),
         })
     }
 
@@ -347,7 +344,6 @@ impl Store {
         if before.is_guarded() && (entry.epoch != before.epoch || entry.leader().is_none()) {
             entry.set_guarded(false);
             guards::delete(held, partition)?;
-            self.unguarded.extend(before.leader().map(|leader| (leader, held.id, partition)));
         }
 
         if let Some(raw) = page.update(partition, &entry) {
@@ -361,7 +357,6 @@ impl Store {
 
     /// Writes the group, reports the changes, and sets the deadlines.
     pub(crate) fn save(mut self) -> Result<(), Failure> {
-        guards::unlist(&self, &self.unguarded)?;
         for event in std::mem::take(&mut self.changed).into_values() {
             self.emit(&Json::Raw(event));
         }

@@ -221,8 +221,8 @@ impl Joining {
 }
 
 impl Membership {
-    /// Waits until no partition has a fence of the process that had this id before. The takeover deletes as many fences
-    /// as one log entry can. Each of the others ends before this member gets the partition, so giving up is safe.
+    /// Waits until no partition has a fence of the process that had this id before. The takeover ends all fences but
+    /// those of version 1.0.0 of the recipe. Each of them ends before this member gets the partition, so giving up is safe.
     async fn wait_for_fences_of_predecessor(&self) {
         let token = self.guard.token();
         let is_old_fence =
