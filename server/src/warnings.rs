@@ -4,9 +4,9 @@
 //! sentences. Not here: finding the problems.
 
 use quorate_model::NodeId;
-use quorate_tree::recipe::InstanceProblem;
+use quorate_tree::recipe::{InstanceProblem, SET_ASIDE_MAX};
 
-/// The beginning of a warning about a recipe instance that doesn't answer calls.
+/// The beginning of a warning about a recipe instance that is suspended or degraded.
 pub const RECIPE_INSTANCE: &str = "recipe instance ";
 
 /// The beginning of a warning about members with different releases. Their version numbers may be the same.
@@ -28,7 +28,7 @@ pub fn of_instances(problems: &[InstanceProblem]) -> Vec<String> {
 
 /// Returns the warning for one instance.
 pub fn of_instance(problem: &InstanceProblem) -> String {
-    let InstanceProblem { name, status, fault, hook } = problem;
+    let InstanceProblem { name, status, fault, hook, runs_calls, set_aside } = problem;
     let Some(fault) = fault else {
         return format!(
             "{RECIPE_INSTANCE}{name} is {status} by an operator and refuses all calls; run `quorate recipe resume {name}`"
@@ -36,9 +36,15 @@ pub fn of_instance(problem: &InstanceProblem) -> String {
     };
 
     let hook = hook.as_deref().unwrap_or("an event");
+    let next_step = format!("activate a corrected version, or run `quorate recipe resume {name}`");
     let consequence = match *status {
+        "degraded" if *runs_calls => {
+            format!(
+                "it is set aside ({set_aside} of at most {SET_ASIDE_MAX}), and calls run; to repeat it, {next_step}"
+            )
+        }
         "degraded" => "calls wait while it is tried again".to_owned(),
-        _ => format!("all calls are refused; activate a corrected version, or run `quorate recipe resume {name}`"),
+        _ => format!("all calls are refused; {next_step}"),
     };
     format!("{RECIPE_INSTANCE}{name} is {status}: its hook for {hook} has failed with {}; {consequence}", fault.name())
 }

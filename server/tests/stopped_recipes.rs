@@ -1,7 +1,8 @@
 //! What an operator sees and does when a recipe stops working: the reports of a suspended instance, and a recovery that
 //! leaves out the end of the log.
 //!
-//! The component is plugins/host/tests/guests/basic.wat. Its method `x` makes its hooks trap.
+//! The component is plugins/host/tests/guests/basic.wat. Its method `x` makes its hooks trap. In looping.wasm it makes
+//! them run out of fuel.
 
 mod serve;
 
@@ -19,10 +20,16 @@ use serve::{BINARY, PATIENCE, Serve};
 
 const BASIC: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/host/tests/guests/basic.wasm");
 
+const LOOPING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/host/tests/guests/looping.wasm");
+
 fn start_with_basic(data: &Path) -> Serve {
+    start_with(BASIC, data)
+}
+
+fn start_with(component: &str, data: &Path) -> Serve {
     let node = Serve::start(data, "true", &[]);
     node.succeeds(&["cluster", "init", "--single", "--timeout", "60s"]);
-    node.succeeds(&["recipe", "install", BASIC, "--timeout", "60s"]);
+    node.succeeds(&["recipe", "install", component, "--timeout", "60s"]);
     node.succeeds(&["recipe", "activate", "basic", "--timeout", "60s"]);
     node
 }
@@ -69,6 +76,27 @@ fn a_suspended_instance_is_reported_everywhere_with_its_reason() {
     node.wait_for("a recipe instance is no longer suspended or degraded");
     assert!(stdout(&node, &["check"]).contains("no instance is suspended"));
     assert!(!metrics(&node).contains("quorate_recipe_failing"));
+}
+
+#[test]
+fn a_hook_that_is_set_aside_is_reported_everywhere_and_calls_run() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let node = start_with(LOOPING, dir.path());
+    node.succeeds(&["call", "basic", "x", "{}"]);
+    node.succeeds(&["call", "basic", "own", "{}"]);
+    let set_aside = "has failed with OutOfFuel; it is set aside (1 of at most 32), and calls run";
+    wait_until("the log has it", || node.log().iter().any(|line| line.contains(set_aside)));
+
+    node.succeeds(&["call", "basic", "echo", "{}"]);
+    let check = node.run(&["check"]);
+    let findings = String::from_utf8_lossy(&check.stdout);
+    assert_eq!(check.status.code(), Some(2), "{findings}");
+    assert!(findings.contains("basic is degraded: its hook for the end of session"), "{findings}");
+    assert!(stdout(&node, &["cluster", "status", "-o", "json"]).contains(set_aside));
+    let listed = stdout(&node, &["recipe", "describe", "basic", "-o", "json"]);
+    assert!(listed.contains("degraded") && listed.contains("OutOfFuel"), "{listed}");
+    let metric = r#"quorate_recipe_failing{recipe="basic",status="degraded",reason="OutOfFuel"} 1"#;
+    assert!(metrics(&node).contains(metric));
 }
 
 fn recover(data: &Path, flags: &[&str]) -> Output {

@@ -24,7 +24,7 @@ pub use crate::{
             CURSOR_MAX_BYTES, CloseReason, Descriptor, Done, ENTRY_FUEL, ENTRY_RUNS, EPOCH_FIRST, Export, FAULTS_MAX,
             HOOK_BUDGETS, HOOK_PORTION, HOOK_PORTION_BYTES, Interest, LostCall, LostReason, MIGRATION_MAX_BYTES,
             MIGRATION_STEPS_MAX, MIGRATION_WRITES_MAX, Method, NodeFault, PLAN_FUEL, Park, RECIPES_ROOT, RUN_FUEL, Ran,
-            Stop, Want,
+            SET_ASIDE_MAX, Stop, Want,
         },
     },
 };

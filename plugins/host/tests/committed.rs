@@ -10,6 +10,7 @@ fn committed_guests_are_what_their_text_builds() {
     for (name, text) in [
         ("basic", common::BASIC.to_owned()),
         ("moving", common::moving(false)),
+        ("looping", common::looping()),
         ("capped", common::capped(common::BASIC)),
     ] {
         let committed = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/guests/{name}.wasm"));

@@ -5,8 +5,11 @@ mod common;
 
 use bytes::Bytes;
 use common::{Bench, call, reply};
-use quorate_model::{Acks, Code, EventKind, Failure, Query, Reply, Write, Zxid};
-use quorate_tree::{Body, FEATURE_LEVEL_SECOND, Origin, OriginReply, RecipeOrder, Subject};
+use quorate_model::{Acks, CallAnswer, Code, EventKind, Failure, Query, Reply, SessionId, Write, Zxid};
+use quorate_tree::{
+    Body, FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_SECOND, Origin, OriginReply, RecipeOrder, Subject,
+    recipe::SET_ASIDE_MAX,
+};
 
 fn text(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())
@@ -132,6 +135,142 @@ fn hooks_that_trap_are_tried_again_and_suspend_at_last() {
     assert_eq!(reply(&bench.call(bob, "echo", "")), Err(Code::Suspended));
     bench.done(RecipeOrder::Resume { instance: "basic".into() });
     assert_eq!(bench.state.next_wake(), Some(0), "the hook is tried again");
+}
+
+/// Activates a guest as the instance `basic`.
+fn activate(bench: &mut Bench, guest: &str) {
+    let plugin = bench.install(&common::component(guest)).plugin;
+    bench.done(RecipeOrder::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: false });
+}
+
+/// Returns an instance at a feature level, after the call that makes the guest's hooks fail.
+fn with_failing_hooks(level: u32, guest: &str) -> Bench {
+    let mut bench = Bench::new();
+    bench.apply(Body::SetFeature { level, origin: Origin::default() });
+    activate(&mut bench, guest);
+    let session = bench.open();
+    bench.call(session, "x", "");
+    bench
+}
+
+/// Returns `basic` with hooks that return the error `limit` at once, which is much faster than using up all fuel.
+fn over_a_limit() -> String {
+    let failure = "(i32.store8 (i32.const 2048) (i32.const 1)) (i32.store8 (i32.const 2052) (i32.const 7))
+        (i64.store (i32.const 2056) (i64.const 0)) (return (i32.const 2048))";
+    common::BASIC.replace("(call $check)", failure)
+}
+
+/// Ends a session that owns a znode of the instance.
+fn end_an_owner(bench: &mut Bench) -> SessionId {
+    let owner = bench.open();
+    bench.call(owner, "own", "");
+    bench.write(owner, Write::CloseSession);
+    owner
+}
+
+/// Runs what is pending, and returns the answers of calls.
+fn run_pending(bench: &mut Bench) -> Vec<CallAnswer> {
+    let mut answers = Vec::new();
+    while bench.state.next_wake() == Some(0) {
+        answers.extend(bench.apply(Body::Wake).completions.into_iter().map(|(.., answer)| answer));
+    }
+    answers
+}
+
+fn status_and_set_aside(bench: &Bench) -> (&'static str, usize) {
+    let instance = bench.state.instance("basic").expect("it exists");
+    (instance.status_name(), instance.set_aside)
+}
+
+#[test]
+fn a_hook_that_exceeds_its_largest_budget_is_set_aside_until_an_upgrade() {
+    let mut bench = with_failing_hooks(FEATURE_LEVEL_BOUNDED_HOOKS, &common::looping());
+    let bob = bench.open();
+    bench.call(bob, "park", "");
+    let ann = end_an_owner(&mut bench);
+
+    assert_eq!(reply(&bench.call(bob, "echo", "waits")), Ok(Reply::Parked), "the hook comes first while it is tried");
+    assert_eq!(run_pending(&mut bench), [Ok(text("waits"))]);
+    assert_eq!(bench.answer(bob, "echo", "runs"), Ok(text("runs")));
+    let problem = bench.state.instance_problems().pop().expect("it is reported");
+    assert_eq!((problem.status, problem.fault, problem.runs_calls), ("degraded", Some(Code::OutOfFuel), true));
+    assert_eq!(problem.hook, Some(format!("the end of session {ann}")));
+
+    bench.done(RecipeOrder::Resume { instance: "basic".into() });
+    assert_eq!(status_and_set_aside(&bench), ("active", 0));
+    assert_eq!(run_pending(&mut bench), []);
+    assert_eq!(status_and_set_aside(&bench), ("degraded", 1), "it has failed again, and is still kept");
+
+    // The hook of the corrected version answers the call that has waited all the time.
+    activate(&mut bench, &common::BASIC.replace("(call $check)", ""));
+    assert_eq!(run_pending(&mut bench), [Ok(text("gone"))]);
+    assert_eq!(status_and_set_aside(&bench), ("active", 0));
+    assert_eq!(bench.state.instance_problems(), []);
+}
+
+#[test]
+fn a_timer_that_keeps_failing_is_set_aside_once_and_removed_with_its_instance() {
+    let mut bench = with_failing_hooks(FEATURE_LEVEL_BOUNDED_HOOKS, &over_a_limit());
+    let ann = bench.open();
+    for _ in 0..2 {
+        bench.answer(ann, "later", "").expect("it sets the timer");
+        bench.tick_ms += 100;
+        bench.apply(Body::Wake);
+        run_pending(&mut bench);
+        assert_eq!(status_and_set_aside(&bench), ("degraded", 1));
+    }
+
+    // The bench compares the digest with that of a snapshot.
+    bench.done(RecipeOrder::Remove { instance: "basic".into() });
+    assert_eq!(bench.state.instance_problems(), []);
+}
+
+#[test]
+fn an_instance_without_room_for_another_failed_hook_is_suspended_and_loses_none() {
+    let mut bench = with_failing_hooks(FEATURE_LEVEL_BOUNDED_HOOKS, &over_a_limit());
+    for count in 1..=SET_ASIDE_MAX {
+        end_an_owner(&mut bench);
+        run_pending(&mut bench);
+        assert_eq!(status_and_set_aside(&bench), ("degraded", count));
+    }
+
+    end_an_owner(&mut bench);
+    run_pending(&mut bench);
+    assert_eq!(status_and_set_aside(&bench), ("suspended", SET_ASIDE_MAX));
+    bench.done(RecipeOrder::Resume { instance: "basic".into() });
+    assert_eq!(bench.state.instance("basic").map(|instance| instance.pending), Some(SET_ASIDE_MAX + 1));
+}
+
+#[test]
+fn a_hook_without_fuel_suspends_its_instance_in_logs_of_older_releases() {
+    let mut bench = with_failing_hooks(FEATURE_LEVEL_BOUNDED_HOOKS - 1, &common::looping());
+    end_an_owner(&mut bench);
+    run_pending(&mut bench);
+    assert_eq!(status_and_set_aside(&bench), ("suspended", 0));
+
+    bench.apply(Body::SetFeature { level: FEATURE_LEVEL_BOUNDED_HOOKS, origin: Origin::default() });
+    run_pending(&mut bench);
+    assert_eq!(status_and_set_aside(&bench), ("degraded", 1));
+}
+
+#[test]
+fn a_guard_ends_with_the_znode_that_it_depends_on() {
+    for (level, after_its_end) in [(FEATURE_LEVEL_BOUNDED_HOOKS, false), (FEATURE_LEVEL_BOUNDED_HOOKS - 1, true)] {
+        let mut bench = Bench::with_basic();
+        bench.apply(Body::SetFeature { level, origin: Origin::default() });
+        let (ann, bob) = (bench.open(), bench.open());
+        bench.call(ann, "own", "");
+        let token = bench.call(bob, "make", "quorate:depends-on:own").zxid;
+        let guard =
+            Write::Multi(vec![quorate_model::Step::Guard { path: "/quorate/recipes/basic/made".into(), token }]);
+        let holds = |bench: &mut Bench| reply(&bench.write(bob, guard.clone())).is_ok();
+        assert!(holds(&mut bench));
+
+        bench.write(ann, Write::CloseSession);
+        assert_eq!(holds(&mut bench), after_its_end);
+        bench.call(bob, "own", "");
+        assert_eq!(holds(&mut bench), after_its_end, "a newer znode at that path is another one");
+    }
 }
 
 #[test]

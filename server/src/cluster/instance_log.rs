@@ -1,4 +1,4 @@
-//! Logs when a recipe instance stops answering calls, and when it works again.
+//! Logs when a recipe instance is suspended or degraded, and when it works again.
 //!
 //! The state machine can't log, so each node looks at its state once a second. Not here: the same facts in the status
 //! and the metrics, which are read when a client asks for them.
@@ -9,9 +9,9 @@ use quorate_tree::State;
 
 use crate::{leader::read_state, node::Active, warnings};
 
-/// The instances with a problem that was logged, and their status at that time.
+/// The instances with a problem that was logged, with their status and the number of hooks set aside at that time.
 #[derive(Debug, Default)]
-pub(super) struct InstanceLog(BTreeMap<String, &'static str>);
+pub(super) struct InstanceLog(BTreeMap<String, (&'static str, usize)>);
 
 impl InstanceLog {
     /// Logs what has changed since the last call.
@@ -21,10 +21,11 @@ impl InstanceLog {
 
         let mut before = std::mem::take(&mut self.0);
         for problem in problems {
-            if before.remove(&problem.name) != Some(problem.status) {
+            let logged = (problem.status, problem.set_aside);
+            if before.remove(&problem.name) != Some(logged) {
                 tracing::error!(%node, instance = problem.name, "{}", warnings::of_instance(&problem));
             }
-            self.0.insert(problem.name, problem.status);
+            self.0.insert(problem.name, logged);
         }
 
         for instance in before.into_keys() {

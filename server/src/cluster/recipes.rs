@@ -205,6 +205,7 @@ fn shipped(info: &recipe::InstanceInfo, view: &View) -> Option<[u8; 32]> {
 
 fn instance_message(info: recipe::InstanceInfo, view: &View) -> v1::Instance {
     let shipped = shipped(&info, view).map(hex).unwrap_or_default();
+    let status = info.status_name();
     let facts = info.facts;
     let id = |plugin: Option<PluginId>| plugin.map(|plugin| plugin.to_string()).unwrap_or_default();
     v1::Instance {
@@ -212,7 +213,7 @@ fn instance_message(info: recipe::InstanceInfo, view: &View) -> v1::Instance {
         root: facts.root.to_string(),
         plugin: id(facts.plugin),
         previous: id(facts.previous),
-        status: facts.status_name().into(),
+        status: status.into(),
         state_version: facts.state_version,
         parked: info.parked as u64,
         timers: info.timers as u64,

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | keys | public keys whose signatures of components are trusted |
 //! | plugins | admitted components by the hash of their bytes, with their descriptors |
-//! | instances | name -> component, status, timers, parked calls, pending hooks and calls, migration |
+//! | instances | name -> component, status, timers, parked calls, pending hooks and calls, hooks set aside, migration |
 //! | tickets | (session, seq) -> a deferred call: waiting to run, parked, or answered and not acknowledged |
 //! | notices | messages of recipes to a session, until acknowledged |
 //!
@@ -213,8 +213,8 @@ impl Book {
             self.digest.sub(record(b'w', &(&*name, timer), &**what));
             self.due.remove(&(what.at_ms, Arc::clone(&name), Arc::clone(timer)));
         }
-        for (number, pending) in &instance.pending {
-            self.digest.sub(pending_record(&name, *number, pending));
+        for (number, pending) in instance.pending_records() {
+            self.digest.sub(pending_record(&name, number, pending));
         }
         if let Some(migration) = &instance.migration {
             self.digest.sub(Self::migration_term(&name, migration));
@@ -333,6 +333,30 @@ impl Book {
         self.digest.sub(pending_record(name, number, &pending));
         if !instance.is_busy() {
             self.busy.remove(name);
+        }
+    }
+
+    /// Keeps a [`Pending::SetAside`] outside of the instance's queue. The same record is kept only once, so that a timer
+    /// that is set again and again doesn't use up the room.
+    pub(crate) fn set_aside(&mut self, name: &str, hook: Pending) {
+        let Some(instance) = self.instances.get_mut(name).map(Arc::make_mut) else { return };
+        if instance.set_aside.iter().all(|known| **known != hook) {
+            self.digest.add(pending_record(name, instance.set_aside.len() as u64, &hook));
+            instance.set_aside.push(Arc::new(hook));
+        }
+    }
+
+    /// Moves the hooks that were set aside to the front of the instance's queue, in their order.
+    pub(crate) fn requeue_set_aside(&mut self, name: &str) {
+        let Some(instance) = self.instances.get_mut(name).map(Arc::make_mut) else { return };
+        let records = std::mem::take(&mut instance.set_aside);
+
+        let name: Arc<str> = name.into();
+        for (number, record) in records.iter().enumerate().rev() {
+            self.digest.sub(pending_record(&name, number as u64, record));
+            if let Pending::SetAside { hook, .. } = &**record {
+                self.push_pending_front(&name, Pending::Hook(hook.clone()));
+            }
         }
     }
 

@@ -9,8 +9,8 @@
 //! entry and, if it doesn't fit, in later ones.
 //!
 //! A hook that fails changes nothing, stays first in its instance's queue and is tried again. If it was too large for
-//! one run, it is split or gets a larger budget (`large_hooks.rs`). After [`FAULTS_MAX`] failures in a row the instance
-//! is suspended. A call that fails affects only its caller.
+//! one run, it is split or gets a larger budget (`large_hooks.rs`). After [`FAULTS_MAX`] failures in a row such a hook
+//! is set aside, and any other one suspends the instance. A call that fails affects only its caller.
 //!
 //! Not here: the execution itself (the port [`Recipes`]), and the records (`recipes/book.rs`).
 

@@ -53,8 +53,8 @@ pub const FEATURE_LEVEL_FOURTH: u32 = 4;
 /// From this level on, the log may change grants, roles and tokens ([`crate::Body::Access`]), and ACLs may name tokens.
 pub const FEATURE_LEVEL_FIFTH: u32 = 5;
 
-/// From this level on, a hook that is too large for one run is split or gets more fuel, and components may ask what is
-/// left of their budget.
+/// From this level on, a hook that is too large for one run is split, gets more fuel or is set aside, components may
+/// ask what is left of their budget, and a guard may depend on a second znode.
 pub const FEATURE_LEVEL_BOUNDED_HOOKS: u32 = 6;
 
 /// The highest feature level that this build supports.

@@ -42,8 +42,12 @@ pub const HOOK_PORTION_BYTES: usize = 16 * 1024;
 /// of its failures. The last one takes about half a second. The standard recipes of 0.1.0 need it at their limits.
 pub const HOOK_BUDGETS: [u32; FAULTS_MAX as usize] = [1, 4, 16, 64, 128];
 
-/// Number of hook failures in a row that suspends an instance.
+/// Number of failures in a row after which a hook is set aside, or its instance is suspended.
 pub const FAULTS_MAX: u32 = 5;
+
+/// Maximum number of hooks that one instance keeps set aside. With more, the fault isn't that of a single key, and the
+/// instance is suspended.
+pub const SET_ASIDE_MAX: usize = 32;
 
 /// Maximum number of steps of one migration, including repeated ones, so that a migration without progress ends.
 pub const MIGRATION_STEPS_MAX: u64 = 100_000;

@@ -37,6 +37,13 @@ pub(crate) fn capped(guest: &str) -> String {
     guest.replacen(r#"(memory (export "memory") 2)"#, r#"(memory (export "memory") 2 4)"#, 1)
 }
 
+/// Returns `basic` with hooks that never end, instead of trapping, after a call of its method `x`.
+pub(crate) fn looping() -> String {
+    let check = "(i32.const 1024))) (then unreachable)))";
+    assert!(BASIC.contains(check), "its hooks begin with this check");
+    BASIC.replacen(check, "(i32.const 1024))) (then (loop $again (br $again)))))", 1)
+}
+
 /// Returns `basic` with another body of `call`, and `more` items in its module.
 pub(crate) fn with_call(body: &str, more: &str) -> String {
     let call = "(func (export \"quorate:recipe/handler@1.0.0#call\")";

@@ -11,7 +11,11 @@ use super::records::{
 };
 use crate::{
     recipes::migration::{Migration, MigrationFacts, Step},
-    types::{digest::Digest, recipe::FAULTS_MAX, trust::Key},
+    types::{
+        digest::Digest,
+        recipe::{FAULTS_MAX, SET_ASIDE_MAX},
+        trust::Key,
+    },
 };
 
 impl Book {
@@ -42,7 +46,10 @@ impl Book {
                 book.set_timer(&name, &timer, what);
             }
             for (number, item) in pending {
-                book.insert_pending(&name, number, item);
+                match item {
+                    Pending::SetAside { .. } => book.set_aside(&name, item),
+                    Pending::Hook(_) | Pending::Call { .. } => book.insert_pending(&name, number, item),
+                }
             }
             migrations.extend(migration.map(|migration| (name, migration)));
         }
@@ -79,7 +86,7 @@ impl Book {
         for (name, instance) in &self.instances {
             sum.add(Self::core_term(name, &instance.core));
             instance.timers.iter().for_each(|(timer, what)| sum.add(Self::timer_term(name, timer, what)));
-            instance.pending.iter().for_each(|(number, item)| sum.add(pending_record(name, *number, item)));
+            instance.pending_records().for_each(|(number, item)| sum.add(pending_record(name, number, item)));
             instance.migration.iter().for_each(|migration| sum.add(Self::migration_term(name, migration)));
         }
         self.tickets.values().for_each(|ticket| sum.add(Self::ticket_term(ticket)));
@@ -130,6 +137,9 @@ impl Book {
             let queued = instance.pending.values().filter(|item| matches!(***item, Pending::Call { .. })).count();
             if queued != instance.queued || instance.core.faults > FAULTS_MAX {
                 return Err(format!("instance {name}: {queued} calls wait, counted {}", instance.queued));
+            }
+            if instance.set_aside.len() > SET_ASIDE_MAX {
+                return Err(format!("instance {name}: {} hooks are set aside", instance.set_aside.len()));
             }
             if instance.runs() && instance.core.plugin.is_none_or(|plugin| !self.plugins.contains_key(&plugin)) {
                 return Err(format!("instance {name} runs without a component"));

@@ -92,6 +92,8 @@ pub(crate) enum Pending {
     Hook(Export),
     /// A call that had to wait; void if its ticket is gone.
     Call { session: SessionId, seq: u64 },
+    /// A hook that has exceeded its largest budget with this code. It is in `Instance::set_aside`, never in the queue.
+    SetAside { hook: Export, code: Code },
 }
 
 /// An instance, with its timers, calls and migration.
@@ -106,6 +108,8 @@ pub(crate) struct Instance {
     pub(crate) pending: OrdMap<u64, Arc<Pending>>,
     /// Number of calls in `pending`.
     pub(crate) queued: usize,
+    /// Hooks that wait for an operator, the oldest first. The position of each is the number of its record.
+    pub(crate) set_aside: Vec<Arc<Pending>>,
     /// The migration that is under way, or the last one if it failed.
     pub(crate) migration: Option<Arc<Migration>>,
 }
@@ -119,6 +123,7 @@ impl Instance {
             timers: OrdMap::new(),
             pending: OrdMap::new(),
             queued: 0,
+            set_aside: Vec::new(),
             migration: None,
         }
     }
@@ -135,6 +140,12 @@ impl Instance {
             faults: 0,
             last_fault: None,
         })
+    }
+
+    /// The records of its queue and of the hooks that are set aside, with their numbers.
+    pub(crate) fn pending_records(&self) -> impl Iterator<Item = (u64, &Pending)> {
+        let queue = self.pending.iter().map(|(number, pending)| (*number, &**pending));
+        queue.chain((0..).zip(self.set_aside.iter().map(|hook| &**hook)))
     }
 
     pub(crate) fn runs(&self) -> bool {

@@ -108,6 +108,7 @@ impl State {
         let Some((number, pending)) = self.book.first_pending(&name) else { return false };
         match &*pending {
             Pending::Hook(export) => self.run_hook(&name, number, export, turn, applied),
+            Pending::SetAside { .. } => unreachable!("such a hook is never in the queue"),
             &Pending::Call { session, seq } => {
                 let ticket = self.book.ticket_of(session, seq).cloned();
                 let Some(TicketState::Queued { method, args, caller }) = ticket.map(|ticket| ticket.state.clone())
@@ -155,7 +156,7 @@ impl State {
         };
 
         let code = stop.failure().code;
-        if self.split_hook(name, number, hook, code) {
+        if self.split_hook(name, number, hook, code) || self.set_hook_aside(name, number, hook, code, turn) {
             return true;
         }
         self.fault(name, code, turn, applied);
@@ -194,7 +195,7 @@ impl State {
             .iter()
             .filter_map(|(number, pending)| match **pending {
                 Pending::Call { session, seq } => Some((*number, (session, seq))),
-                Pending::Hook(_) => None,
+                Pending::Hook(_) | Pending::SetAside { .. } => None,
             })
             .collect();
         let name: Arc<str> = name.into();

@@ -2,6 +2,7 @@
 //!
 //! The end of a session is reported in portions. A portion that exceeds its budget is split in halves, down to a single
 //! item. A hook that can't be split gets a larger budget with each failure. Hooks keep their order throughout.
+//! If the largest budget isn't enough, the hook is set aside for an operator, and the instance continues without it.
 //!
 //! All of this begins with [`FEATURE_LEVEL_BOUNDED_HOOKS`]. Not here: running hooks and counting failures (`hooks.rs`).
 
@@ -15,7 +16,7 @@ use crate::{
     state::{FEATURE_LEVEL_BOUNDED_HOOKS, State},
     types::{
         effects::Child,
-        recipe::{Export, FAULTS_MAX, HOOK_BUDGETS, HOOK_PORTION, HOOK_PORTION_BYTES, LostCall},
+        recipe::{Export, FAULTS_MAX, HOOK_BUDGETS, HOOK_PORTION, HOOK_PORTION_BYTES, LostCall, SET_ASIDE_MAX},
     },
 };
 
@@ -110,6 +111,33 @@ impl State {
         self.book.remove_pending(name, number);
         self.book.push_pending_front(name, Pending::Hook(second));
         self.book.push_pending_front(name, Pending::Hook(first));
+        true
+    }
+
+    /// Takes the first hook of an instance, which has failed with `code`, out of the queue and keeps it. Returns `false`
+    /// if it has attempts left, if its size isn't the problem, or if there is no room for it.
+    pub(super) fn set_hook_aside(
+        &mut self,
+        name: &str,
+        number: u64,
+        hook: &Export,
+        code: Code,
+        turn: &mut Turn<'_>,
+    ) -> bool {
+        let Some((_, instance)) = self.book.instance(name) else { return false };
+        let is_too_large = exceeds_budget(code) && instance.core.faults + 1 >= FAULTS_MAX;
+        let has_room = instance.set_aside.len() < SET_ASIDE_MAX;
+        if self.meta.feature_level < FEATURE_LEVEL_BOUNDED_HOOKS || !is_too_large || !has_room {
+            return false;
+        }
+
+        self.book.remove_pending(name, number);
+        self.book.set_aside(name, Pending::SetAside { hook: hook.clone(), code });
+        self.book.update(name, |facts| {
+            facts.faults = 0;
+            facts.last_fault = Some(code);
+        });
+        self.write_status(name, turn);
         true
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_model::{Code, Failure, PluginId, limits, path};
 use sha2::{Digest as _, Sha256};
 
-use super::{PROPOSE, Turn};
+use super::{PROPOSE, Turn, queries::status_name};
 use crate::{
     recipes::{
         book::{InstanceFacts, Plugin, Status, Upload},
@@ -107,6 +107,7 @@ impl State {
                     core.status = Status::Active;
                     core.faults = 0;
                 });
+                self.book.requeue_set_aside(instance);
                 self.write_status(instance, turn);
                 Ok(())
             }
@@ -320,6 +321,7 @@ impl State {
             core.faults = 0;
             core.last_fault = None;
         });
+        self.book.requeue_set_aside(name);
         self.write_status(name, turn);
     }
 
@@ -447,7 +449,7 @@ impl State {
         let migration = instance.migration.as_ref().filter(|migration| migration.is_under_way());
         let text = format!(
             r#"{{"status":"{}","plugin":"{}","state_version":{state_version},"faults":{faults},"last_fault":"{}"{}}}"#,
-            instance.core.status_name(),
+            status_name(&instance.core, instance.set_aside.len()),
             plugin.map(|plugin| plugin.to_string()).unwrap_or_default(),
             last_fault.map(Code::name).unwrap_or_default(),
             migration.map(|migration| format!(r#","migrating_to":"{}""#, migration.facts.to)).unwrap_or_default(),

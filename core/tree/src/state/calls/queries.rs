@@ -108,11 +108,18 @@ pub struct InstanceInfo {
     pub timers: usize,
     /// Number of hooks and calls that wait to be run.
     pub pending: usize,
+    /// Number of hooks that are set aside, because they have exceeded their largest budget.
+    pub set_aside: usize,
     /// Its migration that is under way, or the last one if it failed.
     pub migration: Option<MigrationFacts>,
 }
 
 impl InstanceInfo {
+    /// The status in one word, like [`InstanceFacts::status_name`]. It is also `degraded` while hooks are set aside.
+    pub fn status_name(&self) -> &'static str {
+        status_name(&self.facts, self.set_aside)
+    }
+
     pub(super) fn of(name: &str, instance: &Instance) -> Self {
         Self {
             name: name.to_owned(),
@@ -120,42 +127,67 @@ impl InstanceInfo {
             parked: instance.parked.len(),
             timers: instance.timers.len(),
             pending: instance.pending.len(),
+            set_aside: instance.set_aside.len(),
             migration: instance.migration.as_ref().map(|migration| migration.facts.clone()),
         }
     }
 }
 
-/// An instance that doesn't answer calls, because it is suspended or its hooks fail.
+/// An instance that is suspended, or has a hook that fails.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstanceProblem {
     /// The name of the instance.
     pub name: String,
-    /// `suspended`, or `degraded` while a hook is tried again.
+    /// `suspended`, or `degraded` while a hook is tried again or set aside.
     pub status: &'static str,
     /// Why the hook has failed; `None` if an operator has suspended the instance.
     pub fault: Option<Code>,
-    /// What the next hook reports, such as `the end of session 7`; `None` if no hook waits.
+    /// What that hook reports, such as `the end of session 7`; `None` if no hook waits.
     pub hook: Option<String>,
+    /// Whether calls run. Then the hook is the oldest one that is set aside.
+    pub runs_calls: bool,
+    /// Number of hooks that are set aside.
+    pub set_aside: usize,
 }
 
 impl InstanceProblem {
     fn of(name: &str, instance: &Instance) -> Option<Self> {
         let facts = &instance.core;
-        let fault = match facts.status {
-            Status::Active if facts.faults > 0 => facts.last_fault,
-            Status::Suspended => facts.last_fault.filter(|_| facts.faults >= FAULTS_MAX),
-            Status::Active | Status::Inactive | Status::Migrating => return None,
+        let next = instance.pending.get_min().map(|(_, pending)| &**pending);
+        let oldest_set_aside = instance.set_aside.first().map(|hook| &**hook);
+        let (fault, failed) = match (facts.status, oldest_set_aside) {
+            (Status::Suspended, _) => (facts.last_fault.filter(|_| facts.faults >= FAULTS_MAX), next),
+            (Status::Active, _) if facts.faults > 0 => (facts.last_fault, next),
+            (Status::Active, Some(Pending::SetAside { code, .. })) => (Some(*code), oldest_set_aside),
+            (Status::Active | Status::Inactive | Status::Migrating, _) => return None,
         };
 
-        let hook = instance.pending.get_min().and_then(|(_, pending)| match &**pending {
-            Pending::Hook(Export::SessionClosed { session, .. }) => Some(format!("the end of session {session}")),
-            Pending::Hook(Export::CallLost(call)) => Some(format!("a lost call of session {}", call.session)),
-            // The name of a timer may contain a key, and the status is for every client.
-            Pending::Hook(Export::Timer { .. }) => Some("a timer".into()),
-            _ => None,
-        });
-        Some(Self { name: name.to_owned(), status: facts.status_name(), fault, hook })
+        Some(Self {
+            name: name.to_owned(),
+            status: status_name(facts, instance.set_aside.len()),
+            fault,
+            hook: failed.and_then(subject_of),
+            runs_calls: instance.runs() && facts.faults == 0,
+            set_aside: instance.set_aside.len(),
+        })
     }
+}
+
+/// Returns what a hook reports, for operators.
+fn subject_of(pending: &Pending) -> Option<String> {
+    let (Pending::Hook(hook) | Pending::SetAside { hook, .. }) = pending else { return None };
+    match hook {
+        Export::SessionClosed { session, .. } => Some(format!("the end of session {session}")),
+        Export::CallLost(call) => Some(format!("a lost call of session {}", call.session)),
+        // The name of a timer may contain a key, and the status is for every client.
+        Export::Timer { .. } => Some("a timer".into()),
+        _ => None,
+    }
+}
+
+/// Returns the status of an instance that has this many hooks set aside.
+pub(super) fn status_name(facts: &InstanceFacts, set_aside: usize) -> &'static str {
+    if facts.status == Status::Active && set_aside > 0 { "degraded" } else { facts.status_name() }
 }
 
 impl InstanceFacts {

@@ -232,9 +232,9 @@ impl Writer<'_, '_> {
             for (timer, what) in &instance.timers {
                 self.record(&(timer, &**what))?;
             }
-            self.out.number(instance.pending.len() as u64)?;
-            for (number, pending) in &instance.pending {
-                self.record(&(number, &**pending))?;
+            self.out.number(instance.pending_records().count() as u64)?;
+            for (number, pending) in instance.pending_records() {
+                self.record(&(number, pending))?;
             }
             if version >= 3 {
                 self.migration(instance.migration.as_deref())?;
