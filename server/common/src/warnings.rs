@@ -3,7 +3,7 @@
 //! The status carries warnings as sentences, so that clients of every release show them. A kind is the beginning of its
 //! sentences. Not here: writing the sentences (`server/node/src/cluster/health/warnings.rs`).
 
-/// The beginning of a warning about a recipe instance that doesn't answer calls.
+/// The beginning of a warning about a recipe instance that is suspended or degraded.
 pub const RECIPE_INSTANCE: &str = "recipe instance ";
 
 /// The beginning of a warning about members with different releases. Their version numbers may be the same.

@@ -11,6 +11,10 @@ use crate::types::effects::Child;
 /// All instances have their roots below this; ordinary writes there are refused (rules.md 20).
 pub const RECIPES_ROOT: &str = "/quorate/recipes";
 
+/// The data of a recipe's znode begin with this if a guard on it also needs another znode of the instance. The path of
+/// that znode follows, from the instance's root (rules.md 20).
+pub(crate) const DEPENDS_ON: &[u8] = b"quorate:depends-on:";
+
 /// The first engine epoch. An epoch identifies the engine, its settings, the cost table, the WIT and the rewriting of
 /// components (rules.md 25).
 pub const EPOCH_FIRST: u32 = 1;
@@ -38,8 +42,12 @@ pub const HOOK_PORTION_BYTES: usize = 16 * 1024;
 /// of its failures. The last one takes about half a second. The standard recipes of 0.1.0 need it at their limits.
 pub const HOOK_BUDGETS: [u32; FAULTS_MAX as usize] = [1, 4, 16, 64, 128];
 
-/// Number of hook failures in a row that suspends an instance.
+/// Number of failures in a row after which a hook is set aside, or its instance is suspended.
 pub const FAULTS_MAX: u32 = 5;
+
+/// Maximum number of hooks that one instance keeps set aside. With more, the fault isn't that of a single key, and the
+/// instance is suspended.
+pub const SET_ASIDE_MAX: usize = 32;
 
 /// Maximum number of steps of one migration, including repeated ones, so that a migration without progress ends.
 pub const MIGRATION_STEPS_MAX: u64 = 100_000;
