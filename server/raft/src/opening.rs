@@ -110,8 +110,13 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
     }
     if let Some(place) = &recovered.cut {
         let node = identity.id;
-        tracing::warn!(target: LOG_TARGET, %node, %place, "the last write to the log was interrupted by a crash; the incomplete end, \
-                                       which was never acknowledged, is removed");
+        tracing::warn!(
+            target: LOG_TARGET,
+            %node,
+            %place,
+            "the last write to the log was interrupted by a crash; the incomplete end, which was never \
+             acknowledged, is removed"
+        );
     }
     let (closed_tx, closed) = watch::channel(());
     let tail = wal.last().map(|(index, _)| index);

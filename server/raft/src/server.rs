@@ -421,8 +421,12 @@ fn requests(
     stream::unfold(start, |(mut frames, end, quiet, mut committed)| async move {
         let frame = frames.next().await?;
         if frame.kind != kind::APPEND {
-            tracing::warn!(target: LOG_TARGET, from = %end.from, kind = frame.kind, "a replication connection carries another kind of \
-                                                                 message; it is closed");
+            tracing::warn!(
+                target: LOG_TARGET,
+                from = %end.from,
+                kind = frame.kind,
+                "a replication connection carries another kind of message; it is closed"
+            );
             return None;
         }
         match codec::decode_append(&frame.data) {
@@ -439,8 +443,12 @@ fn requests(
                 Some((request, (frames, end, quiet, committed)))
             }
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, from = %end.from, %error, "a replication request does not decode; its connection is \
-                                                          closed");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    from = %end.from,
+                    %error,
+                    "a replication request does not decode; its connection is closed"
+                );
                 None
             }
         }
@@ -566,8 +574,12 @@ impl Node {
             if to != me && self.peers.refuses(to).await == Some(true) {
                 continue;
             }
-            tracing::info!(target: LOG_TARGET, %leader, successor = %to, "the leader's port refuses connections; a successor is elected \
-                                                      at once");
+            tracing::info!(
+                target: LOG_TARGET,
+                %leader,
+                successor = %to,
+                "the leader's port refuses connections; a successor is elected at once"
+            );
             // Fails only while this node stops.
             let _ = self.raft.handle_transfer_leader(TransferRequest::new(vote, to, None)).await;
             return;

@@ -79,8 +79,12 @@ pub(crate) async fn watch(shell: &Shell, active: &Active) {
             active.handle.set_disk_low(is_low);
         }
         Err(error) => {
-            tracing::warn!(target: LOG_TARGET, node = %active.identity.node, %error, "the free space on the disk of the data directory \
-                                                                  cannot be checked")
+            tracing::warn!(
+                target: LOG_TARGET,
+                node = %active.identity.node,
+                %error,
+                "the free space on the disk of the data directory cannot be checked"
+            )
         }
     }
 }

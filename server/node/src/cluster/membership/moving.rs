@@ -62,8 +62,12 @@ pub async fn run(shell: Weak<Shell>) {
             match shell.keep_members(active.identity.node, now).await {
                 Ok(()) => stored_index = index,
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, node = %active.identity.node, %error, "the members cannot be stored beside the \
-                                                                          log");
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        node = %active.identity.node,
+                        %error,
+                        "the members cannot be stored beside the log"
+                    );
                 }
             }
         }
