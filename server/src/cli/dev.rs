@@ -6,7 +6,8 @@
 //! exits for any reason, so none is left behind. Without `--data`, all data are in a temporary folder, which is deleted
 //! at the end.
 //!
-//! Not here: behaviour that differs from other nodes. The server has no development mode.
+//! Not here: behaviour that differs from other nodes. The server has no development mode; temporary nodes only
+//! preallocate smaller files.
 
 use std::{
     fs::{self, File},
@@ -45,6 +46,12 @@ const COMPILED_VARIABLE: &str = "QUORATE_RECIPES__COMPILED_DIR";
 
 /// The id of the process with which a node must exit. `dev` sets it, and [`die_with_parent`] reads it.
 pub(super) const PARENT_VARIABLE: &str = "QUORATE_PARENT";
+
+/// Set for the nodes of a cluster whose data are temporary. They preallocate smaller log files.
+pub(super) const TEMPORARY_VARIABLE: &str = "QUORATE_TEMPORARY";
+
+/// Configures the size of the file that a node deletes when its disk is full.
+const RESERVE_VARIABLE: &str = "QUORATE_DISK__RESERVE_BYTES";
 
 /// The ports of node 1 for clients, peers, HTTP and ZooKeeper's clients. Each further node uses the next higher ones.
 const FIRST_PORTS: [u16; 4] = [2281, 2381, 9181, 2181];
@@ -99,6 +106,8 @@ struct Member {
 
 struct Dev {
     dir: PathBuf,
+    /// Whether `dir` is deleted at the end.
+    is_temporary: bool,
     /// The user's cache of compiled recipes, if it can be used.
     cache: Option<PathBuf>,
     layout: Layout,
@@ -167,8 +176,14 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
     let mut attempt = 1;
     let mut dev = loop {
         let fresh = !layout.initialised;
-        let mut dev =
-            Dev { dir: dir.to_path_buf(), cache: cache.clone(), layout, members: Vec::new(), ended: ended.clone() };
+        let mut dev = Dev {
+            dir: dir.to_path_buf(),
+            is_temporary: args.data.is_none(),
+            cache: cache.clone(),
+            layout,
+            members: Vec::new(),
+            ended: ended.clone(),
+        };
         let ready = tokio::select! {
             ready = dev.start(&mut endings) => ready,
             () = stop.wait() => Err(Failure::failed("interrupted")),
@@ -440,6 +455,11 @@ impl Dev {
         // The nodes share this directory, so that each recipe is compiled once and not once for each node.
         if std::env::var_os(COMPILED_VARIABLE).is_none() {
             command.env(COMPILED_VARIABLE, self.dir.join("compiled"));
+        }
+        // Otherwise each node writes 192 MiB of zeros first, which is much of the time that a new cluster needs.
+        if self.is_temporary {
+            command.env(TEMPORARY_VARIABLE, "true");
+            command.env(RESERVE_VARIABLE, std::env::var_os(RESERVE_VARIABLE).unwrap_or_else(|| "4MiB".into()));
         }
         match &self.cache {
             Some(folder) => command.env(UserCache::VARIABLE, folder),

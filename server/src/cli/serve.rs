@@ -26,7 +26,7 @@ use tokio::{
 use super::{
     Globals, admin,
     config::read_zoo,
-    dev::{Stop, die_with_parent},
+    dev::{PARENT_VARIABLE, Stop, TEMPORARY_VARIABLE, die_with_parent},
     exit::{Failure, Outcome},
     logs, ports, systemd,
 };
@@ -175,6 +175,9 @@ fn show(globals: &Globals, settings: &BTreeMap<&'static str, Setting>) -> Outcom
     Ok(())
 }
 
+/// Size of a log segment of a node whose data are temporary: enough for the largest command, and quick to preallocate.
+const TEMPORARY_SEGMENT_BYTES: u64 = 8 << 20;
+
 /// Threads for rare work that may block: resolving host names, and writing the disk's reserve.
 const BLOCKING_THREADS: usize = 16;
 
@@ -210,6 +213,9 @@ fn serve(config: &Config, join_token: Option<String>, settings: Vec<SettingText>
             Failure::usage(ports::with_holder(text, address))
         })?;
         let mut options = NodeOptions { join_token, settings, ..NodeOptions::from(config) };
+        if env::var_os(TEMPORARY_VARIABLE).is_some() {
+            options.log_segment_bytes = TEMPORARY_SEGMENT_BYTES;
+        }
         if options.advertise.http.is_empty() {
             options.advertise.http = http.local_addr()?.to_string();
         }
@@ -250,6 +256,13 @@ fn serve(config: &Config, join_token: Option<String>, settings: Vec<SettingText>
         let Member { client, peer, http: web } = &address;
         let zookeeper = node.shell().zookeeper_address().unwrap_or_default();
         tracing::info!(name = config.node.name, client, peer, zookeeper, http = web, "serving");
+        // The nodes of `dev` are for trying things out, so their speed is no concern.
+        if cfg!(debug_assertions) && env::var_os(PARENT_VARIABLE).is_none() {
+            tracing::warn!(
+                "this build is not optimised, and is several times slower; for real use, build it with \
+                 `cargo build --release --bin quorate` and run target/release/quorate"
+            );
+        }
         let is_new = matches!(node.shell().identity(), Ok(None)) && node.shell().options().join_token.is_none();
         let creates = is_new && config.cluster.single;
         if is_new && !creates {

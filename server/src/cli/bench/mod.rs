@@ -160,6 +160,13 @@ impl Args {
 ///
 /// Errors: Unreachable; Failed if no operation succeeded.
 pub fn run(globals: &Globals, args: Args) -> Outcome {
+    if cfg!(debug_assertions) {
+        globals.output().remark(
+            "This build is not optimised, so its figures are several times too low. Measure with \
+             `cargo build --profile dist --bin quorate`, and run target/dist/quorate as client and server.",
+        );
+    }
+
     let endpoints = args.target.clone().or_else(|| globals.endpoints.clone());
     let globals = &Globals { endpoints, ..globals.clone() };
     if let Some(count) = args.grants {
