@@ -8,6 +8,9 @@ const check = require('./lib/check')
 const asyncDispose = Symbol.asyncDispose ?? Symbol.for('nodejs.asyncDispose')
 const startOptions = { nodes: check.positive, timeoutMs: check.positive }
 
+/** The first start on a machine compiles the recipes, which takes an unoptimised server on a busy machine a minute. */
+const START_TIMEOUT_MS = 180_000
+
 function isProgram(file) {
   try {
     accessSync(file, constants.X_OK)
@@ -87,13 +90,18 @@ class Server {
 
 /** Starts a cluster of one node, or of several, and waits until it serves. */
 async function startServer(options) {
-  const { nodes = 1, timeoutMs = 30_000 } = check.options(options, startOptions)
+  const { nodes = 1, timeoutMs = START_TIMEOUT_MS } = check.options(options, startOptions)
   const program = findServer()
   const args = ['dev', '--output', 'json', '--random-ports', '--commands', '--nodes', String(nodes)]
   const server = spawn(program, args, { stdio: ['pipe', 'pipe', 'pipe'] })
   let log = ''
   server.stderr.on('data', (text) => {
     log = (log + text).slice(-4000)
+  })
+  // Shows what the tests are waiting for. Later lines, such as those about killed nodes, would only be noise.
+  server.stderr.once('data', (text) => {
+    const [first] = String(text).split('\n')
+    if (first.startsWith('Starting')) console.error(`quorate: ${first}`)
   })
   // With `--commands` the cluster ends when its standard input is closed, so it never outlives this process.
   server.stdin.on('error', () => {})

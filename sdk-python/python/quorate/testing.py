@@ -21,7 +21,8 @@ import pytest
 
 __all__ = ["Server", "quorate_server"]
 
-START_TIMEOUT = 60.0
+# The first start on a machine compiles the recipes, which takes an unoptimised server on a busy machine a minute.
+START_TIMEOUT = 180.0
 STOP_TIMEOUT = 20.0
 
 
@@ -39,7 +40,7 @@ def binary() -> str:
         return str(found[0])
     raise FileNotFoundError(
         "the tests need the program quorate: set QUORATE_BIN to its path, put it into a folder of PATH, or build it "
-        "with `cargo build --package quorate-server`"
+        "with `cargo build --bin quorate`"
     )
 
 

@@ -24,7 +24,6 @@ final class Cluster: Sendable {
         process.executableURL = URL(fileURLWithPath: server)
         process.arguments = ["dev", "--output", "json", "--random-ports", "--commands", "--nodes", "\(nodes)"]
         (process.standardInput, process.standardOutput) = (input, output)
-        process.standardError = FileHandle.nullDevice
         try process.run()
         // The first line of output comes when the cluster is ready.
         var line = Data()
