@@ -1,6 +1,6 @@
 # Three nodes in containers, for development: without certificates, and reachable only from this machine.
 #
-#   docker load --input target/dist/quorate-0.1.0.oci.tar
+#   docker load --input target/dist/quorate-0.2.0.oci.tar
 #   docker compose --file packaging/compose.yaml up --detach
 #   docker compose --file packaging/compose.yaml exec node1 quorate cluster status
 #
@@ -8,7 +8,7 @@
 name: quorate
 
 x-node: &node
-  image: quorate:0.1.0
+  image: quorate:0.2.0
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]
@@ -56,7 +56,7 @@ services:
 
   # Creates the cluster at the first start.
   init:
-    image: quorate:0.1.0
+    image: quorate:0.2.0
     read_only: true
     command: [cluster, init, --if-new, --endpoints, "node1:2281"]
     depends_on: [node1, node2, node3]
