@@ -5,6 +5,7 @@
 //! people. Only JSON and exit codes are stable.
 
 mod dev;
+mod first_start;
 
 use std::{
     fs,

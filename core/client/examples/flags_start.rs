@@ -1,7 +1,7 @@
 //! Measures how long an app with 1,000 feature flags takes to start from its cache.
 //!
-//! `cargo run --release -p quorate-client --example flags_start -- HOST:PORT`, with a running `quorate dev`. It creates
-//! the flag set `flags-start` and deletes it at the end.
+//! `cargo run --profile dist -p quorate-client --example flags_start -- HOST:PORT`, with a running
+//! `quorate dev`. It creates the flag set `flags-start` and deletes it at the end.
 
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,6 @@
 //! Measures the state machine at a million znodes.
 //!
-//! `cargo run --release -p quorate-tree --example million [znodes] [batch]`
+//! `cargo run --profile dist -p quorate-tree --example million [znodes] [batch]`
 //!
 //! Commands are created beforehand, because apply receives them decoded. Every figure is for one thread. A view is
 //! published once per batch, as in the server; with a batch of 0, never. Memory is the growth of the resident set, so

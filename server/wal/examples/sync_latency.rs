@@ -1,5 +1,5 @@
 //! Measures how long an append takes to be durable, and compares it with the minimum of this machine: an overwrite of a
-//! preallocated file and its fdatasync. Run: `cargo run --release -p quorate-wal --example sync_latency --
+//! preallocated file and its fdatasync. Run: `cargo run --profile dist -p quorate-wal --example sync_latency --
 //! [directory]`.
 //!
 //! Rounds of both alternate, so that both are exposed to the same noise. Not here: consensus, network, warm-up of
