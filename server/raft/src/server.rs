@@ -39,7 +39,9 @@ use tonic::transport::server::Connected;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
-    Consensus, addresses::LeaderAddress, as_snapshot,
+    Consensus,
+    addresses::LeaderAddress,
+    as_snapshot,
     codec::{self, Hello, Offer, Offered},
     conflict::{self, Committed},
     line::Line,

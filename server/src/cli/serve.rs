@@ -33,7 +33,11 @@ use tokio::{
     time::timeout,
 };
 
-use super::{config::read_zoo, dev::{Stop, TEMPORARY_VARIABLE}, logs, ports, systemd};
+use super::{
+    config::read_zoo,
+    dev::{Stop, TEMPORARY_VARIABLE},
+    logs, ports, systemd,
+};
 use crate::zoo_cfg::Reading;
 
 /// Flags of `serve`. Each one sets a key of the configuration.
