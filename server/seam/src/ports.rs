@@ -2,10 +2,14 @@
 //!
 //! Guarantees: the ports differ from each other and from all that this process got before. No program listens on them
 //! now, and the system never uses them for outgoing connections, because they are below its range for those; so a
-//! stopped server finds its port free again. Ports are not reserved: another program may listen on one before the
-//! server does.
+//! stopped server finds its port free again. Other processes that use this function get other ports, but any
+//! other program may listen on one before the server does.
 
-use std::{collections::BTreeSet, io, net::TcpListener};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    io,
+    net::{TcpListener, UdpSocket},
+};
 
 use parking_lot::Mutex;
 
@@ -14,7 +18,26 @@ use crate::sim::SimRandom;
 /// All ports that this process got so far: parallel tests choose ports long before they bind them.
 static USED_PORTS: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
-/// Returns different free ports of 127.0.0.1.
+/// UDP sockets with the numbers of the latest ports. They don't hinder TCP, but other processes that call [`free_ports`]
+/// can't bind them, and choose other ports.
+static RESERVATIONS: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());
+
+/// How many ports stay reserved. Each one takes a file descriptor.
+const RESERVATIONS_MAX: usize = 128;
+
+/// Reserves a port against other processes until this one exits. Returns `false` if another one has reserved it.
+fn reserve(port: u16) -> bool {
+    let Ok(socket) = UdpSocket::bind(("127.0.0.1", port)) else { return false };
+
+    let mut reservations = RESERVATIONS.lock();
+    if reservations.len() == RESERVATIONS_MAX {
+        reservations.pop_front();
+    }
+    reservations.push_back(socket);
+    true
+}
+
+/// Returns different free ports of 127.0.0.1. Other processes that use this function don't get the same ones.
 ///
 /// Errors: too few are free, or the system allows no more sockets.
 pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
@@ -31,7 +54,7 @@ pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
             break;
         }
         let port = (lowest + random.below(first_outgoing - lowest)) as u16;
-        if !used.contains(&port) {
+        if !used.contains(&port) && reserve(port) {
             listeners.extend(TcpListener::bind(("127.0.0.1", port)));
         }
     }
@@ -59,5 +82,11 @@ mod tests {
         ports.sort_unstable();
         ports.dedup();
         assert_eq!(ports.len(), 20);
+    }
+
+    #[test]
+    fn a_port_stays_reserved_while_nothing_listens_on_it() {
+        let port = free_ports(1).expect("a free port")[0];
+        assert!(!reserve(port), "another process would get it, too");
     }
 }
