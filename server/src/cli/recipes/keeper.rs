@@ -106,9 +106,7 @@ async fn keep_for(mut connection: ToParent, mut command: process::Command, mut s
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let closed = connection.is_closed();
-        if closed || now_ms() >= connection.deadline_ms() {
-            keeper.group.send(Signal::KILL);
-        }
+        enforce_deadline(&connection, &keeper.group, now_ms());
         keeper.wait_for_child()?;
         if let Some(end) = keeper.end
             && !keeper.group.is_running()
@@ -124,6 +122,13 @@ async fn keep_for(mut connection: ToParent, mut command: process::Command, mut s
             _ = signals.next() => {}
             () = connection.changed(), if !closed => {}
         }
+    }
+}
+
+/// Kills the command's group if the parent has exited, or if its last deadline has come.
+fn enforce_deadline(connection: &ToParent, group: &ProcessGroup, now_ms: u64) {
+    if connection.is_closed() || now_ms >= connection.deadline_ms() {
+        group.send(Signal::KILL);
     }
 }
 
@@ -149,6 +154,13 @@ struct Stopped {
     since: Instant,
     /// Whether the parent was stopped, too.
     parent_too: bool,
+}
+
+impl Stopped {
+    /// Whether the command must continue, given that the parent is running.
+    fn is_over(&self, now: Instant) -> bool {
+        self.parent_too || now.duration_since(self.since) > STOPS_WITHIN
+    }
 }
 
 impl Keeper {
@@ -224,7 +236,7 @@ impl Keeper {
             }
             None => self.lend_terminal(),
             Some(stopped) if parent_is_stopped => stopped.parent_too = true,
-            Some(stopped) if stopped.parent_too || stopped.since.elapsed() > STOPS_WITHIN => self.resume(),
+            Some(stopped) if stopped.is_over(Instant::now()) => self.resume(),
             Some(_) => {}
         }
     }
@@ -286,5 +298,63 @@ mod tests {
     fn exit_codes_are_those_of_shells() {
         assert_eq!(exit_code(ExitStatus::from_raw(3 << 8)), 3);
         assert_eq!(exit_code(ExitStatus::from_raw(9)), 137);
+    }
+
+    /// Returns both ends of a connection on which the parent has sent a deadline.
+    async fn connect(deadline_ms: u64) -> (control::ToKeeper, ToParent) {
+        let listener = control::Listener::bind().expect("a name");
+        let name = listener.name().to_owned();
+        let parent = async {
+            let mut keeper = listener.accept(rustix::process::getpid()).await.expect("a keeper");
+            keeper.set_deadline(deadline_ms).await;
+            keeper
+        };
+
+        let (to_keeper, to_parent) = tokio::join!(parent, ToParent::connect(&name));
+        (to_keeper, to_parent.expect("a parent"))
+    }
+
+    /// Whether the keeper kills a command when its clock shows this time.
+    fn kills_at(connection: &ToParent, now_ms: u64) -> bool {
+        let mut command = process::Command::new("sleep").arg("600").process_group(0).spawn().expect("it runs");
+        let group = ProcessGroup::new(Pid::from_child(&command));
+        enforce_deadline(connection, &group, now_ms);
+
+        // The first signal decides how the command ends.
+        group.send(Signal::TERM);
+        command.wait().expect("ours").signal() == Some(Signal::KILL.as_raw())
+    }
+
+    #[tokio::test]
+    async fn a_command_is_killed_at_the_last_deadline_and_not_before() {
+        let (mut parent, mut connection) = connect(1_000).await;
+        assert!(!kills_at(&connection, 999));
+        assert!(kills_at(&connection, 1_000));
+
+        parent.set_deadline(5_000).await;
+        connection.changed().await;
+        assert!(!kills_at(&connection, 4_999), "the session was renewed");
+        assert!(kills_at(&connection, 3_600_000), "the machine was suspended");
+
+        parent.set_deadline(2_000).await;
+        connection.changed().await;
+        assert!(kills_at(&connection, 2_000), "a deadline can also move closer");
+    }
+
+    #[tokio::test]
+    async fn a_command_is_killed_before_its_deadline_if_the_parent_has_exited() {
+        let (parent, mut connection) = connect(1_000).await;
+        drop(parent);
+        connection.changed().await;
+        assert!(kills_at(&connection, 0));
+    }
+
+    #[test]
+    fn a_stopped_command_continues_if_its_job_does_not_stop_in_time() {
+        let since = Instant::now();
+        let waiting = Stopped { since, parent_too: false };
+        assert!(!waiting.is_over(since + STOPS_WITHIN));
+        assert!(waiting.is_over(since + STOPS_WITHIN + Duration::from_millis(1)));
+        assert!(Stopped { since, parent_too: true }.is_over(since), "the parent was stopped and has continued");
     }
 }
