@@ -18,10 +18,9 @@ const collectGarbage = vm.runInNewContext('gc')
 function run(program) {
   const target = JSON.stringify(open.server().target)
   const code = `const { connect } = require(${entry}); const target = ${target}; (async () => { ${program} })()`
-  const start = Date.now()
   return new Promise((resolve) => {
     execFile(process.execPath, ['-e', code], { timeout: 30_000 }, (error, stdout, stderr) => {
-      resolve({ code: error ? (error.code ?? error.signal) : 0, stdout, stderr, ms: Date.now() - start })
+      resolve({ code: error ? (error.code ?? error.signal) : 0, stdout, stderr })
     })
   })
 }

@@ -14,7 +14,7 @@ import pytest
 
 import quorate
 from quorate import errors, sync
-from waiting import until, wait_until
+from waiting import LIMIT, until, wait_until
 
 
 def run(code, *arguments):
@@ -144,14 +144,13 @@ def test_an_event_loop_that_closes_first_leaks_nothing(observer, endpoints, key)
 
 
 def test_a_garbage_collected_client_closes_its_session(observer, endpoints, key):
-    client = sync.connect(endpoints)
+    client = sync.connect(endpoints, timeout=3 * LIMIT)
+    assert client.session_timeout.total_seconds() > LIMIT, "the session can't expire while the test waits"
     client.create(f"/{key}", ephemeral=True)
     assert observer.exists(f"/{key}")
     del client
     gc.collect()
-    began = time.monotonic()
     wait_until(lambda: not observer.exists(f"/{key}"))
-    assert time.monotonic() - began < 5, "it was closed, and didn't time out"
 
 
 def test_a_program_ends_while_calls_are_pending(endpoints, key):
@@ -216,11 +215,14 @@ def test_a_panic_becomes_an_exception():
 
 
 def test_without_a_server_the_error_names_address_and_reason():
-    began = time.monotonic()
+    async def connect():
+        # A client that tried again until its timeout would miss this deadline.
+        async with asyncio.timeout(LIMIT):
+            await quorate.connect("127.0.0.1:1", operation_timeout=10 * LIMIT)
+
     # Nothing listens on port 1 of this machine.
     with pytest.raises(errors.ConnectionLossError, match=r"127\.0\.0\.1:1\b.*refused") as caught:
-        sync.connect("127.0.0.1:1")
-    assert time.monotonic() - began < 1
+        asyncio.run(connect())
     assert isinstance(caught.value, ConnectionError)
 
 

@@ -36,18 +36,18 @@ import Testing
         }
     }
 
-    @Test func withoutAServerTheErrorNamesAddressAndReason() async throws {
+    @Test(.timeLimit(.minutes(1))) func withoutAServerTheErrorNamesAddressAndReason() async throws {
         // A port that was free a moment ago.
         let port = try freePort()
-        let start = ContinuousClock.now
+        // A client that tried again until its timeout would exceed the time limit.
+        let options = ConnectOptions(operationTimeout: .seconds(300))
         do {
-            _ = try await QuorateClient.connect("quorate://127.0.0.1:\(port)")
+            _ = try await QuorateClient.connect("quorate://127.0.0.1:\(port)", options: options)
             Issue.record("nobody listens there")
         } catch let error as QuorateError {
             #expect(error.code == .connectionLoss && error.message.contains("127.0.0.1:\(port)"), "\(error)")
             #expect(error.message.contains("refused"), "\(error)")
         }
-        #expect(ContinuousClock.now - start < .seconds(1))
     }
 
     @Test func wrongArgumentsAreNamed() async throws {

@@ -51,7 +51,7 @@ const UNKNOWN_FOR: Duration = Duration::from_secs(3);
 const INFO_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Maximum time for adding a node, until it is asked to join.
-const TAKE_IN_DEADLINE: Duration = Duration::from_secs(60);
+pub(super) const TAKE_IN_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Returns the notice of a node that waits because it must not use its identity again.
 pub fn waiting(identity: &Identity) -> String {
