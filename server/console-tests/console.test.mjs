@@ -226,7 +226,7 @@ test('a missing permission is named, and a token helps', async () => {
   await page.close()
 })
 
-test('pictures for the docs', { skip: !takesPictures }, async () => {
+test('pictures for the docs', { skip: !takesPictures && 'needs QUORATE_PICTURES=1' }, async () => {
   const pictures = {
     cluster: '/console/cluster',
     tree: '/console/tree?path=/shop/config',

@@ -36,6 +36,14 @@ const RECIPES_PATIENCE: Duration = Duration::from_secs(120);
 /// Large enough for the largest command, and fast to create: a node writes its first segments before it answers.
 const LOG_SEGMENT_BYTES: u64 = 8 << 20;
 
+/// If `QUORATE_TEST_LOG` has a filter such as `info`, writes the nodes' log to the test's output.
+fn log_if_asked() {
+    if let Ok(filter) = std::env::var("QUORATE_TEST_LOG") {
+        // This fails if the process has a log already.
+        let _ = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_test_writer().try_init();
+    }
+}
+
 /// Nodes of one cluster, numbered from 0.
 #[derive(Debug)]
 pub struct LocalCluster {
@@ -81,6 +89,7 @@ impl LocalCluster {
     }
 
     async fn make(count: usize, set: fn(&mut NodeOptions), tls: impl Fn(usize) -> config::Tls) -> Result<Self> {
+        log_if_asked();
         let dirs = (0..count).map(|_| TempDir::new()).collect::<std::io::Result<Vec<_>>>()?;
         let (peers, clients) = (free_addresses(count)?, free_addresses(count)?);
         let tls = (0..count).map(tls).collect();

@@ -2,7 +2,7 @@
 //!
 //! Together with the cost table below, the rules of `module.rs` and the WIT, they define an *engine epoch*. If a change
 //! of any of them affects what a run does or how much fuel it needs, that is a new epoch (rules.md 25). The stored
-//! results in `tests/golden.rs` detect this.
+//! results in `tests/it/golden.rs` detect this.
 //!
 //! Not here: a clock. Runs are only limited by fuel, never by time.
 

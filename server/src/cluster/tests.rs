@@ -1,6 +1,6 @@
 //! Tests clusters of whole nodes over loopback and real files: one test for each rule that this module keeps.
 //!
-//! Not here: consensus itself (`raft/tests.rs`), sessions and protocols (`tests/node.rs`).
+//! Not here: consensus itself (`raft/tests.rs`), sessions and protocols (`tests/cluster/node.rs`).
 
 mod moving;
 

@@ -2,8 +2,6 @@
 //!
 //! Not here: what each grant allows (grants.rs).
 
-mod serve;
-
 use std::{
     path::Path,
     process::{Command, Output},
@@ -11,7 +9,11 @@ use std::{
 };
 
 use serde_json::Value;
-use serve::{BINARY, PATIENCE, Three};
+
+use crate::{
+    serve::{BINARY, Three},
+    support::PATIENCE,
+};
 
 struct Stage {
     dir: tempfile::TempDir,

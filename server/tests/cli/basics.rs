@@ -4,20 +4,21 @@
 //! Every test starts its own cluster on random ports, and kills its own processes by their ids. Not here: output for
 //! people. Only JSON and exit codes are stable.
 
-mod dev;
-
 use std::{
     fs,
     io::{BufRead, BufReader},
     os::unix::net::UnixDatagram,
     path::Path,
     process::{Child, Command, Stdio},
-    time::Instant,
 };
 
-use dev::{BINARY, Dev, PATIENCE, pid, quorate, wait};
 use rustix::process::{Signal, kill_process, test_kill_process};
 use serde_json::{Value, json};
+
+use crate::{
+    dev::{BINARY, Dev, pid, quorate},
+    support::{PATIENCE, wait},
+};
 
 /// A process that is killed when the test ends for any reason.
 struct Ends(Child);
@@ -33,8 +34,7 @@ impl Drop for Ends {
 /// Stops a cluster like Ctrl-C does.
 fn interrupt(cluster: &mut Dev) {
     kill_process(pid(cluster.child.id().try_into().expect("a pid")), Signal::INT).expect("it runs");
-    let deadline = Instant::now() + PATIENCE;
-    wait(deadline, "dev ends", || cluster.child.try_wait().expect("ours").is_some());
+    wait("dev ends", || cluster.child.try_wait().expect("ours").is_some());
 }
 
 /// Creates files of all sizes, always the same ones: many small ones, empty ones, and some that are stored in parts.
@@ -93,7 +93,7 @@ fn an_import_survives_its_leader_and_comes_back_the_same() {
         .spawn()
         .expect("import starts");
     // In the middle of the import: some of the files are stored, but not all.
-    wait(Instant::now() + PATIENCE, "the import begins", || {
+    wait("the import begins", || {
         let count = cluster.run(&["ls", "/docs"]);
         count.status.success() && String::from_utf8_lossy(&count.stdout).lines().count() > 3
     });
@@ -179,7 +179,7 @@ fn an_interrupt_leaves_no_process_and_the_data_go_on() {
     second.child.kill().expect("ours");
     second.child.wait().expect("ours");
     for &node in &second.pids {
-        wait(Instant::now() + PATIENCE, "nodes die with dev", || test_kill_process(pid(node)).is_err());
+        wait("nodes die with dev", || test_kill_process(pid(node)).is_err());
     }
 }
 
@@ -208,9 +208,7 @@ fn a_backup_becomes_a_new_cluster() {
     ]);
     assert!(number(&restored["zxid_base"]) > number(&saved["zxid"]), "rules.md 7: zxids never run backwards");
     let node = serve(data, &ports);
-    wait(Instant::now() + PATIENCE, "the restored node serves", || {
-        quorate(&ports[0], &["get", "/saved", "--timeout", "1s"]).stdout == b"x"
-    });
+    wait("the restored node serves", || quorate(&ports[0], &["get", "/saved", "--timeout", "1s"]).stdout == b"x");
     let created = quorate(&ports[0], &["create", "/new", "y", "-o", "json"]);
     let created: Value = serde_json::from_slice(&created.stdout).expect("JSON");
     assert!(number(&created["stat"]["czxid"]) > number(&restored["zxid_base"]));
@@ -224,9 +222,7 @@ fn a_backup_becomes_a_new_cluster() {
     let recovered: Value = serde_json::from_slice(&recovered.stdout).expect("JSON");
     assert!(number(&recovered["zxid_base"]) > number(&created["stat"]["czxid"]));
     let _node = serve(data, &ports);
-    wait(Instant::now() + PATIENCE, "the recovered node serves", || {
-        quorate(&ports[0], &["get", "/new", "--timeout", "1s"]).stdout == b"y"
-    });
+    wait("the recovered node serves", || quorate(&ports[0], &["get", "/new", "--timeout", "1s"]).stdout == b"y");
 
     assert!(quorate(&ports[0], &["set", "/new", "y"]).status.success());
     http_answers(&ports[2]);
@@ -274,7 +270,7 @@ fn the_state_of_recipes_is_in_a_backup_and_in_no_folder() {
     let restore = ["snapshot", "restore", &backup, "--data", &data, "--listen", &ports[0], "--peer-listen", &ports[1]];
     assert!(quorate("", &restore).status.success());
     let _node = serve(&data, &ports);
-    wait(Instant::now() + PATIENCE, "the restored node serves", || {
+    wait("the restored node serves", || {
         let output = quorate(&ports[0], &["query", "counter", "get", r#"{"key":"visits"}"#, "--timeout", "5s"]);
         String::from_utf8_lossy(&output.stdout).contains(r#""value":7"#)
     });
@@ -431,11 +427,9 @@ fn a_leader_that_hangs_is_succeeded_and_comes_back_as_a_follower() {
     let (hung_endpoint, others): (Vec<_>, Vec<_>) = endpoints.iter().enumerate().partition(|(at, _)| at + 1 == hung);
     let others: Vec<&str> = others.iter().map(|(_, endpoint)| **endpoint).collect();
     kill_process(pid(dev.pids[hung - 1]), Signal::STOP).expect("it runs");
-    let deadline = Instant::now() + PATIENCE;
-    wait(deadline, "the others go on", || quorate(&others.join(","), &["set", "/a", "new"]).status.success());
+    wait("the others go on", || quorate(&others.join(","), &["set", "/a", "new"]).status.success());
     kill_process(pid(dev.pids[hung - 1]), Signal::CONT).expect("it runs");
-    let deadline = Instant::now() + PATIENCE;
-    wait(deadline, "it serves again", || {
+    wait("it serves again", || {
         let read = quorate(hung_endpoint[0].1, &["get", "/a"]);
         assert_ne!(read.stdout.trim_ascii(), b"old", "a linearizable read of the past");
         read.status.success() && read.stdout.trim_ascii() == b"new"
@@ -471,8 +465,7 @@ fn logs_tell_sessions_with_their_fields_and_no_secrets() {
         text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
     };
     let find = |message: &str| events().into_iter().find(|event| event["message"] == message);
-    let deadline = Instant::now() + PATIENCE;
-    wait(deadline, "the session's end", || find("session closed").is_some());
+    wait("the session's end", || find("session closed").is_some());
     let (opened, closed) = (find("session opened").expect("told"), find("session closed").expect("told"));
     for event in [&opened, &closed] {
         assert!(event["node"] == "1" && number(&event["zxid"]) > 0, "{event}");

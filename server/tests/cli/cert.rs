@@ -10,14 +10,12 @@ use std::{
     os::unix::fs::PermissionsExt,
     path::Path,
     process::{Child, Command, Output, Stdio},
-    time::{Duration, Instant},
 };
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-/// Time limit for waiting. Busy machines are slow, but a longer wait is a failure.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::wait;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
 
@@ -39,14 +37,6 @@ fn json(dir: &Path, arguments: &[&str]) -> Value {
 fn refused(dir: &Path, arguments: &[&str]) -> (Option<i32>, String) {
     let output = quorate(dir, arguments);
     (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
-}
-
-fn wait(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !condition() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// A process that is killed when it is dropped.

@@ -13,7 +13,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread::JoinHandle,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -24,8 +24,7 @@ use quorate_binding::{
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-/// Time limit for one operation.
-const DEADLINE: Duration = Duration::from_secs(60);
+use crate::support::PATIENCE;
 
 /// A cluster in separate processes, which exit when their standard input is closed.
 struct Cluster {
@@ -91,12 +90,12 @@ fn put<T>(map: &Mutex<HashMap<String, Arc<T>>>, name: &Value, value: T) {
 /// Waits for a call, until the deadline or until `cancelled` is set.
 fn wait<T: Send + 'static>(call: Call<T>, cancelled: &AtomicBool) -> Result<T> {
     let started = Instant::now();
-    call.wait(|| match cancelled.load(Ordering::Acquire) || started.elapsed() > DEADLINE {
+    call.wait(|| match cancelled.load(Ordering::Acquire) || started.elapsed() > PATIENCE {
         true => Err(()),
         false => Ok(()),
     })
     .unwrap_or_else(|()| {
-        assert!(started.elapsed() <= DEADLINE, "not done in time");
+        assert!(started.elapsed() <= PATIENCE, "not done in time");
         Err(Failure { code: "Cancelled".into(), ..Failure::argument("", "") })
     })
 }
@@ -183,7 +182,7 @@ fn run(step: &Value, cluster: &Cluster, objects: &Objects, cancelled: &AtomicBoo
         let options = ConnectOptions {
             timeout_ms: step["timeout_ms"].as_u64(),
             sessionless: step["sessionless"] == true,
-            connect_timeout_ms: Some(DEADLINE.as_millis() as u64),
+            connect_timeout_ms: Some(PATIENCE.as_millis() as u64),
             ..ConnectOptions::default()
         };
         let address = cluster.endpoints[step["node"].as_u64().unwrap_or(1) as usize - 1].clone();

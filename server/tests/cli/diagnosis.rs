@@ -3,22 +3,23 @@
 //! The nodes run on free ports of 127.0.0.1. Not here: the verdicts for each measurement (`cli/before_init.rs`).
 
 #[allow(dead_code)] // only some of its functions are used
-mod dev;
-
 use std::{
     collections::BTreeMap,
     fs::File,
     io::Read,
     path::Path,
     process::{Child, Command, Stdio},
-    time::Instant,
 };
 
-use dev::{BINARY, PATIENCE, quorate, wait};
 use flate2::read::GzDecoder;
 use quorate_seam::free_ports;
 use serde_json::Value;
 use tempfile::TempDir;
+
+use crate::{
+    dev::{BINARY, quorate},
+    support::wait,
+};
 
 /// The hash of the super user's password, which must not be in a bundle.
 const SUPER: &str = "super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
@@ -89,7 +90,7 @@ fn hosts_are_tested_before_there_is_a_cluster_and_bundled_afterwards() {
     let mut nodes = Nodes::start();
     // A busy disk is a warning.
     let good = |(code, rows): &(Option<i32>, Vec<_>)| code.is_some_and(|code| code < 2) && !rows.is_empty();
-    wait(Instant::now() + PATIENCE, "all hosts are good", || good(&nodes.check()));
+    wait("all hosts are good", || good(&nodes.check()));
     let (_, rows) = nodes.check();
     let count = |check: &str| rows.iter().filter(|(name, ..)| name == check).count();
     assert_eq!(["host", "disk", "network", "clock", "join"].map(count), [3, 3, 6, 1, 1], "{rows:?}");

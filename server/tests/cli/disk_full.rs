@@ -2,9 +2,7 @@
 //! then writes continue without intervention.
 //!
 //! The file systems are in memory, and belong only to the nodes' processes (`unshare`), which needs the permission to
-//! mount. Without it the test prints a message and passes, except in CI.
-
-mod serve;
+//! mount.
 
 use std::{
     path::Path,
@@ -15,8 +13,12 @@ use std::{
 use bytes::Bytes;
 use quorate_client::Client;
 use quorate_model::Code;
-use serve::{PATIENCE, Serve, Three};
 use tokio::time::{sleep, timeout};
+
+use crate::{
+    serve::{Serve, Three},
+    support::PATIENCE,
+};
 
 /// Size of each file system, in MB: enough for some segments of the log with 64 MiB each, and for some data.
 const MEGABYTES: u32 = 600;
@@ -60,12 +62,9 @@ async fn fill(client: &Client, nodes: &mut [Serve]) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "needs the permission to mount: `cargo xtask verify disks`"]
 async fn full_disks_stop_no_node_and_deleting_makes_room() {
-    let Some(unshare) = way_to_mount() else {
-        assert!(std::env::var_os("CI").is_none(), "this machine does not let tests mount a file system");
-        eprintln!("skipped: this machine does not let tests mount a file system");
-        return;
-    };
+    let unshare = way_to_mount().expect("this machine lets tests mount a file system");
     let own = |data: &Path| {
         let mount = format!("mount -t tmpfs -o size={MEGABYTES}m none {}", data.display());
         format!("exec {unshare} sh -c '{mount} && exec \"$0\" \"$@\"' \"$0\" \"$@\"")

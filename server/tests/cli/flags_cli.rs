@@ -3,17 +3,18 @@
 //! Not here: which documents are valid and how flags are evaluated (`core/flags`).
 
 #[allow(dead_code)] // each test takes its part
-mod dev;
-
 use std::{
     fs,
     path::Path,
     process::{Command, Output},
-    time::Instant,
 };
 
-use dev::{BINARY, Dev, PATIENCE, wait};
 use serde_json::{Value, json};
+
+use crate::{
+    dev::{BINARY, Dev},
+    support::wait,
+};
 
 struct Stage {
     cluster: Dev,
@@ -392,9 +393,7 @@ fn publishers_and_devices_need_only_their_grants() {
         format!("QUORATE_TOKEN={} quorate", token["secret"].as_str().expect("a secret"))
     };
     stage.run("quorate flags set web app.json");
-    wait(Instant::now() + PATIENCE, "the cluster to have grants", || {
-        stage.shell("quorate access grant world:anyone read /none").status.success()
-    });
+    wait("the cluster to have grants", || stage.shell("quorate access grant world:anyone read /none").status.success());
     let phone = token("quorate token create phone --grant read:/flags/app --expires 90d");
     let writer = token("quorate token create writer --grant write:/flags/app --grant write:/flags/.history/app");
     let both = "--grant read:/flags/app --grant write:/flags/app --grant read:/flags/.history/app --grant write:/flags/.history/app";

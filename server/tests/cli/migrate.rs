@@ -8,7 +8,6 @@ use std::{
     net::TcpStream,
     path::Path,
     process::{Child, Command, Output, Stdio},
-    time::{Duration, Instant},
 };
 
 use bytes::{Bytes, BytesMut};
@@ -25,8 +24,7 @@ use quorate_zookeeper_tests::{
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-/// Time limit for waiting. Busy machines are slow, but a longer wait is a failure.
-const PATIENCE: Duration = Duration::from_secs(120);
+use crate::support::{PATIENCE, wait};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
 
@@ -109,14 +107,6 @@ fn parse_output(output: Output) -> (i32, Value, String) {
     let messages = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!messages.contains("panicked"), "{messages}");
     (output.status.code().unwrap_or(-1), serde_json::from_slice(&output.stdout).unwrap_or(Value::Null), messages)
-}
-
-fn wait(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !condition() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        std::thread::yield_now();
-    }
 }
 
 /// A session that writes to the original server.
@@ -235,14 +225,15 @@ fn seed(source: &mut Writer) {
 /// Number of persistent znodes that `seed` creates, including the root.
 const SEEDED: u64 = 1 + 7 + 1 + 2 + 2 + 1 + 2000;
 
-fn genuine() -> Option<Genuine> {
-    let tools = Tools::find(env!("CARGO_TARGET_TMPDIR"))?;
-    Some(Genuine::start(&tools, "maxSessionTimeout=600000\n").expect("the genuine server starts"))
+fn genuine() -> Genuine {
+    let tools = Tools::find(env!("CARGO_TARGET_TMPDIR")).expect("`cargo xtask tools` has installed ZooKeeper");
+    Genuine::start(&tools, "maxSessionTimeout=600000\n").expect("the genuine server starts")
 }
 
 #[test]
+#[ignore = "needs a real ZooKeeper: `cargo xtask verify zookeeper`"]
 fn an_ensemble_moves_in_while_it_is_written_to() {
-    let Some(source) = genuine() else { return };
+    let source = genuine();
     let data = tempfile::tempdir().expect("a folder");
     let dev = Dev::start(&data.path().join("q"));
     let mut writer = Writer::connect(&source);
@@ -340,8 +331,9 @@ fn an_ensemble_moves_in_while_it_is_written_to() {
 }
 
 #[test]
+#[ignore = "needs a real ZooKeeper: `cargo xtask verify zookeeper`"]
 fn a_source_that_goes_away_ends_the_copy_and_the_same_words_go_on() {
-    let Some(source) = genuine() else { return };
+    let source = genuine();
     let data = tempfile::tempdir().expect("a folder");
     let dev = Dev::start(&data.path().join("q"));
     let mut writer = Writer::connect(&source);

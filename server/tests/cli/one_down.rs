@@ -3,10 +3,9 @@
 //! Not here: how often the leader tries to reconnect (server/src/raft), the cost for other members (`cargo xtask
 //! gaps`).
 
-mod serve;
-
 use quorate_client::{Client, admin::Admin};
-use serve::Three;
+
+use crate::serve::Three;
 
 const WRITES: u32 = 1_000;
 

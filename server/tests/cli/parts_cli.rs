@@ -4,8 +4,6 @@
 //! Every test starts its own cluster, and kills its own processes by their ids. Not here: all orders of events
 //! (plugins/recipes/assignment), the client (assignment.rs).
 
-mod dev;
-
 use std::{
     fs,
     os::unix::fs::PermissionsExt,
@@ -14,10 +12,15 @@ use std::{
     time::Instant,
 };
 
-use dev::{BINARY, Dev, PATIENCE, pid, wait};
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+
+use crate::{
+    dev,
+    dev::{BINARY, Dev, pid},
+    support::{PATIENCE, wait},
+};
 
 /// Writes each order with its own process id to a file, and confirms it.
 const WORKER: &str = r#"#!/bin/sh
@@ -50,7 +53,7 @@ impl Member {
     }
 
     fn code(mut self) -> Option<i32> {
-        wait(Instant::now() + PATIENCE, "the member stops", || self.0.try_wait().expect("ours").is_some());
+        wait("the member stops", || self.0.try_wait().expect("ours").is_some());
         self.0.wait().expect("ours").code()
     }
 }
@@ -142,9 +145,7 @@ fn partitions_are_created_worked_on_explained_and_moved_as_typed() {
     let _w1 = stage.join("w1", &["--meta", "zone=a,capacity=4"], &["./worker.sh"]);
     let _w2 = stage.join("w2", &["--meta", "zone=b,capacity=4,address=h2:9092"], &["./worker.sh"]);
     let _w3 = stage.join("w3", &["--meta", "zone=b,capacity=4"], &["./worker.sh"]);
-    wait(Instant::now() + PATIENCE, "three members", || {
-        stage.part(&["members", "orders"]).as_array().is_some_and(|members| members.len() == 3)
-    });
+    wait("three members", || stage.part(&["members", "orders"]).as_array().is_some_and(|members| members.len() == 3));
     let rows = stage.settled(&["w1", "w2", "w3"]);
     assert_eq!(rows.len(), 64);
     // Each partition has a replica in both zones, and w1 is the only member in its zone.
@@ -176,7 +177,7 @@ fn partitions_are_created_worked_on_explained_and_moved_as_typed() {
     let rows = stage.settled(&["w1", "w2", "w3"]);
     let other = if rows[17]["leader"] == "w1" { "w2" } else { "w1" };
     stage.does(&["pin", "orders", "17", other]);
-    wait(Instant::now() + PATIENCE, "the pin", || stage.part(&["ls", "orders"])[17]["leader"] == other);
+    wait("the pin", || stage.part(&["ls", "orders"])[17]["leader"] == other);
     stage.does(&["pin", "orders", "17", "--remove"]);
     stage.does(&["freeze", "orders"]);
     stage.does(&["maintenance", "on"]);
@@ -202,7 +203,7 @@ fn whoever_is_killed_others_get_the_partitions_and_no_worker_is_left() {
     let w1 = stage.join("w1", &flags, &["./worker.sh"]);
     let w2 = stage.join("w2", &flags, &["./worker.sh"]);
     let rows = {
-        wait(Instant::now() + PATIENCE, "both share", || {
+        wait("both share", || {
             let rows = stage.settled(&["w1", "w2"]);
             count(&rows, "w1") == 5 && count(&rows, "w2") == 5
         });
@@ -242,7 +243,7 @@ fn a_member_that_drains_gives_everything_away_before_its_worker_stops() {
     let w1 = stage.join("w1", &["--drain"], &["./worker.sh"]);
     stage.settled(&["w1"]);
     let _w2 = stage.join("w2", &[], &["sh", "-c", "while read -r line; do echo \"$line\"; done"]);
-    wait(Instant::now() + PATIENCE, "w2 takes part", || count(&stage.settled(&["w1", "w2"]), "w2") == 5);
+    wait("w2 takes part", || count(&stage.settled(&["w1", "w2"]), "w2") == 5);
     w1.send(Signal::TERM);
     assert_eq!(w1.code(), Some(143));
     stage.settled(&["w2"]);
@@ -261,7 +262,7 @@ fn a_program_reads_the_orders_of_a_new_session_and_none_of_the_one_before() {
     let _w1 = stage.join("w1", &[], &["./worker.sh"]);
     let before = stage.settled(&["w1"]);
     let w1 = stage.join("w1-again", &["--id", "w1", "--takeover"], &[]);
-    wait(Instant::now() + PATIENCE, "its orders", || stage.text("w1-again").lines().count() >= 10);
+    wait("its orders", || stage.text("w1-again").lines().count() >= 10);
     let orders = stage.text("w1-again");
     for line in orders.lines() {
         let order: Value = serde_json::from_str(line).expect("JSON");
@@ -279,13 +280,13 @@ fn a_restart_within_the_grace_moves_nothing() {
     let flags = ["--grace", "5m"];
     let w1 = stage.join("w1", &flags, &["./worker.sh"]);
     let _w2 = stage.join("w2", &flags, &["./worker.sh"]);
-    wait(Instant::now() + PATIENCE, "both share", || count(&stage.settled(&["w1", "w2"]), "w2") == 5);
+    wait("both share", || count(&stage.settled(&["w1", "w2"]), "w2") == 5);
     let leaders = |rows: Vec<Value>| rows.into_iter().map(|row| row["leader"].clone()).collect::<Vec<_>>();
     let before = leaders(stage.settled(&["w1", "w2"]));
     w1.send(Signal::TERM);
     assert_eq!(w1.code(), Some(143));
     let _w1 = stage.join("w1", &flags, &["./worker.sh"]);
-    wait(Instant::now() + PATIENCE, "w1 is back", || {
+    wait("w1 is back", || {
         stage.part(&["members", "orders"]).as_array().is_some_and(|all| all.iter().all(|one| one["state"] == "present"))
     });
     assert_eq!(leaders(stage.settled(&["w1", "w2"])), before);
@@ -382,9 +383,7 @@ fn a_group_without_a_plan_is_reported_by_every_node_until_a_newer_recipe_plans_i
     let endpoints: Vec<&str> = stage.cluster.endpoints.split(',').collect();
     assert_eq!(endpoints.len(), 3);
     for endpoint in &endpoints {
-        wait(Instant::now() + PATIENCE, "the status warns", || {
-            output(endpoint, &["cluster", "status"]).1.contains(warning)
-        });
+        wait("the status warns", || output(endpoint, &["cluster", "status"]).1.contains(warning));
         let (code, findings) = output(endpoint, &["check"]);
         assert!(code == Some(1) && findings.contains(warning), "{code:?}: {findings}");
     }
@@ -395,10 +394,8 @@ fn a_group_without_a_plan_is_reported_by_every_node_until_a_newer_recipe_plans_i
     assert_eq!((&why["no_plan"], &why["condition"]), (&reason, &json!("no owner yet: it waits for a plan")));
 
     activate("../plugins/recipes/assignment/assignment.wasm");
-    wait(Instant::now() + PATIENCE, "the warning ends", || {
-        !output(endpoints[0], &["cluster", "status"]).1.contains(warning)
-    });
-    wait(Instant::now() + PATIENCE, "it has an owner", || stage.part(&["why", "orders/r0", "0"])["leader"] == "w");
+    wait("the warning ends", || !output(endpoints[0], &["cluster", "status"]).1.contains(warning));
+    wait("it has an owner", || stage.part(&["why", "orders/r0", "0"])["leader"] == "w");
 }
 
 #[test]
@@ -410,10 +407,10 @@ fn a_follower_that_has_replaced_another_counts_for_stoppable() {
         let members = stage.part(&["members", "orders"]);
         members.as_array().expect("rows").iter().any(|row| row["id"] == id && row["replicas"].as_u64() >= Some(8))
     };
-    wait(Instant::now() + PATIENCE, "two members have all", || has_replicas("w1") && has_replicas("w2"));
+    wait("two members have all", || has_replicas("w1") && has_replicas("w2"));
 
     let _third = stage.join("w3", &[], &["cat"]);
-    wait(Instant::now() + PATIENCE, "the third has its share", || has_replicas("w3"));
+    wait("the third has its share", || has_replicas("w3"));
     stage.settled(&["w1", "w2", "w3"]);
     for id in ["w1", "w2", "w3"] {
         stage.does(&["stoppable", "orders", id]);

@@ -4,12 +4,8 @@
 //! Every test starts its own cluster, and kills its own processes by their ids. The tests only check JSON, exit codes
 //! and the effects of commands, but not the output for people.
 
-#[path = "recipes_cli/commands.rs"]
 mod commands;
-mod dev;
-#[path = "recipes_cli/terminal.rs"]
 mod terminal;
-#[path = "recipes_cli/values.rs"]
 mod values;
 
 use std::{
@@ -17,13 +13,17 @@ use std::{
     io::Write,
     path::{Path, PathBuf},
     process::{Child, ExitStatus, Stdio},
-    time::Instant,
 };
 
-use dev::{Dev, PATIENCE, pid, wait};
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+
+use crate::{
+    dev,
+    dev::{Dev, pid},
+    support::wait,
+};
 
 /// A running `quorate` process, which is killed when this value is dropped.
 struct Running(Child);
@@ -36,8 +36,7 @@ impl Running {
     }
 
     fn ended(mut self) -> ExitStatus {
-        let deadline = Instant::now() + PATIENCE;
-        wait(deadline, "the command exits", || self.0.try_wait().expect("ours").is_some());
+        wait("the command exits", || self.0.try_wait().expect("ours").is_some());
         self.0.wait().expect("ours")
     }
 
@@ -81,7 +80,7 @@ impl Stage {
     /// Waits until a command has written a whole line to this file, and returns it.
     fn written(&self, name: &str) -> String {
         let written = || fs::read_to_string(self.file(name)).is_ok_and(|text| text.ends_with('\n'));
-        wait(Instant::now() + PATIENCE, name, written);
+        wait(name, written);
         self.text(name)
     }
 
@@ -117,7 +116,7 @@ impl Stage {
 
     /// Waits until a listing has this number of rows with a state.
     fn until(&self, arguments: &[&str], state: &str, count: usize) {
-        wait(Instant::now() + PATIENCE, state, || {
+        wait(state, || {
             let output = self.cluster.run(&[arguments, &["-o", "json"]].concat());
             let rows: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
             rows.as_array().is_some_and(|rows| rows.iter().filter(|row| row["state"] == state).count() == count)
@@ -131,7 +130,7 @@ fn wait_for_exit(raw: i32) {
         let stat = fs::read_to_string(format!("/proc/{raw}/stat")).unwrap_or_default();
         stat.rsplit_once(") ").is_none_or(|(_, rest)| rest.starts_with('Z'))
     };
-    wait(Instant::now() + PATIENCE, "the command ends", ended);
+    wait("the command ends", ended);
 }
 
 #[test]
@@ -268,7 +267,7 @@ fn queues_hand_out_work_until_it_is_done() {
     // A waiting process gets the next item.
     let waiting = Running::start(&stage.cluster, &["queue", "take", "jobs", "-o", "json"]);
     let waits = || stage.cluster.json(&["queue", "show", "jobs"])["takers"] == 1;
-    wait(Instant::now() + PATIENCE, "a taker", waits);
+    wait("a taker", waits);
     stage.cluster.json(&["queue", "put", "jobs", "late"]);
     let mut waiting = waiting;
     let mut message = String::new();
@@ -356,7 +355,7 @@ fn elections_semaphores_barriers_and_groups() {
     let party = || Running::start(&stage.cluster, &["barrier", "wait", "ready", "--parties", "3"]);
     let parties = [party(), party()];
     let waiting = || stage.cluster.json(&["barrier", "show", "ready"])["rendez_vous"]["waiting"] == 2;
-    wait(Instant::now() + PATIENCE, "two wait", waiting);
+    wait("two wait", waiting);
     assert!(stage.refused(4, &["barrier", "wait", "ready", "--parties", "2"]).contains("3 parties"));
     assert_eq!(party().code(), Some(0));
     parties.into_iter().for_each(|party| assert_eq!(party.code(), Some(0)));

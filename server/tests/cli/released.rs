@@ -1,10 +1,10 @@
 //! Tests that data of earlier releases can be opened completely: a data directory whose node was killed, a backup, a
-//! recording.
+//! recording. This file has the data that are part of the repository, `shared` those beside it.
 //!
 //! Not here: clients and nodes of earlier releases together with the current ones. Examples of their messages are in
 //! `core/proto` and `server/src/raft/codec.rs`.
 
-mod serve;
+mod shared;
 
 use std::{
     fs,
@@ -15,11 +15,19 @@ use std::{
 use quorate_client::Client;
 use quorate_model::Code;
 use serde_json::{Value, json};
-use serve::{BINARY, Serve};
 use sha2::{Digest, Sha256};
+
+use crate::serve::{BINARY, Serve};
 
 fn released(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/0e1b707").join(file)
+}
+
+/// Returns a file that a release has left in `../shared/released`. These are too large for the repository.
+pub(crate) fn shared_file(release: &str, file: &str) -> PathBuf {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/released").join(release).join(file);
+    assert!(path.exists(), "{} is missing; see \"Tests that need more\" in CONTRIBUTING.md", path.display());
+    path
 }
 
 /// Copies a folder, and decompresses files that end in `.zst`.

@@ -2,15 +2,14 @@
 //!
 //! Not here: full disks (`disk_full.rs`).
 
-mod serve;
-
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_client::Client;
 use quorate_proto::{CLIENT_FRAME_MAX_BYTES, PROTOCOL, frame, v1};
-use serve::{PATIENCE, Serve};
 use tokio::{io::AsyncWriteExt, net::TcpStream, task::JoinSet, time::timeout};
+
+use crate::{serve::Serve, support::PATIENCE};
 
 /// More connections than a node with 1,024 file descriptors can have.
 const IDLE: usize = 2_000;

@@ -15,11 +15,10 @@ use std::{
 use quorate_seam::free_ports;
 use serde_json::Value;
 
-const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
-const DOCS: &str = concat!(include_str!("../../docs/backup.md"), include_str!("../../docs/members.md"));
+use crate::support::PATIENCE;
 
-/// Time limit for waiting. Busy machines are slow, but a longer wait is a failure.
-const PATIENCE: Duration = Duration::from_secs(60);
+const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
+const DOCS: &str = concat!(include_str!("../../../docs/backup.md"), include_str!("../../../docs/members.md"));
 
 /// Hosts db1, db2 and so on, each with a folder and at most one node.
 struct Hosts {

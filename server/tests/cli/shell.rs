@@ -3,19 +3,21 @@
 //!
 //! Not here: what each command does (`cli.rs`, `verbs.rs`, `recipes_cli.rs`).
 
-mod dev;
-
 use std::{
     fs,
     io::{BufRead, BufReader, Write},
     process::{Child, Command, Output, Stdio},
-    time::Instant,
 };
 
-use dev::{BINARY, Dev, PATIENCE, pid, wait};
 use quorate_client::Client;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
+
+use crate::{
+    dev,
+    dev::{BINARY, Dev, pid},
+    support::wait,
+};
 
 /// Runs a command with this standard input.
 fn run_with(endpoints: &str, arguments: &[&str], input: &[u8]) -> Output {
@@ -118,7 +120,7 @@ impl Background {
 
     fn signal(&mut self, signal: Signal) -> Option<i32> {
         kill_process(pid(self.0.id().try_into().expect("a pid")), signal).expect("it runs");
-        wait(Instant::now() + PATIENCE, "the command exits", || self.0.try_wait().expect("ours").is_some());
+        wait("the command exits", || self.0.try_wait().expect("ours").is_some());
         self.0.wait().expect("ours").code()
     }
 }
@@ -207,9 +209,7 @@ async fn locks_are_listed_with_their_hosts_however_many_wait() {
         let lock = client.lock("busy");
         waiting.spawn(async move { lock.acquire().await });
     }
-    wait(Instant::now() + PATIENCE, "all of them wait", || {
-        cluster.json(&["lock", "ls"]) == json!([{"key": "busy", "clients": WAITING + 1}])
-    });
+    wait("all of them wait", || cluster.json(&["lock", "ls"]) == json!([{"key": "busy", "clients": WAITING + 1}]));
     let holders = cluster.json(&["lock", "show", "busy"]);
     assert_eq!(holders.as_array().map(Vec::len), Some(WAITING + 1));
     waiting.shutdown().await;

@@ -3,19 +3,19 @@
 //!
 //! The component is plugins/host/tests/guests/basic.wat. Its method `x` makes its hooks trap.
 
-mod serve;
-
 use std::{
     io::{Read, Write},
     net::TcpStream,
     path::Path,
     process::{Command, Output},
-    thread::sleep,
-    time::{Duration, Instant},
 };
 
 use serde_json::Value;
-use serve::{BINARY, PATIENCE, Serve};
+
+use crate::{
+    serve::{BINARY, Serve},
+    support::wait,
+};
 
 const BASIC: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/host/tests/guests/basic.wasm");
 
@@ -39,14 +39,6 @@ fn metrics(node: &Serve) -> String {
     page
 }
 
-fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !condition() {
-        assert!(Instant::now() < deadline, "{what}");
-        sleep(Duration::from_millis(20));
-    }
-}
-
 #[test]
 fn a_suspended_instance_is_reported_everywhere_with_its_reason() {
     let dir = tempfile::tempdir().expect("a folder");
@@ -56,7 +48,7 @@ fn a_suspended_instance_is_reported_everywhere_with_its_reason() {
     node.succeeds(&["call", "basic", "x", "{}"]);
     node.succeeds(&["call", "basic", "own", "{}"]);
     let suspended = "recipe instance basic is suspended: its hook for the end of session";
-    wait_until("the log has it", || node.log().iter().any(|line| line.contains(suspended)));
+    wait("the log has it", || node.log().iter().any(|line| line.contains(suspended)));
 
     let check = node.run(&["check"]);
     let findings = String::from_utf8_lossy(&check.stdout);

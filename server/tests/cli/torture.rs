@@ -18,12 +18,11 @@ use quorate_torture::{
     cluster::Cluster,
     ledger::Report,
     run, storm,
-    strace::{run_delay, run_error, usable_in_test},
+    strace::{run_delay, run_error, usable},
 };
-use tokio::{
-    sync::Mutex,
-    time::{Instant, sleep},
-};
+use tokio::sync::Mutex;
+
+use crate::support::until;
 
 /// Runs one test at a time, because each needs the whole machine.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
@@ -67,7 +66,10 @@ async fn a_leader_that_drains_takes_no_session_and_no_write_along() {
         admin.transfer_leader(Some(NodeId(home))).await.expect("hands over");
     }
     let led_by = async |condition: &dyn Fn(u64) -> bool| {
-        until(async || admin.status().await.is_ok_and(|status| status.leader != 0 && condition(status.leader))).await;
+        until("the leader", async || {
+            admin.status().await.is_ok_and(|status| status.leader != 0 && condition(status.leader))
+        })
+        .await;
     };
     led_by(&|leader| leader == home).await;
 
@@ -83,13 +85,13 @@ async fn a_leader_that_drains_takes_no_session_and_no_write_along() {
     });
     let more = async || {
         let before = acked.lock().await.len();
-        until(async || acked.lock().await.len() > before + 10 || writing.is_finished()).await;
+        until("more writes", async || acked.lock().await.len() > before + 10 || writing.is_finished()).await;
     };
     more().await;
     let at = usize::try_from(home).expect("a small id") - 1;
     cluster.drain(at).expect("it runs");
     let mut status = None;
-    until(async || {
+    until("the node exits", async || {
         status = cluster.ended(at).expect("ours");
         status.is_some()
     })
@@ -110,15 +112,6 @@ async fn a_leader_that_drains_takes_no_session_and_no_write_along() {
     assert!(acked.iter().all(|path| found.iter().any(|name| path.ends_with(name))));
 }
 
-/// Repeats a check until it returns `true`.
-async fn until(mut condition: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !condition().await {
-        assert!(Instant::now() < deadline, "it does not come");
-        sleep(Duration::from_millis(10)).await;
-    }
-}
-
 /// Tests all standard recipes on three real processes. `cargo xtask torture --recipes` runs longer.
 #[tokio::test]
 async fn all_recipes_keep_their_promises_in_a_storm() {
@@ -135,13 +128,11 @@ async fn all_recipes_keep_their_promises_in_a_storm() {
     assert!(storm.guarded > 0 && storm.items > 0 && storm.installed > 0, "{storm:?}");
 }
 
-/// The same test with disk faults, if strace is installed and permitted to trace. In CI that is required. `cargo xtask
-/// torture --fsync-delay 300` and `--fsync-error 60` run longer.
+/// The same test with disk faults. `cargo xtask torture --fsync-delay 300` and `--fsync-error 60` run longer.
 #[tokio::test]
+#[ignore = "needs strace: `cargo xtask verify disks`"]
 async fn nothing_is_acknowledged_before_it_is_synced_nor_after_a_sync_failed() {
-    if !usable_in_test() {
-        return;
-    }
+    usable().expect("strace can trace");
     let _alone = ONE_AT_A_TIME.lock().await;
     let quorate = PathBuf::from(env!("CARGO_BIN_EXE_quorate"));
     let dir = tempfile::tempdir().expect("a directory");

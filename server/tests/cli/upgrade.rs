@@ -4,10 +4,7 @@
 //! Not here: the steps of the upgrade and the checks of its writes (`quorate_torture::upgrade`), files of earlier
 //! releases (`released.rs`).
 
-#[path = "upgrade/mixed.rs"]
 mod mixed;
-mod raw;
-#[path = "upgrade/stuck.rs"]
 mod stuck;
 
 use std::{
@@ -25,20 +22,17 @@ use quorate_torture::{
     cluster::Cluster,
     upgrade::{self, Settings},
 };
-use raw::{Raw, create};
+
+use crate::{
+    released::shared_file,
+    support::raw::{Raw, create},
+};
 
 const NEW: &str = env!("CARGO_BIN_EXE_quorate");
 
-/// The folder with the released binaries. They are not part of the repository, because of their size.
-const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/released");
-
-/// Unpacks the binary of a release into `dir`. Returns `None` if this machine doesn't have it.
-fn unpack(release: &str, dir: &Path) -> Result<Option<PathBuf>> {
-    let packed = Path::new(RELEASED).join(release).join("quorate.zst");
-    if !packed.exists() {
-        eprintln!("skipped: {} does not exist", packed.display());
-        return Ok(None);
-    }
+/// Unpacks the binary of a release into `dir`.
+fn unpack(release: &str, dir: &Path) -> Result<PathBuf> {
+    let packed = shared_file(release, "quorate.zst");
 
     // Another program writes the file. If this one did, a child that another test starts meanwhile would inherit the
     // open file, and the binary couldn't be run.
@@ -47,7 +41,7 @@ fn unpack(release: &str, dir: &Path) -> Result<Option<PathBuf>> {
     zstd::stream::copy_decode(fs::File::open(packed)?, fs::File::create(&unpacked)?)?;
     ensure!(Command::new("cp").arg(&unpacked).arg(&binary).status()?.success(), "cannot copy the binary");
     fs::set_permissions(&binary, fs::Permissions::from_mode(0o755))?;
-    Ok(Some(binary))
+    Ok(binary)
 }
 
 /// Runs a command of one version against one node, and returns its output.
@@ -61,18 +55,20 @@ fn output(binary: &Path, cluster: &Cluster, node: usize, arguments: &[&str]) -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ../shared/released"]
 async fn a_rolling_upgrade_from_0e1b707_loses_nothing() -> Result<()> {
     upgrade_from("0e1b707").await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ../shared/released"]
 async fn a_rolling_upgrade_from_05db317_loses_nothing() -> Result<()> {
     upgrade_from("05db317").await
 }
 
 async fn upgrade_from(release: &str) -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let Some(old) = unpack(release, dir.path())? else { return Ok(()) };
+    let old = unpack(release, dir.path())?;
     let new = PathBuf::from(NEW);
     let settings = Settings { old: old.clone(), new: new.clone(), dir: dir.path().to_path_buf() };
     let mut held = None;

@@ -2,19 +2,20 @@
 //!
 //! Not here: commands with their own tests (`cli.rs`, `recipes_cli.rs`, `cert.rs`, `migrate.rs`).
 
-mod dev;
-
 use std::{
     fs,
     io::{BufRead, BufReader, Read, Write},
     path::Path,
     process::{Child, Command, Stdio},
     sync::{Arc, Mutex},
-    time::Instant,
 };
 
-use dev::{BINARY, Dev, PATIENCE, quorate, wait};
 use serde_json::{Value, json};
+
+use crate::{
+    dev::{BINARY, Dev, quorate},
+    support::wait,
+};
 
 /// A process that is killed when the test ends for any reason.
 struct Ends(Child);
@@ -99,7 +100,7 @@ fn members_come_vote_and_go_by_command() {
     let next = leader as u64 % 3 + 1;
     assert_eq!(cluster.json(&["cluster", "transfer", &next.to_string()])["members"].as_array().map(Vec::len), Some(3));
     let leads = |condition: &dyn Fn(&Value) -> bool| {
-        wait(Instant::now() + PATIENCE, "the other to lead", || {
+        wait("the other to lead", || {
             let output = cluster.run(&["cluster", "status", "-o", "json"]);
             serde_json::from_slice(&output.stdout).is_ok_and(|status: Value| condition(&status["leader"]))
         });
@@ -118,9 +119,7 @@ fn members_come_vote_and_go_by_command() {
         let found = all.as_array().expect("a list").iter().find(|member| member["peer_address"] == peer).cloned();
         found.map(|member| (member["id"].to_string(), member["role"].clone()))
     };
-    wait(Instant::now() + PATIENCE, "the node to listen", || {
-        cluster.run(&["member", "add", &peers[0]]).status.success()
-    });
+    wait("the node to listen", || cluster.run(&["member", "add", &peers[0]]).status.success());
     let (fourth, role) = member(&peers[0]).expect("it is one");
     assert_eq!(role, "learner");
     let run = |arguments: &[&str]| {
@@ -129,9 +128,7 @@ fn members_come_vote_and_go_by_command() {
     };
     run(&["member", "promote", &fourth]);
     assert_ne!(member(&peers[0]).expect("it is one").1, "learner");
-    wait(Instant::now() + PATIENCE, "the node to listen", || {
-        cluster.run(&["member", "add", &peers[1]]).status.success()
-    });
+    wait("the node to listen", || cluster.run(&["member", "add", &peers[1]]).status.success());
     let (fifth, _) = member(&peers[1]).expect("it is one");
     run(&["member", "replace", &fourth, &fifth]);
     assert_eq!(member(&peers[0]), None);
@@ -217,7 +214,7 @@ impl Terminal {
 
     /// Waits for these words. Returns all output up to them, and removes it.
     fn until(&self, text: &str) -> String {
-        wait(Instant::now() + PATIENCE, text, || self.output().contains(text));
+        wait(text, || self.output().contains(text));
         let mut output = self.output.lock().expect("nobody panics with it");
         let end = output.find(text).expect("seen") + text.len();
         output.drain(..end).collect()
@@ -251,23 +248,23 @@ fn the_prompt_of_dev_kills_pauses_and_brings_back() {
 
     terminal.command(&format!("pause {next}"));
     let reachable = |node: u64| status(leader)["members"][node as usize - 1]["reachable"] == true;
-    wait(Instant::now() + PATIENCE, "it falls silent", || !reachable(next));
+    wait("it falls silent", || !reachable(next));
     terminal.command(&format!("resume {next}"));
-    wait(Instant::now() + PATIENCE, "it is back", || reachable(next));
+    wait("it is back", || reachable(next));
 
     terminal.command(&format!("kill {leader}"));
     terminal.until(&format!("node {leader} has exited (signal: 9 (SIGKILL)); `restart {leader}` starts it again"));
     assert!(terminal.command(&format!("pause {leader}")).contains(&format!("node {leader} is not running")));
-    wait(Instant::now() + PATIENCE, "another leads", || {
+    wait("another leads", || {
         let answer = terminal.command("leader");
         answer.contains(" leads, term ") && !answer.contains(&format!("node {leader} leads"))
     });
     assert!(terminal.command(&format!("restart {leader}")).contains(&format!("node {leader} is starting")));
-    wait(Instant::now() + PATIENCE, "it serves again", || !status(leader)["leader"].is_null());
+    wait("it serves again", || !status(leader)["leader"].is_null());
 
     let input = terminal.process.0.stdin.as_mut().expect("piped");
     input.write_all(b"quit\n").expect("it reads");
-    wait(Instant::now() + PATIENCE, "dev ends", || terminal.process.0.try_wait().expect("ours").is_some());
+    wait("dev ends", || terminal.process.0.try_wait().expect("ours").is_some());
     assert!(terminal.process.0.wait().expect("ours").success());
     for node in 1..=3 {
         assert!(status(node).is_null(), "node {node} is still there");

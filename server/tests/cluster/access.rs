@@ -2,10 +2,7 @@
 //!
 //! Not here: ACLs of znodes (client.rs), certificates themselves (tls.rs).
 
-mod eventually;
-#[path = "access/proxies.rs"]
 mod proxies;
-#[path = "access/revocation.rs"]
 mod revocation;
 
 use std::path::PathBuf;

@@ -22,7 +22,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-const PATIENCE: Duration = Duration::from_secs(120);
+use crate::support::PATIENCE;
 
 fn with_recipes(options: &mut NodeOptions) {
     options.standard_recipes = true;
@@ -206,7 +206,7 @@ async fn a_table_that_is_read_again_takes_nothing_back() {
 async fn cluster_with_released_recipe() -> LocalCluster {
     let cluster = LocalCluster::start(1).await.expect("a node");
     let admin = Admin::new(&cluster.target()).expect("well formed").timeout(PATIENCE);
-    let plugin = admin.install(&include_bytes!("released/05db317/assignment.wasm")[..]).await.expect("admitted");
+    let plugin = admin.install(&include_bytes!("../released/05db317/assignment.wasm")[..]).await.expect("admitted");
     admin.activate("assignment", PluginId::parse(&plugin.id).expect("a hash"), "").await.expect("activated");
     cluster
 }

@@ -3,10 +3,7 @@
 //!
 //! Not here: fuzzing of single decoders (in their crates), the ZooKeeper port.
 
-mod frames;
-
 use bytes::Bytes;
-use frames::{PATIENCE, Raw, TRANSPORTS, Transport, address, frame, hello, opening, set};
 use quorate_client::Client;
 use quorate_model::Code;
 use quorate_proto::{CLIENT_FRAME_MAX_BYTES, HELLO_MAX_BYTES, PROTOCOL, v1};
@@ -15,6 +12,11 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     time::timeout,
+};
+
+use crate::{
+    frames::{Raw, TRANSPORTS, Transport, address, frame, hello, opening, set},
+    support::PATIENCE,
 };
 
 async fn alive(cluster: &LocalCluster) {

@@ -2,12 +2,9 @@
 //!
 //! Not here: the page itself, which `console-tests` opens in a browser.
 
-mod eventually;
-
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use eventually::eventually;
 use futures::TryStreamExt;
 use quorate_client::{Client, admin::Admin, model::access::Grant, recipes::queue::Configure};
 use quorate_server::{access::Administrators, http, node::NodeOptions, testing::LocalCluster};
@@ -18,8 +15,7 @@ use tokio::{
     time::timeout,
 };
 
-/// Longer than anything takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::{PATIENCE, eventually};
 
 /// An answer of the HTTP port.
 #[derive(Debug)]

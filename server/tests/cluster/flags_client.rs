@@ -20,8 +20,7 @@ use quorate_server::testing::LocalCluster;
 use serde_json::json;
 use tokio::time::timeout;
 
-/// Time limit for waiting. Busy machines are slow.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::{PATIENCE, until};
 
 /// Returns a document with a switch, and a text that depends on the plan.
 fn document(on: bool, text: &str) -> String {
@@ -52,15 +51,6 @@ fn device(target: &str) -> Client {
 
 fn open(client: &Client, cache: &Path) -> Flags {
     client.flags("app").cache(cache).open().expect("a name")
-}
-
-async fn until(what: &str, met: impl Fn() -> bool) {
-    let waiting = async {
-        while !met() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("not in time: {what}"));
 }
 
 async fn next<T>(stream: &mut (impl futures::Stream<Item = T> + Unpin)) -> T {
@@ -121,16 +111,16 @@ async fn an_app_starts_from_its_cache_and_catches_up() {
     let flags = open(&client, &cache);
     assert!(!flags.bool("checkout", false), "nothing is known yet");
     assert!(flags.wait_until_live(PATIENCE).await);
-    until("the cache is written", || cached_files(&cache).len() == 1).await;
+    until("the cache is written", async || cached_files(&cache).len() == 1).await;
 
     // The app pauses in the background, and the flags change in the meantime.
     client.pause();
-    until("it is disconnected", || client.state() == State::Suspended).await;
-    until("the values age", || flags.status().age.is_some_and(|age| !age.is_zero())).await;
+    until("it is disconnected", async || client.state() == State::Suspended).await;
+    until("the values age", async || flags.status().age.is_some_and(|age| !age.is_zero())).await;
     publisher.set("/flags/app", document(true, "two")).await.expect("sets");
     assert_eq!(flags.string("title", ""), "one");
     client.resume();
-    until("it has caught up", || flags.string("title", "") == "two").await;
+    until("it has caught up", async || flags.string("title", "") == "two").await;
     drop((flags, client));
 
     cluster.stop(0).await;
@@ -139,7 +129,7 @@ async fn an_app_starts_from_its_cache_and_catches_up() {
     let title = flags.snapshot().resolve("title", Kind::String, None);
     assert_eq!((title.value, title.source), (Some(json!("two")), Source::Cache));
     assert!(title.age.is_some_and(|age| age < PATIENCE));
-    until("it says why", || flags.status().problem.contains("not connected")).await;
+    until("it says why", async || flags.status().problem.contains("not connected")).await;
     cluster.restart(0).await.expect("starts again");
     assert!(flags.wait_until_live(PATIENCE).await, "{:?}", flags.status());
     assert_eq!(flags.string("title", ""), "two");
@@ -156,12 +146,12 @@ async fn a_cache_that_cannot_be_used_is_reported_and_the_app_goes_on() {
     let (target, cache) = (cluster.target(), folder.path());
     let client = device(&target);
     assert!(open(&client, cache).wait_until_live(PATIENCE).await);
-    until("the cache is written", || cached_files(cache).len() == 1).await;
+    until("the cache is written", async || cached_files(cache).len() == 1).await;
     let file = cached_files(cache).remove(0);
     let good = fs::read(&file).expect("a file");
     // Without a connection, so that nothing repairs the cache during the test.
     client.pause();
-    until("it is disconnected", || client.state() == State::Suspended).await;
+    until("it is disconnected", async || client.state() == State::Suspended).await;
 
     let lines = |first: &str| {
         [first.as_bytes(), &good[good.iter().position(|&byte| byte == b'\n').expect("a line")..]].concat()
@@ -202,12 +192,12 @@ async fn a_cache_that_cannot_be_used_is_reported_and_the_app_goes_on() {
     client.resume();
     assert!(flags.wait_until_live(PATIENCE).await);
     let replaced = || cached_files(cache) == [file.clone()] && fs::read(&file).is_ok_and(|now| now.len() == good.len());
-    until("only its own is left", replaced).await;
+    until("only its own is left", async || replaced()).await;
 
     // The cache can't be written, or its folder is a file.
     let flags = open(&client, &file);
     assert!(flags.wait_until_live(PATIENCE).await);
-    until("it is reported", || flags.status().problem.contains("can't be cached")).await;
+    until("it is reported", async || flags.status().problem.contains("can't be cached")).await;
     assert!(flags.bool("checkout", false));
 }
 
@@ -233,7 +223,7 @@ async fn a_revoked_token_stops_updates_but_not_the_app() {
     let flags = client.flags("app").open().expect("a name");
     assert!(flags.wait_until_live(PATIENCE).await);
     admin.revoke_token("phone").await.expect("revokes");
-    until("it is reported", || flags.status().problem.contains("not updated")).await;
+    until("it is reported", async || flags.status().problem.contains("not updated")).await;
     publisher.set("/flags/app", document(false, "two")).await.expect("sets");
     assert_eq!(flags.string("title", ""), "one");
 }

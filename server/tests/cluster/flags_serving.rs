@@ -2,12 +2,9 @@
 //!
 //! Not here: how flags are evaluated (core/flags), the original providers of other projects.
 
-mod eventually;
-
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use eventually::eventually;
 use quorate_client::{
     Client,
     admin::Admin,
@@ -39,8 +36,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-/// Longer than anything takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::{PATIENCE, eventually};
 
 const EMPTY: &str = r#"{"flags":{}}"#;
 

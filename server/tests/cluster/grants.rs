@@ -3,14 +3,10 @@
 //!
 //! Not here: property tests of what identities can see (core/tree), administration without grants (access.rs).
 
-mod eventually;
-mod raw;
-
 use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use eventually::eventually;
 use prost::Message;
 use prost_types::FileDescriptorSet;
 use quorate_client::{
@@ -29,7 +25,6 @@ use quorate_server::{
     node::NodeOptions,
     testing::{Certificates, LocalCluster},
 };
-use raw::{PATIENCE, Raw, create};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -37,6 +32,11 @@ use tokio::{
 };
 use tonic::{client::Grpc, transport::Endpoint};
 use tonic_prost::ProstCodec;
+
+use crate::support::{
+    PATIENCE, eventually, raw,
+    raw::{Raw, create},
+};
 
 /// Only connections through the socket can administrate.
 fn guarded(options: &mut NodeOptions) {

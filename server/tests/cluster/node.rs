@@ -9,6 +9,8 @@ use quorate_client::{Client, State, WatchItem, admin::Admin};
 use quorate_model::{Code, EventKind, Zxid};
 use quorate_server::testing::LocalCluster;
 
+use crate::support::until;
+
 #[tokio::test]
 async fn cluster_serves_and_survives_its_leader() {
     let mut cluster = LocalCluster::start(3).await.expect("starts");
@@ -206,7 +208,7 @@ async fn a_node_that_knows_more_than_its_leader_says_so() {
     let others = others.expect("addresses");
     cluster.leader().await.expect("the other two are a majority");
     // In a later term, they can win every election against the node that knows more.
-    wait_until("a later term", async || {
+    until("a later term", async || {
         let later = term(&cluster, 1).min(term(&cluster, 2)) > lost_term;
         if !later {
             let _ = others.transfer_leader(None).await;
@@ -216,7 +218,7 @@ async fn a_node_that_knows_more_than_its_leader_says_so() {
     .await;
     cluster.restart(0).await.expect("starts again");
     let admin = Admin::new(&cluster.target_of(0)).expect("an address");
-    wait_until("a warning", async || {
+    until("a warning", async || {
         let warnings = admin.status().await.map(|status| status.warnings).unwrap_or_default();
         warnings.iter().any(|warning| warning.contains("has changes up to zxid"))
     })
@@ -227,7 +229,7 @@ async fn a_node_that_knows_more_than_its_leader_says_so() {
         client.create(format!("/new-{number}"), "").await.expect("the other two are a majority");
     }
     client.close().await;
-    wait_until("the state of the others", async || match Client::connect(&cluster.target_of(0)).await {
+    until("the state of the others", async || match Client::connect(&cluster.target_of(0)).await {
         Ok(client) => {
             let names = client.children("/").await.unwrap_or_default();
             client.close().await;
@@ -244,14 +246,6 @@ async fn a_node_that_knows_more_than_its_leader_says_so() {
 fn term(cluster: &LocalCluster, at: usize) -> u64 {
     let active = cluster.node(at).expect("it runs").shell().active();
     active.map_or(0, |active| active.handle.leadership().borrow().term)
-}
-
-async fn wait_until(what: &str, reached: impl AsyncFn() -> bool) {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
-    while !reached().await {
-        assert!(tokio::time::Instant::now() < deadline, "{what} is not reached");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
 }
 
 /// Copies a folder with everything in it.

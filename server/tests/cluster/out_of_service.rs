@@ -3,8 +3,6 @@
 //!
 //! Not here: what it still serves (node.rs), elections (server/src/raft).
 
-use std::time::Duration;
-
 use quorate_client::{
     admin::Admin,
     model::{Code, SessionId},
@@ -21,7 +19,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-const PATIENCE: Duration = Duration::from_secs(30);
+use crate::support::{PATIENCE, eventually};
 
 /// Sends bytes to a port, and returns everything that arrives until the connection is closed.
 async fn send(address: &str, bytes: &[u8]) -> Vec<u8> {
@@ -38,15 +36,12 @@ async fn send_text(address: &str, text: &str) -> String {
 }
 
 /// Repeats a request until the answer is the expected one.
-async fn until(address: &str, request: &str, condition: impl Fn(&str) -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
+async fn ask_until(address: &str, request: &str, condition: impl Fn(&str) -> bool) {
+    eventually(request, async || {
         let answer = send_text(address, request).await;
-        if condition(&answer) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{request}: {answer}");
-    }
+        if condition(&answer) { Ok(()) } else { Err(answer) }
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -63,7 +58,7 @@ async fn a_node_without_a_quorum_says_so_everywhere_and_keeps_no_client_waiting(
         cluster.stop(*at).await;
     }
     const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
-    until(&address, "srvr", |answer| answer == NOT_SERVING).await;
+    ask_until(&address, "srvr", |answer| answer == NOT_SERVING).await;
     assert_eq!(send_text(&address, "mntr").await, NOT_SERVING);
     assert_eq!(
         (send_text(&address, "isro").await.as_str(), send_text(&address, "ruok").await.as_str()),
@@ -81,7 +76,7 @@ async fn a_node_without_a_quorum_says_so_everywhere_and_keeps_no_client_waiting(
     assert!(send(&address, &handshake).await.is_empty(), "the connection is closed without a session");
 
     cluster.restart(others[0]).await.expect("starts again");
-    until(&address, "srvr", |answer| answer.contains("Mode: ")).await;
+    ask_until(&address, "srvr", |answer| answer.contains("Mode: ")).await;
     let deadline = Instant::now() + PATIENCE;
     while !admin.status().await.expect("answers").healthy {
         assert!(Instant::now() < deadline, "it is back in service");
@@ -130,7 +125,7 @@ async fn a_starting_node_is_alive_but_not_ready() {
     }
 
     let _node = starting.run().await.expect("reads its data");
-    until(&address, "GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n", |answer| {
+    ask_until(&address, "GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n", |answer| {
         answer.starts_with("HTTP/1.1 200 ")
     })
     .await;

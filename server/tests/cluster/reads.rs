@@ -2,10 +2,7 @@
 //!
 //! Not here: what each kind of read returns (client.rs), the read barrier (server/sim).
 
-mod frames;
-
 use bytes::Bytes;
-use frames::{Results, TRANSPORTS, Transport, connect, opening, set};
 use quorate_client::Client;
 use quorate_model::{Acl, Answer, Code, Create, Identity, Permissions, Query, Read, Write, Xid, Zxid};
 use quorate_proto::{
@@ -13,6 +10,8 @@ use quorate_proto::{
     v1,
 };
 use quorate_server::{session::handle::READS_MAX, testing::LocalCluster};
+
+use crate::frames::{Results, TRANSPORTS, Transport, connect, opening, set};
 
 fn request(xid: u64, read: Read, local: bool) -> v1::Request {
     encode_request(Xid(xid), Op::Read { read, local, min_zxid: Zxid(0) })

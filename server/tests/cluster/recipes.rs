@@ -14,12 +14,11 @@ use quorate_server::testing::LocalCluster;
 use quorate_tree::FEATURE_LEVEL_SECOND;
 use tokio::time::{Instant, sleep, timeout};
 
-const BASIC: &[u8] = include_bytes!("../../plugins/host/tests/guests/basic.wasm");
+use crate::support::{PATIENCE, until};
 
-const MOVING: &[u8] = include_bytes!("../../plugins/host/tests/guests/moving.wasm");
+const BASIC: &[u8] = include_bytes!("../../../plugins/host/tests/guests/basic.wasm");
 
-/// Time limit for waiting. Busy machines are slow.
-const PATIENCE: Duration = Duration::from_secs(120);
+const MOVING: &[u8] = include_bytes!("../../../plugins/host/tests/guests/moving.wasm");
 
 /// Creates a new client each time, because within one process an idle connection would keep a stopped node's directory
 /// locked.
@@ -56,16 +55,10 @@ async fn parked(client: &Client, cluster: &LocalCluster, count: u64) -> tokio::t
 }
 
 async fn until_parked(cluster: &LocalCluster, count: u64) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Ok(listed) = admin(cluster).list_recipes(Some("basic")).await
-            && listed.instances[0].parked == count
-        {
-            return;
-        }
-        assert!(Instant::now() < deadline, "never were {count} calls parked");
-        sleep(Duration::from_millis(20)).await;
-    }
+    until(&format!("{count} calls are parked"), async || {
+        admin(cluster).list_recipes(Some("basic")).await.is_ok_and(|listed| listed.instances[0].parked == count)
+    })
+    .await;
 }
 
 async fn text(call: impl IntoFuture<Output = Result<Called>>) -> String {

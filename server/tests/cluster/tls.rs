@@ -37,8 +37,7 @@ use tokio_rustls::{
     rustls::{self, pki_types::pem::PemObject},
 };
 
-/// Time limit for waiting. Busy machines are slow, but a longer wait is a failure.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::PATIENCE;
 
 fn as_client(made: &Certificates, name: &str) -> Tls {
     let (cert, key) = made.client(name);

@@ -2,7 +2,7 @@
 //!
 //! Not here: which requests begin a trace of their own (`src/traces.rs`).
 
-use std::{sync::OnceLock, time::Duration};
+use std::sync::OnceLock;
 
 use anyhow::{Context, Result, ensure};
 use opentelemetry_proto::tonic::{
@@ -18,8 +18,7 @@ use tokio::{net::TcpListener, sync::mpsc, time::timeout};
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status, transport::Server};
 
-/// Longer than anything takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::PATIENCE;
 
 /// Address of the collector, for the options of the nodes.
 static COLLECTOR: OnceLock<String> = OnceLock::new();

@@ -2,14 +2,13 @@
 //!
 //! Not here: the limits for unanswered writes (`session/writes.rs`), what each kind of write does (client.rs).
 
-mod frames;
-
 use bytes::Bytes;
-use frames::{TRANSPORTS, connect, opening, set};
 use quorate_client::Client;
 use quorate_model::{Code, Reply, limits::DATA_MAX_BYTES};
 use quorate_proto::{convert::Body, v1};
 use quorate_server::testing::LocalCluster;
+
+use crate::frames::{TRANSPORTS, connect, opening, set};
 
 async fn cluster_with_a_znode() -> (LocalCluster, Client) {
     let cluster = LocalCluster::start(1).await.expect("starts");

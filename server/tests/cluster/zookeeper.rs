@@ -3,8 +3,6 @@
 //! Each test has its own cluster in its process, and connects over a socket with the records of `quorate-jute`. Not
 //! here: the comparison with the original server, real clients.
 
-mod raw;
-
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -21,7 +19,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use raw::{PATIENCE, Raw, Received, create};
+use crate::support::{
+    PATIENCE,
+    raw::{Raw, Received, create},
+};
 
 fn set(path: &str, data: &'static str) -> Request {
     Request::SetData { path: path.into(), data: Some(data.into()), version: -1 }

@@ -73,15 +73,6 @@ fn program_of_strace() -> PathBuf {
     brought.unwrap_or_else(|| "strace".into())
 }
 
-/// Whether a test can use strace. If not, prints a sentence on stderr; in CI it panics instead, because no test may be
-/// skipped.
-pub fn usable_in_test() -> bool {
-    let Err(why) = usable() else { return true };
-    assert!(!std::env::var("CI").is_ok_and(|ci| ci == "true" || ci == "1"), "{why:#}");
-    eprintln!("not run: {why:#}");
-    false
-}
-
 /// Checks with a small program whether strace is installed and permitted.
 ///
 /// Errors: what is missing, and what to do.

@@ -1,7 +1,5 @@
 //! The typed APIs over real sockets against a fake cluster: what is sent, what is released, and when a guard is lost.
 
-mod fake;
-#[path = "recipes/jobs.rs"]
 mod jobs;
 
 use std::{
@@ -13,7 +11,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fake::{Fake, Recipe};
 use futures::StreamExt;
 use quorate_client::{
     Client, State,
@@ -27,6 +24,8 @@ use quorate_client::{
     },
     transport::Clock,
 };
+
+use crate::fake::{Fake, Recipe};
 
 /// A future that takes longer than this hangs.
 const SOON: Duration = Duration::from_secs(20);

@@ -1,7 +1,5 @@
 //! The client over real sockets against a fake server in the same process: what the machine's own tests cannot show.
 
-mod fake;
-
 use std::{
     io::{ErrorKind, IoSlice},
     sync::{
@@ -11,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use fake::Fake;
 use futures::{StreamExt, future::join_all};
 use quorate_client::{
     Client, QUEUE_MAX_ITEMS, QuotaLimits, State, WatchItem,
@@ -20,6 +17,8 @@ use quorate_client::{
     transport::{Clock, Connect, Tcp},
 };
 use tokio::io::AsyncWriteExt;
+
+use crate::fake::Fake;
 
 async fn start() -> (Fake, Client) {
     let fake = Fake::default();

@@ -1,32 +1,28 @@
 //! flagd's own tests: the Gherkin suite for evaluators, and the examples of its JSON schemas.
 //!
 //! Neither is part of this project. They are read from `shared/outside/flagd` beside the workspace, or from `flagd` in the
-//! folder that the environment variable `QUORATE_OUTSIDE` names; where they are missing, the tests say so and pass.
-
-mod gherkin;
+//! folder that the environment variable `QUORATE_OUTSIDE` names.
 
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
-use gherkin::{Scenario, scenarios};
 use quorate_flags::{Context, FlagSet, Kind, check};
 use serde_json::{Map, Value, json};
+
+use crate::gherkin::{Scenario, scenarios};
 
 /// How many scenarios the suite has, apart from the superseded ones. Fewer mean that some weren't read.
 const SCENARIOS: usize = 125;
 /// The same for the examples of the schemas.
 const SCHEMA_DOCUMENTS: usize = 37;
 
-fn flagd(part: &str) -> Option<PathBuf> {
+fn flagd(part: &str) -> PathBuf {
     let beside = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/outside");
     let path = std::env::var_os("QUORATE_OUTSIDE").map_or_else(beside, PathBuf::from).join("flagd").join(part);
-    if !path.is_dir() {
-        println!("not run: {} is missing; QUORATE_OUTSIDE names the folder that contains flagd", path.display());
-        return None;
-    }
-    Some(path)
+    assert!(path.is_dir(), "{} is missing; QUORATE_OUTSIDE names the folder that contains flagd", path.display());
+    path
 }
 
 /// The files of a folder, in order.
@@ -38,8 +34,9 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
+#[ignore = "needs ../shared/outside/flagd"]
 fn all_scenarios_of_flagd_pass() {
-    let Some(suite) = flagd("testbed/evaluator") else { return };
+    let suite = flagd("testbed/evaluator");
     let document = fs::read(suite.join("flags/testkit-flags.json")).expect("the flags of the suite");
     let flags = FlagSet::parse(&document).expect("well-formed");
     let (mut run, mut failures) = (0, Vec::new());
@@ -150,8 +147,9 @@ fn value(type_name: &str, text: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs ../shared/outside/flagd"]
 fn check_agrees_with_the_schemas_of_flagd() {
-    let Some(tests) = flagd("schemas/json/test") else { return };
+    let tests = flagd("schemas/json/test");
     let (mut run, mut failures) = (0, Vec::new());
     for (folder, correct) in ["flagd", "flags", "targeting"].iter().flat_map(|name| [(name, true), (name, false)]) {
         for file in files(&tests.join(folder).join(if correct { "positive" } else { "negative" })) {

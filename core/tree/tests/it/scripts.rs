@@ -1,7 +1,7 @@
 //! Golden scripts: `tests/scripts/<topic>/<subject_condition>`. Each has a comment with its goal, one command per line,
 //! `---`, and the expected output.
 //!
-//! `REWRITE=1 cargo test -p quorate-tree --test scripts` regenerates the expected parts; read the difference before
+//! `REWRITE=1 cargo test -p quorate-tree --test it scripts` regenerates the expected parts; read the difference before
 //! committing it. `SCRIPT=part-of-a-name` runs only some.
 //!
 //! Output: each command, numbered by its zxid if it made an entry; below it the answer; `!` a change with its stat, `>`

@@ -1,8 +1,6 @@
 //! Tests of the cache for compiled components: the next engine uses them, damaged files are ignored, and files of
 //! removed components are deleted.
 
-mod common;
-
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
@@ -10,6 +8,8 @@ use std::{
 
 use quorate_plugin_host::{Cache, Host};
 use quorate_tree::recipe::Recipes;
+
+use crate::common;
 
 /// A cache in memory that counts the stored files.
 #[derive(Default)]

@@ -1,9 +1,9 @@
 //! Checks that the committed components for the tests of other crates match their sources. If this fails after an
 //! intended change of the sources, run it with QUORATE_REBUILD=1 to write the components again.
 
-mod common;
-
 use std::{fs, path::Path};
+
+use crate::common;
 
 #[test]
 fn committed_guests_are_what_their_text_builds() {

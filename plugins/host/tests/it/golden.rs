@@ -2,14 +2,14 @@
 //! and with every engine of one epoch. If a line changes, nodes with different builds would get different results from
 //! the same log, so a new epoch is needed (rules.md 25). QUORATE_REBUILD=1 writes the results again.
 
-mod common;
-
 use std::{fs, path::Path, sync::Arc, sync::Mutex};
 
 use bytes::Bytes;
-use common::{Bench, recorder::Recorder};
 use quorate_model::{Query, Write};
 use quorate_tree::{Body, RecipeOrder, Subject};
+
+use crate::common;
+use crate::common::{Bench, recorder::Recorder};
 
 #[test]
 fn effects_and_fuel_are_frozen() {
@@ -66,7 +66,7 @@ fn effects_and_fuel_are_frozen() {
 #[test]
 fn effects_and_fuel_are_the_same_with_little_address_space() {
     let test = std::env::current_exe().expect("this test is a program");
-    let limited = "ulimit -v 6000000 && exec \"$0\" --exact effects_and_fuel_are_frozen";
+    let limited = "ulimit -v 6000000 && exec \"$0\" --exact golden::effects_and_fuel_are_frozen";
     let ran = std::process::Command::new("sh").args(["-c", limited]).arg(test).output().expect("there is a shell");
     let stdout = String::from_utf8_lossy(&ran.stdout);
     assert!(ran.status.success() && stdout.contains("1 passed"), "{stdout}{}", String::from_utf8_lossy(&ran.stderr));

@@ -1,17 +1,17 @@
 //! Tests with malicious components and guests: they are refused on installation, or stopped by fuel and limits in the
 //! same way on every node, and none of their effects remain.
 
-mod common;
-
 use std::{ops::RangeInclusive, sync::Arc};
 
 use bytes::Bytes;
-use common::{BASIC, Bench, component, host, reply};
 use quorate_model::{Code, PluginId, Reply, limits};
 use quorate_tree::{
     RecipeOrder,
     recipe::{Export, NodeFault, RUN_FUEL, Ran, Recipes, Scope, Stop},
 };
+
+use crate::common;
+use crate::common::{BASIC, Bench, component, host, reply};
 
 fn calling(body: &str, more: &str) -> Vec<u8> {
     component(&common::with_call(body, more))

@@ -1,12 +1,12 @@
 //! Tests of the state machine with the real engine: calls, parked calls, hooks, timers, events, and changes of
 //! instances. After every entry the invariants are checked, and the state is restored from a snapshot (`Bench::apply`).
 
-mod common;
-
 use bytes::Bytes;
-use common::{Bench, call, reply};
 use quorate_model::{Acks, Code, EventKind, Failure, Query, Reply, Write, Zxid};
 use quorate_tree::{Body, FEATURE_LEVEL_SECOND, Origin, OriginReply, RecipeOrder, Subject};
+
+use crate::common;
+use crate::common::{Bench, call, reply};
 
 fn text(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())

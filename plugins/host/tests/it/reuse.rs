@@ -1,8 +1,6 @@
 //! Tests that a run can't tell a reset instance from a new one: the same calls give the same results, fuel and state on
 //! an engine that reuses instances and on one that doesn't.
 
-mod common;
-
 use std::{
     fs,
     path::Path,
@@ -10,10 +8,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use common::{BASIC, Bench, component, recorder::Recorder, with_call};
 use quorate_model::{PluginId, Write};
 use quorate_plugin_host::{Cache, Host, precompile};
 use quorate_tree::{Body, RecipeOrder};
+
+use crate::common::{BASIC, Bench, component, recorder::Recorder, with_call};
 
 fn new_host() -> Host {
     Host::new(Arc::new(|_, _, _| {})).expect("this machine runs components")

@@ -2,14 +2,13 @@
 //! instance and does its job. Their logic is tested with their sources. This tests the bytes, the contract, and whether
 //! the host does what they expect.
 
-mod common;
-
 use std::{fs, path::Path};
 
 use bytes::Bytes;
-use common::{Bench, reply};
 use quorate_model::{Call, CallAnswer, Code, Query, Reply, SessionId, Write};
 use quorate_tree::{Applied, Body, RecipeOrder, Subject};
+
+use crate::common::{Bench, reply};
 
 /// An instance of a committed component, with the component's name.
 struct Tried {

@@ -4,12 +4,8 @@
 //! component exceeds its budget. The same scenarios run with the components of 0.1.0, whose hooks the host has to split.
 //! Not here: the recipe `assignment`, and the logic of the recipes, which is tested with their sources.
 
-mod common;
-#[path = "standard_limits/draw.rs"]
 mod draw;
-#[path = "standard_limits/instance.rs"]
 mod instance;
-#[path = "standard_limits/released.rs"]
 mod released;
 
 use draw::Draw;

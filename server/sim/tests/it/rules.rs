@@ -16,7 +16,7 @@ use quorate_tree::recipe::Recipes;
 use tokio::time::{Instant, sleep, timeout};
 
 /// A recipe whose method `park` waits, and whose `free` answers the first waiting call.
-const BASIC: &[u8] = include_bytes!("../../../plugins/host/tests/guests/basic.wasm");
+const BASIC: &[u8] = include_bytes!("../../../../plugins/host/tests/guests/basic.wasm");
 
 /// Maximum simulated time; every test here takes only seconds.
 const PATIENCE: Duration = Duration::from_secs(60);

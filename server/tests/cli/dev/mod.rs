@@ -4,16 +4,14 @@
 
 use std::{
     io::{BufRead, BufReader},
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, Command, Output, Stdio},
-    time::{Duration, Instant},
 };
 
 use rustix::process::Pid;
 use serde_json::Value;
 
-/// Time limit for waiting. Busy machines are slow, but a longer wait is a failure.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::print_log;
 
 pub const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
 
@@ -22,10 +20,9 @@ pub struct Dev {
     pub child: Child,
     pub endpoints: String,
     /// The addresses for ZooKeeper clients.
-    #[allow(dead_code)] // not every test has such clients
     pub zookeeper: String,
-    #[allow(dead_code)] // not every test sends signals
     pub pids: Vec<i32>,
+    data: PathBuf,
 }
 
 impl Dev {
@@ -37,7 +34,6 @@ impl Dev {
     }
 
     /// Starts a cluster without the standard recipes, whose nodes accept components that were signed with this key.
-    #[allow(dead_code)] // not every test has keys
     pub fn trusting(data: &Path, flags: &[&str], key: &str) -> Self {
         Self::begin(data, flags, |command| {
             command.env("QUORATE_RECIPES__STANDARD", "false").env("QUORATE_RECIPES__TRUSTED_KEYS", key);
@@ -63,7 +59,7 @@ impl Dev {
         let pids =
             texts("pids").iter().map(|pid| pid.as_i64().and_then(|pid| pid.try_into().ok()).expect("a pid")).collect();
         assert!(ready["data"].is_string());
-        Self { child, endpoints: joined("endpoints"), zookeeper: joined("zookeeper"), pids }
+        Self { child, endpoints: joined("endpoints"), zookeeper: joined("zookeeper"), pids, data: data.to_owned() }
     }
 
     pub fn run(&self, arguments: &[&str]) -> Output {
@@ -87,10 +83,16 @@ impl Drop for Dev {
         // The system kills its nodes, too.
         let _ = self.child.kill();
         let _ = self.child.wait();
+
+        if std::thread::panicking() {
+            for id in 1..=self.pids.len() {
+                let log = std::fs::read_to_string(self.data.join(format!("node-{id}.log")));
+                print_log(&format!("node {id}"), &log.unwrap_or_else(|error| error.to_string()));
+            }
+        }
     }
 }
 
-#[allow(dead_code)] // as above
 pub fn pid(raw: i32) -> Pid {
     Pid::from_raw(raw).expect("not 0")
 }
@@ -101,16 +103,8 @@ pub fn quorate(endpoints: &str, arguments: &[&str]) -> Output {
     command.output().expect("the binary runs")
 }
 
-pub fn wait(deadline: Instant, what: &str, mut condition: impl FnMut() -> bool) {
-    while !condition() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
 /// Returns a command that runs `quorate` with no signal ignored. `nohup` and background jobs of scripts ignore some, and
 /// `quorate` would keep that.
-#[allow(dead_code)] // not every test sends signals
 pub fn with_default_signals() -> Command {
     let mut command = Command::new("env");
     command.args(["--default-signal", BINARY]);

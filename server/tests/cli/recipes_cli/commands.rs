@@ -5,14 +5,16 @@ use std::{
     fs,
     net::TcpListener,
     process::{Command, Stdio},
-    time::Instant,
 };
 
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::{Running, Stage, dev, wait_for_exit};
-use dev::{BINARY, PATIENCE, wait};
+use super::{Running, Stage, wait_for_exit};
+use crate::{
+    dev::{self, BINARY},
+    support::wait,
+};
 
 /// Returns a shell command that starts a worker in the background and exits. The worker writes its process id to the
 /// file `name`, and runs until the file `<name>.go` exists.
@@ -111,7 +113,7 @@ fn a_command_is_gone_before_another_holds_the_lock_of_a_frozen_verb() {
     let (_, command) = stage.token_and_pid("short");
     let state = || fs::read_to_string(format!("/proc/{command}/stat")).unwrap_or_default();
     short.send(Signal::STOP);
-    wait(Instant::now() + PATIENCE, "the command is stopped", || state().contains(") T "));
+    wait("the command is stopped", || state().contains(") T "));
     short.send(Signal::CONT);
     stage.go("short");
     assert_eq!(short.code(), Some(7));

@@ -9,8 +9,11 @@ use std::{
     time::Instant,
 };
 
-use super::{Stage, dev, wait_for_exit};
-use dev::{BINARY, PATIENCE, wait};
+use super::{Stage, wait_for_exit};
+use crate::{
+    dev::BINARY,
+    support::{PATIENCE, wait},
+};
 
 const CTRL_C: &str = "\x03";
 const CTRL_Z: &str = "\x1a";
@@ -81,7 +84,7 @@ impl Shell {
     fn lends_terminal(&self) {
         let script = self.script.id();
         let shell = fs::read_to_string(format!("/proc/{script}/task/{script}/children")).expect("it runs");
-        wait(Instant::now() + PATIENCE, "a job has the terminal", || {
+        wait("a job has the terminal", || {
             let stat = fs::read_to_string(format!("/proc/{}/stat", shell.trim())).expect("the shell runs");
             assert!(stat.contains("(bash)"), "the child of `script` is not the shell: {stat}");
             let fields: Vec<_> = stat.rsplit(") ").next().expect("a name").split(' ').collect();
@@ -190,7 +193,5 @@ fn a_command_and_its_neighbours_can_read_from_the_terminal() {
     shell.shows("pager: q");
     shell.command("echo pro''mpt");
     shell.shows("prompt");
-    wait(Instant::now() + PATIENCE, "the lock is free", || {
-        stage.cluster.json(&["lock", "show", "a"]) == serde_json::json!([])
-    });
+    wait("the lock is free", || stage.cluster.json(&["lock", "show", "a"]) == serde_json::json!([]));
 }

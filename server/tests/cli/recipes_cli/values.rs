@@ -12,7 +12,8 @@ use quorate_client::{
 };
 use serde_json::Value;
 
-use super::{Running, Stage, dev::BINARY};
+use super::{Running, Stage};
+use crate::dev::BINARY;
 
 const TEXTS: &[&str] = &[
     "1.10",

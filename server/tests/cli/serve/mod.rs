@@ -1,6 +1,6 @@
 //! Runs a node in a separate process with `quorate serve`. A shell starts it and can limit its resources first.
 
-#![allow(dead_code, unreachable_pub)] // a module of tests: each takes its part
+#![allow(unreachable_pub)] // a module of tests: no crate is above it
 
 use std::{
     io::{BufRead, BufReader},
@@ -14,8 +14,7 @@ use std::{
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// Time limit for waiting. Busy machines are slow, but a longer wait is a failure.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::{PATIENCE, print_log};
 
 pub const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
 
@@ -132,5 +131,9 @@ impl Drop for Serve {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
+
+        if thread::panicking() {
+            print_log(&self.client, &self.log().join("\n"));
+        }
     }
 }

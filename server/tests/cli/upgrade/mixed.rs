@@ -15,8 +15,7 @@ use quorate_torture::cluster::{Cluster, NODES};
 use tokio::time::{Instant, sleep};
 
 use super::{NEW, unpack};
-
-const PATIENCE: Duration = Duration::from_secs(120);
+use crate::support::PATIENCE;
 
 /// The commands that use a cluster and end by themselves, in an order in which most of them succeed.
 const COMMANDS: &str = include_str!("commands.txt");
@@ -79,9 +78,10 @@ fn every_command_is_tried_or_needs_no_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "needs ../shared/released"]
 async fn no_command_stops_nodes_of_0e1b707() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let Some(mut cluster) = mixed_cluster("0e1b707", dir.path()).await? else { return Ok(()) };
+    let mut cluster = mixed_cluster("0e1b707", dir.path()).await?;
 
     for leader in ["1", "2"] {
         succeed(&cluster, dir.path(), &format!("cluster transfer {leader}")).await?;
@@ -94,9 +94,10 @@ async fn no_command_stops_nodes_of_0e1b707() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs ../shared/released"]
 async fn no_command_stops_nodes_of_05db317() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let Some(mut cluster) = mixed_cluster("05db317", dir.path()).await? else { return Ok(()) };
+    let mut cluster = mixed_cluster("05db317", dir.path()).await?;
 
     for leader in ["1", "2"] {
         succeed(&cluster, dir.path(), &format!("cluster transfer {leader}")).await?;
@@ -111,9 +112,9 @@ async fn no_command_stops_nodes_of_05db317() -> Result<()> {
     Ok(())
 }
 
-/// Starts three nodes of a release, and upgrades the first one. Returns `None` if this machine doesn't have the release.
-async fn mixed_cluster(release: &str, dir: &Path) -> Result<Option<Cluster>> {
-    let Some(old) = unpack(release, dir)? else { return Ok(None) };
+/// Starts three nodes of a release, and upgrades the first one.
+async fn mixed_cluster(release: &str, dir: &Path) -> Result<Cluster> {
+    let old = unpack(release, dir)?;
     let mut cluster = Cluster::start_with(&old, dir, NODES, &[None; NODES], PATIENCE, &[]).await?;
     Admin::new(&cluster.target())?.timeout(PATIENCE).standard_recipes().await?;
 
@@ -127,7 +128,7 @@ async fn mixed_cluster(release: &str, dir: &Path) -> Result<Option<Cluster>> {
     fs::create_dir(dir.join("files"))?;
     fs::write(dir.join("files/a"), "a")?;
     fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/host/tests/guests/basic.wasm"), dir.join("basic.wasm"))?;
-    Ok(Some(cluster))
+    Ok(cluster)
 }
 
 /// Runs all commands against the upgraded node.

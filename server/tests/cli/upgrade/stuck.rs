@@ -7,16 +7,16 @@ use quorate_torture::cluster::{Cluster, WITHOUT_RECIPES};
 use tokio::time::{Instant, sleep};
 
 use super::{NEW, output, unpack};
-
-const PATIENCE: Duration = Duration::from_secs(120);
+use crate::support::PATIENCE;
 
 /// A recipe whose memory has a maximum. Its method `grow` asks for more.
 const CAPPED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/host/tests/guests/capped.wasm");
 
 #[tokio::test]
+#[ignore = "needs ../shared/released"]
 async fn a_log_with_a_call_that_stopped_05db317_opens() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let Some(old) = unpack("05db317", dir.path())? else { return Ok(()) };
+    let old = unpack("05db317", dir.path())?;
     let mut cluster = Cluster::start_with(&old, dir.path(), 1, &[None], PATIENCE, &WITHOUT_RECIPES).await?;
     output(&old, &cluster, 0, &["create", "/before", "kept"])?;
     output(&old, &cluster, 0, &["recipe", "install", CAPPED])?;

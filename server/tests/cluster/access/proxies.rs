@@ -13,7 +13,7 @@ use tokio::{
 };
 use tonic::{Request, transport::Endpoint};
 
-use crate::eventually::eventually;
+use crate::support::eventually;
 
 /// Starts a node on loopback that requires grants, where `ip:127.0.0.1` may read. Returns it with its HTTP address.
 async fn start(configure: fn(&mut NodeOptions)) -> Result<(LocalCluster, String)> {

@@ -28,10 +28,8 @@ use tokio_rustls::{
 use tonic::{Request, client::Grpc, transport::Endpoint};
 use tonic_prost::ProstCodec;
 
-use crate::{eventually::eventually, guarded};
-
-/// Longer than anything takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+use super::guarded;
+use crate::support::{PATIENCE, eventually};
 
 /// Returns a client of the admin socket, when the cluster has grants.
 async fn operator(cluster: &LocalCluster) -> Result<Admin> {

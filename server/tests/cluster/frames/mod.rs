@@ -2,7 +2,7 @@
 
 #![allow(unreachable_pub, dead_code)] // a module of several tests: no crate is above it, and none uses all of it
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
@@ -19,8 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::codec::Framed;
 use tonic::transport::Endpoint;
 
-/// Longer than any time limit of the server in these tests.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+use crate::support::PATIENCE;
 
 /// The two protocols on the client port: plain frames, and a gRPC stream.
 #[derive(Clone, Copy, Debug)]

@@ -2,8 +2,6 @@
 
 #![allow(unreachable_pub, dead_code)] // a module of several tests: no crate is above it, and none uses all of it
 
-use std::time::Duration;
-
 use anyhow::{Result, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use quorate_jute::{
@@ -17,8 +15,7 @@ use tokio::{
     time::timeout,
 };
 
-/// Longer than anything takes on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::PATIENCE;
 
 pub struct Raw {
     pub socket: TcpStream,

@@ -1,11 +1,10 @@
 //! Tests power cuts and kills at every sync point, torn and lost writes, and crashes during recovery.
 
-mod common;
-
-use common::*;
 use quorate_seam::sim::SimDisk;
 use quorate_wal::OpenError;
 use std::sync::atomic::Ordering::SeqCst;
+
+use crate::common::*;
 
 /// Opens the log after a crash; sometimes there is another power cut during the recovery. In the end it must open.
 fn reopen(disk: &SimDisk, load: &Workload, crash_again: bool) -> quorate_wal::Wal {

@@ -1,13 +1,12 @@
 //! Tests every kind of damage to a stopped log: it is found at open, or is provably harmless. The log never returns
 //! altered data, and is never shorter.
 
-mod common;
-
-use common::*;
 use quorate_seam::sim::SimDisk;
 use quorate_seam::{Disk, Open};
 use quorate_wal::{OpenError, inspect};
 use std::path::{Path, PathBuf};
+
+use crate::common::*;
 
 /// A log of several segments with every kind of record, and its content.
 struct History {

@@ -1,10 +1,7 @@
 //! Tests the API of the log: it agrees with the model after any reopen; real files and threads; refused calls;
 //! recycling.
 
-mod common;
-
 use bytes::Bytes;
-use common::*;
 use quorate_seam::SystemDisk;
 use quorate_seam::sim::SimDisk;
 use quorate_wal::{Entry, OpenError, Options, Wal, inspect};
@@ -12,6 +9,8 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
+
+use crate::common::*;
 
 fn entry(index: u64, bytes: usize) -> Entry {
     Entry { index, term: 1, payload: Bytes::from(vec![index as u8; bytes]) }

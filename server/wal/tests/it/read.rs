@@ -1,10 +1,7 @@
 //! Tests entries that are no longer in memory: they are read back completely and in order, or with an error; never as
 //! older ones with the same index.
 
-mod common;
-
 use bytes::Bytes;
-use common::*;
 use quorate_seam::sim::SimDisk;
 use quorate_seam::{Disk, File, LaneKind, LockGuard, Open, SystemDisk};
 use quorate_wal::{Entry, Options, Record, Wal, inspect};
@@ -13,6 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
+
+use crate::common::*;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 

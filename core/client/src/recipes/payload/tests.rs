@@ -1,6 +1,6 @@
 //! Tests of payloads: what a value becomes when it is stored and read again, also by programs of the last release.
 //!
-//! Not here: values that pass through a server (`server/tests/recipes_cli`).
+//! Not here: values that pass through a server (`server/tests/cli/recipes_cli`).
 
 use serde_json::json;
 

@@ -1,5 +1,5 @@
 //! Tests of grants, roles and tokens, one order after the other. What an identity may see is tested as a property in
-//! `tests/grants.rs`.
+//! `tests/it/grants.rs`.
 
 use std::sync::Arc;
 

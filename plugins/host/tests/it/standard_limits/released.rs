@@ -5,7 +5,7 @@ use quorate_model::{Code, SessionId};
 use quorate_tree::{FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_FIFTH};
 use serde_json::{Value, json};
 
-use crate::instance::Instance;
+use super::instance::Instance;
 
 /// Returns the file of a released component, relative to this crate.
 fn released(recipe: &str) -> String {

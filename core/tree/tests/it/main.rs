@@ -1,0 +1,6 @@
+//! The state machine through its public interface. The comparison with a model is `tests/model.rs`.
+
+mod determinism;
+mod grants;
+mod hostile;
+mod scripts;

@@ -1,0 +1,4 @@
+//! Simulated clusters: one test for each rule, and runs by seed.
+
+mod rules;
+mod seeds;

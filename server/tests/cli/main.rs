@@ -1,0 +1,25 @@
+//! The program `quorate` as real processes. Nodes inside the test's process are tested by `tests/cluster`.
+
+mod access_cli;
+mod basics;
+mod cert;
+mod conformance;
+mod dev;
+mod diagnosis;
+mod disk_full;
+mod flags_cli;
+mod migrate;
+mod one_down;
+mod parts_cli;
+mod recipes_cli;
+mod released;
+mod resources;
+mod restore;
+mod serve;
+mod shell;
+mod stopped_recipes;
+#[path = "../support/mod.rs"]
+mod support;
+mod torture;
+mod upgrade;
+mod verbs;

@@ -1,0 +1,21 @@
+//! Whole nodes inside the test's process, over loopback. Real processes are tested by `tests/cli`.
+
+mod access;
+mod assignment;
+mod bad_input;
+mod client;
+mod console;
+mod flags_client;
+mod flags_serving;
+mod frames;
+mod grants;
+mod node;
+mod out_of_service;
+mod reads;
+mod recipes;
+#[path = "../support/mod.rs"]
+mod support;
+mod tls;
+mod traces;
+mod writes;
+mod zookeeper;
