@@ -15,13 +15,31 @@ jobs:
       - run: cargo xtask advisories
   test:
     runs-on: ubuntu-latest
+    # Root on Debian, with the permissions to mount and to trace: Swift, Chromium and the packages run with chroot.
+    container:
+      image: rust:1.95.0-trixie
+      options: --privileged --init
     timeout-minutes: 120
+    env:
+      # The files of earlier releases and flagd's suite aren't in the repository. Their tests are listed as skipped.
+      QUORATE_NO_SHARED_FILES: "1"
     steps:
       - uses: actions/checkout@v4
-      - uses: dtolnay/rust-toolchain@1.95.0
+      - run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          rustup component add rustfmt clippy
+          apt-get update
+          apt-get install --yes default-jdk-headless nodejs npm python3-pip python3-tk python3-venv systemd zstd
+      # It installs cargo-nextest and Helm.
+      - uses: mamba-org/setup-micromamba@v2
+        with: { init-shell: none }
+      # The folder in which .ci/run builds.
+      - uses: actions/cache@v4
         with:
-          components: rustfmt, clippy
-      - uses: Swatinem/rust-cache@v2
-      # Debian's keys, with which the tests' ZooKeeper is checked; the runner has Java and Python.
-      - run: sudo apt-get install --yes debian-archive-keyring
+          path: |
+            ~/.cache/quorate/target/debug
+            ~/.cache/quorate/target/checkout.json
+            /usr/local/cargo/registry
+          key: test-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
+          restore-keys: test-
       - run: bash .ci/run

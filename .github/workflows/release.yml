@@ -25,7 +25,7 @@ jobs:
       - run: sudo apt-get update && sudo apt-get install --yes binutils debian-archive-keyring zstd
       - run: cargo xtask dist
       - uses: actions/upload-artifact@v4
-        with: { name: "${{ matrix.runner }}", path: target/dist, if-no-files-found: error }
+        with: { name: "${{ matrix.runner }}", path: "target/dist/quorate[-_]*", if-no-files-found: error }
 
   # The server runs on Linux. Programs on macOS use the SDKs, those on Windows the Node SDK.
   macos:
@@ -40,7 +40,7 @@ jobs:
         with: { python-version: "3.12" }
       - run: cargo xtask dist sdks
       - uses: actions/upload-artifact@v4
-        with: { name: macos, path: target/dist, if-no-files-found: error }
+        with: { name: macos, path: "target/dist/quorate[-_]*", if-no-files-found: error }
 
   windows:
     runs-on: windows-2022
@@ -50,8 +50,8 @@ jobs:
       - uses: dtolnay/rust-toolchain@1.95.0
       - uses: actions/setup-node@v4
         with: { node-version: 20 }
-      - run: cargo build --locked --release --package sdk-node
-      - run: node sdk-node/scripts/pack.js target/release/sdk_node.dll target/dist
+      - run: cargo build --locked --profile dist --package sdk-node
+      - run: node sdk-node/scripts/pack.js target/dist/sdk_node.dll target/dist
       - uses: actions/upload-artifact@v4
         with: { name: windows, path: target/dist/quorate-win32-*.tgz, if-no-files-found: error }
 

@@ -1,4 +1,4 @@
-"""Runs examples/desktop-settings on a virtual display, which ``cargo xtask verify python`` installs."""
+"""Runs examples/desktop-settings on a virtual display, which ``cargo xtask verify desktop`` installs."""
 
 import contextlib
 import ctypes

@@ -14,8 +14,8 @@ build() { # target triple, then more arguments for cargo
     triple="$1"
     shift
     rustup target add "$triple"
-    cargo build --locked --release --manifest-path "$package/Cargo.toml" --lib --target "$triple" "$@"
-    strip -S "$target/$triple/release/$library"
+    cargo build --locked --profile dist --manifest-path "$package/Cargo.toml" --lib --target "$triple" "$@"
+    strip -S "$target/$triple/dist/$library"
 }
 
 phone="--no-default-features --features native"
@@ -31,8 +31,8 @@ mkdir -p "$headers" "$output"
 cp "$package/generated/QuorateFFI/QuorateFFI.h" "$headers/"
 echo 'module QuorateFFI { header "QuorateFFI.h" export * }' > "$headers/module.modulemap"
 lipo -create -output "$target/xcframework/$library" \
-    "$target/aarch64-apple-darwin/release/$library" "$target/x86_64-apple-darwin/release/$library"
+    "$target/aarch64-apple-darwin/dist/$library" "$target/x86_64-apple-darwin/dist/$library"
 xcodebuild -create-xcframework -output "$output/Quorate.xcframework" \
-    -library "$target/aarch64-apple-ios/release/$library" -headers "$headers" \
-    -library "$target/aarch64-apple-ios-sim/release/$library" -headers "$headers" \
+    -library "$target/aarch64-apple-ios/dist/$library" -headers "$headers" \
+    -library "$target/aarch64-apple-ios-sim/dist/$library" -headers "$headers" \
     -library "$target/xcframework/$library" -headers "$headers"

@@ -4,16 +4,17 @@
 //! the machine. Playwright drives it; its version is fixed in `server/console-tests/package-lock.json`. The linter and
 //! the type checker are those of the Node SDK.
 //!
-//! Not here: the routes, which are tested in Rust (`server/tests/console.rs`).
+//! Not here: the routes, which are tested in Rust (`server/tests/cluster/console.rs`).
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 
 use crate::{
     debian,
     sdk::{self, node},
     step,
+    verify::{Report, run_tests},
 };
 
 /// Raise the number when the packages or the script change, so that they are installed again.
@@ -41,26 +42,28 @@ fn packages() -> PathBuf {
 
 /// Installs Playwright and Chromium into `target/tools`, unless they are there.
 pub(crate) fn install_tools() -> Result<()> {
-    if !node::has_node()? {
-        return Ok(());
-    }
-    node::install_tools()?;
-    node::install(&package(), &packages())?;
+    install_packages()?;
     install_chromium().map(drop)
 }
 
-/// Returns the program that starts Chromium. `None`: this machine has none, and none can be installed.
-fn install_chromium() -> Result<Option<PathBuf>> {
+fn install_packages() -> Result<()> {
+    node::install_tools()?;
+    node::install(&package(), &packages())
+}
+
+/// Returns the program that starts Chromium.
+fn install_chromium() -> Result<PathBuf> {
     let home = step::target().join("tools").join(CHROMIUM);
     let script = home.join("start.sh");
     if !debian::is_installed(&home) && !debian::can_run() {
-        return Ok(step::has("chromium").then(|| PathBuf::from("chromium")));
+        step::require(step::has("chromium"), "Chromium is missing, and installing it needs Debian's apt and root")?;
+        return Ok("chromium".into());
     }
     debian::install(&home, "Chromium", |root| {
         debian::write_script(&script, START)?;
         debian::unpack_with_dependencies(&home, root, PACKAGES)
     })?;
-    Ok(Some(script))
+    Ok(script)
 }
 
 /// Returns the full path of a program on the search path, because Playwright needs it.
@@ -74,22 +77,14 @@ fn full_path(program: &Path) -> Result<PathBuf> {
 }
 
 /// Runs the linter and the type checker on the page and its tests, then the tests in Chromium.
-pub(crate) fn verify() -> Result<()> {
-    if !node::has_node()? {
-        return Ok(());
-    }
-    install_tools()?;
+pub(crate) fn verify(report: &mut Report) -> Result<()> {
+    install_packages()?;
     node::link(&packages().join("node_modules"), &package())?;
     node::lint(&package(), &[".", "../src/console/page"])?;
-    let Some(chromium) = install_chromium()? else {
-        if step::in_ci() {
-            bail!("Chromium can't be installed here: that needs Debian's apt and root rights");
-        }
-        println!("skipped: the tests of the web console need Chromium; install the package `chromium`");
-        return Ok(());
-    };
+
+    let chromium = install_chromium()?;
     let built = sdk::build()?;
     let mut tests = node::command("node", &package(), &["--test", "--test-reporter=spec", "console.test.mjs"]);
     tests.env("QUORATE_BIN", built.join("quorate")).env("QUORATE_CHROMIUM", full_path(&chromium)?);
-    step::run(tests)
+    run_tests("console", tests, report)
 }

@@ -1,6 +1,7 @@
 //! `cargo xtask dist`: makes everything that users can install, in `target/dist`.
 //!
 //! All packages of the server contain the same binary. It is built once, and its symbols go into a file of their own.
+//! Cargo uses the same folder for the profile `dist`; packages are the files whose names have a version.
 //! At the end come an SBOM and the checksums of all files. One file here for each format.
 //!
 //! Not here: the packages of the SDKs (`sdk.rs`), uploading, and packages for other platforms than this one
@@ -97,12 +98,14 @@ impl Processor {
 
 /// Makes the packages that were asked for.
 pub(crate) fn run(args: &Args) -> Result<()> {
+    check_features()?;
     let folder = step::target().join("dist");
+    fs::create_dir_all(&folder)?;
     match &args.what {
         None => {
             // Packages of an earlier version would match the patterns in the docs, such as `quorate_*.deb`.
-            if folder.exists() {
-                fs::remove_dir_all(&folder)?;
+            for (name, _) in packages_in(&folder)? {
+                fs::remove_file(folder.join(name))?;
             }
             server(&step::shipped()?, &folder, Effort::Small)?;
             sdk::make_packages(&folder)?;
@@ -115,7 +118,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     }
     write_checksums(&folder)?;
     println!("packages are in {}:", folder.display());
-    for (name, bytes) in files(&folder)? {
+    for (name, bytes) in packages_in(&folder)? {
         println!("  {:>7.1} MB  {name}", bytes as f64 / 1e6);
     }
     Ok(())
@@ -149,25 +152,52 @@ pub(crate) fn server(built: &Path, folder: &Path, effort: Effort) -> Result<()> 
     Ok(fs::remove_dir_all(work)?)
 }
 
+/// Checks that the packages are built without the features that only tests may have.
+pub(crate) fn check_features() -> Result<()> {
+    for package in ["quorate-server", "sdk-python", "sdk-node", "sdk-swift"] {
+        let mut tree = step::cargo_command(&["tree", "--locked", "--package", package, "--edges", "normal"]);
+        tree.args(["--prefix", "none", "--format", "{p} {f}"]);
+        if let Some(line) = with_test_feature(&String::from_utf8(step::read(tree)?)?) {
+            bail!("{package} would be packaged with a feature for tests: {line}; turn it on in dev-dependencies only");
+        }
+    }
+    Ok(())
+}
+
+/// Finds a crate of this project with a feature for tests, in lines such as `quorate-tree v0.2.0 (/path) a,b`.
+fn with_test_feature(tree: &str) -> Option<&str> {
+    tree.lines().filter(|line| line.starts_with("quorate")).find(|line| {
+        let features = line.rsplit(' ').next().unwrap_or_default();
+        features.split(',').any(|feature| matches!(feature, "mutants" | "testing"))
+    })
+}
+
 /// The name of the list of checksums.
 pub(crate) const CHECKSUMS: &str = "SHA256SUMS";
 
-/// Writes the checksums of all files in the folder. `sha256sum --check SHA256SUMS` compares them.
+/// Writes the checksums of all packages in the folder. `sha256sum --check SHA256SUMS` compares them.
 pub(crate) fn write_checksums(folder: &Path) -> Result<()> {
     let mut sums = String::new();
-    for (name, _) in files(folder)?.into_iter().filter(|(name, _)| name != CHECKSUMS) {
+    for (name, _) in packages_in(folder)? {
         sums += &format!("{}  {name}\n", sha256(&fs::read(folder.join(&name))?));
     }
     Ok(fs::write(folder.join(CHECKSUMS), sums)?)
 }
 
-/// Returns the names and sizes of the files in a folder, sorted.
-fn files(folder: &Path) -> Result<Vec<(String, u64)>> {
+/// Whether a file is a package of any version, and not one of cargo's.
+fn is_package(name: &str) -> bool {
+    let has_version = name.as_bytes().windows(3).any(|at| matches!(at, [b'0'..=b'9', b'.', b'0'..=b'9']));
+    name.starts_with("quorate") && has_version
+}
+
+/// Returns the names and sizes of the packages in a folder, sorted.
+fn packages_in(folder: &Path) -> Result<Vec<(String, u64)>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        if entry.file_type()?.is_file() {
-            files.push((entry.file_name().to_string_lossy().into_owned(), entry.metadata()?.len()));
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if entry.file_type()?.is_file() && is_package(&name) {
+            files.push((name, entry.metadata()?.len()));
         }
     }
     files.sort();
@@ -201,4 +231,28 @@ fn written_time() -> Result<String> {
     let mut date = std::process::Command::new("date");
     date.arg("--utc").arg(format!("--date=@{}", timestamp())).arg("+%Y-%m-%dT%H:%M:%SZ");
     Ok(String::from_utf8(step::read(date)?)?.trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_files_of_cargo_are_no_packages() {
+        for name in ["quorate_0.1.0_amd64.deb", "quorate-0.2.0.tgz", "quorate_server-0.2.0-py3-none-any.whl"] {
+            assert!(is_package(name), "{name}");
+        }
+        for name in ["quorate", "quorate.d", "quorate-recipe-build", "libquorate_swift.a", ".cargo-lock", CHECKSUMS] {
+            assert!(!is_package(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn features_for_tests_are_found() {
+        let clean = "quorate-server v0.2.0 (/testing) \nother v1.0.0 testing\n";
+        assert_eq!(with_test_feature(clean), None);
+        for line in ["quorate-tree v0.2.0 (/a) generate,mutants", "quorate-server v0.2.0 (/a) testing"] {
+            assert_eq!(with_test_feature(&format!("{clean}{line}\n")), Some(line));
+        }
+    }
 }

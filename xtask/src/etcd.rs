@@ -13,6 +13,7 @@ use crate::{debian, step};
 
 /// Installs etcd, unless it is there, and returns the program.
 pub(crate) fn install() -> Result<PathBuf> {
+    step::require(step::has("apt-get"), "etcd is installed with apt, which this machine doesn't have")?;
     let home = step::target().join("tools/etcd-2");
     let root = debian::install(&home, "etcd", |root| debian::unpack(&home, root, &["etcd-server"]))?;
     Ok(root.join("usr/bin/etcd"))

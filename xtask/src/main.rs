@@ -42,12 +42,11 @@ struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Sets up a fresh machine, then verifies: the one test command of the README.
-    Test,
-    /// Installs cargo-deny, the compilers of recipes, strace, Chromium, the original ZooKeeper and its clients into
-    /// `target/tools`.
+    /// Runs the tests of Rust, Python and Node, and installs what they need. Needs no root.
+    Test(test::Args),
+    /// Installs the tools of all checks into `target/tools`, without running any.
     Tools,
-    /// Checks everything and writes nothing outside the target directory.
+    /// Runs the checks that are named, or all of them.
     Verify(verify::Args),
     /// Compares all dependencies with the database of security advisories, which it downloads.
     Advisories,
@@ -84,7 +83,7 @@ enum Command {
 
 fn main() -> ExitCode {
     let result = match Args::parse().command {
-        Command::Test => test::run(),
+        Command::Test(args) => test::run(&args),
         Command::Tools => test::tools(),
         Command::Verify(args) => verify::run(&args),
         Command::Advisories => verify::advisories(),
@@ -104,6 +103,8 @@ fn main() -> ExitCode {
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
+        // The summary has named the failures, and its totals stay the last line.
+        Err(error) if error.is::<verify::StepsFailed>() => ExitCode::FAILURE,
         Err(error) => {
             eprintln!("xtask: {error:#}");
             ExitCode::FAILURE

@@ -23,36 +23,29 @@ use std::{
     time::Instant,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
 use crate::{
     debian,
     dist::{self, Effort, base},
     sdk, step,
+    verify::Report,
 };
 
 pub(crate) use running::free_ports;
 
-/// Installs the system in which the tests run, if this machine can run it.
+/// Installs the system in which the tests run.
 pub(crate) fn install_tools() -> Result<()> {
-    if debian::can_run() {
-        base::install()?;
-        monitoring::install()?;
-        chart::install()?;
-    }
-    Ok(())
+    step::require(debian::can_run(), "the packages are made and tested on Debian or Ubuntu, as root")?;
+    base::install()?;
+    monitoring::install()?;
+    chart::install().map(drop)
 }
 
 /// Makes and tests all packages.
-pub(crate) fn verify() -> Result<()> {
-    if !debian::can_run() {
-        let needed = "the packages are made and tested on Debian or Ubuntu, as root";
-        if step::in_ci() {
-            bail!("{needed}");
-        }
-        println!("skipped: {needed}");
-        return Ok(());
-    }
+pub(crate) fn verify(report: &mut Report) -> Result<()> {
+    timed("no feature for tests is turned on", dist::check_features)?;
+    install_tools()?;
     let built = sdk::build()?;
     let place = Place { work: step::target().join("packages-test") };
     if place.work.exists() {
@@ -62,15 +55,15 @@ pub(crate) fn verify() -> Result<()> {
     timed("the checksums are right", || {
         // One small file is enough to know that other programs understand the list.
         let folder = place.folder("checksums")?;
-        fs::copy(place.package("quorate-helm-", ".tgz")?, folder.join("chart"))?;
+        fs::copy(place.package("quorate-helm-", ".tgz")?, folder.join(format!("quorate-helm-{}.tgz", dist::VERSION)))?;
         dist::write_checksums(&folder)?;
         let mut check = Command::new("sha256sum");
         check.args(["--check", "--strict", dist::CHECKSUMS]).current_dir(folder);
         quiet(check).map(drop)
     })?;
     timed("the unit and the chart are valid", || {
-        debian_package::check_unit(&place)?;
-        chart::check(&place)
+        debian_package::check_unit(&place, report)?;
+        chart::check(&place, report)
     })?;
     timed("the alert rules", || monitoring::check(&place, &built.join("quorate")))?;
     // Half of the time is waiting, so two tests run at the same time.

@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
@@ -262,13 +262,7 @@ fn rss(pid: u32) -> Result<u64> {
 
 /// The step `etcd` of `cargo xtask verify`: each load of `quorate bench` completes on a real etcd, and others are refused.
 pub(crate) fn verify() -> Result<()> {
-    if !step::has("apt-get") {
-        if step::in_ci() {
-            bail!("apt is missing, which installs etcd");
-        }
-        println!("skipped: etcd is installed with apt, and this machine has none");
-        return Ok(());
-    }
+    crate::etcd::install()?;
     let program = sdk::build()?.join("quorate");
     let [address, peer] = free_ports()?;
     let cluster = Cluster::etcd(&program, &step::target().join("etcd-test"), &[address], &[peer])?;

@@ -71,9 +71,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 }
 
 fn build() -> Result<PathBuf> {
-    let arguments = ["build", "--locked", "--release", "--package", "quorate-planner", "--example", "measure"];
+    let arguments = ["build", "--locked", "--profile", "dist", "--package", "quorate-planner", "--example", "measure"];
     step::run(step::cargo_command(&arguments))?;
-    Ok(step::target().join("release/examples/measure"))
+    Ok(step::target().join("dist/examples/measure"))
 }
 
 /// Installs Kafka's libraries in `target/tools` unless they are there, compiles the measurement, and returns the class

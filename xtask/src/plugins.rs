@@ -141,19 +141,17 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if args.check { check(&files) } else { write(&files) }
 }
 
-/// The step of `cargo xtask verify`. On a machine without apt it prints that nothing was checked, except in CI, where
-/// that is an error.
+/// The step of `cargo xtask verify`.
 pub(crate) fn verify() -> Result<()> {
-    if !step::in_ci() && !home().join("packages.txt").is_file() && !step::has("apt-get") {
-        println!("not checked: Debian's compilers are installed with apt, which this machine doesn't have");
-        return Ok(());
-    }
+    install()?;
     run(&Args { check: true, rustup: false })
 }
 
 /// Installs the compilers, unless they are installed already.
 pub(crate) fn install() -> Result<()> {
-    if step::in_ci() || step::has("apt-get") { Toolchain::of_debian().map(drop) } else { Ok(()) }
+    let can_have = home().join("packages.txt").is_file() || step::has("apt-get");
+    step::require(can_have, "Debian's compilers are installed with apt, which this machine doesn't have")?;
+    Toolchain::of_debian().map(drop)
 }
 
 /// Files of the repository, with their expected contents.

@@ -62,6 +62,10 @@ pub(crate) fn set_file_times() -> Result<()> {
 fn set_times(root: &Path, files: &[String], note: &Path, only_ci: bool, now: SystemTime) -> Result<()> {
     let last = fs::read_to_string(note).ok().and_then(|text| Checkout::parse(&text)).unwrap_or_default();
     let here = root.display().to_string();
+    // Without a note, `cargo run` may have built this checkout here, and that build must stay valid.
+    if last.root.is_empty() && !only_ci {
+        return Ok(fs::write(note, Checkout { root: here, ..last }.to_json())?);
+    }
     let moved = last.root != here;
     if !moved && !only_ci {
         return Ok(());
@@ -103,6 +107,7 @@ mod tests {
             set_times(&root, &files, &home.join("note"), only_ci, at(now)).expect("writable");
             files.each_ref().map(|file| fs::metadata(root.join(file)).and_then(|file| file.modified()).expect("there"))
         };
+        assert_ne!(clone("fresh", "b", false, 500)[0], at(500), "the build of `cargo run` is reused");
         assert_eq!(clone("first", "b", true, 1_000), [at(1_000); 3]);
         assert_eq!(clone("second", "c", true, 2_000), [at(1_000), at(2_000), at(2_000)]);
         assert_eq!(clone("second", "b", true, 3_000), [at(1_000), at(3_000), at(2_000)]);

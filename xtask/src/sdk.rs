@@ -10,7 +10,7 @@ use anyhow::Result;
 use crate::step::{self, cargo_command};
 
 pub(crate) mod bench;
-mod display;
+pub(crate) mod display;
 pub(crate) mod node;
 pub(crate) mod python;
 pub(crate) mod swift;
@@ -21,14 +21,6 @@ pub(crate) fn build() -> Result<PathBuf> {
     // With a test among the targets, cargo chooses the same features as for `cargo test`, and compiles nothing again.
     step::run(cargo_command(&["build", "--locked", "--workspace", "--lib", "--bins", "--test", "reference"]))?;
     Ok(step::target().join("debug"))
-}
-
-/// Installs what the tests of the SDKs need into `target/tools`.
-pub(crate) fn install_tools() -> Result<()> {
-    python::install_tools()?;
-    display::install_tools()?;
-    node::install_tools()?;
-    swift::install_tools()
 }
 
 /// Makes the packages that install without Rust, in `folder`.

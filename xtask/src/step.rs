@@ -4,7 +4,8 @@
 //! commands share one build. Not here: the commands themselves (`verify.rs`, `fix.rs`).
 
 use std::{
-    ffi::OsString,
+    ffi::{OsStr, OsString},
+    fmt,
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
@@ -34,11 +35,46 @@ pub(crate) fn in_ci() -> bool {
     std::env::var("CI").is_ok_and(|value| value == "true" || value == "1")
 }
 
-/// Returns a cargo command for the repository's root. It doesn't inherit the variables that `cargo run` has set for
-/// this program, because they would make build scripts run again.
+/// The error of a check that needs something that this machine lacks. The check is skipped, except in CI.
+#[derive(Debug)]
+pub(crate) struct Missing(String);
+
+impl Missing {
+    pub(crate) fn new(why: impl Into<String>) -> Self {
+        Self(why.into())
+    }
+}
+
+impl fmt::Display for Missing {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Missing {}
+
+/// Fails with [`Missing`] unless something is present.
+pub(crate) fn require(is_present: bool, why: &str) -> Result<()> {
+    if is_present { Ok(()) } else { Err(Missing::new(why).into()) }
+}
+
+/// Makes the nodes of a test share their compiled recipes in the target directory, instead of the user's cache.
+pub(crate) fn use_test_cache(command: &mut Command) {
+    command.env("QUORATE_CACHE_DIR", target().join("test-cache"));
+}
+
+/// Returns a cargo command for the repository's root.
 pub(crate) fn cargo_command(args: &[&str]) -> Command {
-    let mut command = Command::new(cargo());
-    command.args(args).current_dir(root());
+    let mut command = cargo_tool(cargo());
+    command.args(args);
+    command
+}
+
+/// Returns a command for cargo, or for a program that starts it. It doesn't inherit the variables that `cargo run` has
+/// set for this program, because they would make build scripts run again.
+pub(crate) fn cargo_tool(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    command.current_dir(root());
     for (name, _) in std::env::vars_os() {
         let ours =
             name.to_str().is_some_and(|name| name.starts_with("CARGO_MANIFEST_") || name.starts_with("CARGO_PKG_"));
@@ -49,10 +85,10 @@ pub(crate) fn cargo_command(args: &[&str]) -> Command {
     command
 }
 
-/// Builds the server as it is released, and returns its path.
+/// Builds the server as it is packaged, and returns its path.
 pub(crate) fn shipped() -> Result<PathBuf> {
-    run(cargo_command(&["build", "--locked", "--release", "--package", "quorate-server", "--bin", "quorate"]))?;
-    Ok(target().join("release/quorate"))
+    run(cargo_command(&["build", "--locked", "--profile", "dist", "--package", "quorate-server", "--bin", "quorate"]))?;
+    Ok(target().join("dist/quorate"))
 }
 
 /// Writes a copy of the server that contains the compiled standard recipes, as in the packages.

@@ -5,7 +5,7 @@
 //! don't inherit those of strace. Not here: the permission to trace, which only the machine can give, and the tests
 //! themselves (server/torture).
 
-use std::fs;
+use std::{fs, process::Command};
 
 use anyhow::{Context, Result};
 
@@ -25,6 +25,7 @@ pub(crate) fn install() -> Result<()> {
     if list.is_file() || step::has("strace") {
         return Ok(());
     }
+    step::require(step::has("apt-get"), "strace is missing, and so is apt, which would install it")?;
     println!("strace is not here: bringing it into {}", home.display());
     if home.exists() {
         fs::remove_dir_all(&home)?;
@@ -39,4 +40,17 @@ pub(crate) fn install() -> Result<()> {
     debian::script(&root, &bin.join("strace"), &libraries.display().to_string(), "strace", "bin/strace", "")?;
     fs::write(list, packages)?;
     Ok(())
+}
+
+/// Installs strace, and checks that it may trace.
+pub(crate) fn provide() -> Result<()> {
+    install()?;
+
+    let installed = step::target().join("tools").join(HOME).join("bin/strace");
+    let program = if installed.is_file() { installed } else { "strace".into() };
+    let traced = Command::new(program).arg("true").output();
+    step::require(
+        traced.is_ok_and(|output| output.status.success()),
+        "strace may not trace here; allow ptrace (kernel.yama.ptrace_scope, the container's capability SYS_PTRACE)",
+    )
 }

@@ -1,28 +1,62 @@
-//! `cargo xtask test`: the test command of the README. Installs everything that a fresh machine needs, then runs
-//! `verify`.
+//! `cargo xtask test`: the test command of the README. It chooses steps of `verify`, which install what they need.
 //!
-//! It needs a Rust toolchain with rustfmt and clippy (rustup's default profile). CI runs only this command.
+//! It needs a Rust toolchain with rustfmt, and with clippy for `--all` (rustup's default profile).
 
 use anyhow::Result;
 
-use crate::{console, etcd, packages, plugins, sdk, step, strace, tools, verify, zookeeper};
+use crate::{
+    console, etcd, packages, plugins, sdk,
+    step::Missing,
+    strace, tools,
+    verify::{self, PLAIN, REMAINING},
+    zookeeper,
+};
 
-/// Installs the tools, then runs every step of `verify`.
-pub(crate) fn run() -> Result<()> {
-    tools()?;
-    verify::run(&verify::Args::default())
+/// Arguments of `cargo xtask test`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// Also run the linters, and the checks that need Debian's tools or root.
+    #[arg(long)]
+    all: bool,
+    /// Run only what --all adds.
+    #[arg(long, conflicts_with = "all")]
+    remaining: bool,
 }
 
-/// Installs the tools that the steps need.
-pub(crate) fn tools() -> Result<()> {
-    tools::install_deny()?;
-    plugins::install()?;
-    strace::install()?;
-    zookeeper::install()?;
-    sdk::install_tools()?;
-    console::install_tools()?;
-    if step::has("apt-get") {
-        etcd::install()?;
+/// Runs the chosen steps.
+pub(crate) fn run(args: &Args) -> Result<()> {
+    if args.all {
+        return verify::run_steps(&[&PLAIN[..], &REMAINING].concat());
     }
-    packages::install_tools()
+    if args.remaining {
+        return verify::run_steps(&REMAINING);
+    }
+
+    println!("steps: {}; --all adds: {}", verify::names(&PLAIN), verify::names(&REMAINING));
+    verify::run_steps(&PLAIN)
+}
+
+/// Installs the tools of all steps, as far as this machine can have them.
+pub(crate) fn tools() -> Result<()> {
+    let installers: [fn() -> Result<()>; 12] = [
+        || tools::install_nextest().map(drop),
+        || tools::install_deny().map(drop),
+        sdk::python::install_tools,
+        sdk::node::install_tools,
+        || sdk::display::install_tools().map(drop),
+        sdk::swift::install_tools,
+        plugins::install,
+        strace::install,
+        zookeeper::install,
+        console::install_tools,
+        || etcd::install().map(drop),
+        packages::install_tools,
+    ];
+    for install in installers {
+        match install() {
+            Err(why) if why.is::<Missing>() => println!("not installed: {why:#}"),
+            result => result?,
+        }
+    }
+    Ok(())
 }

@@ -16,7 +16,7 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 
 use crate::{debian, step};
 
@@ -70,11 +70,8 @@ pub(crate) fn install() -> Result<()> {
     for (tool, arg) in [("java", "-version"), ("javac", "-version"), ("apt-get", "--version"), ("python3", "--version")]
     {
         let found = Command::new(tool).arg(arg).output().is_ok_and(|output| output.status.success());
-        if !found {
-            bail!(
-                "`{tool}` is missing: the tests of the ZooKeeper port need a JDK (17 or later), Debian's apt and Python 3"
-            );
-        }
+        let needed = "the tests with a real ZooKeeper need a JDK (17 or later), Debian's apt and Python 3";
+        step::require(found, &format!("`{tool}` is missing: {needed}"))?;
     }
     println!("genuine ZooKeeper and its clients are not here: bringing them into {}", home.display());
     if home.exists() {

@@ -9,7 +9,11 @@ use std::{fs, path::PathBuf, process::Command};
 use anyhow::{Result, ensure};
 
 use super::{Place, quiet};
-use crate::{dist::VERSION, step};
+use crate::{
+    dist::VERSION,
+    step::{self, Missing},
+    verify::Report,
+};
 
 const HELM: &str = "kubernetes-helm=4.2.0";
 
@@ -33,17 +37,14 @@ fn find_helm() -> Option<PathBuf> {
 }
 
 /// Installs Helm and the schemas into `target/tools`, unless they are there. Returns Helm; `None` if it can't be
-/// installed here, which is an error in CI.
+/// installed here.
 pub(super) fn install() -> Result<Option<PathBuf>> {
     if find_helm().is_none() && step::has("micromamba") {
         let mut create = Command::new("micromamba");
         create.args(["create", "--yes", "--channel", "conda-forge", HELM, "--prefix"]).arg(tools().join("helm"));
         quiet(create)?;
     }
-    let Some(helm) = find_helm() else {
-        ensure!(!step::in_ci(), "`helm` is missing: install it, or micromamba, which then installs it");
-        return Ok(None);
-    };
+    let Some(helm) = find_helm() else { return Ok(None) };
     if !validator().is_file() {
         let mut venv = Command::new("python3");
         venv.args(["-m", "venv", "--clear"]).arg(tools().join("python"));
@@ -62,7 +63,7 @@ const VARIANTS: [&str; 3] = ["replicas=3", "replicas=1", "tls.secret=certificate
 const WRONG: [&str; 2] = ["replicas=2", "replica=3"];
 
 /// Checks the chart in the package.
-pub(super) fn check(place: &Place) -> Result<()> {
+pub(super) fn check(place: &Place, report: &mut Report) -> Result<()> {
     let (chart, compose) = ("packaging/helm/quorate/Chart.yaml", "packaging/compose.yaml");
     for (file, expected) in [
         (chart, format!("\nversion: {VERSION}\n")),
@@ -73,8 +74,8 @@ pub(super) fn check(place: &Place) -> Result<()> {
         ensure!(text.contains(&expected), "{file} is of another version; it needs `{}`", expected.trim());
     }
     let Some(helm) = install()? else {
-        println!("  skipped: rendering the chart, because this machine has neither `helm` nor `micromamba`");
-        return Ok(());
+        let missing = Missing::new("`helm` is missing: install it, or micromamba, which then installs it");
+        return report.skip_outside_ci("rendering the chart", &missing);
     };
     let package = place.package("quorate-helm-", ".tgz")?;
     let template = |flag: &str, value: &str| {

@@ -11,7 +11,7 @@ use super::{
     Place, copy, quiet,
     running::{Notifications, Root, Running, expect_value, free_ports, try_value},
 };
-use crate::{dist::base, step};
+use crate::{dist::base, step, verify::Report};
 
 const UNIT: &str = "usr/lib/systemd/system/quorate.service";
 const DATA: &str = "var/lib/quorate";
@@ -90,10 +90,9 @@ fn settings(unit: &str) -> BTreeMap<String, String> {
 }
 
 /// Has systemd check the unit, if this machine has systemd.
-pub(super) fn check_unit(place: &Place) -> Result<()> {
+pub(super) fn check_unit(place: &Place, report: &mut Report) -> Result<()> {
     if !step::has("systemd-analyze") {
-        println!("  skipped: `systemd-analyze verify`, because this machine has no systemd");
-        return Ok(());
+        return report.skip_outside_ci("checking the unit", &step::Missing::new("`systemd-analyze` is missing"));
     }
     let unit = fs::read_to_string(step::root().join("packaging/systemd/quorate.service"))?;
     let file = place.folder("unit")?.join("quorate.service");

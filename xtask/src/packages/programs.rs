@@ -42,9 +42,7 @@ pub(super) fn archive(place: &Place) -> Result<()> {
 
 /// Installs the wheel into a virtual environment.
 pub(super) fn wheel(place: &Place) -> Result<()> {
-    if !sdk::python::has_python()? {
-        return Ok(());
-    }
+    sdk::python::require_python()?;
     let home = place.folder("wheel")?.join("environment");
     // Without pip: installing it takes longer than all the rest. That of the SDK's tools installs the wheel.
     let mut create = Command::new("python3");
@@ -60,9 +58,7 @@ pub(super) fn wheel(place: &Place) -> Result<()> {
 
 /// Runs the npm package with `npx`, as the docs say.
 pub(super) fn npm(place: &Place) -> Result<()> {
-    if !sdk::node::has_node()? {
-        return Ok(());
-    }
+    sdk::node::require_node()?;
     let package = place.package("quorate-server-", ".tgz")?;
     let name = package.file_name().context("a package has a name")?.to_string_lossy();
     // npx takes an absolute path for a program.

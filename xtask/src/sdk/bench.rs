@@ -276,10 +276,10 @@ fn median(mut figures: Vec<f64>) -> f64 {
 /// Builds the server and the native parts of the SDKs as they are released, and returns the folder that has them.
 fn build() -> Result<PathBuf> {
     let packages = ["--package", "quorate-server", "--package", "sdk-python", "--package", "sdk-node"];
-    let mut build = step::cargo_command(&["build", "--locked", "--release"]);
+    let mut build = step::cargo_command(&["build", "--locked", "--profile", "dist"]);
     build.args(packages);
     step::run(build)?;
-    Ok(step::target().join("release"))
+    Ok(step::target().join("dist"))
 }
 
 /// Copies the SDKs into `home` and adds their release builds. Those in the checkout are for its tests.

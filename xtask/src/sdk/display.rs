@@ -29,16 +29,14 @@ exec chroot "$0" /usr/bin/Xvfb -displayfd 1 -screen 0 640x400x24
 ' "$(dirname "$0")/root"
 "#;
 
-/// Installs Xvfb into `target/tools`, and returns the script that starts it. `None`: this machine can't run it.
-pub(crate) fn install_tools() -> Result<Option<PathBuf>> {
+/// Installs Xvfb into `target/tools`, and returns the script that starts it.
+pub(crate) fn install_tools() -> Result<PathBuf> {
     let home = step::target().join("tools").join(TOOLS);
     let script = home.join("start.sh");
-    if !debian::is_installed(&home) && !debian::can_run() {
-        return Ok(None);
-    }
+    step::require(debian::can_run(), "a virtual display needs Debian's apt and root")?;
     debian::install(&home, "a virtual display", |root| {
         debian::write_script(&script, START)?;
         debian::unpack(&home, root, &PACKAGES.split_whitespace().collect::<Vec<_>>())
     })?;
-    Ok(Some(script))
+    Ok(script)
 }

@@ -11,9 +11,12 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result};
 
-use crate::step;
+use crate::{
+    step,
+    verify::{Report, run_tests},
+};
 
 /// The library that cargo builds, and the name under which the package loads it.
 const LIBRARY: &str = if cfg!(target_os = "macos") { "libsdk_node.dylib" } else { "libsdk_node.so" };
@@ -28,16 +31,10 @@ fn tools() -> PathBuf {
     step::target().join("tools").join("node-1")
 }
 
-/// Whether this machine has Node. In CI a missing one is an error.
-pub(crate) fn has_node() -> Result<bool> {
+/// Checks that this machine has Node.
+pub(crate) fn require_node() -> Result<()> {
     let found = step::has("node") && step::has("npm");
-    if !found && step::in_ci() {
-        bail!("`node` or `npm` is missing: the Node SDK and the web console's tests need Node 20.17 or later");
-    }
-    if !found {
-        println!("skipped: this needs Node 20.17 or later, and the machine has none");
-    }
-    Ok(found)
+    step::require(found, "`node` or `npm` is missing: the Node SDK and the web console's tests need 20.17 or later")
 }
 
 pub(crate) fn command(program: impl AsRef<Path>, folder: &Path, args: &[&str]) -> Command {
@@ -48,9 +45,7 @@ pub(crate) fn command(program: impl AsRef<Path>, folder: &Path, args: &[&str]) -
 
 /// Installs TypeScript and the linter into `target/tools`, unless these versions are there.
 pub(crate) fn install_tools() -> Result<()> {
-    if !has_node()? {
-        return Ok(());
-    }
+    require_node()?;
     install(&package().join("tools"), &tools())
 }
 
@@ -94,10 +89,7 @@ pub(crate) fn lint(package: &Path, files: &[&str]) -> Result<()> {
 }
 
 /// Runs the linter, the type checker and the tests against the native part that [`super::build`] makes.
-pub(crate) fn verify() -> Result<()> {
-    if !has_node()? {
-        return Ok(());
-    }
+pub(crate) fn verify(report: &mut Report) -> Result<()> {
     install_tools()?;
     let (built, package, modules) = (super::build()?, package(), tools().join("node_modules"));
     // A program that has loaded the old file keeps it.
@@ -110,15 +102,15 @@ pub(crate) fn verify() -> Result<()> {
     lint(&package, &[])?;
     let mut tests = command("node", &package, &["test/run.js"]);
     tests.env("QUORATE_BIN", built.join("quorate"));
-    step::run(tests)
+    run_tests("node", tests, report)
 }
 
 /// Makes npm packages that install without Rust, in `folder`: `quorate`, and the native part for this platform.
 pub(crate) fn make_packages(folder: &Path) -> Result<()> {
-    ensure!(step::has("node") && step::has("npm"), "`node` or `npm` is missing: it makes the packages of the Node SDK");
-    let args = ["rustc", "--locked", "--release", "--package", "sdk-node", "--", "-C", "strip=symbols"];
+    require_node()?;
+    let args = ["rustc", "--locked", "--profile", "dist", "--package", "sdk-node", "--", "-C", "strip=symbols"];
     step::run(step::cargo_command(&args))?;
     let mut pack = command("node", &package(), &["scripts/pack.js"]);
-    pack.arg(step::target().join("release").join(LIBRARY)).arg(folder);
+    pack.arg(step::target().join("dist").join(LIBRARY)).arg(folder);
     step::run(pack)
 }

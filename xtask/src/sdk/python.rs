@@ -11,9 +11,12 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result};
 
-use crate::step;
+use crate::{
+    step,
+    verify::{Report, run_tests},
+};
 
 /// The library that cargo builds, and the name under which Python loads it.
 const LIBRARY: &str = if cfg!(target_os = "macos") { "libsdk_python.dylib" } else { "libsdk_python.so" };
@@ -31,17 +34,10 @@ fn tools() -> PathBuf {
     step::target().join("tools").join("python-1")
 }
 
-/// Whether this machine has Python. In CI a missing one is an error.
-pub(crate) fn has_python() -> Result<bool> {
+/// Checks that this machine has Python.
+pub(crate) fn require_python() -> Result<()> {
     let found = Command::new("python3").args(["-c", CHECK]).output().is_ok_and(|output| output.status.success());
-    let needed = "the Python SDK needs Python 3.11 or later with the module venv";
-    if !found && step::in_ci() {
-        bail!("`python3` is missing or too old: {needed}");
-    }
-    if !found {
-        println!("skipped: {needed}, and this machine has none");
-    }
-    Ok(found)
+    step::require(found, "`python3` is missing or too old: the Python SDK needs 3.11 or later with the module venv")
 }
 
 /// A tool that runs in the package's folder. Its caches are in `target/tools`.
@@ -58,9 +54,7 @@ fn tool(name: &str, args: &[&str]) -> Command {
 
 /// Installs pytest, mypy, ruff, maturin and kazoo into `target/tools`, unless these versions are there.
 pub(crate) fn install_tools() -> Result<()> {
-    if !has_python()? {
-        return Ok(());
-    }
+    require_python()?;
     let (wanted, home) = (package().join("requirements-test.txt"), tools());
     let (requirements, installed) = (fs::read(&wanted)?, home.join("installed.txt"));
     if fs::read(&installed).is_ok_and(|present| present == requirements) {
@@ -78,11 +72,30 @@ pub(crate) fn install_tools() -> Result<()> {
     Ok(())
 }
 
-/// Runs the linters, the type checker and the tests against the native part that [`super::build`] makes.
-pub(crate) fn verify() -> Result<()> {
-    if !has_python()? {
-        return Ok(());
-    }
+/// The tests that need a virtual display, and so root.
+const DESKTOP_TESTS: &str = "tests/test_desktop.py";
+
+/// The step `python`: the linters, the type checker and the tests.
+pub(crate) fn verify(report: &mut Report) -> Result<()> {
+    let mut tests = pytest()?;
+    step::run(tool("ruff", &["check", "--quiet"]))?;
+    step::run(tool("ruff", &["format", "--check", "--quiet"]))?;
+    step::run(tool("mypy", &["--no-error-summary"]))?;
+
+    tests.args(["--ignore", DESKTOP_TESTS]);
+    run_tests("python", tests, report)
+}
+
+/// The step `desktop`: the example with a window.
+pub(crate) fn verify_desktop(report: &mut Report) -> Result<()> {
+    let display = super::display::install_tools()?;
+    let mut tests = pytest()?;
+    tests.arg(DESKTOP_TESTS).env("QUORATE_TEST_DISPLAY", display);
+    run_tests("desktop", tests, report)
+}
+
+/// Puts the native part that [`super::build`] makes into the package, and returns the command that tests it.
+fn pytest() -> Result<Command> {
     install_tools()?;
     let built = super::build()?;
     // A program that has loaded the old file keeps it.
@@ -90,15 +103,10 @@ pub(crate) fn verify() -> Result<()> {
     fs::copy(built.join(LIBRARY), &new)?;
     fs::rename(new, module)?;
 
-    step::run(tool("ruff", &["check", "--quiet"]))?;
-    step::run(tool("ruff", &["format", "--check", "--quiet"]))?;
-    step::run(tool("mypy", &["--no-error-summary"]))?;
-    let mut tests = tool("pytest", &["-p", "no:cacheprovider"]);
+    // The summary names the tests that have failed or were skipped.
+    let mut tests = tool("pytest", &["-p", "no:cacheprovider", "-rfEs"]);
     tests.env("QUORATE_BIN", built.join("quorate"));
-    if let Some(script) = super::display::install_tools()? {
-        tests.env("QUORATE_TEST_DISPLAY", script);
-    }
-    step::run(tests)
+    Ok(tests)
 }
 
 /// Returns pip, which installs packages into other environments with `--python`.
@@ -109,9 +117,8 @@ pub(crate) fn pip() -> Result<Command> {
 
 /// Makes the wheel for this platform in `folder`. It installs without Rust.
 pub(crate) fn make_package(folder: &Path) -> Result<()> {
-    ensure!(has_python()?, "`python3` is missing: it makes the package of the Python SDK");
     install_tools()?;
-    let mut wheel = tool("maturin", &["build", "--release", "--locked", "--out"]);
+    let mut wheel = tool("maturin", &["build", "--profile", "dist", "--locked", "--out"]);
     // Without this variable maturin downloads a whole toolchain if it doesn't find cargo.
     wheel.arg(folder).env("MATURIN_NO_INSTALL_RUST", "1");
     step::run(wheel)

@@ -16,7 +16,7 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 
 use crate::{debian, step};
 
@@ -71,10 +71,7 @@ pub(crate) fn install_tools() -> Result<()> {
         return Ok(());
     }
     if !debian::can_run() {
-        if step::in_ci() {
-            bail!("Swift can't be installed here: that needs Debian's apt and root rights");
-        }
-        return Ok(());
+        return step::require(step::has("swift"), "Swift is missing, and installing it needs Debian's apt and root");
     }
     println!("installing Swift into {}", home.display());
     if home.exists() {
@@ -91,8 +88,8 @@ pub(crate) fn install_tools() -> Result<()> {
     Ok(())
 }
 
-/// A command that runs in Swift's root, or on this machine if that has Swift itself. `None`: there is no Swift.
-fn with_swift(arguments: &[&str]) -> Result<Option<Command>> {
+/// A command that runs in Swift's root, or on this machine if that has Swift itself.
+fn with_swift(arguments: &[&str]) -> Result<Command> {
     let home = tools();
     if home.join("packages.txt").is_file() {
         let script = home.join("enter.sh");
@@ -100,21 +97,22 @@ fn with_swift(arguments: &[&str]) -> Result<Option<Command>> {
         let mut command = Command::new("unshare");
         command.args(["--mount", "--propagation", "private", "sh", "-eu"]).arg(script);
         command.arg(home.join("root")).arg(step::root()).arg(step::target()).args(arguments);
-        return Ok(Some(command));
+        return Ok(command);
     }
-    Ok(step::has("swift").then(|| {
-        let mut command = Command::new(arguments[0]);
-        command.args(&arguments[1..]).current_dir(step::root());
-        command
-    }))
+    let mut command = Command::new(arguments[0]);
+    command.args(&arguments[1..]).current_dir(step::root());
+    Ok(command)
 }
 
 /// Builds the native library and writes the Swift sources that call it. With `QUORATE_SDK_PROFILE=dev` the library is
 /// built faster, and runs slower.
 pub(crate) fn generate() -> Result<()> {
-    let profile = std::env::var("QUORATE_SDK_PROFILE").unwrap_or_else(|_| "release".into());
-    step::run(step::cargo_command(&["build", "--locked", "--package", "sdk-swift", "--lib", "--profile", &profile]))?;
-    write_sources(&step::target().join(if profile == "dev" { "debug" } else { &profile }))
+    generate_with(&std::env::var("QUORATE_SDK_PROFILE").unwrap_or_else(|_| "release".into()))
+}
+
+fn generate_with(profile: &str) -> Result<()> {
+    step::run(step::cargo_command(&["build", "--locked", "--package", "sdk-swift", "--lib", "--profile", profile]))?;
+    write_sources(&step::target().join(if profile == "dev" { "debug" } else { profile }))
 }
 
 /// Writes `sdk-swift/generated` from the library in `built`.
@@ -159,8 +157,8 @@ fn write_if_changed(path: &Path, contents: &[u8]) -> Result<()> {
 
 /// Checks the format, builds the package and runs its tests, examples included, against a real server.
 pub(crate) fn verify() -> Result<()> {
-    let built = super::build()?;
     install_tools()?;
+    let built = super::build()?;
     let (package, scratch) = (package(), step::target().join("swift-build"));
     let (server, package, scratch) = (
         format!("QUORATE_BIN={}", built.join("quorate").display()),
@@ -175,10 +173,9 @@ pub(crate) fn verify() -> Result<()> {
     let configuration = format!("{package}/.swift-format");
     format.push(&configuration);
     format.extend(sources.iter().map(String::as_str));
-    let (Some(format), Some(test)) = (with_swift(&format)?, with_swift(&test)?) else {
-        println!("skipped: the tests of the Swift SDK need Swift, and this machine has none");
-        return Ok(());
-    };
+    let format = with_swift(&format)?;
+    let mut test = with_swift(&test)?;
+    step::use_test_cache(&mut test);
     step::run(format)?;
     write_sources(&built)?;
     step::run(test)
@@ -186,7 +183,7 @@ pub(crate) fn verify() -> Result<()> {
 
 /// Makes an archive with the Swift sources and the native library. It builds without Rust.
 pub(crate) fn make_package(folder: &Path) -> Result<()> {
-    generate()?;
+    generate_with("dist")?;
     fs::create_dir_all(folder)?;
     let name = format!("quorate-swift-{}-{}-{}", env!("CARGO_PKG_VERSION"), consts::OS, consts::ARCH);
     let mut pack = Command::new("tar");
