@@ -17,7 +17,10 @@ use quorate_model::Code;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::serve::{BINARY, Serve};
+use crate::{
+    serve::{BINARY, Serve},
+    support::PATIENCE,
+};
 
 fn released(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/0e1b707").join(file)
@@ -73,7 +76,9 @@ async fn znode(client: &Client, path: &str) -> Option<Value> {
 
 /// Returns a client that may read everything.
 async fn operator(data: &Path) -> Client {
-    Client::connect(&format!("unix:{}", data.join("admin.sock").display())).await.expect("connects")
+    // Reads wait while the node compiles the recipes of the old state.
+    let patient = Client::builder().operation_timeout(PATIENCE).connect_timeout(PATIENCE);
+    patient.connect(&format!("unix:{}", data.join("admin.sock").display())).await.expect("connects")
 }
 
 #[tokio::test]

@@ -140,7 +140,7 @@ fn run_nextest(filter: &str, report: &mut Report) -> Result<()> {
     let mut run = nextest("run")?;
     run.args(["--run-ignored", "all", "--test-threads", &threads, "--filterset", filter]);
     if std::env::var_os("QUORATE_TEST_LOG").is_none() {
-        run.env("QUORATE_TEST_LOG", "info");
+        run.env("QUORATE_TEST_LOG", "info,openraft=warn");
     }
     run_tests("Rust", run, report)
 }

@@ -59,7 +59,13 @@ async fn open_data_directory(release: &str, expected: &Value) {
 
     let client = operator(&data).await;
     for (path, was) in znodes(expected) {
-        assert_eq!(znode(&client, path).await.as_ref(), Some(was), "{path}");
+        let mut now = znode(&client, path).await.unwrap_or_else(|| panic!("{path} is gone"));
+        // The new leader plans for groups with open work, which writes the same data again.
+        if path.starts_with("/quorate/recipes/assignment/") {
+            now["mzxid"] = was["mzxid"].clone();
+            now["version"] = was["version"].clone();
+        }
+        assert_eq!(&now, was, "{path}");
     }
 
     // Only 05db317 has stored its commands. Those of 0e1b707 run on the data in the repository.
