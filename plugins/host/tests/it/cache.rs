@@ -1,8 +1,6 @@
 //! Tests of the cache for compiled components: the next engine uses them, damaged files are ignored, and files of
 //! removed components are deleted. Then the same for the cache that the processes of a user share.
 
-mod common;
-
 use std::{
     collections::BTreeMap,
     fs::{self, File, Permissions},
@@ -16,6 +14,8 @@ use std::{
 
 use quorate_plugin_host::{Cache, Host, UserCache};
 use quorate_tree::recipe::Recipes;
+
+use crate::common;
 
 /// A cache in memory that counts the stored files.
 #[derive(Default)]

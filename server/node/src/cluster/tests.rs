@@ -1,6 +1,6 @@
 //! Tests clusters of whole nodes over loopback and real files: one test for each rule that this module keeps.
 //!
-//! Not here: consensus itself (`server/raft/src/tests.rs`), sessions and protocols (`tests/node.rs`).
+//! Not here: consensus itself (`server/raft`), sessions and protocols (`server/tests/cluster/node.rs`).
 
 mod moving;
 

@@ -14,7 +14,10 @@ use std::{
 use quorate_server::standard::STANDARD;
 use serde_json::Value;
 
-use crate::dev::{BINARY, PATIENCE, quorate, wait};
+use crate::{
+    dev::{BINARY, quorate},
+    support::{PATIENCE, wait},
+};
 
 const README: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../README.md"));
 
