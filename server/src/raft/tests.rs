@@ -461,7 +461,7 @@ async fn a_refusal_at_an_outdated_address_of_the_leader_starts_no_election() {
 
     // The test acts as the leader, node 1. Nothing listens at the address that its first entry has for it.
     let peers = Peers::new(Identity { cluster: CLUSTER, id: NodeId(1) }, net.host("n1"), None);
-    let mut connection = network::Factory { peers }.new_client(NodeId(2), &node.member()).await;
+    let mut factory = network::Factory { peers };
     let outdated = Member { peer: "n1:1".into(), ..Member::default() };
     let members = BTreeMap::from([(NodeId(1), outdated), (NodeId(2), node.member())]);
     let membership = openraft::Membership::new(vec![members.keys().copied().collect()], members).unwrap();
@@ -475,10 +475,12 @@ async fn a_refusal_at_an_outdated_address_of_the_leader_starts_no_election() {
             entries: vec![types::Entry::new(types::log_id(5, index), payload)],
             leader_commit: None,
         };
+        let mut connection = factory.new_client(NodeId(2), &node.member()).await;
         let input = futures::stream::iter([request]).chain(futures::stream::pending());
         let mut replies = connection.stream_append(input, RPCOption::new(PATIENCE)).await.unwrap();
         assert_eq!(replies.next().await, Some(Ok(Ok(Some(types::log_id(5, index))))));
         drop(replies);
+        drop(connection);
 
         // In paused time, everything that the closed line causes happens first.
         tokio::time::sleep(Duration::from_secs(5)).await;
