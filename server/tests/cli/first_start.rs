@@ -8,7 +8,6 @@ use std::{
     os::unix::fs::{MetadataExt, PermissionsExt, symlink},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    time::Instant,
 };
 
 use quorate_server::standard::STANDARD;
@@ -16,7 +15,7 @@ use serde_json::Value;
 
 use crate::{
     dev::{BINARY, quorate},
-    support::{PATIENCE, wait},
+    support::wait,
 };
 
 const README: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../README.md"));
@@ -150,7 +149,7 @@ fn serve_and_bench_say_whether_their_build_is_unoptimised() {
     }
     let _node = KilledOnDrop(serve.stderr(File::create(&log).expect("a file")).spawn().expect("a node starts"));
 
-    wait(Instant::now() + PATIENCE, "the node serves", || read(&log).contains("belongs to no cluster yet"));
+    wait("the node serves", || read(&log).contains("belongs to no cluster yet"));
     assert_eq!(read(&log).contains("cargo build --release"), cfg!(debug_assertions), "{}", read(&log));
 
     // These arguments are refused before anything is connected.
@@ -202,7 +201,7 @@ fn the_readmes_tour_works_while_the_leader_is_killed() {
     let events = clone.path().join("events");
     let watching = terminal(&format!("exec {watch}")).stdout(File::create(&events).expect("a file")).spawn();
     let _watch = KilledOnDrop(watching.expect("a shell runs"));
-    wait(Instant::now() + PATIENCE, "the watch has begun", || {
+    wait("the watch has begun", || {
         run("quorate create /probe; quorate rm /probe");
         read(&events).contains("/probe")
     });
@@ -210,9 +209,9 @@ fn the_readmes_tour_works_while_the_leader_is_killed() {
     let leader = cluster.json(&["cluster", "status"])["leader"].clone();
     writeln!(cluster.process.0.stdin.as_mut().expect("piped"), "kill {leader}").expect("the prompt reads");
     let exited = format!("node {leader} has exited");
-    wait(Instant::now() + PATIENCE, "the leader is killed", || cluster.remarks().contains(&exited));
+    wait("the leader is killed", || cluster.remarks().contains(&exited));
 
     run(back_up);
-    wait(Instant::now() + PATIENCE, "the watch continues", || read(&events).contains("/hello"));
+    wait("the watch continues", || read(&events).contains("/hello"));
     assert_ne!(cluster.json(&["cluster", "status"])["leader"], leader);
 }

@@ -77,7 +77,7 @@ fn a_hook_that_is_set_aside_is_reported_everywhere_and_calls_run() {
     node.succeeds(&["call", "basic", "x", "{}"]);
     node.succeeds(&["call", "basic", "own", "{}"]);
     let set_aside = "has failed with OutOfFuel; it is set aside (1 of at most 32), and calls run";
-    wait_until("the log has it", || node.log().iter().any(|line| line.contains(set_aside)));
+    wait("the log has it", || node.log().iter().any(|line| line.contains(set_aside)));
 
     node.succeeds(&["call", "basic", "echo", "{}"]);
     let check = node.run(&["check"]);

@@ -625,7 +625,7 @@ impl<'a> Edit<'a> {
                 None => Ok(StepReply::Checked),
             },
             Step::Guard { path, token } => match self.readable(path)? {
-                Some(node) if node.czxid == *token && !self.has_lost_dependency(path, &node) => Ok(StepReply::Checked),
+                Some(node) if node.czxid == *token && !self.has_lost_dependency(path, node) => Ok(StepReply::Checked),
                 _ => Err(Code::GuardFailed),
             },
             Step::RaiseCounter { path, created } => {

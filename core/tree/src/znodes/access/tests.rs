@@ -271,7 +271,7 @@ fn removing_a_role_updates_the_index_of_addresses_holder_by_holder() {
     assert!(access.grants(&[who("ip:10.1.1.3")], Permission::Read, "/app"));
 
     let remove = AccessOrder::RemoveRole { role: "fleet".into() };
-    let parsed = crate::types::work_test::steps_of(|| _ = order(&mut access, remove));
+    let parsed = crate::types::work_test::steps_of(|| order(&mut access, remove));
     assert_eq!(parsed, 500, "the address of each holder is parsed once");
     assert!(!access.grants(&[who("ip:10.1.1.3")], Permission::Read, "/app"));
     assert!(access.grants(&[who("ip:192.168.0.1")], Permission::Read, "/own"));
