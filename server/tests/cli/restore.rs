@@ -177,8 +177,6 @@ fn a_cluster_of_three_is_restored_and_moved_as_the_documentation_says() {
     }
 
     hosts.follow("Restore a cluster of three");
-    // An operator who didn't get the answer repeats the command.
-    hosts.types("db1", "quorate member add db3:2381 --voter --endpoints db1:2281");
     let voters = |hosts: &Hosts, at: [&str; 3]| at.map(|host| hosts.peer(host)).to_vec();
     let listed = hosts.members("db2");
     assert_eq!(listed.iter().map(|(peer, _)| peer.clone()).collect::<Vec<_>>(), voters(&hosts, all));

@@ -460,6 +460,23 @@ async fn members_are_added_promoted_replaced_and_removed_from_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn adding_a_voter_again_promotes_the_learner_that_an_earlier_attempt_has_left() {
+    let mut cluster = Cluster::start(1, 1).await;
+    let first = cluster.id(0).expect("has an id");
+    cluster.up_with(1, NodeOptions { join: Vec::new(), ..cluster.options(1) }).await;
+    let shell = cluster.node(0).shell().clone();
+    let add = |voter| MembershipChange::Add { peer: cluster.places[1].peer.clone(), voter };
+
+    carry_out(&shell, add(false)).await.expect("adds a learner");
+    let second = wait("an id", || cluster.id(1)).await;
+    let again = carry_out(&shell, add(false)).await.expect_err("nothing is left to do");
+    assert!(again.detail.contains("already"), "{again}");
+
+    carry_out(&shell, add(true)).await.expect("promotes it");
+    assert_eq!(cluster.voters().await, [first, second]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_has_not_heard_from_all_yet_waits_for_them() {
     let disks: Vec<FaultyDisk> = (0..3).map(|_| FaultyDisk::default()).collect();
     let cluster = Cluster::on(3, 0, |at| Arc::new(disks[at].clone())).await;

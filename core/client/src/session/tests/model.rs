@@ -74,7 +74,8 @@ impl Cluster {
     }
 
     fn changes_after(&self, zxid: u64) -> impl Iterator<Item = u64> + '_ {
-        self.applied.iter().map(|&(at, ..)| at).filter(move |&at| at > zxid)
+        let first = self.applied.partition_point(|&(at, ..)| at <= zxid);
+        self.applied[first..].iter().map(|&(at, ..)| at)
     }
 }
 

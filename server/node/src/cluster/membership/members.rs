@@ -218,8 +218,11 @@ async fn execute_change(shell: &Arc<Shell>, active: &Active, change: MembershipC
     match change {
         MembershipChange::Add { peer, voter } => {
             let (node, votes, replaces) = match added_before(shell, active, &peer).await {
-                Some((node, replaces)) => (node, voter || replaces.is_some(), replaces),
-                None => add_as_learner(shell, active, &peer, voter, None).await?,
+                Some((node, replaces)) if replaces.is_some() || (voter && !member(active, node)?.voter) => {
+                    (node, true, replaces)
+                }
+                // This refuses a member for which nothing is left to do.
+                _ => add_as_learner(shell, active, &peer, voter, None).await?,
             };
             if votes { make_voter(active, node, replaces, CHANGE_DEADLINE).await } else { Ok(()) }
         }
