@@ -71,8 +71,9 @@ pub(crate) struct Sim {
     args: Vec<String>,
 }
 
-fn built(package: &str, bin: &str) -> Result<Command> {
-    step::run(step::cargo_command(&["build", "--locked", "--package", package, "--bin", bin]))?;
+/// Builds a program, and returns its command. No package is selected, so that the build of `cargo run` is reused.
+fn built(bin: &str) -> Result<Command> {
+    step::run(step::cargo_command(&["build", "--locked", "--bin", bin]))?;
     let mut command = Command::new(step::target().join("debug").join(bin));
     command.current_dir(step::root());
     Ok(command)
@@ -80,8 +81,8 @@ fn built(package: &str, bin: &str) -> Result<Command> {
 
 /// Builds the server and the torture program, then runs it.
 pub(crate) fn torture(args: &Torture) -> Result<()> {
-    let server = built("quorate-server", "quorate")?;
-    let mut torture = built("quorate-torture", "torture")?;
+    let server = built("quorate")?;
+    let mut torture = built("torture")?;
     torture.arg("--quorate").arg(server.get_program());
     match (args.fsync_delay, args.fsync_error) {
         (Some(ms), _) => torture.args(["--fsync-delay", &ms.to_string()]),
@@ -100,7 +101,7 @@ pub(crate) fn torture(args: &Torture) -> Result<()> {
 /// Builds the server as it is released and the torture program, then measures.
 pub(crate) fn gaps(args: &Gaps) -> Result<()> {
     let server = step::shipped()?;
-    let torture = built("quorate-torture", "torture")?;
+    let torture = built("torture")?;
     let run = |flags: &[&str]| {
         let mut command = Command::new(torture.get_program());
         command.current_dir(step::root()).arg("--quorate").arg(&server).args(["--rounds", &args.rounds.to_string()]);
@@ -119,8 +120,8 @@ pub(crate) fn gaps(args: &Gaps) -> Result<()> {
 /// Builds the server as it is released and the members, then measures.
 pub(crate) fn members(args: &Members) -> Result<()> {
     let server = step::shipped()?;
-    built("quorate-torture", "members")?;
-    let mut torture = built("quorate-torture", "torture")?;
+    built("members")?;
+    let mut torture = built("torture")?;
     torture.arg("--quorate").arg(&server);
     for (flag, value) in [("--members", args.members), ("--partitions", args.partitions), ("--rounds", args.rounds)] {
         torture.args([flag, &value.to_string()]);
@@ -130,7 +131,7 @@ pub(crate) fn members(args: &Members) -> Result<()> {
 
 /// Builds the simulation, then runs it.
 pub(crate) fn sim(args: &Sim) -> Result<()> {
-    let mut sim = built("quorate-sim", "sim")?;
+    let mut sim = built("sim")?;
     sim.args(&args.args);
     step::run(sim)
 }
