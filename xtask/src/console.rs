@@ -80,7 +80,7 @@ fn full_path(program: &Path) -> Result<PathBuf> {
 pub(crate) fn verify(report: &mut Report) -> Result<()> {
     install_packages()?;
     node::link(&packages().join("node_modules"), &package())?;
-    node::lint(&package(), &[".", "../src/console/page"])?;
+    node::lint(&package(), &[".", "../node/src/http/console/page"])?;
 
     let chromium = install_chromium()?;
     let built = sdk::build()?;
