@@ -1,4 +1,4 @@
-//! [`Signals`]: the signals that this process handles itself, to pass them on to its command or to close its session.
+//! The signals that this process handles itself, to pass them on to its command or to close its session.
 //!
 //! A signal that was ignored when this process started stays ignored, here and in the command, so `nohup` works.
 //! SIGKILL and SIGSTOP can't be handled. SIGTSTP, SIGTTIN, SIGTTOU and SIGCONT keep their default behaviour, and
