@@ -25,7 +25,7 @@ use quorate_node::{
     },
 };
 use quorate_tree::{
-    Applied, Body, Command, OriginReply, RecipeOrder, State, Verdict,
+    Applied, Body, Command, OriginReply, RecipeCommand, State, Verdict,
     command::{Decoder, zxid_of},
     recipe::{InstanceInfo, Plugin, Recipes, Status},
 };
@@ -287,11 +287,11 @@ impl<'a> Trial<'a> {
     ) {
         let zxid = applied.zxid;
         let activates = match &command.body {
-            Body::Recipe { order: RecipeOrder::Activate { instance, config, new, .. }, origin }
+            Body::Recipe { order: RecipeCommand::Activate { instance, config, new, .. }, origin }
                 if instance == self.instance =>
             {
                 let (instance, config) = (instance.clone(), config.clone());
-                let order = RecipeOrder::Activate { instance, plugin: self.plugin, config, new: *new };
+                let order = RecipeCommand::Activate { instance, plugin: self.plugin, config, new: *new };
                 Some(Command { stamp: command.stamp, body: Body::Recipe { order, origin: *origin } })
             }
             _ => None,
@@ -445,7 +445,7 @@ fn describe_entry(command: &Command) -> (&'static str, Option<SessionId>, Option
         Body::Expire { .. } => ("expire", None),
         Body::Kill { session, .. } => ("kill", Some(*session)),
         Body::Wake => ("wake", None),
-        Body::Recipe { order: RecipeOrder::Activate { .. }, .. } => ("activate", None),
+        Body::Recipe { order: RecipeCommand::Activate { .. }, .. } => ("activate", None),
         Body::Recipe { .. } => ("order", None),
         _ => ("other", None),
     };
@@ -466,7 +466,7 @@ mod tests {
     use bytes::BytesMut;
     use quorate_model::{Call, Code};
     use quorate_plugin_host::Host;
-    use quorate_tree::{Caller, Digest, FEATURE_LEVEL_SECOND, Origin, Stamp, command::OpenSession, snapshot};
+    use quorate_tree::{Caller, Digest, FEATURE_LEVEL_SIGNED_RECIPES, Origin, Stamp, command::OpenSession, snapshot};
     use tempfile::TempDir;
 
     use super::*;
@@ -501,8 +501,8 @@ mod tests {
             cluster.apply(Body::Init { cluster: 7, zxid_base: 0 });
             let Admitted { plugin, author, component, descriptor } = cluster.basic.clone();
             let (total, bytes) = (component.len() as u64, Bytes::copy_from_slice(&component));
-            cluster.order(RecipeOrder::PutPlugin { plugin, author, descriptor, offset: 0, total, bytes });
-            cluster.order(RecipeOrder::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: true });
+            cluster.order(RecipeCommand::PutPlugin { plugin, author, descriptor, offset: 0, total, bytes });
+            cluster.order(RecipeCommand::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: true });
             cluster
         }
 
@@ -519,7 +519,7 @@ mod tests {
             })
         }
 
-        fn order(&mut self, order: RecipeOrder) {
+        fn order(&mut self, order: RecipeCommand) {
             let applied = self.apply(Body::Recipe { order, origin: Origin::default() });
             assert_eq!(applied.origins[0].1, OriginReply::Done);
         }
@@ -644,15 +644,15 @@ mod tests {
     #[test]
     fn a_migration_over_several_entries_differs_by_what_it_does_alone() {
         let mut cluster = Cluster::new();
-        cluster.apply(Body::SetFeature { level: FEATURE_LEVEL_SECOND, origin: Origin::default() });
+        cluster.apply(Body::SetFeature { level: FEATURE_LEVEL_SIGNED_RECIPES, origin: Origin::default() });
         let moving = include_bytes!("../../plugins/host/tests/guests/moving.wasm");
         let moving = cluster.host.admit(moving).expect("admitted");
         let Admitted { plugin, author, component, descriptor } = moving.clone();
         let (total, bytes) = (component.len() as u64, Bytes::copy_from_slice(&component));
-        cluster.order(RecipeOrder::PutPlugin { plugin, author, descriptor, offset: 0, total, bytes });
+        cluster.order(RecipeCommand::PutPlugin { plugin, author, descriptor, offset: 0, total, bytes });
         let session = cluster.open();
         let before = cluster.state.clone();
-        let activate = RecipeOrder::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: false };
+        let activate = RecipeCommand::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: false };
         cluster.order(activate.clone());
         cluster.call(session, "echo", b"meanwhile");
         let migrates =
@@ -689,21 +689,21 @@ mod tests {
     #[test]
     fn an_instance_keeps_its_status_under_another_component() {
         let mut cluster = Cluster::new();
-        cluster.order(RecipeOrder::Suspend { instance: "it".into() });
+        cluster.order(RecipeCommand::Suspend { instance: "it".into() });
         cluster.snapshot();
         let session = cluster.open();
         cluster.call(session, "echo", b"suspended");
-        cluster.order(RecipeOrder::Deactivate { instance: "it".into() });
+        cluster.order(RecipeCommand::Deactivate { instance: "it".into() });
         cluster.call(session, "echo", b"inactive");
         let plugin = cluster.basic.plugin;
-        cluster.order(RecipeOrder::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: false });
+        cluster.order(RecipeCommand::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: false });
         cluster.call(session, "echo", b"active");
         let same = other(&cluster.basic, |_| {});
         assert_eq!(cluster.replay(&same).divergence, None);
         // An inactive instance migrates when it is activated.
-        cluster.order(RecipeOrder::Deactivate { instance: "it".into() });
+        cluster.order(RecipeCommand::Deactivate { instance: "it".into() });
         cluster.snapshot();
-        cluster.order(RecipeOrder::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: false });
+        cluster.order(RecipeCommand::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: false });
         let called = cluster.call(session, "echo", b"again").zxid;
         let without_echo =
             other(&cluster.basic, |descriptor| descriptor.methods.retain(|method| method.name != "echo"));

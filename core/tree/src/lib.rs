@@ -66,18 +66,22 @@ mod znodes;
 #[cfg(feature = "generate")]
 pub mod generate;
 pub mod recipe;
+mod renamed;
 
 #[cfg(feature = "mutants")]
 pub use types::mutants;
+#[expect(deprecated, reason = "these are the old names")]
+pub use {command::RecipeOrder, renamed::*};
 pub use {
     state::{
-        FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_FIFTH, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_FOURTH,
-        FEATURE_LEVEL_LATEST, FEATURE_LEVEL_SECOND, FEATURE_LEVEL_THIRD, State, StateStats, query::View, snapshot,
+        FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_INITIAL, FEATURE_LEVEL_LATEST,
+        FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_RELEASE_WHEN_FULL, FEATURE_LEVEL_SIGNED_RECIPES, State, StateStats,
+        query::View, snapshot,
     },
     types::{
         access::AccessOrder,
         applied::{self, Applied, Change, Changes, OriginReply, SessionNews, Subject, Value, Verdict},
-        command::{self, Body, Caller, Command, Origin, RecipeOrder, Stamp},
+        command::{self, Body, Caller, Command, Origin, RecipeCommand, Stamp},
         config,
         digest::Digest,
         trust,

@@ -12,7 +12,7 @@ mod common;
 
 use bytes::Bytes;
 use quorate_model::{Acks, Call, SessionId, Write};
-use quorate_tree::RecipeOrder;
+use quorate_tree::RecipeCommand;
 
 /// The same allocator as in the server.
 #[global_allocator]
@@ -30,7 +30,7 @@ fn main() {
     for (name, text) in [("no host call", common::BASIC), ("six host calls", six.as_str())] {
         let mut bench = common::Bench::quick();
         let plugin = bench.install(&common::component(text)).plugin;
-        bench.done(RecipeOrder::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
+        bench.done(RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
         let ann = bench.open();
         let took = (0..RUNS).map(|_| timed(|| drop(bench.call(ann, "echo", ""))));
         print_times(name, took.skip(WARM).collect());
@@ -46,7 +46,7 @@ fn lock() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../recipes/lock/lock.wasm");
     let mut bench = common::Bench::quick();
     let plugin = bench.install(&fs::read(path).expect("it is committed")).plugin;
-    bench.done(RecipeOrder::Activate { instance: "lock".into(), plugin, config: Bytes::new(), new: true });
+    bench.done(RecipeCommand::Activate { instance: "lock".into(), plugin, config: Bytes::new(), new: true });
     let (ann, bob) = (bench.open(), bench.open());
     let mut call = |session: SessionId, method: &str, round: usize| {
         let args = format!(r#"{{"holder":"{round:016x}","key":"nightly"}}"#);

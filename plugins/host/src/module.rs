@@ -10,7 +10,7 @@
 use std::ops::Range;
 
 use quorate_model::limits::PLUGIN_MAX_BYTES;
-use quorate_tree::{FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_FIRST};
+use quorate_tree::{FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_INITIAL};
 use wasmparser::{
     BinaryReader, FunctionBody, GlobalSectionReader, Operator, OperatorsReader, Parser, Payload, ValidPayload,
     Validator,
@@ -193,7 +193,7 @@ pub fn feature_level(component: &[u8]) -> u32 {
         }
         _ => false,
     });
-    if imports_budget { FEATURE_LEVEL_BOUNDED_HOOKS } else { FEATURE_LEVEL_FIRST }
+    if imports_budget { FEATURE_LEVEL_BOUNDED_HOOKS } else { FEATURE_LEVEL_INITIAL }
 }
 
 // ---- rewriting

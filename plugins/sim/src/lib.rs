@@ -29,7 +29,7 @@ use bytes::Bytes;
 use quorate_model::{Zxid, limits::PLUGIN_CHUNK_MAX_BYTES};
 use quorate_plugin_host::{Admitted, Host};
 use quorate_tree::{
-    Body, Command, FEATURE_LEVEL_LATEST, Origin, OriginReply, RecipeOrder, Stamp, State,
+    Body, Command, FEATURE_LEVEL_LATEST, Origin, OriginReply, RecipeCommand, Stamp, State,
     recipe::{Descriptor, Recipes},
 };
 
@@ -198,7 +198,7 @@ impl Subject {
         let bytes = Bytes::copy_from_slice(&admitted.component);
         for start in (0..bytes.len()).step_by(PLUGIN_CHUNK_MAX_BYTES) {
             let piece = bytes.slice(start..(start + PLUGIN_CHUNK_MAX_BYTES).min(bytes.len()));
-            self.order(RecipeOrder::PutPlugin {
+            self.order(RecipeCommand::PutPlugin {
                 plugin: admitted.plugin,
                 author: admitted.author,
                 descriptor: admitted.descriptor.clone(),
@@ -207,7 +207,7 @@ impl Subject {
                 bytes: piece,
             })?;
         }
-        self.order(RecipeOrder::Activate {
+        self.order(RecipeCommand::Activate {
             instance: self.instance.clone(),
             plugin: admitted.plugin,
             config: self.plan.config.clone().into(),
@@ -215,7 +215,7 @@ impl Subject {
         })
     }
 
-    fn order(&mut self, order: RecipeOrder) -> Result<(), SimError> {
+    fn order(&mut self, order: RecipeCommand) -> Result<(), SimError> {
         self.apply(Body::Recipe { order, origin: Origin::default() })
     }
 

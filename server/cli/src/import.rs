@@ -356,10 +356,10 @@ async fn import(client: &Client, items: Vec<Item>, args: &DirArgs, bar: &Progres
 }
 
 impl Done {
-    fn fail(&mut self, item: &Item, trouble: &Trouble) {
+    fn fail(&mut self, item: &Item, trouble: &ItemError) {
         let (text, exit) = match trouble {
-            Trouble::Cluster(error) => (error.to_string(), exit_of(error.code())),
-            Trouble::Local(failure) => (failure.text.clone(), failure.exit),
+            ItemError::Cluster(error) => (error.to_string(), exit_of(error.code())),
+            ItemError::Local(failure) => (failure.text.clone(), failure.exit),
         };
         let name = item.file.display().to_string();
         self.failed.push(if text.contains(&name) { text } else { format!("{name}: {text}") });
@@ -370,42 +370,42 @@ impl Done {
 
 /// Why a file or folder wasn't stored.
 #[derive(Debug)]
-enum Trouble {
+enum ItemError {
     Cluster(Error),
     Local(Failure),
 }
 
-impl Trouble {
+impl ItemError {
     /// Whether a retry may succeed. All writes create or replace, so they can be repeated even if their outcome is
     /// unknown.
     fn passes(&self) -> bool {
         match self {
-            Trouble::Cluster(error) => {
+            ItemError::Cluster(error) => {
                 matches!(error.retry(), Retry::Safe | Retry::Unknown)
                     || matches!(error.code(), Code::SessionExpired | Code::UnknownSession | Code::NoNode)
             }
-            Trouble::Local(failure) => failure.exit == Exit::Unreachable,
+            ItemError::Local(failure) => failure.exit == Exit::Unreachable,
         }
     }
 
     fn is_missing_parent(&self) -> bool {
-        matches!(self, Trouble::Cluster(error) if error.code() == Code::NoNode)
+        matches!(self, ItemError::Cluster(error) if error.code() == Code::NoNode)
     }
 }
 
-impl From<Error> for Trouble {
+impl From<Error> for ItemError {
     fn from(error: Error) -> Self {
-        Trouble::Cluster(error)
+        ItemError::Cluster(error)
     }
 }
 
-impl From<Failure> for Trouble {
+impl From<Failure> for ItemError {
     fn from(failure: Failure) -> Self {
-        Trouble::Local(failure)
+        ItemError::Local(failure)
     }
 }
 
-async fn store(client: &Client, item: &Item) -> Result<Stored, Trouble> {
+async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
     let (path, file) = (&item.path, &item.file);
     if item.folder {
         let folder = Create { path: path.clone(), acl: quorate_model::Acl::open(), ..Create::default() };
@@ -445,7 +445,7 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, Trouble> {
         // If the file was changed between the two readings, its parts don't match its hash.
         if measure(file).map_err(local)? != manifest {
             let text = format!("{}: it changed while it was read; import it again", file.display());
-            return Err(Trouble::from(Failure::failed(text)));
+            return Err(ItemError::from(Failure::failed(text)));
         }
         put(client, item, manifest.bytes()).await
     };
@@ -466,7 +466,7 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, Trouble> {
 /// Sets the data of a file's znode. Returns whether it had other data before.
 ///
 /// Errors: Conflict if the znode has children; those of the cluster.
-async fn put(client: &Client, item: &Item, data: Bytes) -> Result<bool, Trouble> {
+async fn put(client: &Client, item: &Item, data: Bytes) -> Result<bool, ItemError> {
     match parts::put(client, &item.path, data).await? {
         Put::Created => Ok(false),
         Put::Replaced => Ok(true),

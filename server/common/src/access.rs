@@ -19,7 +19,7 @@ use quorate_model::{
     access::{Grant, Permission},
 };
 
-use crate::{audit::without_secret, auth::Caller, error::Trouble};
+use crate::{audit::without_secret, auth::Caller, error::RequestError};
 
 /// The name of the Unix socket in the data directory.
 pub const SOCKET: &str = "admin.sock";
@@ -52,7 +52,7 @@ impl Administrators {
     }
 
     /// Returns the error for a client without this permission. It lists every way to get the permission.
-    pub fn refusal(&self, identities: &[Identity], permission: Permission) -> Trouble {
+    pub fn refusal(&self, identities: &[Identity], permission: Permission) -> RequestError {
         let who = best_identity(identities);
         let detail = format!(
             "{who} has no permission {permission}; somebody with the permission access can give it: `quorate access grant {who} \
@@ -60,7 +60,7 @@ impl Administrators {
              and neither do clients on the node's own machine that connect with --endpoints unix:{}",
             self.socket.display()
         );
-        Trouble::new(Code::NoAuth, detail)
+        RequestError::new(Code::NoAuth, detail)
     }
 }
 

@@ -14,7 +14,7 @@ use http::{HeaderMap, Uri, header::HOST, uri::Authority};
 use quorate_model::{Code, Identity, limits};
 use sha1::{Digest, Sha1};
 
-use crate::error::Trouble;
+use crate::error::RequestError;
 pub use crate::tls::Certificate;
 
 /// Headers by which proxies show that they have forwarded a request, besides all that begin with `x-forwarded-`.
@@ -60,7 +60,7 @@ impl Caller {
     /// Returns the identities that need no credential: `ip`, and `x509` for a client with a certificate.
     ///
     /// Errors: `AuthFailed` for a certificate that no ACL could name.
-    pub fn identities(&self) -> Result<Vec<Identity>, Trouble> {
+    pub fn identities(&self) -> Result<Vec<Identity>, RequestError> {
         let mut identities = Vec::from_iter((!self.is_forwarded()).then(|| of_address(&self.address)));
         if self.operator {
             identities.push(Identity::new("super", ""));
@@ -101,7 +101,7 @@ pub fn of_address(peer: &str) -> Identity {
 /// The identity of a client's certificate: its subject, as ZooKeeper writes it.
 ///
 /// Errors: `AuthFailed` for a subject that is empty, or longer than an ACL can name.
-fn of_certificate(certificate: &Certificate) -> Result<Identity, Trouble> {
+fn of_certificate(certificate: &Certificate) -> Result<Identity, RequestError> {
     let subject = &certificate.subject;
     if subject.is_empty() || subject.len() > limits::ACL_ID_MAX_BYTES {
         let detail = format!(
@@ -109,7 +109,7 @@ fn of_certificate(certificate: &Certificate) -> Result<Identity, Trouble> {
             subject.len(),
             limits::ACL_ID_MAX_BYTES
         );
-        return Err(Trouble::new(Code::AuthFailed, detail));
+        return Err(RequestError::new(Code::AuthFailed, detail));
     }
     Ok(Identity::new("x509", subject.clone()))
 }
@@ -117,9 +117,9 @@ fn of_certificate(certificate: &Certificate) -> Result<Identity, Trouble> {
 /// The identity of one credential.
 ///
 /// Errors: `AuthFailed` for an unknown scheme or a credential without a user.
-pub fn of_credential(scheme: &str, auth: &[u8]) -> Result<Identity, Trouble> {
+pub fn of_credential(scheme: &str, auth: &[u8]) -> Result<Identity, RequestError> {
     if scheme != "digest" {
-        return Err(Trouble::new(
+        return Err(RequestError::new(
             Code::AuthFailed,
             format!(
                 "authentication scheme {scheme:?} is not supported here; supported: token, digest, and x509 by the \
@@ -130,7 +130,7 @@ pub fn of_credential(scheme: &str, auth: &[u8]) -> Result<Identity, Trouble> {
     let user_end = auth.iter().position(|&byte| byte == b':').filter(|&at| at > 0);
     let user = user_end.and_then(|at| std::str::from_utf8(&auth[..at]).ok());
     let Some(user) = user.filter(|user| user.len() <= limits::ACL_ID_MAX_BYTES / 2) else {
-        return Err(Trouble::new(Code::AuthFailed, "a digest credential has the form user:password"));
+        return Err(RequestError::new(Code::AuthFailed, "a digest credential has the form user:password"));
     };
     Ok(Identity::new("digest", format!("{user}:{}", STANDARD.encode(Sha1::digest(auth)))))
 }
@@ -139,22 +139,22 @@ pub fn of_credential(scheme: &str, auth: &[u8]) -> Result<Identity, Trouble> {
 /// credential needs no colon, and `ip` and `x509` use the connection's own address and certificate.
 ///
 /// Errors: `AuthFailed` for an unknown scheme, a user of more than half an ACL id, or `x509` without a certificate.
-pub fn of_zookeeper(scheme: &str, auth: &[u8], caller: &Caller) -> Result<Identity, Trouble> {
+pub fn of_zookeeper(scheme: &str, auth: &[u8], caller: &Caller) -> Result<Identity, RequestError> {
     match scheme {
         "ip" => Ok(of_address(&caller.address)),
         "x509" => match &caller.certificate {
             Some(certificate) => of_certificate(certificate),
-            None => Err(Trouble::new(Code::AuthFailed, "the client showed no certificate")),
+            None => Err(RequestError::new(Code::AuthFailed, "the client showed no certificate")),
         },
         "digest" => {
             let text = String::from_utf8_lossy(auth);
             let user = text.split(':').next().unwrap_or_default();
             if user.len() > limits::ACL_ID_MAX_BYTES / 2 {
-                return Err(Trouble::new(Code::AuthFailed, format!("user name too long: {} bytes", user.len())));
+                return Err(RequestError::new(Code::AuthFailed, format!("user name too long: {} bytes", user.len())));
             }
             Ok(Identity::new("digest", format!("{user}:{}", STANDARD.encode(Sha1::digest(text.as_bytes())))))
         }
-        _ => Err(Trouble::new(
+        _ => Err(RequestError::new(
             Code::AuthFailed,
             format!("authentication scheme {scheme:?} is not supported here; supported: token, digest, ip, x509"),
         )),

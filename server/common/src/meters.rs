@@ -188,7 +188,7 @@ impl From<&Read> for Op {
 
 kinds! {
     /// The outcome of a request: done, refused by the state machine, or failed for an operational reason.
-    Outcome { Done = "done", Refused = "refused", Trouble = "trouble", }
+    Outcome { Done = "done", Refused = "refused", RequestError = "trouble", }
 }
 
 kinds! {
@@ -407,7 +407,13 @@ mod tests {
         let op = Op::from(&Write::Set { path: "/a".into(), data: None, version: -1 });
         meters.request(Proto::Native, op, Outcome::Done, None, Duration::from_micros(5));
         meters.request(Proto::Native, op, Outcome::Refused, Some(Code::BadVersion), Duration::from_micros(5));
-        meters.request(Proto::ZooKeeper, Op::from(&Read::Sync), Outcome::Trouble, Some(Code::NoLeader), Duration::ZERO);
+        meters.request(
+            Proto::ZooKeeper,
+            Op::from(&Read::Sync),
+            Outcome::RequestError,
+            Some(Code::NoLeader),
+            Duration::ZERO,
+        );
         let seen: Vec<_> =
             meters.requests().into_iter().map(|(by, op, code, n)| (by.label(), op.label(), code, n)).collect();
         assert_eq!(

@@ -31,7 +31,7 @@ use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use quorate_common::{
     access,
-    error::Trouble,
+    error::RequestError,
     listener::{self, Accepted},
     meters::Meters,
     tls::{self, Tls},
@@ -80,7 +80,7 @@ pub enum StartError {
 
 /// The parts of a node that exist before it belongs to a cluster, and stay when it becomes active or gives up its
 /// identity.
-pub struct Shell {
+pub struct NodeContext {
     options: NodeOptions,
     seams: Seams,
     store: IdentityStore,
@@ -102,7 +102,11 @@ pub struct Shell {
     _lock: LockGuard,
 }
 
-impl fmt::Debug for Shell {
+/// The name of [`NodeContext`] in 0.1.0.
+#[deprecated(since = "0.2.0", note = "renamed to `NodeContext`")]
+pub type Shell = NodeContext;
+
+impl fmt::Debug for NodeContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Shell").field("address", &self.address).finish_non_exhaustive()
     }
@@ -118,8 +122,14 @@ pub struct Starting {
 
 impl Starting {
     /// Returns the part of the node that its services share.
-    pub fn shell(&self) -> &Arc<Shell> {
-        &self.node.shell
+    pub fn context(&self) -> &Arc<NodeContext> {
+        &self.node.context
+    }
+
+    /// The name of [`Self::context`] in 0.1.0.
+    #[deprecated(since = "0.2.0", note = "renamed to `context`")]
+    pub fn shell(&self) -> &Arc<NodeContext> {
+        self.context()
     }
 
     /// Opens log and state if the node has an identity, and then accepts connections of other nodes.
@@ -127,20 +137,20 @@ impl Starting {
     /// Errors: an unusable directory, damage: each in one sentence.
     pub async fn run(self) -> Result<Node, StartError> {
         let Self { node, identity, peers } = self;
-        let shell = &node.shell;
+        let context = &node.context;
         if let Some(identity) = identity {
-            shell.clone().resume(identity).await?;
-            shell.starting.store(false, Ordering::Relaxed);
+            context.clone().resume(identity).await?;
+            context.starting.store(false, Ordering::Relaxed);
         }
-        let (service, failing, closing) = (shell.service.clone(), Arc::downgrade(shell), shell.closing.clone());
-        shell.spawn(async move {
+        let (service, failing, closing) = (context.service.clone(), Arc::downgrade(context), context.closing.clone());
+        context.spawn(async move {
             if let Err(error) = service.serve(peers, closing.cancelled_owned()).await
-                && let Some(shell) = failing.upgrade()
+                && let Some(context) = failing.upgrade()
             {
-                shell.fail(format!("the peer listener ended: {error}"));
+                context.fail(format!("the peer listener ended: {error}"));
             }
         });
-        shell.spawn(membership::joining::run(Arc::downgrade(shell)));
+        context.spawn(membership::joining::run(Arc::downgrade(context)));
         Ok(node)
     }
 }
@@ -148,7 +158,7 @@ impl Starting {
 /// A running node. Dropping it stops its tasks at once, as a crash would; [`Node::drain`] stops it cleanly.
 #[derive(Debug)]
 pub struct Node {
-    shell: Arc<Shell>,
+    context: Arc<NodeContext>,
 }
 
 impl Node {
@@ -199,8 +209,8 @@ impl Node {
         if let Some(identity) = identity.as_ref().filter(|identity| identity.lost.is_none()) {
             certified(&tls, identity.node).map_err(StartError::Unusable)?;
         }
-        let shell = Arc::new_cyclic(|shell: &std::sync::Weak<Shell>| Shell {
-            service: PeerService::new(Arc::new(admin::service::PeerCalls::new(shell.clone())), tls.peer())
+        let context = Arc::new_cyclic(|context: &std::sync::Weak<NodeContext>| NodeContext {
+            service: PeerService::new(Arc::new(admin::service::PeerCalls::new(context.clone())), tls.peer())
                 .only_from(&options.peer_sources),
             peers: Peers::new(link, seams.net.clone(), tls.peer()),
             tls,
@@ -220,32 +230,32 @@ impl Node {
             starting: AtomicBool::new(identity.is_some()),
             _lock: lock,
         });
-        let failing = Arc::downgrade(&shell);
+        let failing = Arc::downgrade(&context);
         let failed = move |why| {
-            if let Some(shell) = failing.upgrade() {
-                shell.fail(why);
+            if let Some(context) = failing.upgrade() {
+                context.fail(why);
             }
         };
-        let audit = shell.meters.audit.open(&shell.options.audit, failed);
+        let audit = context.meters.audit.open(&context.options.audit, failed);
         audit.map_err(unusable("the audit log can't be written (audit.file)".into()))?;
-        let traces = shell.meters.traces.start(&shell.options.traces, shell.address.client.clone());
+        let traces = context.meters.traces.start(&context.options.traces, context.address.client.clone());
         if let Some(exporter) =
             traces.map_err(|why| StartError::Unusable(format!("traces.endpoint can't be used: {why}")))?
         {
-            shell.spawn(exporter.run());
+            context.spawn(exporter.run());
         }
-        let reserved = descriptors::reserved_from_clients(&shell.options);
+        let reserved = descriptors::reserved_from_clients(&context.options);
         let accepted = listener::connections(
             clients,
-            shell.tls.client(),
+            context.tls.client(),
             tls::ApplicationProtocol::Http2,
-            shell.meters.clone(),
+            context.meters.clone(),
             reserved,
         );
-        let socket = shell.options.data.join(access::SOCKET);
-        let operators = match shell.seams.net.listen_local(&socket).await {
+        let socket = context.options.data.join(access::SOCKET);
+        let operators = match context.seams.net.listen_local(&socket).await {
             Ok(operators) => {
-                listener::connections(operators, None, tls::ApplicationProtocol::Http2, shell.meters.clone(), 0)
+                listener::connections(operators, None, tls::ApplicationProtocol::Http2, context.meters.clone(), 0)
                     .map(|accepted| accepted.map(Accepted::from_admin_socket))
                     .boxed()
             }
@@ -260,52 +270,58 @@ impl Node {
             }
         };
         let (parted, parting) = listener::part(futures::stream::select(Box::pin(accepted), operators));
-        shell.spawn(parting);
-        let shell_of = Arc::downgrade(&shell);
-        shell.spawn(plain::serve(parted.frames, move || {
-            let shell = shell_of.upgrade().ok_or(Code::Closing)?;
-            Ok(shell.require_active()?.native.clone())
+        context.spawn(parting);
+        let shell_of = Arc::downgrade(&context);
+        context.spawn(plain::serve(parted.frames, move || {
+            let context = shell_of.upgrade().ok_or(Code::Closing)?;
+            Ok(context.require_active()?.native.clone())
         }));
-        shell.spawn(admin::service::serve_clients(shell.clone(), parted.others));
+        context.spawn(admin::service::serve_clients(context.clone(), parted.others));
         if let Some(listener) = old {
-            let (limit, shell_of) = (shell.options.zookeeper.max_client_cnxns, Arc::downgrade(&shell));
+            let (limit, shell_of) = (context.options.zookeeper.max_client_cnxns, Arc::downgrade(&context));
             let service = move || Some(shell_of.upgrade()?.active()?.zookeeper.clone());
             let accepted = listener::connections(
                 listener,
-                shell.tls.client(),
+                context.tls.client(),
                 tls::ApplicationProtocol::ZooKeeper,
-                shell.meters.clone(),
+                context.meters.clone(),
                 reserved,
             );
             let accepted = accepted.map(|accepted| accepted.map(|one| (one.caller.clone(), Box::new(one) as Stream)));
-            shell.spawn(zookeeper::serve(accepted, limit, service));
+            context.spawn(zookeeper::serve(accepted, limit, service));
         }
-        if shell.tls.is_on() {
-            let watched = shell.clone();
-            shell.spawn(async move { watched.tls.watch().await });
+        if context.tls.is_on() {
+            let watched = context.clone();
+            context.spawn(async move { watched.tls.watch().await });
         }
-        Ok(Starting { node: Self { shell }, identity, peers })
+        Ok(Starting { node: Self { context }, identity, peers })
     }
 
     /// Returns the part of the node that its services share.
-    pub fn shell(&self) -> &Arc<Shell> {
-        &self.shell
+    pub fn context(&self) -> &Arc<NodeContext> {
+        &self.context
+    }
+
+    /// The name of [`Self::context`] in 0.1.0.
+    #[deprecated(since = "0.2.0", note = "renamed to `context`")]
+    pub fn shell(&self) -> &Arc<NodeContext> {
+        self.context()
     }
 
     /// Resolves with a sentence when the node must not go on: the process then exits with a failure.
     pub async fn failed(&self) -> String {
-        next_sentence(self.shell.fatal.subscribe()).await
+        next_sentence(self.context.fatal.subscribe()).await
     }
 
     /// Resolves with a sentence when the cluster has removed this node: it may then be drained.
     pub async fn removed(&self) -> String {
-        next_sentence(self.shell.removed.subscribe()).await
+        next_sentence(self.context.removed.subscribe()).await
     }
 
     /// Stops the node cleanly: it hands leadership over, sends clients to other nodes, and flushes the log.
     pub async fn drain(self, limit: Duration) {
         let deadline = Instant::now() + limit;
-        if let Some(active) = self.shell.active() {
+        if let Some(active) = self.context.active() {
             let leadership = active.handle.leadership();
             let leads = leadership.borrow().leader == Some(active.identity.node);
             if leads && let Some(successor) = membership::members::successor(&active) {
@@ -318,14 +334,14 @@ impl Node {
                 })
                 .await;
             }
-            self.shell.closing.cancel();
+            self.context.closing.cancel();
             // Each connection is notified and closes itself; wait for them, but not beyond the deadline.
             while active.registry.count() > 0 && Instant::now() < deadline {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
             let _ = timeout_at(deadline, active.handle.shutdown()).await;
         }
-        self.shell.end().await;
+        self.context.end().await;
     }
 }
 
@@ -333,8 +349,8 @@ impl Node {
     /// Stops the node at once: leadership is not handed over, and connections are cut. For tests, and for a process
     /// that must not go on.
     pub async fn stop(self) {
-        self.shell.end().await;
-        if let Some(active) = self.shell.active() {
+        self.context.end().await;
+        if let Some(active) = self.context.active() {
             active.handle.shutdown().await;
         }
     }
@@ -342,7 +358,7 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        self.shell.abort();
+        self.context.abort();
     }
 }
 
@@ -394,7 +410,7 @@ fn reachable_address(advertised: &str, bound: &str, reached: &str) -> String {
     }
 }
 
-impl Shell {
+impl NodeContext {
     /// The options that the node was started with.
     pub fn options(&self) -> &NodeOptions {
         &self.options
@@ -440,9 +456,9 @@ impl Shell {
     ///
     /// Errors: `NotInitialized` for a node that belongs to no cluster; `Behind` for one that is starting or waits to be
     /// added: its clients connect to another node meanwhile.
-    pub fn require_active(&self) -> Result<Arc<Active>, Trouble> {
+    pub fn require_active(&self) -> Result<Arc<Active>, RequestError> {
         self.active().ok_or_else(|| match self.waits_for() {
-            Some(what) => Trouble::new(Code::Behind, what),
+            Some(what) => RequestError::new(Code::Behind, what),
             None => Code::NotInitialized.into(),
         })
     }
@@ -484,19 +500,22 @@ impl Shell {
     /// Returns the stored identity.
     ///
     /// Errors: `DataInconsistency` if it cannot be read.
-    pub fn identity(&self) -> Result<Option<Identity>, Trouble> {
-        self.store.load().map_err(|error| Trouble::new(Code::DataInconsistency, format!("identity: {error}")))
+    pub fn identity(&self) -> Result<Option<Identity>, RequestError> {
+        self.store.load().map_err(|error| RequestError::new(Code::DataInconsistency, format!("identity: {error}")))
     }
 
     /// Stores an identity and becomes active with it.
     ///
     /// Errors: disk I/O; `BadArguments` if the node's certificate is for another member. Then nothing was promised.
-    pub async fn promise(self: &Arc<Self>, identity: Identity) -> Result<(), Trouble> {
-        certified(&self.tls, identity.node).map_err(|why| Trouble::new(Code::BadArguments, why))?;
+    pub async fn promise(self: &Arc<Self>, identity: Identity) -> Result<(), RequestError> {
+        certified(&self.tls, identity.node).map_err(|why| RequestError::new(Code::BadArguments, why))?;
         self.save(&identity).await.map_err(|error| {
-            Trouble::new(Code::DataInconsistency, format!("the membership could not be stored: {error}"))
+            RequestError::new(Code::DataInconsistency, format!("the membership could not be stored: {error}"))
         })?;
-        self.clone().activate(identity).await.map_err(|error| Trouble::new(Code::DataInconsistency, error.to_string()))
+        self.clone()
+            .activate(identity)
+            .await
+            .map_err(|error| RequestError::new(Code::DataInconsistency, error.to_string()))
     }
 
     /// Returns why an inactive node waits, and for what, as a notice for operators.
@@ -525,8 +544,8 @@ impl Shell {
     /// Errors: those of the work; `Closing` if the node stopped first.
     pub async fn run_to_completion<T: Send + 'static>(
         self: &Arc<Self>,
-        work: impl Future<Output = Result<T, Trouble>> + Send + 'static,
-    ) -> Result<T, Trouble> {
+        work: impl Future<Output = Result<T, RequestError>> + Send + 'static,
+    ) -> Result<T, RequestError> {
         let (done, outcome) = oneshot::channel();
         self.spawn(async move {
             let _ = done.send(work.await);
@@ -537,20 +556,20 @@ impl Shell {
     /// Runs work on the data directory on another thread than the network's. The directory stays locked until it is
     /// done.
     async fn on_disk<T: Send + 'static>(self: &Arc<Self>, work: impl FnOnce(&Self) -> T + Send + 'static) -> T {
-        let shell = self.clone();
-        self.seams.lanes.blocking(move || work(&shell)).await
+        let context = self.clone();
+        self.seams.lanes.blocking(move || work(&context)).await
     }
 
     async fn save(self: &Arc<Self>, identity: &Identity) -> io::Result<()> {
         let identity = identity.clone();
-        self.on_disk(move |shell| shell.store.save(&identity)).await
+        self.on_disk(move |context| context.store.save(&identity)).await
     }
 
     /// Stores the current members: the node asks them to add it again if its own data are lost.
     ///
     /// Errors: disk I/O.
     pub async fn keep_members(self: &Arc<Self>, node: NodeId, members: Vec<(NodeId, Member)>) -> io::Result<()> {
-        self.on_disk(move |shell| shell.store.keep_members(node, members)).await
+        self.on_disk(move |context| context.store.keep_members(node, members)).await
     }
 
     /// Starts with a stored identity. The node becomes active, or stays dormant if its data are marked as lost or turn
@@ -584,7 +603,7 @@ impl Shell {
             ))
         };
         self.save(&identity).await.map_err(unusable)?;
-        let aside = |shell: &Self| set_aside(&*shell.seams.disk, &shell.options.data, "damaged", &DATA[1..]);
+        let aside = |context: &Self| set_aside(&*context.seams.disk, &context.options.data, "damaged", &DATA[1..]);
         self.on_disk(aside).await.map_err(unusable)?;
         self.set_notice(Some(membership::joining::waiting(&identity)));
         Ok(())
@@ -698,12 +717,12 @@ impl Shell {
         self: &Arc<Self>,
         task: T,
     ) -> impl Future<Output = ()> + use<T> {
-        let shell = Arc::downgrade(self);
+        let context = Arc::downgrade(self);
         async move {
             if AssertUnwindSafe(task).catch_unwind().await.is_err()
-                && let Some(shell) = shell.upgrade()
+                && let Some(context) = context.upgrade()
             {
-                shell.fail(
+                context.fail(
                     "a task that the node needs has panicked; start the node again, and report what it printed".into(),
                 );
             }

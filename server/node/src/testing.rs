@@ -9,7 +9,7 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use quorate_seam::{LaneKind, SystemClock, SystemDisk, SystemNet, SystemRandom, free_ports};
+use quorate_seam::{SystemClock, SystemDisk, SystemNet, SystemRandom, WorkerKind, free_ports};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
@@ -91,7 +91,7 @@ impl LocalCluster {
         for at in 0..count {
             cluster.restart(at).await?;
         }
-        init::init(cluster.node(0)?.shell(), false).await?;
+        init::init(cluster.node(0)?.context(), false).await?;
         cluster.leader().await?;
         Ok(cluster)
     }
@@ -167,7 +167,7 @@ impl LocalCluster {
     ///
     /// Errors: the node was stopped.
     pub fn zookeeper(&self, at: usize) -> Result<String> {
-        let address = self.node(at)?.shell().zookeeper_address().map(str::to_owned);
+        let address = self.node(at)?.context().zookeeper_address().map(str::to_owned);
         address.context("the node has no ZooKeeper port")
     }
 
@@ -185,7 +185,7 @@ impl LocalCluster {
         let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
             for (at, node) in self.nodes.iter().enumerate() {
-                let active = node.as_ref().and_then(|node| node.shell().active());
+                let active = node.as_ref().and_then(|node| node.context().active());
                 if active.is_some_and(|active| active.handle.leadership().borrow().is_leader) {
                     return Ok(at);
                 }
@@ -203,7 +203,7 @@ pub fn system() -> Seams {
         random: Arc::new(SystemRandom),
         disk: Arc::new(SystemDisk),
         net: Arc::new(SystemNet),
-        lanes: LaneKind::Thread,
+        lanes: WorkerKind::Thread,
     }
 }
 

@@ -44,7 +44,7 @@ use std::sync::Arc;
 
 use quorate_common::meters::Meters;
 use quorate_model::NodeId;
-use quorate_seam::{Disk, LaneKind, Net, Random};
+use quorate_seam::{Disk, Net, Random, WorkerKind};
 use quorate_tree::{Applied, State, recipe::Recipes};
 
 use handle::{as_snapshot, closed, write_error};
@@ -141,11 +141,11 @@ pub struct Options {
     /// production.
     pub log_segment_bytes: u64,
     /// Whether the log runs on a thread or a task.
-    pub log_lane: LaneKind,
+    pub log_lane: WorkerKind,
     /// Whether apply runs on a thread or a task; a task in simulation.
-    pub apply_lane: LaneKind,
+    pub apply_lane: WorkerKind,
     /// Whether writing and sending snapshots runs on threads or tasks.
-    pub background_lane: LaneKind,
+    pub background_lane: WorkerKind,
     /// Receives the results of applied entries, even before [`open`] returns.
     pub deliver: Box<dyn Deliver>,
     /// Runs recipes, on the apply thread.

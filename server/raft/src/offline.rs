@@ -14,7 +14,7 @@ use std::{
 
 use openraft::{Membership, StoredMembership};
 use quorate_model::{NodeId, Zxid};
-use quorate_seam::{Disk, LaneKind, Random};
+use quorate_seam::{Disk, Random, WorkerKind};
 use quorate_tree::{State, recipe::Recipes};
 use quorate_wal::Wal;
 
@@ -130,7 +130,7 @@ fn replay(
 }
 
 fn open(disk: &Arc<dyn Disk>, dir: &Path, random: Arc<dyn Random>) -> io::Result<Wal> {
-    let options = quorate_wal::Options { lane: LaneKind::Thread, random, ..quorate_wal::Options::default() };
+    let options = quorate_wal::Options { lane: WorkerKind::Thread, random, ..quorate_wal::Options::default() };
     let opened = Wal::open(disk.clone(), &dir.join("log"), options);
     opened.map(|(wal, _)| wal).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))
 }

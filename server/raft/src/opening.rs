@@ -10,7 +10,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use parking_lot::Mutex;
 use quorate_model::NodeId;
-use quorate_seam::{Disk, LaneKind, Random};
+use quorate_seam::{Disk, Random, WorkerKind};
 use quorate_wal::Wal;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -37,7 +37,7 @@ const LOG_TARGET: &str = "quorate_server::raft::opening";
 /// Errors: as [`open`].
 pub fn prepare(disk: Arc<dyn Disk>, dir: &Path, random: Arc<dyn Random>, segment_bytes: u64) -> Result<(), OpenError> {
     // A thread also in a simulation: this function waits for it, so the log is closed when it returns.
-    let options = quorate_wal::Options { segment_bytes, lane: LaneKind::Thread, random, ..Default::default() };
+    let options = quorate_wal::Options { segment_bytes, lane: WorkerKind::Thread, random, ..Default::default() };
     Wal::open(disk, &dir.join("log"), options).map(drop).map_err(log_refused)
 }
 

@@ -16,7 +16,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_model::NodeId;
-use quorate_seam::{Disk, File, Lane, LaneKind, Open, is_shortage};
+use quorate_seam::{Disk, File, Open, Worker, WorkerKind, is_shortage};
 use quorate_tree::State;
 use quorate_tree::snapshot::{self, SnapshotError};
 use tokio::sync::oneshot;
@@ -42,11 +42,11 @@ const LANE_STACK_BYTES: usize = 2 * 1024 * 1024;
 type Task = Box<dyn FnOnce() + Send>;
 
 /// A lane for closures whose results are awaited.
-pub(super) struct Background(Lane<Task>);
+pub(super) struct Background(Worker<Task>);
 
 impl Background {
-    pub(super) fn spawn(kind: &LaneKind, name: &str) -> io::Result<Self> {
-        Lane::spawn(kind, name, LANE_STACK_BYTES, |tasks: &mut Vec<Task>| tasks.drain(..).for_each(|task| task()))
+    pub(super) fn spawn(kind: &WorkerKind, name: &str) -> io::Result<Self> {
+        Worker::spawn(kind, name, LANE_STACK_BYTES, |tasks: &mut Vec<Task>| tasks.drain(..).for_each(|task| task()))
             .map(Background)
     }
 
@@ -144,7 +144,7 @@ impl Store {
         dir: PathBuf,
         cluster: u128,
         keep: usize,
-        lane: &LaneKind,
+        lane: &WorkerKind,
     ) -> io::Result<Found> {
         // The directory's own name must be durable before the log purges anything that a snapshot covers.
         disk.create_dir_synced(&dir)?;

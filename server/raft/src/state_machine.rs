@@ -23,9 +23,9 @@ use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, Raf
 use parking_lot::Mutex;
 use quorate_common::meters::Meters;
 use quorate_model::{NodeId, Zxid};
-use quorate_seam::{Lane, LaneKind};
+use quorate_seam::{Worker, WorkerKind};
 use quorate_tree::command::{Decoder, zxid_of};
-use quorate_tree::{Applied, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_LATEST, State, View, recipe::Recipes};
+use quorate_tree::{Applied, FEATURE_LEVEL_INITIAL, FEATURE_LEVEL_LATEST, State, View, recipe::Recipes};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
@@ -100,7 +100,7 @@ impl Published {
             bytes: AtomicU64::new(0),
             znodes: AtomicU64::new(0),
             data_bytes: AtomicU64::new(0),
-            feature_level: AtomicU32::new(FEATURE_LEVEL_FIRST),
+            feature_level: AtomicU32::new(FEATURE_LEVEL_INITIAL),
             fatal: watch::Sender::new(None),
         })
     }
@@ -194,7 +194,7 @@ pub(super) enum Job {
 /// Passes jobs to the apply lane. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct ApplyLane {
-    jobs: Arc<Lane<Job>>,
+    jobs: Arc<Worker<Job>>,
     published: Arc<Published>,
 }
 
@@ -203,14 +203,14 @@ impl ApplyLane {
     ///
     /// Errors: the system can't start a thread.
     pub(super) fn spawn(
-        kind: &LaneKind,
+        kind: &WorkerKind,
         identity: Identity,
         published: Arc<Published>,
         deliver: Box<dyn Deliver>,
         recipes: Arc<dyn Recipes>,
         store: Store,
     ) -> io::Result<Self> {
-        let mut worker = Worker {
+        let mut worker = Applier {
             state: State::new(),
             decoder: Decoder::default(),
             identity,
@@ -219,7 +219,7 @@ impl ApplyLane {
             recipes,
             store,
         };
-        let lane = Lane::spawn(kind, "apply", STACK_BYTES, move |jobs: &mut Vec<Job>| {
+        let lane = Worker::spawn(kind, "apply", STACK_BYTES, move |jobs: &mut Vec<Job>| {
             jobs.drain(..).for_each(|job| worker.run(job));
         })?;
         Ok(Self { jobs: Arc::new(lane), published })
@@ -269,7 +269,7 @@ impl ApplyLane {
 }
 
 /// The data of the apply lane.
-struct Worker {
+struct Applier {
     state: State,
     decoder: Decoder,
     identity: Identity,
@@ -279,7 +279,7 @@ struct Worker {
     store: Store,
 }
 
-impl Worker {
+impl Applier {
     fn run(&mut self, job: Job) {
         match job {
             Job::Apply { entries, waiting, done } => {
@@ -393,7 +393,7 @@ fn check_versions(state: &State, recipes: &dyn Recipes) -> Result<(), String> {
     let level = state.feature_level();
     if level > FEATURE_LEVEL_LATEST {
         return Err(format!(
-            "the log asks for feature level {level}, this build runs {FEATURE_LEVEL_FIRST} to {FEATURE_LEVEL_LATEST}; \
+            "the log asks for feature level {level}, this build runs {FEATURE_LEVEL_INITIAL} to {FEATURE_LEVEL_LATEST}; \
              {advice}"
         ));
     }

@@ -14,7 +14,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use parking_lot::Mutex;
 use quorate_model::{NodeId, Zxid};
 use quorate_seam::sim::{SimDisk, SimNet, SimRandom};
-use quorate_seam::{BoxFuture, Disk, LaneKind, Net, Open, SystemDisk, SystemNet, SystemRandom};
+use quorate_seam::{BoxFuture, Disk, Net, Open, SystemDisk, SystemNet, SystemRandom, WorkerKind};
 use quorate_tree::command::OpenSession;
 use quorate_tree::{Applied, Body, Command, Digest, FEATURE_LEVEL_LATEST, Origin, Stamp, State, recipe::NoRecipes};
 use quorate_wal::Wal;
@@ -71,7 +71,7 @@ impl PeerHandler for Echo {
 /// The environment of the nodes in one test.
 #[derive(Clone)]
 pub(super) struct World {
-    lanes: LaneKind,
+    lanes: WorkerKind,
     timing: Timing,
     policy: SnapshotPolicy,
     random: Arc<dyn Random>,
@@ -80,7 +80,7 @@ pub(super) struct World {
 impl World {
     pub(super) fn real() -> Self {
         let timing = Timing { heartbeat_ms: 50, election_min_ms: 300, election_max_ms: 600 };
-        Self { lanes: LaneKind::Thread, timing, policy: SnapshotPolicy::default(), random: Arc::new(SystemRandom) }
+        Self { lanes: WorkerKind::Thread, timing, policy: SnapshotPolicy::default(), random: Arc::new(SystemRandom) }
     }
 }
 
@@ -458,7 +458,7 @@ async fn a_refused_port_of_the_leader_elects_its_successor_at_once() {
 async fn a_refusal_at_an_outdated_address_of_the_leader_starts_no_election() {
     let net = SimNet::new(1);
     let timing = Timing { heartbeat_ms: 1000, election_min_ms: 60_000, election_max_ms: 120_000 };
-    let world = World { lanes: LaneKind::task(), timing, ..World::real() };
+    let world = World { lanes: WorkerKind::task(), timing, ..World::real() };
     let node = Node::start(&world, 2, "/data".into(), Arc::new(SimDisk::new(2)), net.host("n2"), "n2:1").await;
 
     // The test acts as the leader, node 1. Nothing listens at the address that its first entry has for it.
@@ -497,7 +497,7 @@ async fn a_successor_with_a_shorter_log_is_replaced_at_once() {
     for (count, complete) in [(3, vec![3]), (5, vec![3, 4]), (5, vec![4, 5]), (5, vec![3, 4, 5])] {
         let net = SimNet::new(1);
         let timing = Timing { heartbeat_ms: 1000, election_min_ms: 60_000, election_max_ms: 120_000 };
-        let world = World { lanes: LaneKind::task(), timing, ..World::real() };
+        let world = World { lanes: WorkerKind::task(), timing, ..World::real() };
         let mut nodes = Vec::new();
         for id in 1..=count {
             let (host, disk) = (format!("n{id}"), Arc::new(SimDisk::new(id)));
@@ -572,7 +572,7 @@ async fn a_command_that_does_not_decode_stops_the_node() {
 
 #[tokio::test]
 async fn an_entry_that_stops_the_node_is_named_and_can_be_left_out() {
-    use quorate_tree::RecipeOrder;
+    use quorate_tree::RecipeCommand;
     use sha2::{Digest as _, Sha256};
 
     let dir = tempfile::tempdir().unwrap();
@@ -584,9 +584,9 @@ async fn an_entry_that_stops_the_node_is_named_and_can_be_left_out() {
     let plugin = quorate_model::PluginId(Sha256::digest(b"x").into());
     let bytes = Bytes::from_static(b"x");
     let put =
-        RecipeOrder::PutPlugin { plugin, author: [0; 32], descriptor: <_>::default(), offset: 0, total: 1, bytes };
+        RecipeCommand::PutPlugin { plugin, author: [0; 32], descriptor: <_>::default(), offset: 0, total: 1, bytes };
     let stopping = handle.propose_wait(encode(put).encode()).await.unwrap() + 1;
-    let activate = RecipeOrder::Activate { instance: "a".into(), plugin, config: Bytes::new(), new: true };
+    let activate = RecipeCommand::Activate { instance: "a".into(), plugin, config: Bytes::new(), new: true };
     handle.propose(vec![encode(activate).encode()], handle.leadership().borrow().term);
 
     let mut fatal = handle.fatal();
@@ -616,7 +616,7 @@ async fn rule_05_a_command_above_the_feature_level_never_enters_the_log() {
     handle.propose(vec![grants.clone()], handle.leadership().borrow().term);
     assert_eq!(handle.propose_wait(encode(Body::Tick)).await.unwrap(), before + 1, "nothing came in between");
 
-    let raise = Body::SetFeature { level: quorate_tree::FEATURE_LEVEL_FIFTH, origin: Origin::default() };
+    let raise = Body::SetFeature { level: quorate_tree::FEATURE_LEVEL_GRANTS, origin: Origin::default() };
     handle.propose_wait(encode(raise)).await.unwrap();
     handle.propose_wait(grants).await.unwrap();
     nodes[0].stop().await;
@@ -647,7 +647,7 @@ async fn rule_25_an_engine_epoch_that_this_build_cannot_run_stops_the_node() {
     let dir = tempfile::tempdir().unwrap();
     let mut nodes = cluster(&World::real(), 1, dir.path()).await;
     let order = |epoch| {
-        let order = quorate_tree::RecipeOrder::SetEpoch { epoch };
+        let order = quorate_tree::RecipeCommand::SetEpoch { epoch };
         let body = Body::Recipe { order, origin: Origin::default() };
         Command { stamp: Stamp::default(), body }.encode()
     };
@@ -674,7 +674,7 @@ fn simulated(seed: u64) {
     runtime.block_on(async {
         let net = SimNet::new(seed);
         let random: Arc<dyn Random> = Arc::new(SimRandom::new(seed));
-        let world = World { lanes: LaneKind::task(), random, timing: Timing::default(), ..World::real() };
+        let world = World { lanes: WorkerKind::task(), random, timing: Timing::default(), ..World::real() };
         let mut nodes = Vec::new();
         let disks: Vec<SimDisk> = (1..=3).map(|n| SimDisk::new(seed * 10 + n)).collect();
         for id in 1..=3 {
@@ -714,12 +714,12 @@ impl StoreBuilder<Types, LogStore, StateMachine, ()> for Stores {
         disk.create_dir_all("/data".as_ref()).unwrap();
         let identity = Identity { cluster: CLUSTER, id: NodeId(0) };
         let published = Published::new(NodeId(1), Arc::default());
-        let store = Store::open(disk.clone(), "/data/snapshots".into(), CLUSTER, 2, &LaneKind::task()).unwrap().store;
+        let store = Store::open(disk.clone(), "/data/snapshots".into(), CLUSTER, 2, &WorkerKind::task()).unwrap().store;
         let deliver = Box::new(Recorder::default());
         let recipes = Arc::new(NoRecipes);
-        let lane =
-            ApplyLane::spawn(&LaneKind::task(), identity, published.clone(), deliver, recipes, store.clone()).unwrap();
-        let options = quorate_wal::Options { lane: LaneKind::task(), segment_bytes: 1 << 20, ..Default::default() };
+        let lane = ApplyLane::spawn(&WorkerKind::task(), identity, published.clone(), deliver, recipes, store.clone())
+            .unwrap();
+        let options = quorate_wal::Options { lane: WorkerKind::task(), segment_bytes: 1 << 20, ..Default::default() };
         let (wal, _) = Wal::open(disk, "/data/log".as_ref(), options).unwrap();
         Ok((
             (),

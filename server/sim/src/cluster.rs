@@ -27,7 +27,7 @@ use quorate_node::{
 };
 use quorate_raft::SnapshotPolicy;
 use quorate_seam::{
-    BoxFuture, LaneKind, Listener, Net, Stream,
+    BoxFuture, Listener, Net, Stream, WorkerKind,
     sim::{SimClock, SimDisk, SimNet, SimRandom},
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -143,9 +143,9 @@ impl Cluster {
         for at in 0..self.len() {
             self.start(at).await?;
         }
-        let shell = self.slots[0].running.lock().as_ref().map(|running| running.node.shell().clone());
-        let shell = shell.ok_or("node 0 is down")?;
-        init::init(&shell, false).await.map_err(|trouble| trouble.to_string())?;
+        let context = self.slots[0].running.lock().as_ref().map(|running| running.node.context().clone());
+        let context = context.ok_or("node 0 is down")?;
+        init::init(&context, false).await.map_err(|trouble| trouble.to_string())?;
         self.wait_leader().await
     }
 
@@ -196,7 +196,7 @@ impl Cluster {
 
     /// Returns the services of a running node.
     pub fn active(&self, at: usize) -> Option<Arc<Active>> {
-        self.slots[at].running.lock().as_ref().and_then(|running| running.node.shell().active())
+        self.slots[at].running.lock().as_ref().and_then(|running| running.node.context().active())
     }
 
     /// Returns the running nodes with their services.
@@ -247,7 +247,7 @@ impl Cluster {
             random: Arc::new(SimRandom::new(self.seed ^ (at as u64 + 1) << 40 ^ start_number << 8)),
             disk: Arc::new(slot.disk.attach()),
             net: net.clone(),
-            lanes: LaneKind::Task { delay: Arc::new(delay) },
+            lanes: WorkerKind::Task { delay: Arc::new(delay) },
         };
         let join = (0..self.len()).map(|at| format!("{}:2282", self.name(at))).collect();
         let options = NodeOptions {

@@ -22,10 +22,12 @@ use quorate_client::{admin::Admin, text_file};
 use quorate_common::tls::Tls;
 use quorate_node::{
     config::{Config, Layers, Setting},
-    node::{Node, NodeOptions, Seams, SettingText, Shell, StartError, descriptors, offline::Member, set_key_seed},
+    node::{
+        Node, NodeContext, NodeOptions, Seams, SettingText, StartError, descriptors, offline::Member, set_key_seed,
+    },
 };
 use quorate_proto::v1;
-use quorate_seam::{LaneKind, Random, SystemClock, SystemDisk, SystemNet, SystemRandom};
+use quorate_seam::{Random, SystemClock, SystemDisk, SystemNet, SystemRandom, WorkerKind};
 use serde_json::json;
 use tokio::{
     net::TcpListener,
@@ -206,7 +208,7 @@ fn serve(config: &Config, join_token: Option<String>, settings: Vec<SettingText>
             random: Arc::new(SystemRandom),
             disk: Arc::new(SystemDisk),
             net: Arc::new(SystemNet),
-            lanes: LaneKind::Thread,
+            lanes: WorkerKind::Thread,
         };
         let http = TcpListener::bind(&config.listen.http).await.map_err(|error| {
             let address = &config.listen.http;
@@ -236,14 +238,14 @@ fn serve(config: &Config, join_token: Option<String>, settings: Vec<SettingText>
             StartError::Damaged(text) => Failure::failed(text),
         };
         let starting = Node::bind(options, seams).await.map_err(refused)?;
-        let address = starting.shell().address();
+        let address = starting.context().address();
         // Started before the node reads its data, which can take minutes. Until then, health checks must not consider
         // the node dead.
         let names = address.http.rsplit_once(':').map(|(host, _)| host.to_owned()).into_iter().collect();
-        let shell = starting.shell().clone();
-        starting.shell().spawn(async move {
-            let failing = shell.clone();
-            if let Err(error) = quorate_node::http::serve(http, shell, names).await {
+        let context = starting.context().clone();
+        starting.context().spawn(async move {
+            let failing = context.clone();
+            if let Err(error) = quorate_node::http::serve(http, context, names).await {
                 failing.fail(format!("the HTTP listener ended: {error}"));
             }
         });
@@ -255,7 +257,7 @@ fn serve(config: &Config, join_token: Option<String>, settings: Vec<SettingText>
             }
         };
         let Member { client, peer, http: web } = &address;
-        let zookeeper = node.shell().zookeeper_address().unwrap_or_default();
+        let zookeeper = node.context().zookeeper_address().unwrap_or_default();
         tracing::info!(name = config.node.name, client, peer, zookeeper, http = web, "serving");
         // The nodes of `dev` are for trying things out, so their speed is no concern.
         if cfg!(debug_assertions) && env::var_os(PARENT_VARIABLE).is_none() {
@@ -264,23 +266,23 @@ fn serve(config: &Config, join_token: Option<String>, settings: Vec<SettingText>
                  `cargo build --release --bin quorate` and run target/release/quorate"
             );
         }
-        let is_new = matches!(node.shell().identity(), Ok(None)) && node.shell().options().join_token.is_none();
+        let is_new = matches!(node.context().identity(), Ok(None)) && node.context().options().join_token.is_none();
         let creates = is_new && config.cluster.single;
         if is_new && !creates {
             tracing::info!(
                 "this node belongs to no cluster yet: when all nodes of --join run, `quorate cluster init` makes one"
             );
         }
-        let shell = node.shell().clone();
-        node.shell().spawn(async move {
-            if let Err(failure) = systemd::while_starting(become_ready(&shell, creates)).await {
-                return shell.fail(failure.text);
+        let context = node.context().clone();
+        node.context().spawn(async move {
+            if let Err(failure) = systemd::while_starting(become_ready(&context, creates)).await {
+                return context.fail(failure.text);
             }
             systemd::ready(if is_new && !creates { "belongs to no cluster yet" } else { "serving" });
             systemd::stay_alive().await;
         });
-        let shell = node.shell().clone();
-        node.shell().spawn(async move {
+        let context = node.context().clone();
+        node.context().spawn(async move {
             let mut tick = tokio::time::interval(Duration::from_secs(10));
             loop {
                 tick.tick().await;
@@ -288,17 +290,17 @@ fn serve(config: &Config, join_token: Option<String>, settings: Vec<SettingText>
                     0 => {}
                     events => tracing::warn!(events, "log events were left out: too many of one kind"),
                 }
-                match shell.meters().traces.dropped() {
+                match context.meters().traces.dropped() {
                     0 => {}
                     spans => tracing::warn!(spans, "traces are lost: the collector is too slow; lower traces.percent"),
                 }
             }
         });
-        let shell = node.shell().clone();
-        node.shell().spawn(async move {
+        let context = node.context().clone();
+        node.context().spawn(async move {
             while hang_up.recv().await.is_some() {
                 tracing::info!("SIGHUP: the certificates are read again");
-                shell.tls().reload();
+                context.tls().reload();
             }
         });
         tokio::select! {
@@ -334,9 +336,9 @@ const LEADER_DEADLINE: Duration = Duration::from_secs(5);
 /// Creates a cluster of this node if it is to do so, and waits for a leader.
 ///
 /// Errors: Failed if the cluster can't be created.
-async fn become_ready(shell: &Shell, creates: bool) -> Outcome {
+async fn become_ready(context: &NodeContext, creates: bool) -> Outcome {
     if creates {
-        create_cluster(shell).await.map_err(|failure| {
+        create_cluster(context).await.map_err(|failure| {
             let text = format!(
                 "the cluster of this one node can't be created (cluster.single): {}; remove the setting and run \
                  `quorate cluster init --single` to try it by hand",
@@ -345,7 +347,7 @@ async fn become_ready(shell: &Shell, creates: bool) -> Outcome {
             Failure::failed(text)
         })?;
     }
-    if let Some(active) = shell.active() {
+    if let Some(active) = context.active() {
         let mut leadership = active.handle.leadership();
         // Without a leader the node is running all the same, and reports what it lacks.
         let _ = timeout(LEADER_DEADLINE, leadership.wait_for(|now| now.leader.is_some())).await;
@@ -354,8 +356,8 @@ async fn become_ready(shell: &Shell, creates: bool) -> Outcome {
 }
 
 /// Does what `quorate cluster init --single` does, through the socket for administration, which needs no certificate.
-async fn create_cluster(shell: &Shell) -> Outcome {
-    let socket = format!("unix:{}", shell.options().administrators.socket.display());
+async fn create_cluster(context: &NodeContext) -> Outcome {
+    let socket = format!("unix:{}", context.options().administrators.socket.display());
     let mut node = admin::connect_to(&admin::plain(), &socket, CREATION_DEADLINE).await?;
     node.init(v1::InitRequest { single: true }).await.map_err(admin::refused)?;
     tracing::info!("created a cluster of this one node (cluster.single)");

@@ -123,7 +123,7 @@ async fn the_leader_plans_and_members_share_the_partitions_whoever_is_lost() {
     let led = settled(&mut table, 3).await;
     assert!(led.values().all(|count| *count == 10), "{led:?}");
     let leader = cluster.leader().await.expect("one leads");
-    let view = cluster.node(leader).expect("it runs").shell().active().expect("it serves").reader.clone();
+    let view = cluster.node(leader).expect("it runs").context().active().expect("it serves").reader.clone();
     let view = view.view(Instant::now() + PATIENCE).await.expect("a view");
     let count = partitions::groups(&view).pop().expect("a group");
     assert_eq!((count.members, count.partitions, count.unowned, count.moving), (3, 30, 0, 0), "{count:?}");
@@ -310,7 +310,7 @@ async fn groups_are_counted_when_grants_are_required() {
     let admin = Admin::new(&cluster.target()).expect("well formed").timeout(PATIENCE);
     admin.require_grants(true).await.expect("an administrator");
 
-    let reader = cluster.node(0).expect("it runs").shell().active().expect("it serves").reader.clone();
+    let reader = cluster.node(0).expect("it runs").context().active().expect("it serves").reader.clone();
     let view = reader.view(Instant::now() + PATIENCE).await.expect("a view");
     let count = partitions::group(&view, "assignment", "g").expect("the planner sees the group");
     assert_eq!(count.unowned, 4);

@@ -163,7 +163,7 @@ async fn dormant_node_says_what_to_do() {
     let dir = tempfile::tempdir().expect("a directory");
     let options = quorate_server::node::NodeOptions::new(dir.path());
     let node = quorate_server::node::Node::start(options, quorate_server::testing::system()).await.expect("starts");
-    let at = node.shell().address().client;
+    let at = node.context().address().client;
     for transport in TRANSPORTS {
         let mut raw = Raw::open_by(transport, &at, frame(hello(opening()))).await;
         let goodbye = raw.next().await.and_then(|frame| frame.goodbye).expect("says goodbye");
@@ -199,7 +199,7 @@ async fn limits_connections_refuses_those_beyond_it_and_takes_the_next_when_one_
     let goodbye = Raw::open(&at, first()).await.next().await.and_then(|frame| frame.goodbye).expect("is refused");
     assert_eq!(Code::from_number(goodbye.code), Some(Code::Overloaded));
     assert!(goodbye.message.contains("limit 10 (limits.connections)"), "{}", goodbye.message);
-    let meters = cluster.node(0).expect("runs").shell().meters().clone();
+    let meters = cluster.node(0).expect("runs").context().meters().clone();
     assert!(meters.refused_connections().any(|(code, count)| code == Code::Overloaded && count == 1));
     drop(all.pop());
     let again = async {
@@ -221,7 +221,7 @@ async fn limits_outstanding_bytes_refuses_what_does_not_fit_and_loses_nothing_el
     let mut raw = Raw::open(&address(&cluster), frame(hello(opening()))).await;
     assert!(raw.next().await.and_then(|frame| frame.welcome).is_some());
     // While apply is blocked, nothing is answered.
-    let active = cluster.node(0).expect("runs").shell().active().expect("active");
+    let active = cluster.node(0).expect("runs").context().active().expect("active");
     let (go_on, resume) = std::sync::mpsc::channel::<()>();
     active.handle.on_state(Box::new(move |_| {
         let _ = resume.recv();
@@ -348,7 +348,7 @@ async fn who_asks_faster_than_it_reads_is_answered_in_full() {
     // Waits until the znode is visible. Earlier reads would wait, and then all be answered at the same time.
     client.get("/a").await.expect("is there to be read");
     let at = address(&cluster);
-    let meters = cluster.node(0).expect("runs").shell().meters().clone();
+    let meters = cluster.node(0).expect("runs").context().meters().clone();
     for transport in TRANSPORTS {
         let mut raw = Raw::open_by(transport, &at, frame(hello(v1::hello::Kind::Sessionless(true)))).await;
         assert!(raw.next().await.and_then(|frame| frame.welcome).is_some());

@@ -84,7 +84,7 @@ async fn change(address: &str, path: &str, secret: Option<&str>, body: &Value) -
 async fn serve(cluster: &LocalCluster) -> Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?.to_string();
-    tokio::spawn(http::serve(listener, cluster.node(0)?.shell().clone(), Vec::new()));
+    tokio::spawn(http::serve(listener, cluster.node(0)?.context().clone(), Vec::new()));
     Ok(address)
 }
 

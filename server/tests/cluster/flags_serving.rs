@@ -152,7 +152,7 @@ async fn a_stream_sends_the_current_document_and_each_valid_change() -> Result<(
     client.set("/flags/new", document(3)).await?;
     assert_eq!(next(&mut waits).await?, document(3));
     // The node begins to drain.
-    cluster.node(0)?.shell().closing().cancel();
+    cluster.node(0)?.context().closing().cancel();
     for stream in [&mut early, &mut second, &mut waits] {
         while let Ok(Some(_)) = timeout(PATIENCE, stream.message()).await.context("still open")? {}
     }
@@ -270,7 +270,7 @@ async fn a_stream_ends_when_the_certificate_of_its_client_is_revoked() -> Result
     let (mut lost, mut remaining) = (sync(&lost, "app", None).await?, sync(&remaining, "app", None).await?);
     assert_eq!((next(&mut lost).await?, next(&mut remaining).await?), (EMPTY.to_owned(), EMPTY.to_owned()));
     made.revoke("lost");
-    cluster.node(0)?.shell().tls().reload();
+    cluster.node(0)?.context().tls().reload();
     let why = ended(&mut lost).await?;
     ensure!(why.message().contains("revoked"), "{why}");
     let client = Client::connect(&format!("unix:{}", cluster.dir(0).join("admin.sock").display())).await?;
@@ -315,7 +315,7 @@ async fn send(address: &str, request: &str, headers: &[(&str, &str)], body: &str
 async fn serve_http(cluster: &LocalCluster) -> Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?.to_string();
-    tokio::spawn(http::serve(listener, cluster.node(0)?.shell().clone(), Vec::new()));
+    tokio::spawn(http::serve(listener, cluster.node(0)?.context().clone(), Vec::new()));
     Ok(address)
 }
 

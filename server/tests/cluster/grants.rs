@@ -314,7 +314,7 @@ async fn every_http_path_needs_its_grant() -> Result<()> {
     let (cluster, operator) = granted().await?;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?.to_string();
-    tokio::spawn(http::serve(listener, cluster.node(0)?.shell().clone(), Vec::new()));
+    tokio::spawn(http::serve(listener, cluster.node(0)?.context().clone(), Vec::new()));
     for path in ["/livez", "/readyz", "/metrics", "/v1/status", "/commands/ruok"] {
         let answer = http(&address, path, None).await?;
         ensure!(answer.starts_with("HTTP/1.1 200"), "{path} is open: {answer}");
@@ -404,7 +404,7 @@ async fn a_revoked_certificate_stops_working_on_open_connections() -> Result<()>
     let (lost, remaining) = (of("lost"), of("kept"));
     let (client, other) = (Client::connect(&lost).await?, Client::connect(&remaining).await?);
     certificates.revoke("lost");
-    cluster.node(0)?.shell().tls().reload();
+    cluster.node(0)?.context().tls().reload();
     let why = ended(&client).await?;
     ensure!(why.contains("revoked"), "{why}");
     other.sync().await?;

@@ -100,7 +100,7 @@ async fn a_restore_is_lost_to_sessions_and_a_resync_to_watches() {
     let mut looking = looker.watch("/").recursive().await.expect("is armed");
     let backup = tempfile::tempdir().expect("a directory");
     let file = backup.path().join("backup.qs");
-    let active = cluster.node(0).expect("runs").shell().active().expect("active");
+    let active = cluster.node(0).expect("runs").context().active().expect("active");
     let snapshot = active.handle.snapshot_now().await.expect("a snapshot");
     std::fs::copy(snapshot.path(), &file).expect("copies");
     drop(active);
@@ -152,7 +152,7 @@ async fn reflection_tells_services_and_their_descriptors() {
         server_reflection_request::MessageRequest, server_reflection_response::MessageResponse,
     };
     let cluster = LocalCluster::start(1).await.expect("starts");
-    let at = cluster.node(0).expect("runs").shell().address().client;
+    let at = cluster.node(0).expect("runs").context().address().client;
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{at}")).expect("an address");
     let mut client = ServerReflectionClient::new(endpoint.connect().await.expect("connects"));
     let mut reflect = async |what| {
@@ -244,7 +244,7 @@ async fn a_node_that_knows_more_than_its_leader_says_so() {
 
 /// Returns the current term of a running node.
 fn term(cluster: &LocalCluster, at: usize) -> u64 {
-    let active = cluster.node(at).expect("it runs").shell().active();
+    let active = cluster.node(at).expect("it runs").context().active();
     active.map_or(0, |active| active.handle.leadership().borrow().term)
 }
 

@@ -93,21 +93,21 @@ async fn a_starting_node_is_alive_but_not_ready() {
     let dir = tempfile::tempdir().expect("a folder");
     let options = || NodeOptions { log_segment_bytes: 8 << 20, ..NodeOptions::new(dir.path()) };
     let node = Node::start(options(), system()).await.expect("starts");
-    init::init(node.shell(), true).await.expect("a cluster of one");
+    init::init(node.context(), true).await.expect("a cluster of one");
     node.stop().await;
 
     // The ports are open, but the node hasn't read its data yet.
     let starting = Node::bind(options(), system()).await.expect("the ports are free");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
-    tokio::spawn(http::serve(listener, starting.shell().clone(), Vec::new()));
+    tokio::spawn(http::serve(listener, starting.context().clone(), Vec::new()));
     assert!(get(&address, "/livez").await.starts_with("HTTP/1.1 200 "));
     let ready = get(&address, "/readyz").await;
     assert!(
         ready.starts_with("HTTP/1.1 503 ") && ready.contains("this node is starting: it reads its data"),
         "{ready}"
     );
-    let admin = Admin::new(&format!("quorate://{}", starting.shell().address().client)).expect("well-formed");
+    let admin = Admin::new(&format!("quorate://{}", starting.context().address().client)).expect("well-formed");
     let status = admin.status().await.expect("answers");
     assert!(!status.healthy && status.warnings.iter().any(|text| text.contains("is starting")), "{status:?}");
 
@@ -117,8 +117,8 @@ async fn a_starting_node_is_alive_but_not_ready() {
     let other = tempfile::tempdir().expect("a folder");
     let options_of_other = NodeOptions { log_segment_bytes: 8 << 20, ..NodeOptions::new(other.path()) };
     let other = Node::start(options_of_other, system()).await.expect("starts");
-    init::init(other.shell(), true).await.expect("a cluster of one");
-    let both = format!("quorate://{},{}", starting.shell().address().client, other.shell().address().client);
+    init::init(other.context(), true).await.expect("a cluster of one");
+    let both = format!("quorate://{},{}", starting.context().address().client, other.context().address().client);
     for _ in 0..8 {
         let admin = Admin::new(&both).expect("well-formed");
         admin.sessions(SessionId(0), 0).await.expect("the node that serves is found, in whatever order they are tried");

@@ -11,7 +11,7 @@ use quorate_client::{
     recipes::assignment::ResourceSettings,
 };
 use quorate_server::testing::LocalCluster;
-use quorate_tree::FEATURE_LEVEL_SECOND;
+use quorate_tree::FEATURE_LEVEL_SIGNED_RECIPES;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::support::{PATIENCE, until};
@@ -221,7 +221,7 @@ async fn a_migration_goes_on_over_the_death_of_its_leader_and_calls_wait_for_it(
     // The leader raises the feature level in one of its rounds. Below the second level, a migration must fit into one
     // entry.
     let deadline = Instant::now() + PATIENCE;
-    while admin(&cluster).status().await.expect("there").feature_level < FEATURE_LEVEL_SECOND {
+    while admin(&cluster).status().await.expect("there").feature_level < FEATURE_LEVEL_SIGNED_RECIPES {
         assert!(Instant::now() < deadline, "all nodes can run the second level");
         sleep(Duration::from_millis(20)).await;
     }

@@ -71,7 +71,7 @@ async fn a_cluster_with_tls_knows_its_members_and_its_clients_by_their_certifica
     let numbers = [3, 1, 2];
     let mut cluster = LocalCluster::secure(3, |at| made.node(numbers[at])).await.expect("starts");
     for (at, number) in numbers.into_iter().enumerate() {
-        let active = cluster.node(at).expect("runs").shell().active().expect("belongs to the cluster");
+        let active = cluster.node(at).expect("runs").context().active().expect("belongs to the cluster");
         assert_eq!(active.identity.node, NodeId(number));
     }
     let target = cluster.target();
@@ -138,9 +138,10 @@ async fn a_lost_node_comes_back_where_certificates_have_names_alone() {
     for (at, dir) in dirs.iter().enumerate() {
         nodes.push(start(at, dir.path()).await);
     }
-    init::init(nodes[0].shell(), false).await.expect("initialises");
+    init::init(nodes[0].context(), false).await.expect("initialises");
     let deadline = Instant::now() + PATIENCE;
-    let leads = |node: &Node| node.shell().active().is_some_and(|active| active.handle.leadership().borrow().is_leader);
+    let leads =
+        |node: &Node| node.context().active().is_some_and(|active| active.handle.leadership().borrow().is_leader);
     while !nodes.iter().any(leads) {
         assert!(Instant::now() < deadline, "nobody leads");
         sleep(Duration::from_millis(20)).await;
@@ -149,11 +150,11 @@ async fn a_lost_node_comes_back_where_certificates_have_names_alone() {
     dirs[2] = tempfile::tempdir().expect("a folder");
     let third = start(2, dirs[2].path()).await;
     loop {
-        let id = third.shell().active().map(|active| active.identity.node);
+        let id = third.context().active().map(|active| active.identity.node);
         if id.is_some_and(|id| id.0 > tls::MEMBERS_MAX && id.0 % tls::MEMBERS_MAX == 3) {
             break;
         }
-        assert!(Instant::now() < deadline, "not taken in: {:?}", third.shell().notice());
+        assert!(Instant::now() < deadline, "not taken in: {:?}", third.context().notice());
         sleep(Duration::from_millis(20)).await;
     }
 }
@@ -186,8 +187,8 @@ async fn clients_are_told_why_they_are_not_let_in() {
 async fn a_peer_is_only_the_member_of_its_certificate() {
     let (made, other) = (Certificates::new(), Certificates::new());
     let cluster = LocalCluster::secure(2, |at| made.node(at as u64 + 1)).await.expect("starts");
-    let shell = cluster.node(0).expect("runs").shell();
-    let (address, active) = (shell.address().peer, shell.active().expect("runs"));
+    let context = cluster.node(0).expect("runs").context();
+    let (address, active) = (context.address().peer, context.active().expect("runs"));
     let as_peer = |made: &Certificates, claimed: u64| {
         let identity = raft::Identity { cluster: active.identity.cluster, id: NodeId(claimed) };
         let endpoint = tls::Tls::load(&made.node(3)).expect("good").peer();
@@ -224,7 +225,7 @@ async fn new_certificates_are_taken_while_old_connections_go_on() {
         .issue("fresh", |_, clients| clients.server(1, &["fresh.example".into()], Duration::from_secs(86_400 * 90)));
     fs::rename(fresh.1, &config.client.key).expect("ours");
     fs::rename(fresh.0, &config.client.cert).expect("ours");
-    cluster.node(0).expect("runs").shell().tls().reload();
+    cluster.node(0).expect("runs").context().tls().reload();
     with_name("fresh.example").connect(&cluster.target()).await.expect("sees the new one");
     let message = trouble(Some(as_client(&made, "app").server_name("localhost")), &cluster.target()).await;
     assert!(message.contains("but for fresh.example"), "{message}");
@@ -361,8 +362,8 @@ async fn the_http_port_speaks_tls_where_it_is_asked_to() {
     let cluster = LocalCluster::secure(1, |_| config.clone()).await.expect("starts");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound");
-    let shell = cluster.node(0).expect("runs").shell().clone();
-    tokio::spawn(quorate_server::http::serve(listener, shell, Vec::new()));
+    let context = cluster.node(0).expect("runs").context().clone();
+    tokio::spawn(quorate_server::http::serve(listener, context, Vec::new()));
     let socket = TcpStream::connect(address).await.expect("connects");
     let name = rustls::pki_types::ServerName::try_from("127.0.0.1").expect("an address");
     let mut stream = plain_tls(&made, None).connect(name, socket).await.expect("shakes hands");

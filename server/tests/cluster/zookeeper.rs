@@ -210,9 +210,9 @@ async fn config(address: &str, condition: impl Fn(&str) -> bool) -> Result<(Stri
 
 /// Returns the line for a node in `/zookeeper/config`.
 fn line(cluster: &LocalCluster, at: usize) -> Result<String> {
-    let shell = cluster.node(at)?.shell();
-    let id = shell.active().context("the node has no rooms")?.identity.node;
-    let peer = shell.address().peer;
+    let context = cluster.node(at)?.context();
+    let id = context.active().context("the node has no rooms")?.identity.node;
+    let peer = context.address().peer;
     let port: u16 = peer.rsplit(':').next().context("a port")?.parse()?;
     let election = quorate_tree::config::election_port(port);
     Ok(format!("server.{id}={peer}:{election}:participant;{}\n", cluster.zookeeper(at)?))
@@ -239,7 +239,7 @@ async fn the_members_are_told_as_zookeeper_tells_them() -> Result<()> {
     }
     let mut raw = Raw::open(&address).await?;
     assert_eq!(raw.request(set("/zookeeper/config", "mine")).await?, Err(-102));
-    let removed = cluster.node(2)?.shell().active().context("active")?.identity.node;
+    let removed = cluster.node(2)?.context().active().context("active")?.identity.node;
     admin.remove_member(removed).await?;
     let (text, less) = config(&address, |text| text.lines().count() == 3).await?;
     assert_eq!(text, lines[..2].concat() + &version(&less));
@@ -248,7 +248,7 @@ async fn the_members_are_told_as_zookeeper_tells_them() -> Result<()> {
     cluster.stop(2).await;
     cluster.wipe(2)?;
     cluster.restart(2).await?;
-    let peer = cluster.node(2)?.shell().address().peer;
+    let peer = cluster.node(2)?.context().address().peer;
     admin.add_member(&peer, true).await?;
     let back = line(&cluster, 2)?;
     let (text, more) = config(&address, |text| text.contains(&back)).await?;
@@ -336,7 +336,7 @@ async fn reconfig_is_refused_as_zookeeper_refuses_it() -> Result<()> {
     cluster.stop(2).await;
     let handle = {
         let leader = cluster.leader().await?;
-        cluster.node(leader)?.shell().active().context("it leads")?.handle.clone()
+        cluster.node(leader)?.context().active().context("it leads")?.handle.clone()
     };
     let is_silent = |seen: &quorate_server::raft::MemberStatus| {
         seen.id.0 == 3 && seen.silent.is_none_or(|silent| silent > Duration::from_secs(3))
@@ -373,7 +373,7 @@ async fn reconfig_changes_the_members_and_tells_them() -> Result<()> {
     assert_eq!(raw.receive(op::GET_DATA).await?.1, Received::Reply(raw.xid, answer));
     assert_eq!(raw.request(leave).await?, Err(-103), "its version is old by now");
     let voters = |cluster: &LocalCluster| {
-        let active = cluster.node(receiver).expect("runs").shell().active().expect("active");
+        let active = cluster.node(receiver).expect("runs").context().active().expect("active");
         active.handle.membership().members.iter().filter(|seen| seen.voter).count()
     };
     assert_eq!(voters(&cluster), 2);
@@ -507,7 +507,7 @@ async fn a_connection_that_is_closed_is_answered_nothing_that_it_was_not_told_of
     raw.make("/a").await?.flat()?;
     raw.make("/b").await?.flat()?;
     raw.request(get("/a", true)).await?.flat()?;
-    let active = cluster.node(0)?.shell().active().context("it runs")?;
+    let active = cluster.node(0)?.context().active().context("it runs")?;
     let (go_on, stopped) = std::sync::mpsc::channel::<()>();
     active.handle.on_state(Box::new(move |_| assert!(stopped.recv().is_err())));
     let mut connections = Vec::new();

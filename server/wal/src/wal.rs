@@ -14,7 +14,7 @@ use crate::shared::{Metrics, Shared};
 use crate::writer::{Job, STACK, Writer};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_seam::{Disk, Lane, LaneKind, Open, Random, SystemRandom};
+use quorate_seam::{Disk, Open, Random, SystemRandom, Worker, WorkerKind};
 use std::collections::VecDeque;
 use std::fmt;
 use std::io;
@@ -38,7 +38,7 @@ pub struct Options {
     /// back in part stays until the next purge.
     pub memory_bytes: u64,
     /// Whether the log lane and the lane that prepares segments are threads or tasks.
-    pub lane: LaneKind,
+    pub lane: WorkerKind,
     /// Source of the secret salt of a new log.
     pub random: Arc<dyn Random>,
 }
@@ -46,7 +46,7 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Options {
         let random = Arc::new(SystemRandom);
-        Options { segment_bytes: 64 << 20, memory_bytes: 16 << 20, lane: LaneKind::Thread, random }
+        Options { segment_bytes: 64 << 20, memory_bytes: 16 << 20, lane: WorkerKind::Thread, random }
     }
 }
 
@@ -69,16 +69,16 @@ pub struct Wal {
     /// Locked for each change, so that memory and lane see the same order. Contains the marks and purges that are
     /// written with the next job.
     order: Mutex<Vec<Record>>,
-    lane: Option<Lane<Job>>,
+    lane: Option<Worker<Job>>,
     spares: Arc<Mutex<Spares>>,
     reader: Reader,
     max_payload: usize,
 }
 
 impl Wal {
-    /// Opens or creates the log in `dir`, and reads all of it. Blocks meanwhile, even with `LaneKind::Task`.
+    /// Opens or creates the log in `dir`, and reads all of it. Blocks meanwhile, even with `WorkerKind::Task`.
     ///
-    /// Before: the parent of `dir` exists durably. With `LaneKind::Task`, inside a tokio runtime. After:  everything
+    /// Before: the parent of `dir` exists durably. With `WorkerKind::Task`, inside a tokio runtime. After:  everything
     /// found is synced, even if an earlier process wrote it. Errors: see [`OpenError`]; if the scan ended in `Damaged`,
     /// nothing was changed.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<(Wal, Recovered), OpenError> {
@@ -121,7 +121,7 @@ impl Wal {
         let mut writer = Writer::new(shared.clone(), mark, spares, scan.segments, position, lane)?;
         writer.begin(scan.last_unit)?;
         let spares = writer.spares.clone();
-        let lane = Lane::spawn(&options.lane, "wal", STACK, move |jobs| writer.work(jobs))?;
+        let lane = Worker::spawn(&options.lane, "wal", STACK, move |jobs| writer.work(jobs))?;
         let max_payload = options.segment_bytes as usize - BLOCK as usize - FRAME - RECORD;
         let (order, reader) = (Mutex::default(), Reader::default());
         let wal = Wal { shared, order, lane: Some(lane), spares, reader, max_payload };

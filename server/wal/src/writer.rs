@@ -15,7 +15,7 @@ use crate::shared::Shared;
 use crate::tail::{Marks, Outcome};
 use crate::wal::Done;
 use parking_lot::Mutex;
-use quorate_seam::{File, Lane, LaneKind, LockGuard, is_shortage};
+use quorate_seam::{File, LockGuard, Worker, WorkerKind, is_shortage};
 use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;
@@ -68,7 +68,7 @@ pub(crate) struct Writer {
     seed: Seed,
     /// Callbacks of jobs whose records are all encoded or written.
     waiting: Vec<Done>,
-    chores: Option<Lane<SpareJob>>,
+    chores: Option<Worker<SpareJob>>,
     /// Maximum number of attempts to get a segment when a resource is missing.
     tries: u32,
     /// The last field, so that the lock is released when nothing uses the directory any more.
@@ -82,7 +82,7 @@ impl Writer {
         spares: Spares,
         segments: Vec<Segment>,
         position: (Marks, u64, u64),
-        lane: (&LaneKind, LockGuard),
+        lane: (&WorkerKind, LockGuard),
     ) -> io::Result<Writer> {
         let (marks, next_batch, start) = position;
         let spares = Arc::new(Mutex::new(spares));
@@ -102,9 +102,9 @@ impl Writer {
                 }
             }
         };
-        let chores = Some(Lane::spawn(lane.0, "wal-spare", STACK, work)?);
+        let chores = Some(Worker::spawn(lane.0, "wal-spare", STACK, work)?);
         // In a simulation the lane is a task, which must not block its thread by sleeping.
-        let tries = if matches!(lane.0, LaneKind::Thread) { TRIES_MAX } else { 1 };
+        let tries = if matches!(lane.0, WorkerKind::Thread) { TRIES_MAX } else { 1 };
         let seed = segments.last().map_or(Seed::new(0, 0), |s| Seed::new(mark.salt, s.sequence));
         let segments = VecDeque::from(segments);
         let (unit, frame_at, records, outcome, waiting) = (vec![0; FRAME], 0, 0, Outcome::default(), Vec::new());

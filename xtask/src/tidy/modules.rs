@@ -74,13 +74,13 @@ const MODULES: &[Module] = &[
     // A client like any other, connected inside the process. Only what gRPC guards by a permission uses the cluster.
     Module {
         place: "http/console/",
-        may: &["cluster", "http::refuse", "node::Shell", "protocol::native"],
+        may: &["cluster", "http::refuse", "node::NodeContext", "protocol::native"],
         never: &["quorate_tree", "quorate_raft", "redb", "tonic"],
     },
     // Serves flag sets to OpenFeature clients, over gRPC and HTTP.
     Module {
         place: "http/flags/",
-        may: &["cluster", "node::Shell", "replication::read", "session::deliver::FlagNews"],
+        may: &["cluster", "node::NodeContext", "replication::read", "session::deliver::FlagNews"],
         never: &["quorate_client", "redb"],
     },
     Module { place: "recipes/", may: &[], never: NO_PROTOCOL },

@@ -28,10 +28,10 @@ pub struct Barrier {
 /// The state of the barriers of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all(deserialize = "kebab-case"))]
-pub struct Crowd {
+pub struct BarrierState {
     /// The rendez-vous, while any party waits at it.
     #[serde(default)]
-    pub rendez_vous: Option<Meeting>,
+    pub rendez_vous: Option<Rendezvous>,
     /// The double barrier, while it is in use.
     #[serde(default)]
     pub double: Option<Double>,
@@ -44,12 +44,20 @@ pub struct Crowd {
 
 /// A rendez-vous at which parties wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
-pub struct Meeting {
+pub struct Rendezvous {
     /// Number of parties that wait.
     pub waiting: u64,
     /// Number of parties that it needs.
     pub parties: u64,
 }
+
+/// The name of [`BarrierState`] in 0.1.0.
+#[deprecated(since = "0.2.0", note = "renamed to `BarrierState`")]
+pub type Crowd = BarrierState;
+
+/// The name of [`Rendezvous`] in 0.1.0.
+#[deprecated(since = "0.2.0", note = "renamed to `Rendezvous`")]
+pub type Meeting = Rendezvous;
 
 /// A double barrier in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -160,7 +168,7 @@ impl Barrier {
     }
 
     /// Returns the state of the barriers.
-    pub async fn state(&self) -> Result<Crowd> {
+    pub async fn state(&self) -> Result<BarrierState> {
         Ok(self.instance.query("state", Args::key(&self.key)?).await?.0)
     }
 

@@ -1,4 +1,4 @@
-//! [`Book`]: the replicated state of recipes that is not in znodes: components, instances, tickets, timers, notices.
+//! [`RecipeState`]: the replicated state of recipes that is not in znodes: components, instances, tickets, timers, notices.
 //!
 //! | part | holds |
 //! |---|---|
@@ -46,7 +46,7 @@ const PENDING_ROOM: u64 = 1 << 32;
 
 /// The records of recipes, with their indexes; see the module documentation.
 #[derive(Clone, Default)]
-pub(crate) struct Book {
+pub(crate) struct RecipeState {
     /// The engine epoch; 0 if it was never set, which counts as the first.
     epoch: u32,
     /// Keys whose signatures are trusted.
@@ -77,7 +77,7 @@ pub(crate) enum Component {
     CurrentOrLast,
 }
 
-impl Book {
+impl RecipeState {
     /// Whether there are no records.
     pub(crate) fn is_empty(&self) -> bool {
         self.epoch == 0

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use quorate_model::{CallAnswer, SessionId, Zxid, limits, path};
 
 use crate::{
-    recipes::book::{Book, Instance},
+    recipes::book::{Instance, RecipeState},
     types::{
         effects::{CallerView, Effect, NODE_BYTES, OverLimit, ParkedCall, Remaining, TimerError, TreeError},
         recipe::{Export, clip},
@@ -58,7 +58,7 @@ pub struct Scope {
     mode: Mode,
     pub(crate) tree: Tree,
     sessions: Sessions,
-    book: Book,
+    book: RecipeState,
     name: Arc<str>,
     instance: Arc<Instance>,
     moment: RunContext,
@@ -84,7 +84,7 @@ impl Scope {
         mode: Mode,
         tree: Tree,
         sessions: Sessions,
-        book: Book,
+        book: RecipeState,
         instance: (Arc<str>, Arc<Instance>),
         moment: RunContext,
         changes: Changed,
@@ -157,7 +157,7 @@ impl Scope {
     pub fn describe() -> Self {
         let moment = RunContext { zxid: Zxid(0), wall_ms: 0, tick_ms: 0, seed: 0, caller: None };
         let instance = (Arc::from(""), Arc::new(Instance::placeholder()));
-        let (tree, sessions, book) = (Tree::empty(), Sessions::default(), Book::default());
+        let (tree, sessions, book) = (Tree::empty(), Sessions::default(), RecipeState::default());
         Self::new(Mode::Describe, tree, sessions, book, instance, moment, Changed::new())
     }
 

@@ -13,7 +13,10 @@ use quorate_model::{Code, Failure, Identity, Refusal, Reply, SessionId, Write, Z
 
 use crate::{
     recipes::port::Recipes,
-    state::{FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_FIFTH, FEATURE_LEVEL_SECOND, Meta, State, calls::Turn},
+    state::{
+        FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_SIGNED_RECIPES, Meta, State,
+        calls::ApplyContext,
+    },
     types::{
         access::AccessOrder,
         applied::{Applied, OriginReply, SessionNews, Verdict},
@@ -38,7 +41,7 @@ impl State {
         self.meta.wall_ms = self.meta.wall_ms.max(command.stamp.wall_ms);
         self.meta.tick_ms = self.meta.tick_ms.max(command.stamp.tick_ms);
         let mut applied = Applied { zxid, ..Applied::default() };
-        let mut turn = Turn::new(recipes, command.stamp.seed);
+        let mut turn = ApplyContext::new(recipes, command.stamp.seed);
         match &command.body {
             Body::Write { caller, write } => {
                 let verdict = self.write(caller, write, &mut turn, &mut applied);
@@ -97,7 +100,7 @@ impl State {
             Body::Config { servers, origin } => {
                 // Refused below the feature level that introduced it, the same on all nodes (rules.md 5). No older log
                 // contains it.
-                let reply = if self.meta.feature_level >= FEATURE_LEVEL_SECOND {
+                let reply = if self.meta.feature_level >= FEATURE_LEVEL_SIGNED_RECIPES {
                     self.edit_as_server(&mut turn, |edit| edit.configure(servers));
                     OriginReply::Done
                 } else {
@@ -140,13 +143,13 @@ impl State {
     ///
     /// Errors: `AuthFailed` for a token that was revoked or has expired.
     fn rights(&mut self, identities: &Arc<[Identity]>) -> Result<Option<Arc<Rights>>, Code> {
-        if self.meta.feature_level < FEATURE_LEVEL_FIFTH {
+        if self.meta.feature_level < FEATURE_LEVEL_GRANTS {
             return Ok(None);
         }
         self.callers.rights(&self.access, identities, self.meta.wall_ms).map(Some)
     }
 
-    fn write(&mut self, caller: &Caller, write: &Write, turn: &mut Turn<'_>, applied: &mut Applied) -> Verdict {
+    fn write(&mut self, caller: &Caller, write: &Write, turn: &mut ApplyContext<'_>, applied: &mut Applied) -> Verdict {
         match self.sessions.admit(caller.session, caller.generation, caller.seq) {
             // The answer of a deferred call is not among the recorded answers (rules.md 18).
             Admission::Answer(Verdict::Ignored(Code::Stale))
@@ -202,7 +205,7 @@ impl State {
         &mut self,
         session: SessionId,
         identities: &[Identity],
-        turn: &mut Turn<'_>,
+        turn: &mut ApplyContext<'_>,
         change: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> T {
         let meta = &self.meta;
@@ -213,7 +216,7 @@ impl State {
             session,
             identities,
             server: false,
-            tokens: meta.feature_level >= FEATURE_LEVEL_FIFTH,
+            tokens: meta.feature_level >= FEATURE_LEVEL_GRANTS,
             dependent_guards: meta.feature_level >= FEATURE_LEVEL_BOUNDED_HOOKS,
         };
         let mut edit = Edit::new(&mut self.tree, context);
@@ -224,7 +227,11 @@ impl State {
     }
 
     /// Changes the tree on behalf of the server, after the entry's earlier changes.
-    pub(crate) fn edit_as_server<T>(&mut self, turn: &mut Turn<'_>, change: impl FnOnce(&mut Edit<'_>) -> T) -> T {
+    pub(crate) fn edit_as_server<T>(
+        &mut self,
+        turn: &mut ApplyContext<'_>,
+        change: impl FnOnce(&mut Edit<'_>) -> T,
+    ) -> T {
         let context = Context::of_server(self.meta.last_zxid, self.meta.wall_ms, self.meta.tick_ms);
         let before = turn.changes.len();
         let mut edit = Edit::resume(&mut self.tree, context, std::mem::take(&mut turn.changes), None);
@@ -295,7 +302,7 @@ impl State {
 
     /// Ends those of these sessions that are open. Their ephemerals and parked calls are removed in the same entry
     /// (rules.md 15). Then the recipes' hooks run, as far as the entry's fuel lasts.
-    fn end(&mut self, sessions: &[SessionId], why: CloseReason, turn: &mut Turn<'_>, applied: &mut Applied) {
+    fn end(&mut self, sessions: &[SessionId], why: CloseReason, turn: &mut ApplyContext<'_>, applied: &mut Applied) {
         let mut open = sessions.to_vec();
         open.retain(|session| self.sessions.get(*session).is_some());
         let notified = self.remove_session_calls(&open, why);

@@ -30,7 +30,7 @@ use crate::{
         port::Recipes,
         scope::RunContext,
     },
-    state::{FEATURE_LEVEL_THIRD, Meta, State},
+    state::{FEATURE_LEVEL_RELEASE_WHEN_FULL, Meta, State},
     types::{
         applied::Applied,
         command::Caller,
@@ -44,7 +44,7 @@ use execution::{answer_of, principal};
 pub use queries::{InstanceInfo, InstanceProblem};
 
 /// An entry that is being applied: its changes, and what its runs have used.
-pub(crate) struct Turn<'a> {
+pub(crate) struct ApplyContext<'a> {
     recipes: &'a dyn Recipes,
     /// What it has changed so far.
     pub(crate) changes: Changed,
@@ -57,7 +57,7 @@ pub(crate) struct Turn<'a> {
     is_wake: bool,
 }
 
-impl<'a> Turn<'a> {
+impl<'a> ApplyContext<'a> {
     pub(crate) fn new(recipes: &'a dyn Recipes, seed: u64) -> Self {
         Self { recipes, changes: Changed::new(), fuel: ENTRY_FUEL, runs: 0, seed, called: false, is_wake: false }
     }
@@ -99,14 +99,14 @@ impl State {
         &mut self,
         caller: &Caller,
         call: &Call,
-        turn: &mut Turn<'_>,
+        turn: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<Reply, Code> {
         self.acknowledge(caller.session, &call.acks);
         let may_park = self.callable(&call.instance, &call.method, &caller.identities)?;
         let (tickets, bytes) = self.book.held_by(caller.session);
         let full = tickets >= limits::SESSION_CALLS_MAX || bytes >= limits::SESSION_ANSWERS_MAX_BYTES;
-        if full && (may_park || self.meta.feature_level < FEATURE_LEVEL_THIRD) {
+        if full && (may_park || self.meta.feature_level < FEATURE_LEVEL_RELEASE_WHEN_FULL) {
             return Err(Code::LimitExceeded);
         }
         self.run_pending(&call.instance, turn, applied);
@@ -149,7 +149,7 @@ impl State {
         &mut self,
         session: SessionId,
         seq: u64,
-        turn: &mut Turn<'_>,
+        turn: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<Reply, Code> {
         let ticket = self.book.remove_ticket((session, seq)).ok_or(Code::UnknownCall)?;
@@ -180,7 +180,7 @@ impl State {
 /// Returns the component that runs this call. Refuses a call that the instance doesn't accept from these identities.
 fn callable(
     tree: &crate::znodes::tree::Tree,
-    book: &crate::recipes::book::Book,
+    book: &crate::recipes::book::RecipeState,
     instance: &Instance,
     method: &str,
     identities: &[Identity],

@@ -12,10 +12,10 @@
 use quorate_model::{Compare, Step, Write};
 
 use crate::{
-    state::{FEATURE_LEVEL_FIFTH, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_FOURTH, FEATURE_LEVEL_SECOND},
+    state::{FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_INITIAL, FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_SIGNED_RECIPES},
     types::{
         access::AccessOrder,
-        command::{Body, RecipeOrder},
+        command::{Body, RecipeCommand},
     },
 };
 
@@ -32,9 +32,9 @@ impl Body {
             | Body::Tick
             | Body::SetFeature { level: _, origin: _ }
             | Body::Init { cluster: _, zxid_base: _ }
-            | Body::Wake => FEATURE_LEVEL_FIRST,
+            | Body::Wake => FEATURE_LEVEL_INITIAL,
             Body::Recipe { order, origin: _ } => of_recipe_order(order),
-            Body::Config { servers: _, origin: _ } => FEATURE_LEVEL_SECOND,
+            Body::Config { servers: _, origin: _ } => FEATURE_LEVEL_SIGNED_RECIPES,
             Body::Access { order, by: _, origin: _ } => of_access_order(order),
         }
     }
@@ -50,7 +50,7 @@ fn of_write(write: &Write) -> u32 {
         | Write::CloseSession
         | Write::Call(_)
         | Write::Cancel { seq: _ }
-        | Write::Acknowledge(_) => FEATURE_LEVEL_FIRST,
+        | Write::Acknowledge(_) => FEATURE_LEVEL_INITIAL,
         Write::Multi(steps) => highest(steps.iter().map(of_step)),
         Write::Txn { compare, then, or_else } => {
             highest(then.iter().chain(or_else).map(of_step).chain(compare.iter().map(of_compare)))
@@ -59,7 +59,7 @@ fn of_write(write: &Write) -> u32 {
 }
 
 fn highest(levels: impl Iterator<Item = u32>) -> u32 {
-    levels.max().unwrap_or(FEATURE_LEVEL_FIRST)
+    levels.max().unwrap_or(FEATURE_LEVEL_INITIAL)
 }
 
 fn of_step(step: &Step) -> u32 {
@@ -72,7 +72,7 @@ fn of_step(step: &Step) -> u32 {
         | Step::Check { path: _, version: _ }
         | Step::CheckAbsent { path: _ }
         | Step::Guard { path: _, token: _ }
-        | Step::RaiseCounter { path: _, created: _ } => FEATURE_LEVEL_FIRST,
+        | Step::RaiseCounter { path: _, created: _ } => FEATURE_LEVEL_INITIAL,
     }
 }
 
@@ -84,23 +84,31 @@ fn of_compare(compare: &Compare) -> u32 {
         | Compare::Mzxid(_, _)
         | Compare::Czxid(_, _)
         | Compare::Data(_, _)
-        | Compare::NumChildren(_, _) => FEATURE_LEVEL_FIRST,
+        | Compare::NumChildren(_, _) => FEATURE_LEVEL_INITIAL,
     }
 }
 
-fn of_recipe_order(order: &RecipeOrder) -> u32 {
+fn of_recipe_order(order: &RecipeCommand) -> u32 {
     match order {
-        RecipeOrder::PutPlugin { plugin: _, author: _, descriptor: _, offset: _, total: _, bytes: _ }
-        | RecipeOrder::RemovePlugin { plugin: _ }
-        | RecipeOrder::Activate { instance: _, plugin: _, config: _, new: _ }
-        | RecipeOrder::Suspend { instance: _ }
-        | RecipeOrder::Resume { instance: _ }
-        | RecipeOrder::Deactivate { instance: _ }
-        | RecipeOrder::Remove { instance: _ }
-        | RecipeOrder::SetEpoch { epoch: _ } => FEATURE_LEVEL_FIRST,
-        RecipeOrder::PutSigned { signature: _, plugin: _, author: _, descriptor: _, offset: _, total: _, bytes: _ }
-        | RecipeOrder::Trust { keys: _ } => FEATURE_LEVEL_SECOND,
-        RecipeOrder::Propose { instance: _, args: _ } => FEATURE_LEVEL_FOURTH,
+        RecipeCommand::PutPlugin { plugin: _, author: _, descriptor: _, offset: _, total: _, bytes: _ }
+        | RecipeCommand::RemovePlugin { plugin: _ }
+        | RecipeCommand::Activate { instance: _, plugin: _, config: _, new: _ }
+        | RecipeCommand::Suspend { instance: _ }
+        | RecipeCommand::Resume { instance: _ }
+        | RecipeCommand::Deactivate { instance: _ }
+        | RecipeCommand::Remove { instance: _ }
+        | RecipeCommand::SetEpoch { epoch: _ } => FEATURE_LEVEL_INITIAL,
+        RecipeCommand::PutSigned {
+            signature: _,
+            plugin: _,
+            author: _,
+            descriptor: _,
+            offset: _,
+            total: _,
+            bytes: _,
+        }
+        | RecipeCommand::Trust { keys: _ } => FEATURE_LEVEL_SIGNED_RECIPES,
+        RecipeCommand::Propose { instance: _, args: _ } => FEATURE_LEVEL_PLANNING,
     }
 }
 
@@ -114,6 +122,6 @@ fn of_access_order(order: &AccessOrder) -> u32 {
         | AccessOrder::Give { role: _, to: _ }
         | AccessOrder::Take { role: _, from: _ }
         | AccessOrder::CreateToken { token: _, hash: _, grants: _, expires_ms: _, note: _ }
-        | AccessOrder::RevokeToken { token: _ } => FEATURE_LEVEL_FIFTH,
+        | AccessOrder::RevokeToken { token: _ } => FEATURE_LEVEL_GRANTS,
     }
 }

@@ -12,7 +12,7 @@ use crate::{
         migration::{MigrationFacts, Step, repeat},
         scope::{Mode, Scope},
     },
-    state::{State, calls::Turn},
+    state::{State, calls::ApplyContext},
     types::{
         applied::Applied,
         recipe::{Done, Export, MIGRATION_MAX_BYTES, MIGRATION_STEPS_MAX, MIGRATION_WRITES_MAX, failed},
@@ -22,7 +22,14 @@ use crate::{
 
 impl State {
     /// Starts the migration of an instance to another component; [`State::step`] continues it.
-    pub(crate) fn begin_migration(&mut self, name: &str, to: PluginId, from: u32, was: Status, turn: &mut Turn<'_>) {
+    pub(crate) fn begin_migration(
+        &mut self,
+        name: &str,
+        to: PluginId,
+        from: u32,
+        was: Status,
+        turn: &mut ApplyContext<'_>,
+    ) {
         self.book.begin_migration(name, MigrationFacts::new(to, from, was));
         self.write_status(name, turn);
     }
@@ -40,7 +47,7 @@ impl State {
     /// Runs the next step of an instance's migration, and completes the migration after the last step.
     ///
     /// Before: it is under way, and there is fuel for a run.
-    pub(crate) fn step(&mut self, name: &Arc<str>, turn: &mut Turn<'_>, applied: &mut Applied) {
+    pub(crate) fn step(&mut self, name: &Arc<str>, turn: &mut ApplyContext<'_>, applied: &mut Applied) {
         let done = self.run_step(name, turn).and_then(|last| {
             if last {
                 self.atomically(turn, applied, |state, turn, applied| state.switch(name, turn, applied))
@@ -56,7 +63,7 @@ impl State {
     }
 
     /// Runs one step on the draft; returns true if it was the last one.
-    fn run_step(&mut self, name: &Arc<str>, turn: &mut Turn<'_>) -> Result<bool, Failure> {
+    fn run_step(&mut self, name: &Arc<str>, turn: &mut ApplyContext<'_>) -> Result<bool, Failure> {
         let (_, instance) = self.book.instance(name).expect("its caller has looked");
         let instance = Arc::clone(instance);
         let migration = Arc::clone(instance.migration.as_ref().expect("its caller has looked"));
@@ -109,7 +116,7 @@ impl State {
     /// Applies the effects of all steps, and switches the instance to its new component.
     ///
     /// Errors: a quota refuses a change; the caller takes back the rest.
-    fn switch(&mut self, name: &Arc<str>, turn: &mut Turn<'_>, applied: &mut Applied) -> Result<(), Failure> {
+    fn switch(&mut self, name: &Arc<str>, turn: &mut ApplyContext<'_>, applied: &mut Applied) -> Result<(), Failure> {
         let migration = self.book.end_migration(name).expect("its caller has looked");
         let (_, instance) = self.book.instance(name).expect("its caller has looked");
         let root = Arc::clone(&instance.core.root);

@@ -15,8 +15,8 @@ use quorate_model::{SessionId, Zxid};
 
 use super::*;
 use crate::{
-    Body, Caller, Command, Digest, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_SECOND, FEATURE_LEVEL_THIRD, Origin, OriginReply,
-    RecipeOrder, Stamp, Subject, Verdict,
+    Body, Caller, Command, Digest, FEATURE_LEVEL_INITIAL, FEATURE_LEVEL_RELEASE_WHEN_FULL,
+    FEATURE_LEVEL_SIGNED_RECIPES, Origin, OriginReply, RecipeCommand, Stamp, Subject, Verdict,
     recipes::port::Recipes,
     state::snapshot,
     types::{
@@ -208,7 +208,7 @@ fn reread(state: &State) -> State {
 impl Bench {
     /// Creates the instance `it` of component `one` with this many znodes.
     fn new(znodes: usize) -> Self {
-        Self::at_level(FEATURE_LEVEL_SECOND, znodes)
+        Self::at_level(FEATURE_LEVEL_SIGNED_RECIPES, znodes)
     }
 
     fn at_level(level: u32, znodes: usize) -> Self {
@@ -230,7 +230,7 @@ impl Bench {
                 ..Descriptor::default()
             };
             let (total, bytes) = (component.len() as u64, Bytes::copy_from_slice(component.as_bytes()));
-            bench.done(RecipeOrder::PutPlugin {
+            bench.done(RecipeCommand::PutPlugin {
                 plugin: id(component),
                 author: [0; 32],
                 descriptor,
@@ -261,24 +261,24 @@ impl Bench {
         applied
     }
 
-    fn order(&mut self, order: RecipeOrder) -> OriginReply {
+    fn order(&mut self, order: RecipeCommand) -> OriginReply {
         let applied = self.apply(Body::Recipe { order, origin: Origin { node: NodeId(1), ticket: 1 } });
         applied.origins[0].1.clone()
     }
 
-    fn done(&mut self, order: RecipeOrder) {
+    fn done(&mut self, order: RecipeCommand) {
         assert_eq!(self.order(order), OriginReply::Done);
     }
 
-    fn activation(component: &str) -> RecipeOrder {
-        RecipeOrder::Activate { instance: "it".into(), plugin: id(component), config: Bytes::new(), new: false }
+    fn activation(component: &str) -> RecipeCommand {
+        RecipeCommand::Activate { instance: "it".into(), plugin: id(component), config: Bytes::new(), new: false }
     }
 
     fn activate(&mut self, component: &str) {
         self.done(Self::activation(component));
     }
 
-    fn refused(&mut self, order: RecipeOrder) -> Failure {
+    fn refused(&mut self, order: RecipeCommand) -> Failure {
         match self.order(order) {
             OriginReply::Failed(failure) => failure,
             other => panic!("{other:?}"),
@@ -370,20 +370,20 @@ fn one_entry_is_enough_for_little() {
 
 #[test]
 fn rules_05_one_entry_has_to_do_below_the_second_level() {
-    let mut bench = Bench::at_level(FEATURE_LEVEL_FIRST, 90);
+    let mut bench = Bench::at_level(FEATURE_LEVEL_INITIAL, 90);
     let before = bench.under_root();
     assert_eq!(bench.refused(Bench::activation("two")).code, Code::OutOfFuel);
     assert_eq!((bench.status(), bench.facts().facts.state_version), ("active", 1));
     assert_eq!((bench.facts().migration, bench.under_root()), (None, before));
     assert_eq!(bench.query(), answered("old 90"));
-    let mut bench = Bench::at_level(FEATURE_LEVEL_FIRST, 7);
+    let mut bench = Bench::at_level(FEATURE_LEVEL_INITIAL, 7);
     bench.activate("two");
     assert_eq!(bench.query(), answered("new 7"));
 }
 
 #[test]
 fn who_waits_for_too_much_can_still_let_go() {
-    for (level, refused) in [(FEATURE_LEVEL_SECOND, true), (FEATURE_LEVEL_THIRD, false)] {
+    for (level, refused) in [(FEATURE_LEVEL_SIGNED_RECIPES, true), (FEATURE_LEVEL_RELEASE_WHEN_FULL, false)] {
         let mut bench = Bench { checks: false, ..Bench::at_level(level, 1) };
         let ann = bench.open();
         for _ in 0..SESSION_CALLS_MAX {
@@ -396,11 +396,11 @@ fn who_waits_for_too_much_can_still_let_go() {
 
 #[test]
 fn an_inactive_instance_hears_later_who_has_gone() {
-    for (level, notifications) in [(FEATURE_LEVEL_SECOND, 0), (FEATURE_LEVEL_THIRD, 1)] {
+    for (level, notifications) in [(FEATURE_LEVEL_SIGNED_RECIPES, 0), (FEATURE_LEVEL_RELEASE_WHEN_FULL, 1)] {
         let mut bench = Bench::at_level(level, 1);
         let ann = bench.open();
         assert_eq!(bench.call(ann, "park", ""), parked());
-        bench.done(RecipeOrder::Deactivate { instance: "it".into() });
+        bench.done(RecipeCommand::Deactivate { instance: "it".into() });
         bench.write(ann, Write::CloseSession);
         assert_eq!((bench.facts().pending, bench.state.next_wake()), (notifications, None));
         bench.activate("one");
@@ -470,7 +470,7 @@ fn a_step_that_traps_leaves_what_was() {
     assert_eq!(bench.query(), answered("old 90"));
     assert_eq!(bench.facts().facts.plugin, Some(id("one")));
     // The next activation removes the record of the failed migration.
-    bench.done(RecipeOrder::RemovePlugin { plugin: id("trap") });
+    bench.done(RecipeCommand::RemovePlugin { plugin: id("trap") });
     bench.activate("two");
     bench.finish();
     assert_eq!((bench.facts().migration, bench.query()), (None, answered("new 90")));
@@ -548,7 +548,7 @@ fn steps_see_what_earlier_steps_did_to_calls_and_timers() {
     assert_eq!((bench.call(ann, "park", ""), bench.call(ann, "park", "")), (parked(), parked()));
     bench.call(ann, "later", "").expect("set");
     // The first step is run by hand, because otherwise both steps would fit into one entry.
-    let (mut turn, mut applied) = (Turn::new(&Doubles, 7), Applied::default());
+    let (mut turn, mut applied) = (ApplyContext::new(&Doubles, 7), Applied::default());
     bench.state.begin_migration("it", id("calls"), 1, Status::Active, &mut turn);
     bench.state.step(&Arc::from("it"), &mut turn, &mut applied);
     assert!(bench.migrates() && applied.completions.is_empty());
@@ -573,13 +573,13 @@ fn a_migration_is_stopped_by_going_back_and_by_taking_the_component() {
     assert!(bench.migrates(), "asked again, it goes on");
     let other = bench.refused(Bench::activation("trap"));
     assert_eq!(other.code, Code::Conflict);
-    assert_eq!(bench.refused(RecipeOrder::Resume { instance: "it".into() }).code, Code::Conflict);
-    assert_eq!(bench.refused(RecipeOrder::RemovePlugin { plugin: id("two") }).code, Code::Conflict);
+    assert_eq!(bench.refused(RecipeCommand::Resume { instance: "it".into() }).code, Code::Conflict);
+    assert_eq!(bench.refused(RecipeCommand::RemovePlugin { plugin: id("two") }).code, Code::Conflict);
     bench.activate("one");
     assert_eq!((bench.status(), bench.facts().migration), ("active", None));
     assert_eq!(bench.finish(), [(ann, 1, answered("old 60"))]);
     bench.activate("two");
-    bench.done(RecipeOrder::Suspend { instance: "it".into() });
+    bench.done(RecipeCommand::Suspend { instance: "it".into() });
     assert_eq!((bench.status(), bench.facts().migration), ("suspended", None));
     // A suspended instance is suspended again if its migration is stopped, and active if it completes.
     bench.activate("two");
@@ -589,7 +589,7 @@ fn a_migration_is_stopped_by_going_back_and_by_taking_the_component() {
     let answers: Vec<_> = bench.state.answered(ann).map(|(seq, _, answer)| (seq, answer.clone())).collect();
     assert_eq!(answers.last(), Some(&(2, Err(Code::Suspended.into()))));
     bench.activate("two");
-    bench.done(RecipeOrder::Deactivate { instance: "it".into() });
+    bench.done(RecipeCommand::Deactivate { instance: "it".into() });
     assert_eq!((bench.status(), bench.facts().facts.previous), ("inactive", Some(id("one"))));
     // An inactive instance has no old component that could accept calls meanwhile.
     bench.activate("two");
@@ -598,7 +598,7 @@ fn a_migration_is_stopped_by_going_back_and_by_taking_the_component() {
     bench.finish();
     assert_eq!((bench.status(), bench.query()), ("active", answered("new 60")));
     bench.state.invariants().expect("they hold");
-    bench.done(RecipeOrder::Remove { instance: "it".into() });
+    bench.done(RecipeCommand::Remove { instance: "it".into() });
 }
 
 #[test]
@@ -607,7 +607,7 @@ fn a_removed_instance_takes_its_migration_along() {
     let ann = bench.open();
     bench.activate("two");
     bench.call(ann, "count", "").expect("it waits");
-    bench.done(RecipeOrder::Remove { instance: "it".into() });
+    bench.done(RecipeCommand::Remove { instance: "it".into() });
     let answers: Vec<_> = bench.state.answered(ann).map(|(_, _, answer)| answer.clone()).collect();
     assert_eq!(answers, [Err(Code::UnknownInstance.into())]);
     assert_eq!((bench.state.next_wake(), bench.state.stat(ROOT)), (None, None));

@@ -17,7 +17,7 @@ pub mod snapshot;
 use quorate_model::{Identity, Permissions, SessionId, Zxid, access::Permission, limits};
 
 use crate::{
-    recipes::book::Book,
+    recipes::book::RecipeState,
     state::query::View,
     types::{
         applied::Verdict,
@@ -36,22 +36,22 @@ use crate::{
 };
 
 /// The feature level of a fresh state (rules.md 5).
-pub const FEATURE_LEVEL_FIRST: u32 = 1;
+pub const FEATURE_LEVEL_INITIAL: u32 = 1;
 
 /// From this level on, the log may set `/zookeeper/config` ([`crate::Body::Config`]) and the trusted keys, and contain
 /// signed components; and a migration may take several entries.
-pub const FEATURE_LEVEL_SECOND: u32 = 2;
+pub const FEATURE_LEVEL_SIGNED_RECIPES: u32 = 2;
 
 /// From this level on, a session with the maximum number of waiting calls can still make calls that never park, so that
 /// it can release what it holds. And an instance without a component is notified of the sessions that ended once it has
 /// a component again.
-pub const FEATURE_LEVEL_THIRD: u32 = 3;
+pub const FEATURE_LEVEL_RELEASE_WHEN_FULL: u32 = 3;
 
-/// From this level on, the leader may pass the result of a planner to recipes ([`crate::RecipeOrder::Propose`]).
-pub const FEATURE_LEVEL_FOURTH: u32 = 4;
+/// From this level on, the leader may pass the result of a planner to recipes ([`crate::RecipeCommand::Propose`]).
+pub const FEATURE_LEVEL_PLANNING: u32 = 4;
 
 /// From this level on, the log may change grants, roles and tokens ([`crate::Body::Access`]), and ACLs may name tokens.
-pub const FEATURE_LEVEL_FIFTH: u32 = 5;
+pub const FEATURE_LEVEL_GRANTS: u32 = 5;
 
 /// From this level on, a hook that is too large for one run is split, gets more fuel or is set aside, components may
 /// ask what is left of their budget, and a guard may depend on a second znode.
@@ -109,7 +109,7 @@ pub struct State {
     pub(crate) tree: Tree,
     pub(crate) sessions: Sessions,
     pub(crate) history: History,
-    pub(crate) book: Book,
+    pub(crate) book: RecipeState,
     pub(crate) access: Access,
     /// A cache; not replicated.
     pub(crate) callers: Callers,
@@ -128,7 +128,7 @@ impl State {
             last_zxid: Zxid(0),
             zxid_base: 0,
             cluster: None,
-            feature_level: FEATURE_LEVEL_FIRST,
+            feature_level: FEATURE_LEVEL_INITIAL,
             tick_ms: 0,
             wall_ms: 0,
         };
@@ -137,7 +137,7 @@ impl State {
             tree: Tree::fresh(),
             sessions: Sessions::default(),
             history: History::new((Zxid(0), 0)),
-            book: Book::default(),
+            book: RecipeState::default(),
             access: Access::default(),
             callers: Callers::default(),
         }

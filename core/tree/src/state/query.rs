@@ -17,7 +17,7 @@ use quorate_model::{
 };
 
 use crate::{
-    recipes::book::Book,
+    recipes::book::RecipeState,
     state::{State, StateStats},
     types::applied::{Subject, Value},
     znodes::{
@@ -43,7 +43,7 @@ pub struct View {
     stats: StateStats,
     no_children: Paths,
     pub(crate) sessions: Sessions,
-    pub(crate) book: Book,
+    pub(crate) book: RecipeState,
     pub(crate) access: Access,
     pub(crate) tick_ms: u64,
     pub(crate) wall_ms: u64,

@@ -139,11 +139,11 @@ pub enum Body {
     /// Changes recipes; answered through `origin`.
     Recipe {
         /// The change.
-        order: RecipeOrder,
+        order: RecipeCommand,
         /// The waiter for the answer.
         origin: Origin,
     },
-    /// Sets the members in `/zookeeper/config`; only from [`crate::FEATURE_LEVEL_SECOND`] on. If they are the same as
+    /// Sets the members in `/zookeeper/config`; only from [`crate::FEATURE_LEVEL_SIGNED_RECIPES`] on. If they are the same as
     /// before, nothing changes. Answered through `origin`.
     Config {
         /// All members.
@@ -151,7 +151,7 @@ pub enum Body {
         /// The waiter for the answer.
         origin: Origin,
     },
-    /// Changes grants, roles and tokens; only from [`crate::FEATURE_LEVEL_FIFTH`] on. Answered through `origin`.
+    /// Changes grants, roles and tokens; only from [`crate::FEATURE_LEVEL_GRANTS`] on. Answered through `origin`.
     Access {
         /// The change.
         order: AccessOrder,
@@ -165,7 +165,7 @@ pub enum Body {
 
 /// A change to recipes, by an operator or when the cluster is initialised.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RecipeOrder {
+pub enum RecipeCommand {
     /// One piece of a component's bytes; the last one installs it.
     PutPlugin {
         /// The hash of the whole component.
@@ -246,7 +246,7 @@ pub enum RecipeOrder {
         keys: Vec<Key>,
     },
     /// Passes the result of a planner that the leader runs to `propose` of an instance; only from
-    /// [`crate::FEATURE_LEVEL_FOURTH`] on.
+    /// [`crate::FEATURE_LEVEL_PLANNING`] on.
     Propose {
         /// The instance's name.
         instance: String,
@@ -254,6 +254,10 @@ pub enum RecipeOrder {
         args: Bytes,
     },
 }
+
+/// The name of [`RecipeCommand`] in 0.1.0.
+#[deprecated(since = "0.2.0", note = "renamed to `RecipeCommand`")]
+pub type RecipeOrder = RecipeCommand;
 
 /// A decoded command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -429,18 +433,20 @@ pub fn stamp(bytes: &mut BytesMut, stamp: Stamp) {
 pub fn check_limits(body: &Body) -> Result<(), String> {
     let (caller, write) = match body {
         Body::Write { caller, write } => (caller, write),
-        Body::Recipe { order: RecipeOrder::PutSigned { signature, .. }, .. }
+        Body::Recipe { order: RecipeCommand::PutSigned { signature, .. }, .. }
             if signature.len() != trust::SIGNED_BYTES =>
         {
             return Err(format!("a signature of {} bytes, expected {}", signature.len(), trust::SIGNED_BYTES));
         }
-        Body::Recipe { order: RecipeOrder::Trust { keys }, .. } if keys.len() > trust::KEYS_MAX => {
+        Body::Recipe { order: RecipeCommand::Trust { keys }, .. } if keys.len() > trust::KEYS_MAX => {
             return Err(format!("too many trusted keys: {}, limit {}", keys.len(), trust::KEYS_MAX));
         }
-        Body::Recipe { order: RecipeOrder::Propose { args, .. }, .. } if args.len() > limits::CALL_ARGS_MAX_BYTES => {
+        Body::Recipe { order: RecipeCommand::Propose { args, .. }, .. } if args.len() > limits::CALL_ARGS_MAX_BYTES => {
             return Err(format!("a proposal of {} bytes, limit {}", args.len(), limits::CALL_ARGS_MAX_BYTES));
         }
-        Body::Recipe { order: RecipeOrder::PutPlugin { bytes, .. } | RecipeOrder::PutSigned { bytes, .. }, .. } => {
+        Body::Recipe {
+            order: RecipeCommand::PutPlugin { bytes, .. } | RecipeCommand::PutSigned { bytes, .. }, ..
+        } => {
             return match bytes.len() {
                 0..=limits::PLUGIN_CHUNK_MAX_BYTES => Ok(()),
                 size => Err(format!("piece of a component: {size} bytes, limit {}", limits::PLUGIN_CHUNK_MAX_BYTES)),

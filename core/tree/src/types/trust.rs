@@ -70,8 +70,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        Body, Command, FEATURE_LEVEL_SECOND, Origin, OriginReply, RecipeOrder, Stamp, State, recipes::port::NoRecipes,
-        state::snapshot, types::command::check_limits,
+        Body, Command, FEATURE_LEVEL_SIGNED_RECIPES, Origin, OriginReply, RecipeCommand, Stamp, State,
+        recipes::port::NoRecipes, state::snapshot, types::command::check_limits,
     };
 
     const COMPONENT: &[u8] = b"a component";
@@ -82,7 +82,7 @@ mod tests {
         (pair, key)
     }
 
-    fn order(state: &mut State, order: RecipeOrder) -> Result<(), Code> {
+    fn order(state: &mut State, order: RecipeCommand) -> Result<(), Code> {
         let command = Command { stamp: Stamp::default(), body: Body::Recipe { order, origin: Origin::default() } };
         check_limits(&command.body).expect("a node admits it");
         let command = Command::decode(&command.encode()).expect("what was encoded decodes");
@@ -112,21 +112,21 @@ mod tests {
             let (descriptor, offset, total) = (descriptor.clone(), 0, COMPONENT.len() as u64);
             let bytes = Bytes::from_static(COMPONENT);
             if signature.is_empty() {
-                RecipeOrder::PutPlugin { plugin, author, descriptor, offset, total, bytes }
+                RecipeCommand::PutPlugin { plugin, author, descriptor, offset, total, bytes }
             } else {
-                RecipeOrder::PutSigned { signature, plugin, author, descriptor, offset, total, bytes }
+                RecipeCommand::PutSigned { signature, plugin, author, descriptor, offset, total, bytes }
             }
         };
         let mut state = State::new();
-        let trust = |keys: &[Key]| RecipeOrder::Trust { keys: keys.to_vec() };
+        let trust = |keys: &[Key]| RecipeCommand::Trust { keys: keys.to_vec() };
         for early in [trust(&[key]), piece(signed(&good, plugin))] {
             assert_eq!(order(&mut state, early), Err(Code::Unimplemented), "an older level does not know it");
         }
         assert!(state.trusted_keys().is_empty() && !state.has_plugin(plugin));
-        let body = Body::SetFeature { level: FEATURE_LEVEL_SECOND, origin: Origin::default() };
+        let body = Body::SetFeature { level: FEATURE_LEVEL_SIGNED_RECIPES, origin: Origin::default() };
         state.apply(state.last_zxid().next(), 1, &Command { stamp: Stamp::default(), body }, &NoRecipes);
         let before = state.digest();
-        assert_eq!(order(&mut state, RecipeOrder::Trust { keys: vec![key, key] }), Ok(()));
+        assert_eq!(order(&mut state, RecipeCommand::Trust { keys: vec![key, key] }), Ok(()));
         assert_eq!(state.trusted_keys(), [key]);
         assert_ne!(state.digest(), before);
         // As a node would log them if it skipped its own check.
@@ -138,8 +138,8 @@ mod tests {
         assert_eq!(order(&mut state, piece(signed(&good, plugin))), Ok(()));
         assert!(state.has_plugin(plugin));
         // Without trusted keys no signature is required, but an invalid one is still refused.
-        assert_eq!(order(&mut state, RecipeOrder::RemovePlugin { plugin }), Ok(()));
-        assert_eq!(order(&mut state, RecipeOrder::Trust { keys: Vec::new() }), Ok(()));
+        assert_eq!(order(&mut state, RecipeCommand::RemovePlugin { plugin }), Ok(()));
+        assert_eq!(order(&mut state, RecipeCommand::Trust { keys: Vec::new() }), Ok(()));
         assert_eq!(order(&mut state, piece(signed(&good, PluginId([9; 32])))), Err(Code::PluginRefused));
         assert_eq!(order(&mut state, piece(Bytes::new())), Ok(()));
     }
@@ -147,10 +147,10 @@ mod tests {
     #[test]
     fn orders_about_signatures_keep_their_limits() {
         let body = |order| Body::Recipe { order, origin: Origin::default() };
-        let keys = |count: usize| RecipeOrder::Trust { keys: vec![[1; 32]; count] };
+        let keys = |count: usize| RecipeCommand::Trust { keys: vec![[1; 32]; count] };
         assert_eq!(check_limits(&body(keys(KEYS_MAX))), Ok(()));
         assert!(check_limits(&body(keys(KEYS_MAX + 1))).unwrap_err().contains("limit 64"));
-        let order = RecipeOrder::PutSigned {
+        let order = RecipeCommand::PutSigned {
             signature: Bytes::from_static(b"short"),
             plugin: PluginId([0; 32]),
             author: [0; 32],

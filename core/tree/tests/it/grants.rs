@@ -19,8 +19,8 @@ use quorate_model::{
     path::{is_under, parent_of},
 };
 use quorate_tree::{
-    AccessOrder, Applied, Body, Caller, Command, FEATURE_LEVEL_LATEST, Origin, OriginReply, RecipeOrder, Stamp, State,
-    Subject, Verdict, WatchRequest, WatchTable, WatcherId,
+    AccessOrder, Applied, Body, Caller, Command, FEATURE_LEVEL_LATEST, Origin, OriginReply, RecipeCommand, Stamp,
+    State, Subject, Verdict, WatchRequest, WatchTable, WatcherId,
     access::{ROLE, TOKEN},
     command::OpenSession,
     generate::Rng,
@@ -125,8 +125,8 @@ impl World {
         let descriptor = Descriptor { methods: methods.into(), ..Descriptor::default() };
         let (bytes, total) = (Bytes::from_static(COMPONENT), COMPONENT.len() as u64);
         let orders = [
-            RecipeOrder::PutPlugin { plugin, author: [0; 32], descriptor, offset: 0, total, bytes },
-            RecipeOrder::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: true },
+            RecipeCommand::PutPlugin { plugin, author: [0; 32], descriptor, offset: 0, total, bytes },
+            RecipeCommand::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: true },
         ];
         for order in orders {
             let applied = world.apply(Body::Recipe { order, origin: Origin::default() });

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quorate_model::{Call, Failure, PluginId, Query, Reply, SessionId, Write};
 use quorate_planner::layout::{Entry, Group, PAGE_PARTITIONS, Settings, entry_bytes};
 use quorate_tree::{
-    Body, FEATURE_LEVEL_LATEST, Origin, RecipeOrder, Subject,
+    Body, FEATURE_LEVEL_LATEST, Origin, RecipeCommand, Subject,
     recipe::{Export, NodeFault, Ran, Recipes, Scope, Stop},
 };
 use serde_json::{Value, json};
@@ -115,7 +115,7 @@ impl Stage {
         let plugin = other.map_or(current, |component| bench.install(component).plugin);
 
         bench.recipes = Arc::new(Metered { checked: current, runs: Mutex::default() });
-        bench.done(RecipeOrder::Activate { instance: "assignment".into(), plugin, config: Bytes::new(), new: true });
+        bench.done(RecipeCommand::Activate { instance: "assignment".into(), plugin, config: Bytes::new(), new: true });
         let operator = bench.open();
         Stage { bench, operator, current }
     }
@@ -123,7 +123,7 @@ impl Stage {
     /// Activates the current version.
     pub(crate) fn upgrade(&mut self) {
         let plugin = self.current;
-        self.bench.done(RecipeOrder::Activate {
+        self.bench.done(RecipeCommand::Activate {
             instance: "assignment".into(),
             plugin,
             config: Bytes::new(),
@@ -242,7 +242,7 @@ impl Stage {
         while !rest.is_empty() {
             let length = u32::from_le_bytes(rest[..4].try_into().expect("four"));
             let args = rest.split_to(4 + length as usize).slice(4..);
-            self.bench.done(RecipeOrder::Propose { instance: "assignment".into(), args });
+            self.bench.done(RecipeCommand::Propose { instance: "assignment".into(), args });
             pieces += 1;
         }
         pieces

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_model::{Call, CallAnswer, Identity, NodeId, Reply, SessionId, Write, Zxid};
 use quorate_plugin_host::{Admitted, Host};
 use quorate_tree::{
-    Applied, Body, Caller, Command, Origin, OriginReply, RecipeOrder, Stamp, State, Verdict,
+    Applied, Body, Caller, Command, Origin, OriginReply, RecipeCommand, Stamp, State, Verdict,
     command::{Decoder, OpenSession},
     recipe::Recipes,
 };
@@ -102,7 +102,7 @@ impl Bench {
     pub(crate) fn with_basic() -> Self {
         let mut bench = Self::new();
         let admitted = bench.install(&component(BASIC));
-        bench.done(RecipeOrder::Activate {
+        bench.done(RecipeCommand::Activate {
             instance: "basic".into(),
             plugin: admitted.plugin,
             config: Bytes::new(),
@@ -141,7 +141,7 @@ impl Bench {
         let component = Bytes::copy_from_slice(&admitted.component);
         let half = component.len() / 2;
         for (offset, piece) in [(0, component.slice(..half)), (half as u64, component.slice(half..))] {
-            self.done(RecipeOrder::PutPlugin {
+            self.done(RecipeCommand::PutPlugin {
                 plugin: admitted.plugin,
                 author: admitted.author,
                 descriptor: admitted.descriptor.clone(),
@@ -153,13 +153,13 @@ impl Bench {
         admitted
     }
 
-    pub(crate) fn order(&mut self, order: RecipeOrder) -> OriginReply {
+    pub(crate) fn order(&mut self, order: RecipeCommand) -> OriginReply {
         let origin = Origin { node: NodeId(1), ticket: 1 };
         let applied = self.apply(Body::Recipe { order, origin });
         applied.origins[0].1.clone()
     }
 
-    pub(crate) fn done(&mut self, order: RecipeOrder) {
+    pub(crate) fn done(&mut self, order: RecipeCommand) {
         assert_eq!(self.order(order), OriginReply::Done);
     }
 

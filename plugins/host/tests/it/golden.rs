@@ -6,7 +6,7 @@ use std::{fs, path::Path, sync::Arc, sync::Mutex};
 
 use bytes::Bytes;
 use quorate_model::{Query, Write};
-use quorate_tree::{Body, RecipeOrder, Subject};
+use quorate_tree::{Body, RecipeCommand, Subject};
 
 use crate::common;
 use crate::common::{Bench, recorder::Recorder};
@@ -49,7 +49,7 @@ fn effects_and_fuel_are_frozen() {
     for session in sessions {
         bench.write(session, Write::CloseSession);
     }
-    bench.done(RecipeOrder::Deactivate { instance: "basic".into() });
+    bench.done(RecipeCommand::Deactivate { instance: "basic".into() });
     let lines = format!("{}state {}\n", recorder.lines.lock().expect("one thread"), bench.state.digest());
     let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden.txt");
     if std::env::var_os("QUORATE_REBUILD").is_some() {

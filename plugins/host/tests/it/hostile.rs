@@ -6,7 +6,7 @@ use std::{ops::RangeInclusive, sync::Arc};
 use bytes::Bytes;
 use quorate_model::{Code, PluginId, Reply, limits};
 use quorate_tree::{
-    RecipeOrder,
+    RecipeCommand,
     recipe::{Export, NodeFault, RUN_FUEL, Ran, Recipes, Scope, Stop},
 };
 
@@ -29,7 +29,7 @@ fn code_of(body: &str, more: &str) -> Code {
 fn code_of_component(component: &[u8]) -> Code {
     let mut bench = Bench::new();
     let plugin = bench.install(component).plugin;
-    bench.done(RecipeOrder::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
+    bench.done(RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
     let ann = bench.open();
     let applied = bench.call(ann, "echo", "");
     assert!(applied.changes.is_empty() && applied.notices.is_empty() && applied.completions.is_empty());
@@ -140,7 +140,7 @@ fn growth_beyond_the_maximum_that_a_module_declares_is_a_trap() {
     // The host allocates the arguments with the guest's own allocator.
     let mut bench = Bench::new();
     let plugin = bench.install(&component(&memory)).plugin;
-    bench.done(RecipeOrder::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
+    bench.done(RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
     let ann = bench.open();
     let answer = bench.answer(ann, "echo", &"x".repeat(500_000));
     assert_eq!(answer.expect_err("the arguments don't fit").code, Code::Trapped);
@@ -211,7 +211,7 @@ fn paths_do_not_leave_the_instance() {
             path.len()
         );
         let plugin = bench.install(&calling(&body, "")).plugin;
-        bench.done(RecipeOrder::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
+        bench.done(RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
         let ann = bench.open();
         let before = bench.state.stats().znodes;
         let applied = bench.call(ann, "echo", "");
@@ -229,7 +229,7 @@ fn a_nan_has_the_same_bits_everywhere() {
         (call $reply (i32.const 600) (i32.const 8))";
     let mut bench = Bench::new();
     let plugin = bench.install(&calling(body, "")).plugin;
-    bench.done(RecipeOrder::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
+    bench.done(RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
     let ann = bench.open();
     assert_eq!(bench.answer(ann, "echo", ""), Ok(Bytes::from_static(&[0, 0, 0xc0, 0x7f, 0, 0, 0xc0, 0x7f])));
 }
@@ -239,7 +239,7 @@ fn a_thousand_instances_cost_what_they_hold() {
     let mut bench = Bench::quick();
     let plugin = bench.install(&component(BASIC)).plugin;
     for at in 0..1_000 {
-        bench.done(RecipeOrder::Activate { instance: format!("i{at}"), plugin, config: Bytes::new(), new: true });
+        bench.done(RecipeCommand::Activate { instance: format!("i{at}"), plugin, config: Bytes::new(), new: true });
     }
     let ann = bench.open();
     let call = quorate_model::Call { instance: "i999".into(), method: "echo".into(), ..Default::default() };

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use quorate_model::{Acks, CallAnswer, Code, EventKind, Failure, Query, Reply, SessionId, Write, Zxid};
 use quorate_tree::{
-    Body, FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_SECOND, Origin, OriginReply, RecipeOrder, Subject,
+    Body, FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_SIGNED_RECIPES, Origin, OriginReply, RecipeCommand, Subject,
     recipe::SET_ASIDE_MAX,
 };
 
@@ -133,14 +133,14 @@ fn hooks_that_trap_are_tried_again_and_suspend_at_last() {
     assert_eq!(answers.len(), 1);
     assert_eq!((answers[0].1, answers[0].3.clone()), (2, Err(Code::Suspended.into())));
     assert_eq!(reply(&bench.call(bob, "echo", "")), Err(Code::Suspended));
-    bench.done(RecipeOrder::Resume { instance: "basic".into() });
+    bench.done(RecipeCommand::Resume { instance: "basic".into() });
     assert_eq!(bench.state.next_wake(), Some(0), "the hook is tried again");
 }
 
 /// Activates a guest as the instance `basic`.
 fn activate(bench: &mut Bench, guest: &str) {
     let plugin = bench.install(&common::component(guest)).plugin;
-    bench.done(RecipeOrder::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: false });
+    bench.done(RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: false });
 }
 
 /// Returns an instance at a feature level, after the call that makes the guest's hooks fail.
@@ -196,7 +196,7 @@ fn a_hook_that_exceeds_its_largest_budget_is_set_aside_until_an_upgrade() {
     assert_eq!((problem.status, problem.fault, problem.runs_calls), ("degraded", Some(Code::OutOfFuel), true));
     assert_eq!(problem.hook, Some(format!("the end of session {ann}")));
 
-    bench.done(RecipeOrder::Resume { instance: "basic".into() });
+    bench.done(RecipeCommand::Resume { instance: "basic".into() });
     assert_eq!(status_and_set_aside(&bench), ("active", 0));
     assert_eq!(run_pending(&mut bench), []);
     assert_eq!(status_and_set_aside(&bench), ("degraded", 1), "it has failed again, and is still kept");
@@ -221,7 +221,7 @@ fn a_timer_that_keeps_failing_is_set_aside_once_and_removed_with_its_instance() 
     }
 
     // The bench compares the digest with that of a snapshot.
-    bench.done(RecipeOrder::Remove { instance: "basic".into() });
+    bench.done(RecipeCommand::Remove { instance: "basic".into() });
     assert_eq!(bench.state.instance_problems(), []);
 }
 
@@ -237,7 +237,7 @@ fn an_instance_without_room_for_another_failed_hook_is_suspended_and_loses_none(
     end_an_owner(&mut bench);
     run_pending(&mut bench);
     assert_eq!(status_and_set_aside(&bench), ("suspended", SET_ASIDE_MAX));
-    bench.done(RecipeOrder::Resume { instance: "basic".into() });
+    bench.done(RecipeCommand::Resume { instance: "basic".into() });
     assert_eq!(bench.state.instance("basic").map(|instance| instance.pending), Some(SET_ASIDE_MAX + 1));
 }
 
@@ -342,26 +342,26 @@ fn an_instance_is_deactivated_rolled_back_and_removed() {
     let other = bench.install(&common::component(&common::BASIC.replace("\"basic1.0.0\"", "\"basic2.0.0\"")));
     assert_ne!(other.plugin, first);
     let activate =
-        |plugin| RecipeOrder::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: false };
+        |plugin| RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: false };
     bench.call(ann, "park", "");
     bench.done(activate(other.plugin));
     bench.done(activate(first));
     let now = bench.state.view().instances().next().expect("one");
     assert_eq!((now.facts.plugin, now.facts.previous, now.parked), (Some(first), Some(other.plugin), 1));
     assert!(matches!(
-        bench.order(RecipeOrder::RemovePlugin { plugin: first }),
+        bench.order(RecipeCommand::RemovePlugin { plugin: first }),
         OriginReply::Failed(Failure { code: Code::Conflict, .. })
     ));
-    bench.done(RecipeOrder::Deactivate { instance: "basic".into() });
+    bench.done(RecipeCommand::Deactivate { instance: "basic".into() });
     assert_eq!(reply(&bench.call(bob, "echo", "")), Err(Code::Inactive), "there is no native twin");
     bench.done(activate(first));
     assert_eq!(bench.answer(bob, "free", "back"), Ok(text("1")));
     bench.call(ann, "park", "");
     let removed = bench
-        .apply(Body::Recipe { order: RecipeOrder::Remove { instance: "basic".into() }, origin: Default::default() });
+        .apply(Body::Recipe { order: RecipeCommand::Remove { instance: "basic".into() }, origin: Default::default() });
     assert_eq!(removed.completions, [(ann, 2, removed.zxid, Err(Code::UnknownInstance.into()))]);
     assert_eq!(bench.state.stat("/quorate/recipes/basic"), None);
-    bench.done(RecipeOrder::RemovePlugin { plugin: first });
+    bench.done(RecipeCommand::RemovePlugin { plugin: first });
     assert_eq!(reply(&bench.call(bob, "echo", "")), Err(Code::UnknownInstance));
 }
 
@@ -382,11 +382,11 @@ fn a_restored_state_tells_its_recipes_that_all_sessions_are_gone() {
 #[test]
 fn a_migration_of_many_steps_takes_many_entries() {
     let mut bench = Bench::with_basic();
-    bench.apply(Body::SetFeature { level: FEATURE_LEVEL_SECOND, origin: Origin::default() });
+    bench.apply(Body::SetFeature { level: FEATURE_LEVEL_SIGNED_RECIPES, origin: Origin::default() });
     let ann = bench.open();
     bench.call(ann, "make", "there");
     let activate =
-        |plugin| RecipeOrder::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: false };
+        |plugin| RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: false };
     let query_result = |bench: &Bench| {
         let query = Query { instance: "basic".into(), method: "look".into(), args: Bytes::new() };
         bench.state.view().run_query(&bench.host, &Subject::default(), &query).expect("this node is well")

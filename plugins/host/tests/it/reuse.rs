@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use quorate_model::{PluginId, Write};
 use quorate_plugin_host::{Cache, Host, precompile};
-use quorate_tree::{Body, RecipeOrder};
+use quorate_tree::{Body, RecipeCommand};
 
 use crate::common::{BASIC, Bench, component, recorder::Recorder, with_call};
 
@@ -24,7 +24,7 @@ fn record(host: &Host, component: &[u8], script: &impl Fn(&mut Bench)) -> String
     let mut bench = Bench::quick();
     (bench.host, bench.recipes) = (host.clone(), recorder.clone());
     let plugin = bench.install(component).plugin;
-    bench.done(RecipeOrder::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
+    bench.done(RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
     script(&mut bench);
     format!("{}{}", recorder.lines.lock().expect("one thread"), bench.state.digest())
 }

@@ -6,7 +6,7 @@ use std::{fs, path::Path};
 
 use bytes::Bytes;
 use quorate_model::{Call, CallAnswer, Code, Query, Reply, SessionId, Write};
-use quorate_tree::{Applied, Body, RecipeOrder, Subject};
+use quorate_tree::{Applied, Body, RecipeCommand, Subject};
 
 use crate::common::{Bench, reply};
 
@@ -23,7 +23,7 @@ impl Tried {
         let admitted = bench.install(&fs::read(&path).expect("it is committed"));
         let instance = path.file_stem().expect("a name").to_string_lossy().into_owned();
         assert_eq!(admitted.descriptor.name, instance);
-        let order = RecipeOrder::Activate {
+        let order = RecipeCommand::Activate {
             instance: instance.clone(),
             plugin: admitted.plugin,
             config: Bytes::new(),

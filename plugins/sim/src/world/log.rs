@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_model::{Identity, Query, SessionId, Write, Zxid};
-use quorate_tree::{Applied, Body, Caller, Command, Origin, RecipeOrder, SessionNews, Stamp, Subject as Asker};
+use quorate_tree::{Applied, Body, Caller, Command, Origin, RecipeCommand, SessionNews, Stamp, Subject as Asker};
 
 use super::faults::describe;
 use super::{Event, NODES, Part, SWEEP_MS, TIMEOUT_MS, World};
@@ -217,7 +217,7 @@ impl<'a> World<'a> {
             let at = self.now + self.random.between(1, 300);
             while let Some(length) = rest.get(..4).and_then(|four| four.try_into().ok()).map(u32::from_le_bytes) {
                 let piece = rest.split_to(4 + length as usize).slice(4..);
-                let order = RecipeOrder::Propose { instance: instance.clone(), args: piece };
+                let order = RecipeCommand::Propose { instance: instance.clone(), args: piece };
                 let body = Box::new(Body::Recipe { order, origin: Origin::default() });
                 self.at(at, Event::Propose { term: self.term, body });
             }

@@ -16,8 +16,8 @@ use quorate_client::{Client, Consistency};
 use quorate_model::{Acl, Answer, Code, Create, CreateMode, NodeId, PluginId, Read, Write, Zxid};
 use quorate_proto::{PROTOCOL, v1};
 use quorate_raft::Member;
-use quorate_seam::{Disk, FaultyDisk, LaneKind, SystemClock, SystemDisk, SystemNet, SystemRandom};
-use quorate_tree::{RecipeOrder, State};
+use quorate_seam::{Disk, FaultyDisk, SystemClock, SystemDisk, SystemNet, SystemRandom, WorkerKind};
+use quorate_tree::{RecipeCommand, State};
 use tokio::time::{Instant, sleep};
 
 use super::wire::{Join, Promise};
@@ -42,7 +42,7 @@ fn seams(disk: Arc<dyn Disk>) -> Seams {
         random: Arc::new(SystemRandom),
         disk,
         net: Arc::new(SystemNet),
-        lanes: LaneKind::Thread,
+        lanes: WorkerKind::Thread,
     }
 }
 
@@ -76,7 +76,7 @@ impl Cluster {
         for at in 0..count {
             cluster.up(at).await;
         }
-        init::init(cluster.node(0).shell(), false).await.expect("initialises");
+        init::init(cluster.node(0).context(), false).await.expect("initialises");
         cluster.leader().await;
         // A majority elects the leader, so the other nodes may not have heard of it yet.
         let has_joined = |active: Arc<Active>| {
@@ -143,7 +143,7 @@ impl Cluster {
     }
 
     fn active(&self, at: usize) -> Option<Arc<Active>> {
-        self.places[at].node.as_ref()?.shell().active()
+        self.places[at].node.as_ref()?.context().active()
     }
 
     fn id(&self, at: usize) -> Option<NodeId> {
@@ -170,7 +170,7 @@ impl Cluster {
     }
 
     async fn client(&self, at: usize) -> Client {
-        let target = format!("quorate://{}", self.node(at).shell().address().client);
+        let target = format!("quorate://{}", self.node(at).context().address().client);
         Client::connect(&target).await.expect("connects")
     }
 
@@ -218,9 +218,10 @@ async fn rule_24_a_newer_build_changes_no_standard_recipe_by_itself() {
     let active = wait("rooms", || cluster.active(0).filter(|_| cluster.leads(0))).await;
     let older = recipes::admit(Bytes::from_static(OLDER_LOCK)).await.expect("admitted");
     recipes::install(&active, &older, &Bytes::new()).await.expect("logged");
-    let activate = |plugin| RecipeOrder::Activate { instance: "lock".into(), plugin, config: Bytes::new(), new: false };
+    let activate =
+        |plugin| RecipeCommand::Activate { instance: "lock".into(), plugin, config: Bytes::new(), new: false };
     recipes::order(&active, activate(older.plugin)).await.expect("made");
-    recipes::order(&active, RecipeOrder::SetEpoch { epoch: 1 }).await.expect("all are there");
+    recipes::order(&active, RecipeCommand::SetEpoch { epoch: 1 }).await.expect("all are there");
     drop(active);
     cluster.down(0).await;
     // This build contains another lock, and all the other recipes.
@@ -228,9 +229,9 @@ async fn rule_24_a_newer_build_changes_no_standard_recipe_by_itself() {
     cluster.up_with(0, options).await;
     let active = wait("rooms", || cluster.active(0).filter(|_| cluster.leads(0))).await;
     // The task ends when it has found that there is nothing to do.
-    let looked = recipes::standard(Arc::downgrade(cluster.node(0).shell()));
+    let looked = recipes::standard(Arc::downgrade(cluster.node(0).context()));
     tokio::time::timeout(PATIENCE, looked).await.expect("it looks");
-    let target = format!("quorate://{}", cluster.node(0).shell().address().client);
+    let target = format!("quorate://{}", cluster.node(0).context().address().client);
     let admin = quorate_client::admin::Admin::new(&target).expect("well formed");
     let listed = admin.list_recipes(None).await.expect("listed");
     let [lock] = &listed.instances[..] else { panic!("{:?}", listed.instances) };
@@ -298,7 +299,7 @@ async fn rule_01_a_wiped_voter_is_a_new_node() {
     cluster.up(b).await;
     // C requests votes and B asks to be added, for some election timeouts: the two must not form a quorum.
     let b_waits = || {
-        cluster.node(b).shell().notice().filter(|notice| notice.contains("last answer") && notice.contains("recover"))
+        cluster.node(b).context().notice().filter(|notice| notice.contains("last answer") && notice.contains("recover"))
     };
     let notice = wait("what B waits for", b_waits).await;
     assert!(notice.contains("quorate recover"), "{notice}");
@@ -352,7 +353,7 @@ async fn rule_01_a_node_without_its_log_is_replaced_by_itself() {
 async fn rule_06_a_cluster_is_born_of_fresh_nodes_with_one_list() {
     let mut cluster = Cluster::places(3, 1, |_| Arc::new(SystemDisk));
     let refused = async |cluster: &Cluster, at: usize, expected: &[&str]| {
-        let trouble = init::init(cluster.node(at).shell(), false).await.expect_err("must be refused");
+        let trouble = init::init(cluster.node(at).context(), false).await.expect_err("must be refused");
         assert_eq!(trouble.code, Code::BadArguments, "{trouble}");
         assert!(expected.iter().all(|text| trouble.detail.contains(text)), "not {expected:?}: {trouble}");
     };
@@ -367,10 +368,10 @@ async fn rule_06_a_cluster_is_born_of_fresh_nodes_with_one_list() {
     cluster.down(2).await;
     cluster.up(2).await;
     // The two nodes have promised to belong to other clusters, as if other inits had reached them first.
-    let members: Vec<_> = (0..3).map(|at| (NodeId(at as u64 + 1), cluster.node(at).shell().address())).collect();
+    let members: Vec<_> = (0..3).map(|at| (NodeId(at as u64 + 1), cluster.node(at).context().address())).collect();
     for (at, id) in [(1, 0xa), (2, 0xb)] {
         let promise = Promise { cluster: id, node: NodeId(at as u64 + 1), members: members.clone() };
-        init::promise(cluster.node(at).shell(), promise).await.expect("it is free");
+        init::promise(cluster.node(at).context(), promise).await.expect("it is free");
     }
     refused(&cluster, 0, &[&join[2], &format!("agreed to join cluster {:032x}", 0xb)]).await;
     for at in 1..3 {
@@ -379,7 +380,7 @@ async fn rule_06_a_cluster_is_born_of_fresh_nodes_with_one_list() {
         cluster.up(at).await;
     }
     // The failed attempts have changed nothing.
-    let identity = init::init(cluster.node(0).shell(), false).await.expect("all are fresh and agree");
+    let identity = init::init(cluster.node(0).context(), false).await.expect("all are fresh and agree");
     cluster.leader().await;
     let name = format!("{:032x}", identity.cluster);
     refused(&cluster, 0, &["belongs to cluster", &name]).await;
@@ -396,10 +397,10 @@ async fn rule_06_a_later_joiner_needs_a_token_and_uses_it_up() {
         join_token: Some(token.into()),
         ..cluster.options(at)
     };
-    let minted = token(cluster.node(0).shell()).await.expect("mints");
+    let minted = token(cluster.node(0).context()).await.expect("mints");
     assert_eq!(minted.len(), 32);
     cluster.up_with(1, with_token(&cluster, 1, &"0".repeat(32))).await;
-    let notice = wait("a refusal", || cluster.node(1).shell().notice()).await;
+    let notice = wait("a refusal", || cluster.node(1).context().notice()).await;
     assert!(notice.contains("quorate cluster token"), "{notice}");
     cluster.down(1).await;
     cluster.up_with(1, with_token(&cluster, 1, &minted)).await;
@@ -409,7 +410,7 @@ async fn rule_06_a_later_joiner_needs_a_token_and_uses_it_up() {
     })
     .await;
     cluster.up_with(2, with_token(&cluster, 2, &minted)).await;
-    wait("a refusal", || cluster.node(2).shell().notice().filter(|notice| notice.contains("used"))).await;
+    wait("a refusal", || cluster.node(2).context().notice().filter(|notice| notice.contains("used"))).await;
     assert!(cluster.active(2).is_none());
 }
 
@@ -417,8 +418,8 @@ async fn rule_06_a_later_joiner_needs_a_token_and_uses_it_up() {
 async fn members_are_added_promoted_replaced_and_removed_from_any_node() {
     let mut cluster = Cluster::start(1, 3).await;
     let first = cluster.id(0).expect("has an id");
-    let shell = |cluster: &Cluster, at: usize| cluster.node(at).shell().clone();
-    let refused = carry_out(&shell(&cluster, 0), MembershipChange::Remove(first)).await.expect_err("the last voter");
+    let context = |cluster: &Cluster, at: usize| cluster.node(at).context().clone();
+    let refused = carry_out(&context(&cluster, 0), MembershipChange::Remove(first)).await.expect_err("the last voter");
     assert_eq!(refused.code, Code::NewConfigNoQuorum, "{refused}");
     cluster.write(0, "/a").await;
     for at in 1..=3 {
@@ -426,22 +427,22 @@ async fn members_are_added_promoted_replaced_and_removed_from_any_node() {
         cluster.up_with(at, NodeOptions { join: Vec::new(), ..cluster.options(at) }).await;
     }
     let add = |at: usize, voter| MembershipChange::Add { peer: cluster.places[at].peer.clone(), voter };
-    carry_out(&shell(&cluster, 0), add(1, true)).await.expect("adds a voter");
+    carry_out(&context(&cluster, 0), add(1, true)).await.expect("adds a voter");
     let second = cluster.id(1).expect("has an id");
     assert_eq!(cluster.voters().await, [first, second]);
-    let again = carry_out(&shell(&cluster, 1), add(1, true)).await.expect_err("it is one already");
+    let again = carry_out(&context(&cluster, 1), add(1, true)).await.expect_err("it is one already");
     assert!(again.detail.contains("already"), "{again}");
-    carry_out(&shell(&cluster, 1), add(2, false)).await.expect("adds a learner, told to a follower");
+    carry_out(&context(&cluster, 1), add(2, false)).await.expect("adds a learner, told to a follower");
     let third = wait("an id", || cluster.id(2)).await;
     assert_eq!(cluster.voters().await, [first, second]);
-    carry_out(&shell(&cluster, 2), MembershipChange::Promote(third)).await.expect("promotes, told to the learner");
+    carry_out(&context(&cluster, 2), MembershipChange::Promote(third)).await.expect("promotes, told to the learner");
     assert_eq!(cluster.voters().await.len(), 3);
-    carry_out(&shell(&cluster, 0), MembershipChange::Transfer(second)).await.expect("hands over");
+    carry_out(&context(&cluster, 0), MembershipChange::Transfer(second)).await.expect("hands over");
     wait("the second to lead", || cluster.leads(1).then_some(())).await;
-    carry_out(&shell(&cluster, 0), add(3, false)).await.expect("adds a learner");
+    carry_out(&context(&cluster, 0), add(3, false)).await.expect("adds a learner");
     let fourth = wait("an id", || cluster.id(3)).await;
     // The leader is replaced: it hands over first.
-    carry_out(&shell(&cluster, 0), MembershipChange::Replace { old: second, new: fourth })
+    carry_out(&context(&cluster, 0), MembershipChange::Replace { old: second, new: fourth })
         .await
         .expect("replaces the leader");
     let voters = cluster.voters().await;
@@ -451,11 +452,11 @@ async fn members_are_added_promoted_replaced_and_removed_from_any_node() {
     cluster.down(2).await;
     cluster.leader().await;
     let refused =
-        carry_out(&shell(&cluster, 0), MembershipChange::Remove(first)).await.expect_err("one of two would be left");
+        carry_out(&context(&cluster, 0), MembershipChange::Remove(first)).await.expect_err("one of two would be left");
     assert_eq!(refused.code, Code::NewConfigNoQuorum, "{refused}");
-    carry_out(&shell(&cluster, 0), MembershipChange::Remove(third)).await.expect("removes the dead one");
+    carry_out(&context(&cluster, 0), MembershipChange::Remove(third)).await.expect("removes the dead one");
     assert_eq!(cluster.voters().await.len(), 2);
-    let refused = carry_out(&shell(&cluster, 0), MembershipChange::Promote(NodeId(99))).await.expect_err("nobody");
+    let refused = carry_out(&context(&cluster, 0), MembershipChange::Promote(NodeId(99))).await.expect_err("nobody");
     assert!(refused.detail.contains("the members are"), "{refused}");
 }
 
@@ -464,15 +465,15 @@ async fn adding_a_voter_again_promotes_the_learner_that_an_earlier_attempt_has_l
     let mut cluster = Cluster::start(1, 1).await;
     let first = cluster.id(0).expect("has an id");
     cluster.up_with(1, NodeOptions { join: Vec::new(), ..cluster.options(1) }).await;
-    let shell = cluster.node(0).shell().clone();
+    let context = cluster.node(0).context().clone();
     let add = |voter| MembershipChange::Add { peer: cluster.places[1].peer.clone(), voter };
 
-    carry_out(&shell, add(false)).await.expect("adds a learner");
+    carry_out(&context, add(false)).await.expect("adds a learner");
     let second = wait("an id", || cluster.id(1)).await;
-    let again = carry_out(&shell, add(false)).await.expect_err("nothing is left to do");
+    let again = carry_out(&context, add(false)).await.expect_err("nothing is left to do");
     assert!(again.detail.contains("already"), "{again}");
 
-    carry_out(&shell, add(true)).await.expect("promotes it");
+    carry_out(&context, add(true)).await.expect("promotes it");
     assert_eq!(cluster.voters().await, [first, second]);
 }
 
@@ -485,9 +486,9 @@ async fn a_leader_that_has_not_heard_from_all_yet_waits_for_them() {
     let id = |at: usize| cluster.id(at).expect("has an id");
     // Its acknowledgement arrives long after the other two have agreed on the new leader.
     disks[slow].sync_ms.store(300, Ordering::Relaxed);
-    carry_out(&cluster.node(old).shell().clone(), MembershipChange::Transfer(id(new))).await.expect("hands over");
+    carry_out(&cluster.node(old).context().clone(), MembershipChange::Transfer(id(new))).await.expect("hands over");
     wait("the other to lead", || cluster.leads(new).then_some(())).await;
-    carry_out(&cluster.node(new).shell().clone(), MembershipChange::Remove(id(old)))
+    carry_out(&cluster.node(new).context().clone(), MembershipChange::Remove(id(old)))
         .await
         .expect("the two that are left answer");
     assert_eq!(cluster.voters().await.len(), 2);
@@ -499,7 +500,7 @@ async fn a_removed_member_finds_out_also_after_a_restart() {
     let leader = cluster.leader().await;
     let removed = (leader + 1) % 3;
     let id = cluster.id(removed).expect("has an id");
-    carry_out(&cluster.node(leader).shell().clone(), MembershipChange::Remove(id)).await.expect("removes");
+    carry_out(&cluster.node(leader).context().clone(), MembershipChange::Remove(id)).await.expect("removes");
     for _ in 0..2 {
         let reason = tokio::time::timeout(PATIENCE, cluster.node(removed).removed()).await.expect("hears of it");
         assert!(reason.contains(&format!("node {id} is no member")), "{reason}");
@@ -534,7 +535,7 @@ async fn a_client_that_goes_while_its_session_is_opened_leaves_nothing() {
     let open = v1::OpenSession { nonce: vec![7; 16].into(), secret: vec![8; 32].into(), timeout_ms: 5_000 };
     let hello = v1::Hello { protocol: PROTOCOL, kind: Some(v1::hello::Kind::Open(open)), ..Default::default() };
     let frames = futures::stream::iter([v1::ClientFrame { hello: Some(hello), ..Default::default() }]);
-    let at = format!("http://{}", cluster.node(0).shell().address().client);
+    let at = format!("http://{}", cluster.node(0).context().address().client);
     let channel = tonic::transport::Endpoint::from_shared(at).expect("an address").connect().await.expect("connects");
     let mut client = v1::session_client::SessionClient::new(channel);
     let asking = tokio::spawn(async move { client.attach(frames.chain(futures::stream::pending())).await.map(drop) });
@@ -548,7 +549,7 @@ async fn a_join_that_failed_leaves_an_empty_node() {
     let mut cluster = Cluster::start(1, 1).await;
     cluster.up_with(1, NodeOptions { join: Vec::new(), ..cluster.options(1) }).await;
     // As if the leader had cancelled the join while its request was still on the way: the node is not a member.
-    let members = vec![(cluster.id(0).expect("an id"), cluster.node(0).shell().address())];
+    let members = vec![(cluster.id(0).expect("an id"), cluster.node(0).context().address())];
     let join = Join {
         cluster: cluster.active(0).expect("active").identity.cluster,
         node: NodeId(77),
@@ -556,15 +557,15 @@ async fn a_join_that_failed_leaves_an_empty_node() {
         votes: false,
         replaces: None,
     };
-    let shell = cluster.node(1).shell().clone();
-    crate::cluster::membership::joining::join(&shell, join).await.expect("is told to join");
+    let context = cluster.node(1).context().clone();
+    crate::cluster::membership::joining::join(&context, join).await.expect("is told to join");
     assert_eq!(cluster.id(1), Some(NodeId(77)));
     wait("it to withdraw", || cluster.active(1).is_none().then_some(())).await;
     let info =
-        wait("it to be empty again", || futures::FutureExt::now_or_never(shell.info()).filter(|i| i.dormant)).await;
+        wait("it to be empty again", || futures::FutureExt::now_or_never(context.info()).filter(|i| i.dormant)).await;
     assert!(!info.alive);
     let add = MembershipChange::Add { peer: cluster.places[1].peer.clone(), voter: true };
-    carry_out(&cluster.node(0).shell().clone(), add).await.expect("is taken in");
+    carry_out(&cluster.node(0).context().clone(), add).await.expect("is taken in");
     assert_eq!(cluster.voters().await.len(), 2);
 }
 
@@ -757,7 +758,7 @@ async fn rule_07_a_survivor_becomes_a_new_cluster_with_all_it_has() {
     cluster.wipe(1);
     cluster.up(1).await;
     let add = MembershipChange::Add { peer: cluster.places[1].peer.clone(), voter: true };
-    carry_out(cluster.node(0).shell(), add).await.expect("adds");
+    carry_out(cluster.node(0).context(), add).await.expect("adds");
     assert!(cluster.reads(1, "/acked").await && cluster.reads(1, "/new").await);
     // The same after a restart: the restored snapshot and the log fit together.
     cluster.down(0).await;

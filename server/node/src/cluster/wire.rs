@@ -3,7 +3,7 @@
 //! Fields are only added with a new kind. Not here: the handlers (`init.rs`, `service.rs`).
 
 use bytes::Bytes;
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_model::{Code, NodeId};
 use quorate_raft::Member;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -181,15 +181,15 @@ pub struct Refused {
     pub detail: String,
 }
 
-impl From<Trouble> for Refused {
-    fn from(trouble: Trouble) -> Self {
+impl From<RequestError> for Refused {
+    fn from(trouble: RequestError) -> Self {
         Self { code: trouble.code.number(), detail: trouble.detail }
     }
 }
 
-impl From<Refused> for Trouble {
+impl From<Refused> for RequestError {
     fn from(refused: Refused) -> Self {
-        Trouble::new(Code::from_number(refused.code).unwrap_or(Code::DataInconsistency), refused.detail)
+        RequestError::new(Code::from_number(refused.code).unwrap_or(Code::DataInconsistency), refused.detail)
     }
 }
 
@@ -201,7 +201,8 @@ pub fn encode<T: Serialize>(message: &T) -> Bytes {
 /// Decodes a request or an answer.
 ///
 /// Errors: `MarshallingError`; usually the peer has another version.
-pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Trouble> {
-    postcard::from_bytes(bytes)
-        .map_err(|_| Trouble::new(Code::MarshallingError, "a peer's message does not decode; do the versions match?"))
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RequestError> {
+    postcard::from_bytes(bytes).map_err(|_| {
+        RequestError::new(Code::MarshallingError, "a peer's message does not decode; do the versions match?")
+    })
 }

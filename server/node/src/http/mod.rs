@@ -30,7 +30,7 @@ use quorate_common::{
     access::explain,
     audit,
     auth::Caller,
-    error::Trouble,
+    error::RequestError,
     json::{data, id, stat, status_value},
 };
 use quorate_model::{Answer, Code, Identity, ListChildren, Read, Refusal, Zxid, access::Permission};
@@ -42,7 +42,7 @@ use tokio::{net::TcpListener, time::Instant};
 use crate::{
     cluster::{admin, health},
     metrics,
-    node::{Shell, descriptors},
+    node::{NodeContext, descriptors},
     protocol::zookeeper,
 };
 use flags::ofrep;
@@ -56,7 +56,7 @@ const READY_DEADLINE: Duration = Duration::from_millis(900);
 
 #[derive(Clone)]
 struct HttpService {
-    shell: Arc<Shell>,
+    context: Arc<NodeContext>,
     names: Arc<[String]>,
 }
 
@@ -64,21 +64,21 @@ struct HttpService {
 /// address that was bound.
 ///
 /// Errors: the listener failed.
-pub async fn serve(listener: TcpListener, shell: Arc<Shell>, names: Vec<String>) -> io::Result<()> {
-    let closing = shell.closing().clone();
+pub async fn serve(listener: TcpListener, context: Arc<NodeContext>, names: Vec<String>) -> io::Result<()> {
+    let closing = context.closing().clone();
     let mut names = names;
     names.push(listener.local_addr()?.ip().to_string());
     let port = Port {
         listener,
-        tls_endpoint: shell.tls().http(),
-        meters: shell.meters().clone(),
-        reserved: descriptors::reserved_from_clients(shell.options()),
+        tls_endpoint: context.tls().http(),
+        meters: context.meters().clone(),
+        reserved: descriptors::reserved_from_clients(context.options()),
     };
-    server::serve(port, router(shell, names), closing, |caller| caller).await
+    server::serve(port, router(context, names), closing, |caller| caller).await
 }
 
-fn router(shell: Arc<Shell>, names: Vec<String>) -> Router {
-    let service = HttpService { shell: shell.clone(), names: names.into() };
+fn router(context: Arc<NodeContext>, names: Vec<String>) -> Router {
+    let service = HttpService { context: context.clone(), names: names.into() };
     // Probes and Prometheus may use any name of the node. These answers hold nothing that a web page could use.
     let for_machines = Router::new()
         .route("/livez", get(async || "ok\n"))
@@ -93,10 +93,10 @@ fn router(shell: Arc<Shell>, names: Vec<String>) -> Router {
         .route("/v1/status", get(status))
         .route("/v1/znode", get(znode))
         .route("/v1/children", get(children))
-        .merge(console::router(shell.clone()))
+        .merge(console::router(context.clone()))
         .route_layer(middleware::from_fn_with_state(service.clone(), check_certificate))
         // OFREP checks certificates itself, because its refusals have another form.
-        .merge(ofrep::router(shell))
+        .merge(ofrep::router(context))
         .layer(middleware::map_request(mark_forwarded))
         .layer(middleware::from_fn_with_state(service.clone(), check_host))
         .layer(middleware::from_fn(console::protect))
@@ -118,7 +118,7 @@ async fn check_certificate(
     request: Request,
     next: Next,
 ) -> Response {
-    let Err(trouble) = admin::access::check_certificate(&service.shell, &caller) else {
+    let Err(trouble) = admin::access::check_certificate(&service.context, &caller) else {
         return next.run(request).await;
     };
     log_refusal(&service, &caller, &caller.identities().unwrap_or_default(), "", trouble.code);
@@ -158,7 +158,7 @@ struct Verbose {
 }
 
 async fn readyz(State(service): State<HttpService>, Query(query): Query<Verbose>) -> Response {
-    let active = service.shell.active();
+    let active = service.context.active();
     let known = active
         .as_ref()
         .is_some_and(|active| active.handle.leadership().borrow().leader.is_some() && active.reader.in_service());
@@ -176,7 +176,7 @@ async fn readyz(State(service): State<HttpService>, Query(query): Query<Verbose>
         ("leader", known),
         ("caught_up", caught_up),
         ("answers_reads", answers),
-        ("not_draining", !service.shell.closing().is_cancelled()),
+        ("not_draining", !service.context.closing().is_cancelled()),
     ];
     let ready = checks.iter().all(|(_, good)| *good);
     let code = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
@@ -186,7 +186,7 @@ async fn readyz(State(service): State<HttpService>, Query(query): Query<Verbose>
             text += &format!("[{}] {name}\n", if good { '+' } else { '-' });
         }
     }
-    if let Some(reason) = service.shell.waits_for().filter(|_| !ready) {
+    if let Some(reason) = service.context.waits_for().filter(|_| !ready) {
         text += &format!("{reason}\n");
     }
     text += if ready { "ok\n" } else { "not ready\n" };
@@ -205,8 +205,8 @@ async fn command(
     headers: HeaderMap,
     Path(name): Path<String>,
 ) -> Response {
-    let permitted = match admin::access::requester(&service.shell, &caller, &headers).await {
-        Ok(who) => admin::access::permit(&service.shell, &who, Permission::Sessions).await,
+    let permitted = match admin::access::requester(&service.context, &caller, &headers).await {
+        Ok(who) => admin::access::permit(&service.context, &who, Permission::Sessions).await,
         Err(trouble) => Err(trouble),
     };
     if let Err(trouble) = &permitted
@@ -215,7 +215,7 @@ async fn command(
         let error = json!({"command": name, "error": trouble.to_string()});
         return (StatusCode::FORBIDDEN, Json(error)).into_response();
     }
-    let Some(active) = service.shell.active() else {
+    let Some(active) = service.context.active() else {
         let error = "this node belongs to no cluster yet";
         return (StatusCode::SERVICE_UNAVAILABLE, Json(json!({"command": name, "error": error}))).into_response();
     };
@@ -232,7 +232,7 @@ async fn command(
 async fn metrics_text(State(service): State<HttpService>, headers: HeaderMap) -> Response {
     let accepted = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
     let is_open = accepted.into_iter().any(|value| value.contains("application/openmetrics-text"));
-    let text = metrics::encode(health::numbers::numbers(&service.shell).await, service.shell.meters().clone());
+    let text = metrics::encode(health::numbers::numbers(&service.context).await, service.context.meters().clone());
     let (kind, text) = if is_open {
         ("application/openmetrics-text; version=1.0.0; charset=utf-8", text)
     } else {
@@ -244,22 +244,22 @@ async fn metrics_text(State(service): State<HttpService>, headers: HeaderMap) ->
 /// Leads browsers to the console. Other clients get the state of the node as text.
 async fn index(State(service): State<HttpService>, headers: HeaderMap) -> Response {
     let accepted = headers.get(header::ACCEPT).and_then(|accepted| accepted.to_str().ok()).unwrap_or_default();
-    if service.shell.options().console && accepted.contains("text/html") {
+    if service.context.options().console && accepted.contains("text/html") {
         return Redirect::to("/console/cluster").into_response();
     }
-    let state = match health::status::status(&service.shell).await {
+    let state = match health::status::status(&service.context).await {
         Ok(status) if status.healthy => format!("in service, node {} leads", status.leader),
         Ok(status) if status.warnings.is_empty() => "not in service".into(),
         Ok(status) => format!("not in service: {}", status.warnings.join("; ")),
         Err(trouble) => trouble.to_string(),
     };
     let paths = "/v1/status\n/readyz?verbose\n/metrics\n/commands\n";
-    let console = if service.shell.options().console { "/console\n" } else { "" };
+    let console = if service.context.options().console { "/console\n" } else { "" };
     format!("Quorate {}\nThis node is {state}.\n\n{console}{paths}", env!("CARGO_PKG_VERSION")).into_response()
 }
 
 async fn status(State(service): State<HttpService>) -> Response {
-    match health::status::status(&service.shell).await {
+    match health::status::status(&service.context).await {
         Ok(status) => {
             let mut value = status_value(&status);
             // Two members have the same data if their digests at the same zxid are equal.
@@ -337,9 +337,9 @@ async fn read(
     (caller, headers): (Caller, HeaderMap),
     query: &ReadQuery,
     read: Read,
-) -> Result<(Answer, u64), Trouble> {
-    let active = service.shell.require_active()?;
-    let who = admin::access::requester(&service.shell, &caller, &headers).await;
+) -> Result<(Answer, u64), RequestError> {
+    let active = service.context.require_active()?;
+    let who = admin::access::requester(&service.context, &caller, &headers).await;
     let who = who.inspect_err(|trouble| {
         log_refusal(service, &caller, &caller.identities().unwrap_or_default(), "", trouble.code)
     })?;
@@ -352,11 +352,11 @@ async fn read(
     let answer = view.query(&subject, &read);
     answer.map(|answer| (answer, view.zxid().0)).map_err(|Refusal { code, .. }| {
         if code != Code::NoAuth {
-            return Trouble::new(code, format!("{path}: {}", code.text()));
+            return RequestError::new(code, format!("{path}: {}", code.text()));
         }
         log_refusal(service, &caller, &who.identities, path, code);
         let missing = view.access().missing(&who.identities, &needs_of_read(&read));
-        Trouble::new(code, explain(&who.identities, missing.as_ref(), path))
+        RequestError::new(code, explain(&who.identities, missing.as_ref(), path))
     })
 }
 
@@ -365,12 +365,12 @@ fn log_refusal(service: &HttpService, caller: &Caller, identities: &[Identity], 
     let event = if code == Code::NoAuth { audit::Event::Denied } else { audit::Event::AuthFailed };
     let (address, refused, zxid) = (&*caller.address, Some(code), Zxid(0));
     let entry = audit::Entry { event, identities, address, action: "http", path, refused, zxid };
-    service.shell.meters().audit.log(entry);
+    service.context.meters().audit.log(entry);
 }
 
-fn unfit(result: Result<(Answer, u64), Trouble>) -> Trouble {
+fn unfit(result: Result<(Answer, u64), RequestError>) -> RequestError {
     result.err().unwrap_or_else(|| {
-        Trouble::new(
+        RequestError::new(
             Code::DataInconsistency,
             "the state returned an answer of another \
                                                                           kind",
@@ -398,7 +398,7 @@ fn http_status(code: Code) -> StatusCode {
 }
 
 /// Returns the response for a request that was not carried out.
-pub(crate) fn refuse(trouble: Trouble) -> Response {
+pub(crate) fn refuse(trouble: RequestError) -> Response {
     let body =
         json!({"error": {"code": trouble.code.name(), "number": trouble.code.number(), "detail": trouble.detail}});
     (http_status(trouble.code), Json(body)).into_response()

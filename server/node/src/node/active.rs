@@ -16,7 +16,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Seams, Shell, StartError};
+use super::{NodeContext, Seams, StartError};
 use crate::{
     cluster::{
         admin::{self, credentials},
@@ -106,7 +106,7 @@ pub struct Neighbours {
     pub fault_margin: i64,
 }
 
-impl Shell {
+impl NodeContext {
     /// Opens log and state and starts the subsystems, in the order in which a write passes them.
     pub(super) async fn activate(self: Arc<Self>, mut identity: Identity) -> Result<(), StartError> {
         let refused = |error: raft::OpenError| match error {
@@ -252,12 +252,12 @@ impl Shell {
         let flags = Arc::new(Sets::new(&self, reader.clone(), flag_news, closing.clone()));
         tasks.spawn(self.fail_on_panic(flags.clone().run()));
         tasks.spawn(self.fail_on_panic(credentials::run(Arc::downgrade(&self), registry.clone())));
-        let (shell, failing) = (Arc::downgrade(&self), handle.clone());
+        let (context, failing) = (Arc::downgrade(&self), handle.clone());
         tasks.spawn(async move {
             let mut fatal = failing.fatal();
             let sentence = fatal.wait_for(Option::is_some).await.ok().and_then(|sentence| sentence.clone());
-            if let (Some(shell), Some(sentence)) = (shell.upgrade(), sentence) {
-                shell.fail(sentence);
+            if let (Some(context), Some(sentence)) = (context.upgrade(), sentence) {
+                context.fail(sentence);
             }
         });
         let active = Active {

@@ -15,7 +15,7 @@ use quorate_model::{NodeId, Zxid};
 use quorate_raft as raft;
 use quorate_seam::{Disk, Random, SystemDisk, SystemRandom};
 use quorate_tree::{
-    Body, Command, Origin, OriginReply, RecipeOrder, Stamp, State,
+    Body, Command, Origin, OriginReply, RecipeCommand, Stamp, State,
     recipe::NoRecipes,
     snapshot::{self, Info, SnapshotError},
 };
@@ -152,7 +152,7 @@ pub fn recover_with(
 
 /// Suspends an instance, as a further entry of the old cluster's log would.
 fn suspend(state: &mut State, instance: &str) -> Result<(), OfflineError> {
-    let order = RecipeOrder::Suspend { instance: instance.to_owned() };
+    let order = RecipeCommand::Suspend { instance: instance.to_owned() };
     let command = Command { stamp: Stamp::default(), body: Body::Recipe { order, origin: Origin::default() } };
     let applied = state.apply(Zxid(state.last_zxid().0 + 1), 0, &command, &NoRecipes);
 

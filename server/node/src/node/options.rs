@@ -6,7 +6,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use quorate_common::{access::Administrators, audit, traces};
 use quorate_raft::{self as raft, Member};
-use quorate_seam::{Clock, Disk, LaneKind, Net, Random};
+use quorate_seam::{Clock, Disk, Net, Random, WorkerKind};
 
 use crate::{
     config::{self, Config, is_loopback},
@@ -27,7 +27,7 @@ pub struct Seams {
     /// Sockets.
     pub net: Arc<dyn Net>,
     /// Threads, or tasks in a simulation.
-    pub lanes: LaneKind,
+    pub lanes: WorkerKind,
 }
 
 /// A setting as text.

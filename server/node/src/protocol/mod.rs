@@ -10,7 +10,7 @@ pub mod zookeeper;
 use std::{ops::Deref, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use quorate_common::{audit, auth::Caller, error::Trouble, meters::Proto};
+use quorate_common::{audit, auth::Caller, error::RequestError, meters::Proto};
 use quorate_model::{Code, Identity, SessionId, Zxid};
 use quorate_raft as raft;
 use quorate_seam::{Clock, Random};
@@ -66,7 +66,7 @@ impl AdapterServices {
         caller: &Caller,
         client: String,
         identities: Vec<Identity>,
-    ) -> Result<RegisteredConnection, Trouble> {
+    ) -> Result<RegisteredConnection, RequestError> {
         let connection = self.registry.connect(proto, caller.address.clone(), client, identities)?;
         if let Some(certificate) = &caller.certificate {
             connection.show(certificate);
@@ -86,7 +86,7 @@ impl AdapterServices {
         nonce: u128,
         secret: &[u8],
         timeout_ms: u32,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RequestError> {
         let secret_hash = hash_secret(secret)?;
         let make = |origin| Command::Open(OpenSession { nonce, secret_hash, timeout_ms, origin });
         self.through_the_log(connection, make).await
@@ -98,7 +98,7 @@ impl AdapterServices {
         &self,
         connection: &Arc<Connection>,
         make: impl Fn(Origin) -> Command,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RequestError> {
         let attached = self.registry.propose_and_wait(Some(connection), Instant::now() + ATTACH_DEADLINE, make);
         tokio::select! {
             biased;
@@ -110,7 +110,12 @@ impl AdapterServices {
     /// Attaches a connection to a session, through the log; the session's previous connection is closed.
     ///
     /// Errors: `SessionExpired`, `AuthFailed` for the wrong secret, `NoLeader` after ten seconds.
-    pub async fn attach(&self, connection: &Arc<Connection>, session: SessionId, secret: &[u8]) -> Result<(), Trouble> {
+    pub async fn attach(
+        &self,
+        connection: &Arc<Connection>,
+        session: SessionId,
+        secret: &[u8],
+    ) -> Result<(), RequestError> {
         let secret_hash = hash_secret(secret)?;
         let make = |origin| Command::Attach(vec![Attach { session, secret_hash, origin }]);
         self.through_the_log(connection, make).await
@@ -119,7 +124,7 @@ impl AdapterServices {
 
 impl AdapterServices {
     /// Writes a connection that was refused for its credentials to the audit log.
-    fn refused(&self, caller: &Caller, trouble: &Trouble) {
+    fn refused(&self, caller: &Caller, trouble: &RequestError) {
         if trouble.code == Code::AuthFailed {
             let identities = caller.identities().unwrap_or_default();
             let (event, refused) = (audit::Event::AuthFailed, Some(trouble.code));
@@ -153,17 +158,17 @@ impl Drop for RegisteredConnection {
     }
 }
 
-fn check_attached(reply: OriginReply) -> Result<(), Trouble> {
+fn check_attached(reply: OriginReply) -> Result<(), RequestError> {
     match reply {
         OriginReply::Opened { .. } | OriginReply::Attached { .. } => Ok(()),
-        OriginReply::Refused(code) => Err(Trouble::from(code)),
+        OriginReply::Refused(code) => Err(RequestError::from(code)),
         OriginReply::Done | OriginReply::Failed(_) => unreachable!("opening and attaching are never answered so"),
     }
 }
 
-fn hash_secret(secret: &[u8]) -> Result<[u8; 32], Trouble> {
+fn hash_secret(secret: &[u8]) -> Result<[u8; 32], RequestError> {
     if !(16..=64).contains(&secret.len()) {
-        return Err(Trouble::new(Code::BadArguments, "a session secret must have 16 to 64 bytes"));
+        return Err(RequestError::new(Code::BadArguments, "a session secret must have 16 to 64 bytes"));
     }
     Ok(Sha256::digest(secret).into())
 }
@@ -171,11 +176,11 @@ fn hash_secret(secret: &[u8]) -> Result<[u8; 32], Trouble> {
 /// Waits until this node has applied what a client has seen.
 ///
 /// Errors: `Behind` at the deadline.
-async fn reach(handle: &raft::Handle, zxid: Zxid, deadline: Instant) -> Result<(), Trouble> {
+async fn reach(handle: &raft::Handle, zxid: Zxid, deadline: Instant) -> Result<(), RequestError> {
     let mut applied = handle.applied();
     while handle.zxid() < zxid {
         if timeout_at(deadline, applied.changed()).await.is_err() {
-            return Err(Trouble::new(
+            return Err(RequestError::new(
                 Code::Behind,
                 format!("this node has applied zxid {}, the client has seen {zxid}; try another node", handle.zxid()),
             ));

@@ -20,7 +20,7 @@ use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt, TryStreamExt};
 use quorate_common::{
     auth::{self, Caller},
-    error::Trouble,
+    error::RequestError,
     meters::Proto,
 };
 use quorate_model::{Answer, Code, Event, EventKind, Reply, SessionId, Xid, Zxid, limits};
@@ -77,10 +77,10 @@ impl Native {
         &self,
         caller: &Caller,
         hello: v1::Hello,
-    ) -> Result<(RegisteredConnection, v1::ServerFrame), Trouble> {
+    ) -> Result<(RegisteredConnection, v1::ServerFrame), RequestError> {
         let services = &self.services;
         if hello.protocol != quorate_proto::PROTOCOL {
-            return Err(Trouble::new(
+            return Err(RequestError::new(
                 Code::Unimplemented,
                 format!(
                     "protocol version {} is not supported; this node supports {}",
@@ -91,7 +91,7 @@ impl Native {
         }
         let cluster = services.handle.cluster();
         if !hello.cluster.is_empty() && cluster.to_be_bytes() != hello.cluster[..] {
-            return Err(Trouble::new(
+            return Err(RequestError::new(
                 Code::WrongCluster,
                 format!("this node belongs to cluster {cluster:032x}, the client expects another"),
             ));
@@ -100,7 +100,7 @@ impl Native {
         let free = limits::IDENTITIES_MAX - identities.len();
         if hello.credentials.len() > free {
             let count = hello.credentials.len();
-            return Err(Trouble::new(Code::LimitExceeded, format!("too many credentials: {count}, limit {free}")));
+            return Err(RequestError::new(Code::LimitExceeded, format!("too many credentials: {count}, limit {free}")));
         }
         let wait = Instant::now() + CATCH_UP_DEADLINE;
         // A restarted node must not show an older state than it showed before it stopped.
@@ -130,13 +130,13 @@ impl Native {
         Ok((connection, welcome))
     }
 
-    async fn open(&self, connection: &Arc<Connection>, kind: Option<v1::hello::Kind>) -> Result<(), Trouble> {
+    async fn open(&self, connection: &Arc<Connection>, kind: Option<v1::hello::Kind>) -> Result<(), RequestError> {
         match kind {
-            None => Err(Trouble::new(Code::MarshallingError, "Hello.kind is missing")),
+            None => Err(RequestError::new(Code::MarshallingError, "Hello.kind is missing")),
             Some(v1::hello::Kind::Sessionless(_)) => Ok(()),
             Some(v1::hello::Kind::Open(open)) => {
                 let nonce = <[u8; 16]>::try_from(&open.nonce[..])
-                    .map_err(|_| Trouble::new(Code::BadArguments, "OpenSession.nonce must have 16 bytes"))?;
+                    .map_err(|_| RequestError::new(Code::BadArguments, "OpenSession.nonce must have 16 bytes"))?;
                 let timeout_ms = match open.timeout_ms {
                     0 => limits::SESSION_TIMEOUT_DEFAULT_MS,
                     requested => requested.clamp(limits::SESSION_TIMEOUT_MIN_MS, limits::SESSION_TIMEOUT_MAX_MS),
@@ -201,7 +201,7 @@ impl Native {
     async fn greet(
         &self,
         caller: &Caller,
-        hello: Result<v1::Hello, Trouble>,
+        hello: Result<v1::Hello, RequestError>,
     ) -> (Option<RegisteredConnection>, Outgoing) {
         let welcomed = match hello {
             Ok(hello) => self.welcome(caller, hello).await,
@@ -232,14 +232,14 @@ impl Native {
     /// wakes its writer.
     ///
     /// Errors: the reason why the connection has to be closed.
-    fn handle_frame(&self, connection: &Arc<Connection>, frame: Requested<'_>) -> Result<(), Trouble> {
+    fn handle_frame(&self, connection: &Arc<Connection>, frame: Requested<'_>) -> Result<(), RequestError> {
         let Requested { first_requests, rest: frame } = frame;
         let (services, now) = (&self.services, Instant::now());
         if connection.is_over(services.clock.wall_ms()) {
             return Err(expired());
         }
         if frame.hello.is_some() {
-            return Err(Trouble::new(Code::MarshallingError, "a second Hello on one connection"));
+            return Err(RequestError::new(Code::MarshallingError, "a second Hello on one connection"));
         }
         if let Some(attached) = connection.attached() {
             services.expiry.record_activity(attached.session);
@@ -259,7 +259,7 @@ impl Native {
         requests.writes.flush();
         added?;
         for order in frame.watches {
-            let order = convert::Order::try_from(order).map_err(|m| Trouble::new(m.code(), m.to_string()))?;
+            let order = convert::Order::try_from(order).map_err(|m| RequestError::new(m.code(), m.to_string()))?;
             self.watch(connection, order);
         }
         for watch in frame.unwatch {
@@ -316,7 +316,7 @@ impl Requests<'_> {
         connection: &Connection,
         first: Vec<(Xid, FrequentOp<&str>)>,
         rest: Vec<v1::Request>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RequestError> {
         for (Xid(xid), op) in first {
             match op {
                 FrequentOp::Get { path, local, min_zxid } => {
@@ -330,14 +330,15 @@ impl Requests<'_> {
             if !request.trace.is_empty() {
                 connection.trace(request.xid, &request.trace);
             }
-            let (Xid(xid), op) = convert::decode_request(request).map_err(|m| Trouble::new(m.code(), m.to_string()))?;
+            let (Xid(xid), op) =
+                convert::decode_request(request).map_err(|m| RequestError::new(m.code(), m.to_string()))?;
             self.add(xid, op)?;
         }
         Ok(())
     }
 
     #[inline]
-    fn add(&mut self, xid: u64, op: Op) -> Result<(), Trouble> {
+    fn add(&mut self, xid: u64, op: Op) -> Result<(), RequestError> {
         match op {
             Op::Read { read, local, min_zxid } => {
                 self.writes.flush();
@@ -378,8 +379,8 @@ impl v1::session_server::Session for Native {
 }
 
 /// Returns the error for a client whose credentials have expired.
-fn expired() -> Trouble {
-    Trouble::new(
+fn expired() -> RequestError {
+    RequestError::new(
         Code::AuthFailed,
         "the token or the certificate of this connection has expired; connect with a new one",
     )
@@ -390,13 +391,13 @@ fn expired() -> Trouble {
 /// Errors: `MarshallingError` if it is not a Hello, `OperationTimeout` if it does not arrive in time.
 async fn hello(
     inbound: &mut (impl Stream<Item = Result<v1::ClientFrame, String>> + Unpin),
-) -> Result<v1::Hello, Trouble> {
+) -> Result<v1::Hello, RequestError> {
     match timeout(HELLO_DEADLINE, inbound.next()).await {
-        Err(_) => Err(Trouble::new(Code::OperationTimeout, "no Hello within 10 s")),
-        Ok(Some(Err(reason))) => Err(Trouble::new(Code::MarshallingError, format!("frame refused: {reason}"))),
+        Err(_) => Err(RequestError::new(Code::OperationTimeout, "no Hello within 10 s")),
+        Ok(Some(Err(reason))) => Err(RequestError::new(Code::MarshallingError, format!("frame refused: {reason}"))),
         Ok(frame) => frame
             .and_then(|frame| frame.ok()?.hello)
-            .ok_or_else(|| Trouble::new(Code::MarshallingError, "the first frame must carry a Hello")),
+            .ok_or_else(|| RequestError::new(Code::MarshallingError, "the first frame must carry a Hello")),
     }
 }
 

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_common::{error::Trouble, json::partitions};
+use quorate_common::{error::RequestError, json::partitions};
 use quorate_model::Code;
 use tokio::time::Instant;
 
@@ -32,7 +32,7 @@ struct Failure {
 }
 
 /// Returns why a plan has failed, with the next step if there is a usual one.
-pub(crate) fn reason_of(trouble: &Trouble) -> String {
+pub(crate) fn reason_of(trouble: &RequestError) -> String {
     let detail = if trouble.detail.is_empty() { trouble.code.text() } else { &trouble.detail };
     match trouble.code {
         Code::OutOfFuel | Code::Trapped | Code::LimitExceeded => format!(
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn a_failure_has_a_reason_and_is_logged_once_for_each() {
-        let trapped = reason_of(&Trouble::new(Code::Trapped, ""));
+        let trapped = reason_of(&RequestError::new(Code::Trapped, ""));
         assert!(trapped.starts_with(Code::Trapped.text()) && trapped.contains("activate"), "{trapped}");
 
         let failures = PlanFailures::default();

@@ -14,10 +14,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_model::{CallAnswer, Code, Zxid};
-use quorate_seam::{Lane, LaneKind};
-use quorate_tree::{RecipeOrder, State, View, recipe::Recipes};
+use quorate_seam::{Worker, WorkerKind};
+use quorate_tree::{RecipeCommand, State, View, recipe::Recipes};
 use tokio::{
     sync::oneshot,
     time::{Instant, MissedTickBehavior},
@@ -26,7 +26,7 @@ use tokio::{
 use super::plan_failures::{GroupKey, reason_of};
 use crate::{
     cluster::admin::recipes::order,
-    node::{Active, Shell},
+    node::{Active, NodeContext},
     recipes::{engine::STACK_BYTES, partitions::AssignmentLayout},
     replication::leader::read_state,
 };
@@ -71,11 +71,11 @@ struct Job {
     view: View,
     instance: String,
     args: Bytes,
-    reply: oneshot::Sender<Result<CallAnswer, Trouble>>,
+    reply: oneshot::Sender<Result<CallAnswer, RequestError>>,
 }
 
 /// The thread that runs plans.
-pub struct Planner(Lane<Job>);
+pub struct Planner(Worker<Job>);
 
 impl std::fmt::Debug for Planner {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -163,36 +163,36 @@ impl Planner {
     /// Starts the thread.
     ///
     /// Errors: the system can't start one.
-    pub fn spawn(kind: &LaneKind, recipes: Arc<dyn Recipes>) -> std::io::Result<Self> {
-        let lane = Lane::spawn(kind, "planner", STACK_BYTES, move |jobs: &mut Vec<Job>| {
+    pub fn spawn(kind: &WorkerKind, recipes: Arc<dyn Recipes>) -> std::io::Result<Self> {
+        let lane = Worker::spawn(kind, "planner", STACK_BYTES, move |jobs: &mut Vec<Job>| {
             for Job { view, instance, args, reply } in jobs.drain(..) {
                 let answer = view.plan(&*recipes, &instance, args);
                 // The receiver is gone if the node closes.
-                let _ = reply.send(answer.map_err(|fault| Trouble::new(Code::Overloaded, fault.to_string())));
+                let _ = reply.send(answer.map_err(|fault| RequestError::new(Code::Overloaded, fault.to_string())));
             }
         })?;
         Ok(Self(lane))
     }
 
-    async fn plan(&self, view: View, instance: &str, name: &str) -> Result<Bytes, Trouble> {
+    async fn plan(&self, view: View, instance: &str, name: &str) -> Result<Bytes, RequestError> {
         let (reply, answer) = oneshot::channel();
         let args = serde_json::json!({ "group": name }).to_string().into();
         let job = Job { view, instance: instance.to_owned(), args, reply };
-        self.0.send(job).map_err(|_| Trouble::from(Code::Closing))?;
-        let answer = answer.await.map_err(|_| Trouble::from(Code::Closing))??;
-        answer.map_err(|failure| Trouble::new(failure.code, failure.detail))
+        self.0.send(job).map_err(|_| RequestError::from(Code::Closing))?;
+        let answer = answer.await.map_err(|_| RequestError::from(Code::Closing))??;
+        answer.map_err(|failure| RequestError::new(failure.code, failure.detail))
     }
 }
 
 /// Plans while this node leads; runs until the node closes.
-pub async fn run(shell: Weak<Shell>, planner: Planner, every: Duration) {
+pub async fn run(context: Weak<NodeContext>, planner: Planner, every: Duration) {
     let mut tick = tokio::time::interval(every);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut requests = Requests::default();
     loop {
         tick.tick().await;
-        let Some(shell) = shell.upgrade() else { return };
-        let Some(active) = shell.active() else { continue };
+        let Some(context) = context.upgrade() else { return };
+        let Some(active) = context.active() else { continue };
         if !active.handle.leadership().borrow().is_leader {
             requests = Requests::default();
             active.plan_failures.retain(|_| false);
@@ -202,7 +202,7 @@ pub async fn run(shell: Weak<Shell>, planner: Planner, every: Duration) {
         let Some(view) = read_state(&active.handle, State::view).await else { return };
         let wanted = wanted_plans(&view);
         active.plan_failures.retain(|key| wanted.contains_key(key));
-        requests.update(&view, &wanted).into_iter().for_each(|took| shell.meters().part_settle.time(took));
+        requests.update(&view, &wanted).into_iter().for_each(|took| context.meters().part_settle.time(took));
 
         for (key, requested) in wanted {
             let Some(extent) = requests.due_extent(&view, &key, requested) else { continue };
@@ -212,8 +212,8 @@ pub async fn run(shell: Weak<Shell>, planner: Planner, every: Duration) {
             let before = requests.failed.remove(&key);
             match &result {
                 Ok(moves) => {
-                    shell.meters().part_moves.fetch_add(*moves, Relaxed);
-                    shell.meters().plan.time(begun.elapsed());
+                    context.meters().part_moves.fetch_add(*moves, Relaxed);
+                    context.meters().plan.time(begun.elapsed());
                 }
                 Err(_) => drop(requests.failed.insert(key.clone(), Failed::after(before, requested, begun.elapsed()))),
             }
@@ -228,7 +228,7 @@ fn wanted_plans(view: &View) -> BTreeMap<GroupKey, Zxid> {
 }
 
 /// Records the result of a plan for the status and the metrics, and logs it if it is news.
-fn report(active: &Active, key: &GroupKey, trouble: Option<Trouble>, extent: Extent) {
+fn report(active: &Active, key: &GroupKey, trouble: Option<RequestError>, extent: Extent) {
     let node = active.identity.node;
     match trouble.as_ref().map(reason_of) {
         Some(reason) if active.plan_failures.record(key, &reason) => {
@@ -257,7 +257,7 @@ async fn carry_out(
     key: &GroupKey,
     requested: Zxid,
     extent: Extent,
-) -> Result<u64, Trouble> {
+) -> Result<u64, RequestError> {
     // The plans of other groups may have taken a while, so the view is a new one.
     let view = read_state(&active.handle, State::view).await.ok_or(Code::Closing)?;
     let (instance, name) = key;
@@ -269,7 +269,7 @@ async fn carry_out(
     let mut moves = 0;
     for args in pieces(&plan)? {
         moves += LAYOUT.moves(&args);
-        order(active, RecipeOrder::Propose { instance: instance.clone(), args }).await?;
+        order(active, RecipeCommand::Propose { instance: instance.clone(), args }).await?;
 
         if extent == Extent::Urgent {
             break;
@@ -296,8 +296,8 @@ async fn is_superseded(active: &Active, key: &GroupKey, requested: Zxid, turn_en
 }
 
 /// Splits a plan into the arguments of `propose`; each comes after its length.
-fn pieces(plan: &Bytes) -> Result<Vec<Bytes>, Trouble> {
-    let wrong = || Trouble::new(Code::RecipeFailed, "`plan` returned no list of proposals");
+fn pieces(plan: &Bytes) -> Result<Vec<Bytes>, RequestError> {
+    let wrong = || RequestError::new(Code::RecipeFailed, "`plan` returned no list of proposals");
     let (mut rest, mut pieces) = (plan.clone(), Vec::new());
     while !rest.is_empty() {
         let length = rest.get(..4).and_then(|four| four.try_into().ok()).map(u32::from_le_bytes).ok_or_else(wrong)?;

@@ -17,7 +17,7 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_model::{Code, NodeId, Step, Write};
 use quorate_raft as raft;
 use quorate_seam::{Clock, Random};
@@ -113,14 +113,14 @@ impl Proposer {
     /// Checks whether a write may be admitted now. A refused write has not happened and does not use up its number.
     ///
     /// Errors: `DiskLow`, `DigestSplit`; `LimitExceeded` beyond `limits.data_bytes`.
-    pub fn admits(&self, effect: Effect) -> Result<(), Trouble> {
+    pub fn admits(&self, effect: Effect) -> Result<(), RequestError> {
         if let Some(code) = self.write_refusal() {
             let passes = effect == Effect::Closes || code == Code::DiskLow && effect == Effect::Frees;
             return if passes { Ok(()) } else { Err(code.into()) };
         }
         let full = self.inner.full.lock();
         match &*full {
-            Some(reason) if effect == Effect::MayAdd => Err(Trouble::new(Code::LimitExceeded, reason.clone())),
+            Some(reason) if effect == Effect::MayAdd => Err(RequestError::new(Code::LimitExceeded, reason.clone())),
             _ => Ok(()),
         }
     }
@@ -128,13 +128,13 @@ impl Proposer {
     /// Counts the bytes of a command as unanswered.
     ///
     /// Errors: `Overloaded`, naming the limit.
-    pub fn reserve(&self, bytes: usize) -> Result<(), Trouble> {
+    pub fn reserve(&self, bytes: usize) -> Result<(), RequestError> {
         let before = self.inner.outstanding.fetch_add(bytes, Ordering::Relaxed);
         if before + bytes <= self.inner.limit {
             return Ok(());
         }
         self.inner.outstanding.fetch_sub(bytes, Ordering::Relaxed);
-        Err(Trouble::new(
+        Err(RequestError::new(
             Code::Overloaded,
             format!("too many unanswered writes on this node: {before} bytes, limit {}; try again", self.inner.limit),
         ))
@@ -156,14 +156,14 @@ impl Proposer {
     }
 
     /// Returns the error for a missing leader. It names the unreachable members.
-    pub fn no_leader(&self) -> Trouble {
+    pub fn no_leader(&self) -> RequestError {
         let missing = self.inner.missing.lock();
         let detail = if missing.is_empty() {
             "no leader answered in time; an election may be under way: try again".to_owned()
         } else {
             format!("no quorum: {missing}; start the missing nodes")
         };
-        Trouble::new(Code::NoLeader, detail)
+        RequestError::new(Code::NoLeader, detail)
     }
 }
 

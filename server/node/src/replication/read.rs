@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_model::{Code, NodeId, Zxid};
 use quorate_raft as raft;
 use quorate_seam::Clock;
@@ -107,7 +107,7 @@ impl Reader {
     /// Waits for one quorum round, and then until this node has applied the resulting index.
     ///
     /// Errors: `NoLeader` at the deadline; `Closing` if this node stops.
-    pub async fn barrier(&self, deadline: Instant) -> Result<(), Trouble> {
+    pub async fn barrier(&self, deadline: Instant) -> Result<(), RequestError> {
         #[cfg(feature = "mutants")]
         if quorate_tree::mutants::is_on(quorate_tree::mutants::Mutant::StaleRead) {
             return Ok(());
@@ -138,7 +138,7 @@ impl Reader {
             let pause = (Instant::now() + Duration::from_millis(20)).min(deadline);
             if let Ok(Err(_)) = timeout_at(pause, routes.changed()).await {
                 // Consensus has stopped, so there will be no leader, and trying again would loop without end.
-                return Err(Trouble::from(Code::Closing));
+                return Err(RequestError::from(Code::Closing));
             }
         }
     }
@@ -146,12 +146,12 @@ impl Reader {
     /// Waits until this node has applied a log index.
     ///
     /// Errors: `Behind` at the deadline.
-    pub async fn applied(&self, index: u64, deadline: Instant) -> Result<(), Trouble> {
+    pub async fn applied(&self, index: u64, deadline: Instant) -> Result<(), RequestError> {
         let mut applied = self.handle.applied();
         match timeout_at(deadline, applied.wait_for(|&now| now >= index)).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => Err(Trouble::from(Code::Closing)),
-            Err(_) => Err(Trouble::new(
+            Ok(Err(_)) => Err(RequestError::from(Code::Closing)),
+            Err(_) => Err(RequestError::new(
                 Code::Behind,
                 "this node is behind the leader and did not catch up in time; try another node".to_owned(),
             )),
@@ -181,7 +181,7 @@ impl Reader {
     /// Returns the state to read from: at least everything that was applied when this was called.
     ///
     /// Errors: `Behind` at the deadline; `Closing` if this node stops.
-    pub async fn view(&self, deadline: Instant) -> Result<Arc<quorate_tree::View>, Trouble> {
+    pub async fn view(&self, deadline: Instant) -> Result<Arc<quorate_tree::View>, RequestError> {
         let (mut viewed, now) = (self.handle.viewed(), self.handle.zxid());
         loop {
             viewed.mark_unchanged();
@@ -190,9 +190,12 @@ impl Reader {
             }
             match timeout_at(deadline, viewed.changed()).await {
                 Ok(Ok(())) => {}
-                Ok(Err(_)) => return Err(Trouble::from(Code::Closing)),
+                Ok(Err(_)) => return Err(RequestError::from(Code::Closing)),
                 Err(_) => {
-                    return Err(Trouble::new(Code::Behind, "this node is too busy to read from; try another node"));
+                    return Err(RequestError::new(
+                        Code::Behind,
+                        "this node is too busy to read from; try another node",
+                    ));
                 }
             }
         }

@@ -22,7 +22,7 @@ use quorate_common::{
     access::explain,
     audit,
     auth::Certificate,
-    error::Trouble,
+    error::RequestError,
     meters::{Bound, Meters, Op, Outcome, Proto},
     traces::{self, Contexts},
 };
@@ -35,9 +35,9 @@ use quorate_tree::{
 use tokio::time::Instant;
 
 use super::{
-    lane::{Lane, Pending},
     outbox::{Out, Outbox},
     pacing::{Client, Pacing},
+    pending::{Pending, PendingWrites},
 };
 use crate::replication::propose::{Effect, Proposer};
 
@@ -109,7 +109,7 @@ pub struct Attached {
     pub timeout_ms: u32,
     /// The highest number of a write that was applied before the attach.
     pub last_seq: u64,
-    lane: Arc<Mutex<Lane>>,
+    lane: Arc<Mutex<PendingWrites>>,
 }
 
 /// What admission needs to know about a write whose command is encoded.
@@ -140,13 +140,13 @@ pub(super) enum NotAdmitted {
     /// One of them was admitted before, and is not answered yet.
     Duplicate,
     /// They would exceed a limit for unanswered writes.
-    Throttled(Bound, Trouble),
-    Refused(Trouble),
+    Throttled(Bound, RequestError),
+    Refused(RequestError),
 }
 
 /// Returns the error for a write on a connection without a session.
-pub(super) fn no_session() -> Trouble {
-    Trouble::new(Code::UnknownSession, "a write needs a session: this connection has none")
+pub(super) fn no_session() -> RequestError {
+    RequestError::new(Code::UnknownSession, "a write needs a session: this connection has none")
 }
 
 impl Connection {
@@ -234,7 +234,7 @@ impl Connection {
 
     /// Attaches a session; called once, on the apply thread, when the attach is applied.
     pub fn attach(&self, session: SessionId, generation: u32, timeout_ms: u32, last_seq: u64) {
-        let lane = Lane::new(self.paced_as.clone());
+        let lane = PendingWrites::new(self.paced_as.clone());
         let attached = Attached { session, generation, timeout_ms, last_seq, lane };
         assert!(self.attached.set(attached).is_ok(), "a connection is attached once");
     }
@@ -304,13 +304,13 @@ impl Connection {
     /// Adds an authenticated identity; it applies to all requests from now on.
     ///
     /// Errors: `LimitExceeded` beyond [`limits::IDENTITIES_MAX`].
-    pub fn authenticate(&self, identity: Identity) -> Result<(), Trouble> {
+    pub fn authenticate(&self, identity: Identity) -> Result<(), RequestError> {
         let mut identities = self.identities.write();
         if identities.logged.contains(&identity) {
             return Ok(());
         }
         if identities.logged.len() >= limits::IDENTITIES_MAX {
-            return Err(Trouble::new(
+            return Err(RequestError::new(
                 Code::LimitExceeded,
                 format!("too many identities on one connection: limit {}", limits::IDENTITIES_MAX),
             ));
@@ -337,9 +337,16 @@ impl Connection {
     /// Errors: `UnknownSession` without a session, `TooLarge` beyond a limit (the connection has to be closed: the
     /// number is not used up, and the client is broken), `Overloaded` if too many writes of the session or the node are
     /// unanswered, `DiskLow` or `DigestSplit` while the node refuses writes (none of these uses up the number).
-    pub fn submit(&self, proposer: &Proposer, xid: u64, seq: u64, acked: u64, write: &Write) -> Result<(), Trouble> {
+    pub fn submit(
+        &self,
+        proposer: &Proposer,
+        xid: u64,
+        seq: u64,
+        acked: u64,
+        write: &Write,
+    ) -> Result<(), RequestError> {
         let attached = self.attached().ok_or_else(no_session)?;
-        write.check_limits().map_err(|what| Trouble::new(Code::TooLarge, what))?;
+        write.check_limits().map_err(|what| RequestError::new(Code::TooLarge, what))?;
         let body = command::encode_write(attached.session, attached.generation, seq, acked, &self.logged(), write);
         self.admit(proposer, Encoded::new(xid, seq, write, body.len()), body, Instant::now())
     }
@@ -351,7 +358,7 @@ impl Connection {
         write: Encoded,
         body: Bytes,
         since: Instant,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RequestError> {
         match self.admit_all(proposer, &[write], body, since) {
             Ok(()) | Err(NotAdmitted::Duplicate) => Ok(()),
             Err(NotAdmitted::Refused(trouble)) => Err(trouble),
@@ -383,11 +390,11 @@ impl Connection {
         let next = lane.submitted.max(attached.last_seq) + 1;
         if first.seq > next {
             let detail = format!("write number {} skips {next}; send {next} first", first.seq);
-            return Err(NotAdmitted::Refused(Trouble::new(Code::OutOfOrder, detail)));
+            return Err(NotAdmitted::Refused(RequestError::new(Code::OutOfOrder, detail)));
         }
         if lane.unanswered().len() + writes.len() > limits::SESSION_WINDOW {
             let detail = format!("too many unanswered writes: limit {}", limits::SESSION_WINDOW);
-            return Err(NotAdmitted::Throttled(Bound::Window, Trouble::new(Code::Overloaded, detail)));
+            return Err(NotAdmitted::Throttled(Bound::Window, RequestError::new(Code::Overloaded, detail)));
         }
         proposer.reserve(bodies.len()).map_err(|trouble| NotAdmitted::Throttled(Bound::Bytes, trouble))?;
         self.meters.write_bytes.add(bodies.len() as u64);
@@ -430,7 +437,7 @@ impl Connection {
         let (outcome, code) = match &result {
             Ok(_) => (Outcome::Done, None),
             Err(Ok(refusal)) => (Outcome::Refused, Some(refusal.code)),
-            Err(Err(code)) => (Outcome::Trouble, Some(*code)),
+            Err(Err(code)) => (Outcome::RequestError, Some(*code)),
         };
         self.ended(xid, zxid, pending.op, outcome, code, now - pending.since);
         let mut detail = String::new();
@@ -470,8 +477,8 @@ impl Connection {
     }
 
     /// Counts a write that [`Connection::submit`] refused as finished.
-    pub fn turned_away(&self, xid: u64, op: Op, trouble: &Trouble) {
-        self.ended(xid, Zxid(0), op, Outcome::Trouble, Some(trouble.code), Duration::ZERO);
+    pub fn turned_away(&self, xid: u64, op: Op, trouble: &RequestError) {
+        self.ended(xid, Zxid(0), op, Outcome::RequestError, Some(trouble.code), Duration::ZERO);
     }
 
     /// Whether all writes up to a number are answered.

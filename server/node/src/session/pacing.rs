@@ -21,7 +21,7 @@ use quorate_model::{Identity, SessionId};
 use quorate_tree::{access::TOKEN, recipe::RUN_FUEL};
 use tokio::time::Instant;
 
-use super::lane::Lane;
+use super::pending::PendingWrites;
 use crate::replication::propose::Proposer;
 
 /// The expected fuel of one client's calls in the log: some 30 ms of the apply thread.
@@ -118,7 +118,7 @@ struct Calls {
     /// When its debt for expensive calls will be paid.
     paid_at: Instant,
     /// The lanes that hold a call back, in the order of their turns.
-    waiting: VecDeque<Weak<Mutex<Lane>>>,
+    waiting: VecDeque<Weak<Mutex<PendingWrites>>>,
 }
 
 impl Calls {
@@ -139,7 +139,7 @@ impl Client {
     }
 
     /// Takes a place in the log for a call. If there is none, returns `false`; the lane is then resumed at its turn.
-    pub(super) fn enter_or_wait(&self, lane: &Weak<Mutex<Lane>>) -> bool {
+    pub(super) fn enter_or_wait(&self, lane: &Weak<Mutex<PendingWrites>>) -> bool {
         let mut calls = self.0.lock();
         let enters = calls.waiting.is_empty() && calls.has_room();
         if enters {

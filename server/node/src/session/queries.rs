@@ -5,15 +5,15 @@
 
 use std::{io, sync::Arc};
 
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_model::{Answer, Code, Query, Refusal};
-use quorate_seam::{Lane, LaneKind};
+use quorate_seam::{Worker, WorkerKind};
 use quorate_tree::{Subject, View, recipe::Recipes};
 
 use crate::recipes::engine::STACK_BYTES;
 
 /// The result of a query: an answer or a refusal of the state, or an operational error of this node.
-pub type QueryResult = Result<Result<Answer, Refusal>, Trouble>;
+pub type QueryResult = Result<Result<Answer, Refusal>, RequestError>;
 
 struct Job {
     view: View,
@@ -24,7 +24,7 @@ struct Job {
 
 /// Passes queries to the thread. Cheap to clone.
 #[derive(Clone)]
-pub struct Queries(Arc<Lane<Job>>);
+pub struct Queries(Arc<Worker<Job>>);
 
 impl std::fmt::Debug for Queries {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -36,12 +36,12 @@ impl Queries {
     /// Starts the thread.
     ///
     /// Errors: the system can't start one.
-    pub fn spawn(kind: &LaneKind, recipes: Arc<dyn Recipes>) -> io::Result<Self> {
-        let lane = Lane::spawn(kind, "query", STACK_BYTES, move |jobs: &mut Vec<Job>| {
+    pub fn spawn(kind: &WorkerKind, recipes: Arc<dyn Recipes>) -> io::Result<Self> {
+        let lane = Worker::spawn(kind, "query", STACK_BYTES, move |jobs: &mut Vec<Job>| {
             for Job { view, subject, query, reply } in jobs.drain(..) {
                 let result = match view.run_query(&*recipes, &subject, &query) {
                     Ok(result) => Ok(result.map(Answer::Queried)),
-                    Err(fault) => Err(Trouble::new(Code::Overloaded, fault.to_string())),
+                    Err(fault) => Err(RequestError::new(Code::Overloaded, fault.to_string())),
                 };
                 reply(result);
             }

@@ -15,7 +15,7 @@ use std::{
 };
 
 use quorate_common::{
-    error::Trouble,
+    error::RequestError,
     meters::{Bound, Op, Outcome},
 };
 use quorate_model::{Answer, Code, Query, Read, Refusal, Zxid};
@@ -162,7 +162,7 @@ impl Reads {
         if connection.reads.fetch_add(count, Ordering::Relaxed) + count > READS_MAX {
             connection.meters().throttle(Bound::Reads);
             let detail = format!("too many reads under way on this connection: limit {READS_MAX}");
-            return refuse_job(&job, Trouble::new(Code::Overloaded, detail));
+            return refuse_job(&job, RequestError::new(Code::Overloaded, detail));
         }
         let queue = if !local {
             &self.linear
@@ -184,11 +184,11 @@ impl Reads {
 
     /// Returns an error if this node has had no contact with a leader for longer than the session's timeout: on other
     /// nodes, the session may have ended and its locks may have new owners.
-    fn out_of_contact(&self, connection: &Connection) -> Option<Trouble> {
+    fn out_of_contact(&self, connection: &Connection) -> Option<RequestError> {
         let timeout_ms = u64::from(connection.attached()?.timeout_ms);
         let age_ms = self.reader.contact().age_ms();
         (age_ms > timeout_ms).then(|| {
-            Trouble::new(
+            RequestError::new(
                 Code::NoLeader,
                 format!(
                     "this node has had no contact with a leader for {age_ms} ms, longer than the session's \
@@ -228,7 +228,7 @@ impl Reads {
     fn query(&self, view: &View, job: &Job, xid: u64, query: &Query) {
         let (connection, read, since) = (job.connection.clone(), Read::Query(query.clone()), job.since);
         if let Err(what) = query.check_limits() {
-            return refuse_read(&connection, (xid, &read), Trouble::new(Code::TooLarge, what), since.elapsed());
+            return refuse_read(&connection, (xid, &read), RequestError::new(Code::TooLarge, what), since.elapsed());
         }
         let (zxid, access) = (view.zxid(), view.access().clone());
         self.queries.submit(view.clone(), connection.subject(), query.clone(), move |result| {
@@ -312,7 +312,7 @@ impl Reads {
                     }
                 } else if now >= job.deadline() {
                     let trouble = if unblocked {
-                        Trouble::new(
+                        RequestError::new(
                             Code::Behind,
                             format!(
                                 "this node is at zxid {}, the read asks for {}; try another node",
@@ -321,7 +321,10 @@ impl Reads {
                             ),
                         )
                     } else {
-                        Trouble::new(Code::OperationTimeout, "an earlier write of the session was not answered in time")
+                        RequestError::new(
+                            Code::OperationTimeout,
+                            "an earlier write of the session was not answered in time",
+                        )
                     };
                     fail(job, trouble, &mut dirty);
                 } else if !job.connection.outbox.is_closed() {
@@ -425,20 +428,20 @@ fn answer_gets(connection: &Connection, nodes: &mut Nodes, took: Duration) {
     }
 }
 
-fn refuse_read(connection: &Connection, (xid, read): (u64, &Read), trouble: Trouble, took: Duration) {
+fn refuse_read(connection: &Connection, (xid, read): (u64, &Read), trouble: RequestError, took: Duration) {
     connection.reads.fetch_sub(1, Ordering::Relaxed);
-    connection.ended(xid, Zxid(0), Op::from(read), Outcome::Trouble, Some(trouble.code), took);
+    connection.ended(xid, Zxid(0), Op::from(read), Outcome::RequestError, Some(trouble.code), took);
     refuse(connection, xid, trouble);
 }
 
-fn refuse_job(job: &Job, trouble: Trouble) {
+fn refuse_job(job: &Job, trouble: RequestError) {
     let took = job.since.elapsed();
     for (xid, wanted) in &job.requests.reads {
         refuse_read(&job.connection, (*xid, &job.requests.read(wanted)), trouble.clone(), took);
     }
 }
 
-fn fail(job: Job, trouble: Trouble, dirty: &mut Vec<Arc<Connection>>) {
+fn fail(job: Job, trouble: RequestError, dirty: &mut Vec<Arc<Connection>>) {
     refuse_job(&job, trouble);
     if job.connection.mark_dirty() {
         dirty.push(job.connection);
@@ -452,7 +455,7 @@ fn wake(dirty: &mut Vec<Arc<Connection>>) {
 }
 
 /// Answers any request with an error.
-pub fn refuse(connection: &Connection, xid: u64, trouble: Trouble) {
+pub fn refuse(connection: &Connection, xid: u64, trouble: RequestError) {
     connection.outbox.push(Out::Answered {
         xid,
         zxid: Zxid(0),

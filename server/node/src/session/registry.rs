@@ -17,7 +17,7 @@ use std::{
 
 use parking_lot::Mutex;
 use quorate_common::{
-    error::Trouble,
+    error::RequestError,
     meters::{Bound, Meters, Proto},
 };
 use quorate_model::{Code, Identity, NodeId, SessionId};
@@ -119,11 +119,11 @@ impl Registry {
         peer: String,
         client: String,
         identities: Vec<Identity>,
-    ) -> Result<Arc<Connection>, Trouble> {
+    ) -> Result<Arc<Connection>, RequestError> {
         let mut connections = self.connections.lock();
         if connections.len() >= self.connections_max {
             self.meters.throttle(Bound::Connections);
-            return Err(Trouble::new(
+            return Err(RequestError::new(
                 Code::Overloaded,
                 format!(
                     "too many connections on this node: limit {} (limits.connections); try another node",
@@ -238,7 +238,7 @@ impl Registry {
         connection: Option<&Arc<Connection>>,
         deadline: Instant,
         make: impl Fn(Origin) -> Body,
-    ) -> Result<OriginReply, Trouble> {
+    ) -> Result<OriginReply, RequestError> {
         let origin = Origin { node: self.node, ticket: self.next.fetch_add(1, Ordering::Relaxed) };
         let (reply, mut result) = oneshot::channel();
         self.tickets.lock().insert(origin.ticket, Waiter { connection: connection.cloned(), reply });
@@ -251,10 +251,10 @@ impl Registry {
             self.proposer.send(body.clone());
             let again = (Instant::now() + REPEAT_AFTER).min(deadline);
             tokio::select! { biased;
-                result = &mut result => return result.map_err(|_| Trouble::from(Code::Closing)),
+                result = &mut result => return result.map_err(|_| RequestError::from(Code::Closing)),
                 // Without routes this node has stopped: trying again would loop without end.
                 changed = routes.changed() => if changed.is_err() {
-                    return Err(Trouble::from(Code::Closing));
+                    return Err(RequestError::from(Code::Closing));
                 },
                 () = sleep_until(again) => {}
             }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_model::{Code, Identity};
 use quorate_tree::View;
 use sha2::{Digest, Sha256};
@@ -28,26 +28,26 @@ pub struct TokenClient {
 /// Looks up a secret in a view. Returns `None` if the token isn't known.
 ///
 /// Errors: `AuthFailed` for a token that has expired.
-pub fn find(view: &View, secret: &[u8], wall_ms: u64) -> Result<Option<TokenClient>, Trouble> {
+pub fn find(view: &View, secret: &[u8], wall_ms: u64) -> Result<Option<TokenClient>, RequestError> {
     let Some((name, token)) = view.access().token_of(&Sha256::digest(secret).into()) else { return Ok(None) };
     if token.is_over(wall_ms) {
         let text = format!("the token {name} has expired; make a new one with `quorate token create {name}`");
-        return Err(Trouble::new(Code::AuthFailed, text));
+        return Err(RequestError::new(Code::AuthFailed, text));
     }
     Ok(Some(TokenClient { identity: token.identity(name), expires_ms: token.expires_ms.unwrap_or(u64::MAX) }))
 }
 
 /// Returns the error for a token that isn't known.
-pub fn unknown_token() -> Trouble {
+pub fn unknown_token() -> RequestError {
     let text =
         "the token isn't known here: it was revoked, or is another cluster's; `quorate token ls` shows the valid ones";
-    Trouble::new(Code::AuthFailed, text)
+    RequestError::new(Code::AuthFailed, text)
 }
 
 /// Returns the client to which a secret belongs.
 ///
 /// Errors: `AuthFailed`, and errors that prevent this node from catching up.
-pub async fn authenticate(reader: &Reader, secret: &[u8], wall_ms: u64) -> Result<TokenClient, Trouble> {
+pub async fn authenticate(reader: &Reader, secret: &[u8], wall_ms: u64) -> Result<TokenClient, RequestError> {
     let deadline = Instant::now() + DEADLINE;
     if let Some(known) = find(&*reader.view(deadline).await?, secret, wall_ms)? {
         return Ok(known);

@@ -16,7 +16,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use quorate_common::{error::Trouble, meters::Meters};
+use quorate_common::{error::RequestError, meters::Meters};
 use quorate_model::{Code, EventKind, Stat, WatchKind, WatchMode, Zxid, path::is_under, path::parent_of};
 use quorate_tree::{
     Change, State, Subject,
@@ -173,9 +173,9 @@ impl Watches {
         path: &str,
         mode: WatchMode,
         kind: WatchKind,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RequestError> {
         if self.table.watches_of(connection.id) >= ZOOKEEPER_WATCHES_MAX {
-            return Err(Trouble::new(
+            return Err(RequestError::new(
                 Code::LimitExceeded,
                 format!("too many watched paths on one connection: limit {ZOOKEEPER_WATCHES_MAX}"),
             ));

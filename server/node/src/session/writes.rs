@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_model::{Code, Identity, Write};
 use quorate_tree::command;
 use smallvec::SmallVec;
@@ -50,12 +50,12 @@ impl<'a> Batch<'a> {
     /// Adds a write. If it is refused, the refusal is put into the connection's outbox.
     ///
     /// Errors: `TooLarge` beyond a limit. The connection has to be closed then, as after [`Connection::submit`].
-    pub fn add(&mut self, xid: u64, seq: u64, write: &Write) -> Result<(), Trouble> {
+    pub fn add(&mut self, xid: u64, seq: u64, write: &Write) -> Result<(), RequestError> {
         let Some(attached) = self.connection.attached() else {
             self.refuse(&Encoded::new(xid, seq, write, 0), no_session());
             return Ok(());
         };
-        write.check_limits().map_err(|what| Trouble::new(Code::TooLarge, what))?;
+        write.check_limits().map_err(|what| RequestError::new(Code::TooLarge, what))?;
         if self.commands.len() >= FULL_BYTES || self.writes.last().is_some_and(|last| last.next_seq() != Some(seq)) {
             self.flush();
         }
@@ -104,7 +104,7 @@ impl<'a> Batch<'a> {
         }
     }
 
-    fn refuse(&self, write: &Encoded, trouble: Trouble) {
+    fn refuse(&self, write: &Encoded, trouble: RequestError) {
         self.connection.turned_away(write.xid, write.op, &trouble);
         refuse(self.connection, write.xid, trouble);
     }

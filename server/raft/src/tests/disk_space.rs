@@ -3,7 +3,7 @@
 use super::*;
 
 fn simulated() -> World {
-    World { lanes: LaneKind::task(), ..World::real() }
+    World { lanes: WorkerKind::task(), ..World::real() }
 }
 
 async fn start(world: &World, id: u64, disk: &SimDisk, net: &SimNet) -> Node {

@@ -145,7 +145,7 @@ async fn a_node_whose_snapshots_are_gone_refuses_to_start() {
 #[tokio::test]
 async fn a_log_that_cannot_be_synced_stops_the_node_and_acknowledges_nothing() {
     let (disk, net) = (SimDisk::new(1), SimNet::new(1));
-    let world = World { lanes: LaneKind::task(), ..World::real() };
+    let world = World { lanes: WorkerKind::task(), ..World::real() };
     let files: Arc<dyn Disk> = Arc::new(disk.clone());
     let node = Node::start(&world, 1, "/data".into(), files, net.host("n1"), "n1:1").await;
     begin(std::slice::from_ref(&node)).await;
@@ -163,7 +163,7 @@ async fn a_log_that_cannot_be_synced_stops_the_node_and_acknowledges_nothing() {
 async fn a_broken_snapshot_transfer_goes_on_where_it_stopped_and_a_wrong_one_is_refused() {
     let open_store = |seed| {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(seed));
-        Store::open(disk, "/snapshots".into(), CLUSTER, 2, &LaneKind::task()).unwrap().store
+        Store::open(disk, "/snapshots".into(), CLUSTER, 2, &WorkerKind::task()).unwrap().store
     };
     let (from, to) = (open_store(1), open_store(2));
     let mut state = State::new();
@@ -208,7 +208,7 @@ async fn the_place_of_snapshots_survives_a_power_cut() {
         let disk = SimDisk::new(seed);
         disk.create_dir_synced("/data".as_ref()).unwrap();
         let dir: std::path::PathBuf = "/data/snapshots".into();
-        drop(Store::open(Arc::new(disk.clone()), dir.clone(), CLUSTER, 2, &LaneKind::task()).unwrap());
+        drop(Store::open(Arc::new(disk.clone()), dir.clone(), CLUSTER, 2, &WorkerKind::task()).unwrap());
         disk.crash();
         assert!(disk.exists(&dir).unwrap(), "seed {seed}: the log may count on it");
     }

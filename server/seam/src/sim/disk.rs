@@ -210,7 +210,7 @@ impl SimDisk {
         self.inner.lock().capacity = bytes;
     }
 
-    /// Sets the duration of one sync. [`crate::LaneKind::Task`] uses it; the disk itself never waits.
+    /// Sets the duration of one sync. [`crate::WorkerKind::Task`] uses it; the disk itself never waits.
     pub fn set_sync_delay(&self, delay: Duration) {
         self.inner.lock().sync_delay = delay;
     }

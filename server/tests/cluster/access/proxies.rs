@@ -28,7 +28,7 @@ async fn start(configure: fn(&mut NodeOptions)) -> Result<(LocalCluster, String)
 
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?.to_string();
-    tokio::spawn(http::serve(listener, cluster.node(0)?.shell().clone(), vec!["db1.example".into()]));
+    tokio::spawn(http::serve(listener, cluster.node(0)?.context().clone(), vec!["db1.example".into()]));
     Ok((cluster, address))
 }
 

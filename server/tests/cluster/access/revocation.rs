@@ -147,7 +147,7 @@ async fn a_recording_and_a_request_that_is_held_back_end_with_the_token() -> Res
 #[tokio::test]
 async fn a_connection_that_is_registered_just_after_the_revocation_of_its_token_is_closed() -> Result<()> {
     let cluster = LocalCluster::start(1).await?;
-    let active = cluster.node(0)?.shell().active().context("it belongs to a cluster")?;
+    let active = cluster.node(0)?.context().active().context("it belongs to a cluster")?;
 
     let revoked = vec![Identity::new("token", "gone@1")];
     let connection = active.registry.connect(Proto::Native, String::new(), String::new(), revoked).expect("room");
@@ -186,12 +186,12 @@ async fn a_revoked_certificate_is_refused_on_open_grpc_and_http_connections() ->
     let certificates = Certificates::new();
     let with_https = |at| quorate_server::config::Tls { http: true, ..certificates.node(at as u64 + 1) };
     let cluster = LocalCluster::secure_with(1, guarded, with_https).await?;
-    let shell = cluster.node(0)?.shell().clone();
+    let context = cluster.node(0)?.context().clone();
     operator(&cluster).await?.grant("x509:CN=bob", &grant("admin")).await?;
 
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
-    tokio::spawn(http::serve(listener, shell.clone(), Vec::new()));
+    tokio::spawn(http::serve(listener, context.clone(), Vec::new()));
 
     let files = certificates.client("bob");
     let ca = certificates.client_ca();
@@ -212,7 +212,7 @@ async fn a_revoked_certificate_is_refused_on_open_grpc_and_http_connections() ->
     }
 
     certificates.revoke("bob");
-    shell.tls().reload();
+    context.tls().reload();
 
     for (path, mut socket) in open {
         assert_eq!(status_of(&mut socket, path).await?, "HTTP/1.1 403 Forbidden", "{path}");

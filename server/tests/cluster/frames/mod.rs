@@ -129,5 +129,5 @@ pub fn set(xid: u64, seq: u64, data: Bytes) -> v1::Request {
 }
 
 pub fn address(cluster: &LocalCluster) -> String {
-    cluster.node(0).expect("runs").shell().address().client
+    cluster.node(0).expect("runs").context().address().client
 }

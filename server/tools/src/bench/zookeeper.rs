@@ -160,11 +160,12 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
         closing.count().await;
         return Ok(tally.into_inner());
     }
-    let opening = mine.map(|client| Lane::open(run, client, &tally));
-    let opened: Vec<Outcome<Lane<'_>>> = futures::stream::iter(opening).buffered(CONNECTS_AT_ONCE).collect().await;
+    let opening = mine.map(|client| LoadClient::open(run, client, &tally));
+    let opened: Vec<Outcome<LoadClient<'_>>> =
+        futures::stream::iter(opening).buffered(CONNECTS_AT_ONCE).collect().await;
     let mut lanes = opened.into_iter().collect::<Outcome<Vec<_>>>()?;
     let writer = match args.load {
-        Load::Watch if part.is_writer() => Some(Lane::connect(run, 0, &tally).await?),
+        Load::Watch if part.is_writer() => Some(LoadClient::connect(run, 0, &tally).await?),
         _ => None,
     };
     part.begin().await;
@@ -174,7 +175,7 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
         sleep(if args.load == Load::Hold { Duration::ZERO } else { REPLY_TIMEOUT }).await;
     };
     {
-        let loops: FuturesUnordered<_> = lanes.iter_mut().map(Lane::run).collect();
+        let loops: FuturesUnordered<_> = lanes.iter_mut().map(LoadClient::run).collect();
         let writing = async {
             if let Some(mut writer) = writer {
                 writer.drive().await;
@@ -187,7 +188,7 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
             () = timed_out => {}
         }
     }
-    lanes.iter().for_each(Lane::count_missing);
+    lanes.iter().for_each(LoadClient::count_missing);
     // Requests may still be open here. If a session can't be closed, the server closes it after its timeout.
     let closing: FuturesUnordered<_> = lanes.iter_mut().map(|lane| timeout(REPLY_TIMEOUT, lane.close())).collect();
     closing.count().await;
@@ -223,7 +224,7 @@ struct Sent {
 }
 
 /// A connection with its open requests.
-struct Lane<'a> {
+struct LoadClient<'a> {
     run: &'a Run<'a>,
     tally: &'a RefCell<Tally>,
     number: usize,
@@ -241,7 +242,7 @@ struct Lane<'a> {
     events_received: usize,
 }
 
-impl<'a> Lane<'a> {
+impl<'a> LoadClient<'a> {
     /// Connects with a new session.
     async fn connect(run: &'a Run<'a>, number: usize, tally: &'a RefCell<Tally>) -> Outcome<Self> {
         let host = number % run.hosts.len();

@@ -218,10 +218,10 @@ impl Client {
         loop {
             let host = self.target.hosts[self.host % self.target.hosts.len()].clone();
             let opened = timeout(CONNECT_DEADLINE, self.open(&host)).await;
-            let error = match opened.unwrap_or_else(|elapsed| Err(Trouble::Lost(elapsed.into()))) {
+            let error = match opened.unwrap_or_else(|elapsed| Err(ConnectError::Lost(elapsed.into()))) {
                 Ok(()) => return Ok(()),
-                Err(Trouble::Denied(failure)) => return Err(failure),
-                Err(Trouble::Lost(error)) => error,
+                Err(ConnectError::Denied(failure)) => return Err(failure),
+                Err(ConnectError::Lost(error)) => error,
             };
             if error.kind() == io::ErrorKind::NotConnected {
                 // The session has expired during the interruption. Nothing of it is needed, so a new one is opened.
@@ -238,7 +238,7 @@ impl Client {
         }
     }
 
-    async fn open(&mut self, host: &str) -> Result<(), Trouble> {
+    async fn open(&mut self, host: &str) -> Result<(), ConnectError> {
         let mut connection = Connection::open(host, &mut self.session).await?;
         for (scheme, secret) in &self.credentials {
             let request = Request::Auth { kind: 0, scheme: scheme.clone(), auth: secret.clone().into() };
@@ -255,7 +255,7 @@ impl Client {
             }
             if header.error != 0 {
                 let text = format!("{host} does not accept the credential: {}", error_text(header.error));
-                return Err(Trouble::Denied(Failure::new(Exit::Denied, text)));
+                return Err(ConnectError::Denied(Failure::new(Exit::Denied, text)));
             }
             left -= 1;
         }
@@ -280,12 +280,12 @@ impl Client {
     }
 }
 
-enum Trouble {
+enum ConnectError {
     Lost(io::Error),
     Denied(Failure),
 }
 
-impl From<io::Error> for Trouble {
+impl From<io::Error> for ConnectError {
     fn from(error: io::Error) -> Self {
         Self::Lost(error)
     }

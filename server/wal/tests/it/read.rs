@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use quorate_seam::sim::SimDisk;
-use quorate_seam::{Disk, File, LaneKind, LockGuard, Open, SystemDisk};
+use quorate_seam::{Disk, File, LockGuard, Open, SystemDisk, WorkerKind};
 use quorate_wal::{Entry, Options, Record, Wal, inspect};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -280,7 +280,7 @@ impl Disk for Gated {
 fn segment_recycled_under_a_reader_is_no_damage_and_the_reader_gets_what_is_left() {
     let gate = Gate::default();
     let disk = Arc::new(Gated(SimDisk::new(1), gate.clone()));
-    let small = Options { memory_bytes: 0, lane: LaneKind::Thread, ..options(SEGMENT) };
+    let small = Options { memory_bytes: 0, lane: WorkerKind::Thread, ..options(SEGMENT) };
     let (wal, _) = Wal::open(disk, &dir(), small).unwrap();
     let deadline = Instant::now() + DEADLINE;
     let mut first = 1;

@@ -4,14 +4,14 @@ use std::{ops::Bound, sync::Arc};
 
 use quorate_model::{SessionId, Zxid, limits};
 
-use super::Book;
+use super::RecipeState;
 use super::records::{Note, NoteKey, Ticket, TicketKey, TicketState};
 use crate::types::{
     digest::{Digest, record},
     recipe::Park,
 };
 
-impl Book {
+impl RecipeState {
     // ---- tickets
 
     pub(crate) fn ticket_of(&self, session: SessionId, seq: u64) -> Option<&Arc<Ticket>> {

@@ -1,11 +1,11 @@
-//! Converts the [`Book`] to and from the records of a snapshot, and checks its indexes against the records.
+//! Converts the [`RecipeState`] to and from the records of a snapshot, and checks its indexes against the records.
 
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{PluginId, SessionId, Zxid};
 
-use super::Book;
+use super::RecipeState;
 use super::records::{
     Instance, InstanceFacts, Note, NoteKey, Pending, Plugin, Status, Ticket, TicketState, Timer, Upload, pending_record,
 };
@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-impl Book {
+impl RecipeState {
     // ---- as a whole
 
     /// The records, in the order in which a snapshot holds them.
@@ -184,7 +184,7 @@ impl Book {
 
 /// The records that a snapshot contains.
 pub(crate) struct Contents<'a> {
-    pub(super) book: &'a Book,
+    pub(super) book: &'a RecipeState,
 }
 
 impl<'a> Contents<'a> {

@@ -1,4 +1,4 @@
-//! The records of the [`Book`]: plain data, each of them one term of the digest.
+//! The records of the [`RecipeState`]: plain data, each of them one term of the digest.
 
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_model::{CallAnswer, Failure, Identity, Notice, PluginId, SessionId, limits};
 
-use super::Turn;
+use super::ApplyContext;
 use crate::{
     recipes::{
         book::{Note, Plugin, Ticket, TicketState, Timer},
@@ -43,7 +43,7 @@ impl State {
         name: &str,
         export: &Export,
         caller: Option<CallerView>,
-        turn: &mut Turn<'_>,
+        turn: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<Done, Stop> {
         let (name, instance) = self.book.instance(name).expect("its caller has looked");
@@ -91,7 +91,7 @@ impl State {
         id: PluginId,
         export: &Export,
         scope: Scope,
-        turn: &mut Turn<'_>,
+        turn: &mut ApplyContext<'_>,
     ) -> (Scope, Result<Done, Stop>) {
         let epoch = self.book.epoch();
         assert!(
@@ -142,7 +142,13 @@ impl State {
     }
 
     /// Applies one effect of a run that succeeded.
-    pub(crate) fn perform(&mut self, name: &Arc<str>, effect: Effect, turn: &mut Turn<'_>, applied: &mut Applied) {
+    pub(crate) fn perform(
+        &mut self,
+        name: &Arc<str>,
+        effect: Effect,
+        turn: &mut ApplyContext<'_>,
+        applied: &mut Applied,
+    ) {
         match effect {
             // The tree has these changes already.
             Effect::Create { .. } | Effect::Set { .. } | Effect::Delete { .. } => {}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_model::{Code, SessionId};
 
-use super::Turn;
+use super::ApplyContext;
 use super::execution::answer_of;
 use super::large_hooks::portions;
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
         book::{Component, Pending, Status, Ticket, TicketState},
         scope::Scope,
     },
-    state::{FEATURE_LEVEL_THIRD, State},
+    state::{FEATURE_LEVEL_RELEASE_WHEN_FULL, State},
     types::{
         applied::Applied,
         effects::Child,
@@ -63,7 +63,7 @@ impl State {
                 touched.entry(Arc::clone(name)).or_default();
             }
             for (name, (removed, mut lost)) in touched {
-                let component = if self.meta.feature_level >= FEATURE_LEVEL_THIRD {
+                let component = if self.meta.feature_level >= FEATURE_LEVEL_RELEASE_WHEN_FULL {
                     Component::CurrentOrLast
                 } else {
                     Component::Current
@@ -87,13 +87,13 @@ impl State {
     // ---- runs
 
     /// Runs an instance's pending hooks and calls in order, until all are done, one fails, or fuel is short.
-    pub(crate) fn run_pending(&mut self, name: &str, turn: &mut Turn<'_>, applied: &mut Applied) {
+    pub(crate) fn run_pending(&mut self, name: &str, turn: &mut ApplyContext<'_>, applied: &mut Applied) {
         while self.run_one(name, turn, applied) {}
     }
 
     /// Runs the first pending hook or call of an instance, or the next step of its migration. Returns `false` if the
     /// instance can do no more in this entry.
-    pub(super) fn run_one(&mut self, name: &str, turn: &mut Turn<'_>, applied: &mut Applied) -> bool {
+    pub(super) fn run_one(&mut self, name: &str, turn: &mut ApplyContext<'_>, applied: &mut Applied) -> bool {
         let Some((name, instance)) = self.book.instance(name) else { return false };
         let migrates = instance.migrates();
         if !(migrates || instance.runs()) || !turn.may_run() {
@@ -140,7 +140,7 @@ impl State {
         name: &Arc<str>,
         number: u64,
         hook: &Export,
-        turn: &mut Turn<'_>,
+        turn: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> bool {
         // A run with a larger budget is slow, so it doesn't happen in the entry of a client.
@@ -164,7 +164,7 @@ impl State {
     }
 
     /// Counts the failure of a hook, and suspends the instance after too many.
-    pub(super) fn fault(&mut self, name: &Arc<str>, code: Code, turn: &mut Turn<'_>, applied: &mut Applied) {
+    pub(super) fn fault(&mut self, name: &Arc<str>, code: Code, turn: &mut ApplyContext<'_>, applied: &mut Applied) {
         self.book.update(name, |core| {
             core.faults += 1;
             core.last_fault = Some(code);
@@ -177,7 +177,7 @@ impl State {
     }
 
     /// Resets the count of failures after a hook succeeded.
-    pub(super) fn clear_faults(&mut self, name: &Arc<str>, turn: &mut Turn<'_>) {
+    pub(super) fn clear_faults(&mut self, name: &Arc<str>, turn: &mut ApplyContext<'_>) {
         if self.book.instance(name).is_some_and(|(_, instance)| instance.core.faults > 0) {
             self.book.update(name, |core| core.faults = 0);
             self.write_status(name, turn);
@@ -206,7 +206,7 @@ impl State {
     }
 
     /// Runs everything that is due: deadlines, timers, pending hooks and calls.
-    pub(crate) fn wake(&mut self, turn: &mut Turn<'_>, applied: &mut Applied) {
+    pub(crate) fn wake(&mut self, turn: &mut ApplyContext<'_>, applied: &mut Applied) {
         turn.is_wake = true;
         let tick_ms = self.meta.tick_ms;
         for key in self.book.due_calls(tick_ms, ENTRY_RUNS as usize) {

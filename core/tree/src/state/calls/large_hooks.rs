@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use quorate_model::Code;
 
-use super::Turn;
+use super::ApplyContext;
 use crate::{
     recipes::book::{InstanceFacts, Pending, Status},
     state::{FEATURE_LEVEL_BOUNDED_HOOKS, State},
@@ -122,7 +122,7 @@ impl State {
         number: u64,
         hook: &Export,
         code: Code,
-        turn: &mut Turn<'_>,
+        turn: &mut ApplyContext<'_>,
     ) -> bool {
         let Some((_, instance)) = self.book.instance(name) else { return false };
         let is_too_large = exceeds_budget(code) && instance.core.faults + 1 >= FAULTS_MAX;
@@ -143,7 +143,7 @@ impl State {
 
     /// Resumes the instances that were suspended because a hook exceeded its budget. This happens once, when the
     /// cluster reaches the feature level from which such hooks succeed.
-    pub(crate) fn resume_instances_with_large_hooks(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn resume_instances_with_large_hooks(&mut self, turn: &mut ApplyContext<'_>) {
         let was_too_large = |facts: &InstanceFacts| {
             facts.status == Status::Suspended
                 && facts.faults >= FAULTS_MAX

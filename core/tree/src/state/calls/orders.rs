@@ -6,16 +6,16 @@ use bytes::Bytes;
 use quorate_model::{Code, Failure, PluginId, limits, path};
 use sha2::{Digest as _, Sha256};
 
-use super::{PROPOSE, Turn, queries::status_name};
+use super::{ApplyContext, PROPOSE, queries::status_name};
 use crate::{
     recipes::{
         book::{InstanceFacts, Plugin, Status, Upload},
         port::Recipes,
     },
-    state::{FEATURE_LEVEL_FOURTH, FEATURE_LEVEL_SECOND, State},
+    state::{FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_SIGNED_RECIPES, State},
     types::{
         applied::Applied,
-        command::RecipeOrder,
+        command::RecipeCommand,
         recipe::{Export, RECIPES_ROOT, Stop, failed},
         trust::{self, SignatureError},
     },
@@ -33,26 +33,26 @@ impl State {
 
     pub(crate) fn recipe_order(
         &mut self,
-        order: &RecipeOrder,
-        turn: &mut Turn<'_>,
+        order: &RecipeCommand,
+        turn: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
         // What an older build cannot do is refused until all members can, the same on all nodes (rules.md 5).
-        let second = self.meta.feature_level >= FEATURE_LEVEL_SECOND;
+        let second = self.meta.feature_level >= FEATURE_LEVEL_SIGNED_RECIPES;
         match order {
-            RecipeOrder::PutSigned { .. } | RecipeOrder::Trust { .. } if !second => Err(failed(
+            RecipeCommand::PutSigned { .. } | RecipeCommand::Trust { .. } if !second => Err(failed(
                 Code::Unimplemented,
                 "a member of the cluster is of a release without replicated trust; upgrade it first",
             )),
-            RecipeOrder::PutPlugin { plugin, author, descriptor, offset, total, bytes } => {
+            RecipeCommand::PutPlugin { plugin, author, descriptor, offset, total, bytes } => {
                 let upload = Upload::new(*plugin, *author, descriptor, *total);
                 self.put_plugin(upload, *offset, bytes, &[], turn)
             }
-            RecipeOrder::PutSigned { signature, plugin, author, descriptor, offset, total, bytes } => {
+            RecipeCommand::PutSigned { signature, plugin, author, descriptor, offset, total, bytes } => {
                 let upload = Upload::new(*plugin, *author, descriptor, *total);
                 self.put_plugin(upload, *offset, bytes, signature, turn)
             }
-            RecipeOrder::Trust { keys } => {
+            RecipeCommand::Trust { keys } => {
                 if keys.len() > trust::KEYS_MAX {
                     let (count, limit) = (keys.len(), trust::KEYS_MAX);
                     return Err(failed(Code::LimitExceeded, format!("{count} trusted keys, limit {limit}")));
@@ -60,7 +60,7 @@ impl State {
                 self.book.set_keys(keys.iter().copied().collect());
                 Ok(())
             }
-            RecipeOrder::RemovePlugin { plugin } => {
+            RecipeCommand::RemovePlugin { plugin } => {
                 if self.book.needs(*plugin) {
                     return Err(failed(Code::Conflict, "an instance uses it, or may roll back to it"));
                 }
@@ -68,7 +68,7 @@ impl State {
                 turn.recipes.forget(*plugin);
                 Ok(())
             }
-            RecipeOrder::Activate { instance, plugin, config, new } => {
+            RecipeCommand::Activate { instance, plugin, config, new } => {
                 self.atomically(turn, applied, |state, turn, applied| {
                     if *new && state.book.instance(instance).is_some() {
                         return Err(Code::InstanceExists.into());
@@ -84,7 +84,7 @@ impl State {
                     Ok(())
                 })
             }
-            RecipeOrder::Suspend { instance } => {
+            RecipeCommand::Suspend { instance } => {
                 self.status_of(instance)?;
                 if self.book.instance(instance).is_some_and(|(_, found)| found.core.plugin.is_none()) {
                     return Err(Code::Inactive.into());
@@ -95,7 +95,7 @@ impl State {
                 self.write_status(instance, turn);
                 Ok(())
             }
-            RecipeOrder::Resume { instance } => {
+            RecipeCommand::Resume { instance } => {
                 match self.status_of(instance)? {
                     Status::Inactive => return Err(Code::Inactive.into()),
                     Status::Migrating => {
@@ -111,7 +111,7 @@ impl State {
                 self.write_status(instance, turn);
                 Ok(())
             }
-            RecipeOrder::Deactivate { instance } => {
+            RecipeCommand::Deactivate { instance } => {
                 self.status_of(instance)?;
                 self.stop_migration(instance, applied);
                 self.book.update(instance, |core| {
@@ -122,13 +122,13 @@ impl State {
                 self.write_status(instance, turn);
                 Ok(())
             }
-            RecipeOrder::Remove { instance } => {
+            RecipeCommand::Remove { instance } => {
                 self.status_of(instance)?;
                 self.remove_instance(instance, turn, applied);
                 Ok(())
             }
-            RecipeOrder::Propose { instance, args } => self.propose(instance, args, turn, applied),
-            RecipeOrder::SetEpoch { epoch } => {
+            RecipeCommand::Propose { instance, args } => self.propose(instance, args, turn, applied),
+            RecipeCommand::SetEpoch { epoch } => {
                 if *epoch <= self.book.epoch_set() {
                     return Err(failed(Code::BadArguments, format!("the epoch is {} already", self.book.epoch())));
                 }
@@ -143,10 +143,10 @@ impl State {
         &mut self,
         instance: &str,
         args: &Bytes,
-        turn: &mut Turn<'_>,
+        turn: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
-        if self.meta.feature_level < FEATURE_LEVEL_FOURTH {
+        if self.meta.feature_level < FEATURE_LEVEL_PLANNING {
             return Err(failed(Code::Unimplemented, "a member of the cluster is of a release without planners"));
         }
         self.run_pending(instance, turn, applied);
@@ -173,9 +173,9 @@ impl State {
     /// Makes a change that leaves nothing behind if it fails.
     pub(crate) fn atomically(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut ApplyContext<'_>,
         applied: &mut Applied,
-        change: impl FnOnce(&mut Self, &mut Turn<'_>, &mut Applied) -> Result<(), Failure>,
+        change: impl FnOnce(&mut Self, &mut ApplyContext<'_>, &mut Applied) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let (tree, book, changes) = (self.tree.clone(), self.book.clone(), turn.changes.len());
         let (completions, notices) = (applied.completions.len(), applied.notices.len());
@@ -196,7 +196,7 @@ impl State {
         offset: u64,
         bytes: &Bytes,
         signature: &[u8],
-        turn: &mut Turn<'_>,
+        turn: &mut ApplyContext<'_>,
     ) -> Result<(), Failure> {
         let id = upload.plugin;
         if self.book.plugin(id).is_some() {
@@ -264,7 +264,7 @@ impl State {
         name: &str,
         plugin: PluginId,
         config: &Bytes,
-        turn: &mut Turn<'_>,
+        turn: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
         let installed = Arc::clone(self.book.plugin(plugin).ok_or(Failure::from(Code::UnknownPlugin))?);
@@ -310,7 +310,7 @@ impl State {
     }
 
     /// Switches an instance to a component whose layout its state has.
-    pub(crate) fn switch_component(&mut self, name: &str, plugin: PluginId, version: u32, turn: &mut Turn<'_>) {
+    pub(crate) fn switch_component(&mut self, name: &str, plugin: PluginId, version: u32, turn: &mut ApplyContext<'_>) {
         self.book.end_migration(name);
         self.book.update(name, |core| {
             if core.plugin != Some(plugin) {
@@ -343,7 +343,7 @@ impl State {
             self.book.put_plugin(id, plugin);
         }
         let before = self.clone();
-        let (mut turn, mut applied) = (Turn::new(recipes, 0), Applied::default());
+        let (mut turn, mut applied) = (ApplyContext::new(recipes, 0), Applied::default());
         self.stop_migration(instance, &mut applied);
         let Some((_, found)) = self.book.instance(instance) else { return Ok(()) };
         let status = found.core.status;
@@ -372,7 +372,7 @@ impl State {
             return Ok(());
         }
         while found(self).is_some_and(|found| found.migrates()) {
-            let (mut turn, mut applied) = (Turn::new(recipes, 0), Applied::default());
+            let (mut turn, mut applied) = (ApplyContext::new(recipes, 0), Applied::default());
             self.run_one(instance, &mut turn, &mut applied);
         }
         let migration = found(self).and_then(|found| found.migration.clone());
@@ -385,7 +385,7 @@ impl State {
         plugin: PluginId,
         state_version: u32,
         config: &Bytes,
-        turn: &mut Turn<'_>,
+        turn: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
         if !valid_name(name) {
@@ -428,7 +428,7 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn remove_instance(&mut self, name: &str, turn: &mut Turn<'_>, applied: &mut Applied) {
+    pub(super) fn remove_instance(&mut self, name: &str, turn: &mut ApplyContext<'_>, applied: &mut Applied) {
         self.book.update(name, |core| core.status = Status::Inactive);
         self.answer_queued(name, Code::UnknownInstance, applied);
         let Some((_, instance)) = self.book.instance(name) else { return };
@@ -443,7 +443,7 @@ impl State {
     }
 
     /// Writes an instance's status to the znode `status` below its root, where users and programs can read it.
-    pub(crate) fn write_status(&mut self, name: &str, turn: &mut Turn<'_>) {
+    pub(crate) fn write_status(&mut self, name: &str, turn: &mut ApplyContext<'_>) {
         let Some((_, instance)) = self.book.instance(name) else { return };
         let InstanceFacts { root, plugin, state_version, faults, last_fault, .. } = &instance.core;
         let migration = instance.migration.as_ref().filter(|migration| migration.is_under_way());

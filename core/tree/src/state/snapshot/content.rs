@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     recipes::{
-        book::{Book, Plugin, Restored, RestoredInstance, RestoredMigration, Upload},
+        book::{Plugin, RecipeState, Restored, RestoredInstance, RestoredMigration, Upload},
         migration::Migration,
         scope::EVENT_MAX_BYTES,
     },
@@ -203,7 +203,7 @@ impl Writer<'_, '_> {
         self.out.sized(&postcard::to_stdvec(record).map_err(io::Error::other)?)
     }
 
-    fn book(&mut self, book: &Book, version: u32) -> io::Result<()> {
+    fn book(&mut self, book: &RecipeState, version: u32) -> io::Result<()> {
         let contents = book.contents();
         self.out.number(contents.epoch().into())?;
         self.out.number(book.plugin_count() as u64)?;
@@ -294,7 +294,7 @@ pub(super) fn read(input: &mut BlockReader<'_>) -> Result<State, SnapshotError> 
     let history = reader.history()?;
     sessions.invariants(meta.last_zxid).map_err(wrong)?;
     history.invariants(meta.last_zxid).map_err(wrong)?;
-    let book = if reader.input.version >= 2 { reader.book()? } else { Book::default() };
+    let book = if reader.input.version >= 2 { reader.book()? } else { RecipeState::default() };
     let access = if reader.input.version >= 4 { reader.access()? } else { Access::default() };
     let Reader { tree, .. } = reader;
     book.invariants().map_err(wrong)?;
@@ -605,7 +605,7 @@ impl Reader<'_, '_> {
         }
     }
 
-    fn book(&mut self) -> Result<Book, SnapshotError> {
+    fn book(&mut self) -> Result<RecipeState, SnapshotError> {
         let mut records = Restored { epoch: self.input.number32()?, ..Restored::default() };
         for _ in 0..self.input.number()? {
             let (id, author) = (PluginId(self.array()?), self.array()?);
@@ -653,7 +653,7 @@ impl Reader<'_, '_> {
                 }
             }
         }
-        Book::restore(records).map_err(wrong)
+        RecipeState::restore(records).map_err(wrong)
     }
 
     fn access(&mut self) -> Result<Access, SnapshotError> {

@@ -7,7 +7,7 @@ use quorate_model::{Acl, Code, Create, Identity, Read, SessionId, Write, access:
 
 use super::*;
 use crate::{
-    Body, FEATURE_LEVEL_FIFTH, FEATURE_LEVEL_FOURTH, Origin, OriginReply, Subject, state::apply::tests::Bench,
+    Body, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_PLANNING, Origin, OriginReply, Subject, state::apply::tests::Bench,
     state::snapshot,
 };
 
@@ -76,7 +76,7 @@ fn create(path: &str) -> Write {
 
 #[test]
 fn below_their_level_there_are_no_grants() {
-    let mut bench = Bench::at_level(FEATURE_LEVEL_FOURTH);
+    let mut bench = Bench::at_level(FEATURE_LEVEL_PLANNING);
     let before = bench.state.access().digest();
     let (code, text) = bench.order(grant("x509:CN=a", &["read"])).expect_err("too early");
     assert_eq!(code, Code::Unimplemented);
@@ -86,7 +86,7 @@ fn below_their_level_there_are_no_grants() {
 
 #[test]
 fn where_grants_are_required_each_request_needs_one_and_the_acl() {
-    let mut bench = Bench::at_level(FEATURE_LEVEL_FIFTH);
+    let mut bench = Bench::at_level(FEATURE_LEVEL_GRANTS);
     let session = bench.open(1);
     for path in ["/a", "/a/b", "/ab"] {
         bench.code(session, create(path)).expect("open");
@@ -130,7 +130,7 @@ fn where_grants_are_required_each_request_needs_one_and_the_acl() {
 
 #[test]
 fn a_role_gives_its_grants_to_those_who_have_it() {
-    let mut bench = Bench::at_level(FEATURE_LEVEL_FIFTH);
+    let mut bench = Bench::at_level(FEATURE_LEVEL_GRANTS);
     let role = |name: &str| name.to_owned();
     bench.order(AccessOrder::CreateRole { role: role("ops"), grants: grants(&["members", "backup"]) }).expect("new");
     bench.order(AccessOrder::Give { role: role("ops"), to: who("x509:CN=ann") }).expect("new");
@@ -150,7 +150,7 @@ fn a_role_gives_its_grants_to_those_who_have_it() {
 
 #[test]
 fn a_revoked_token_stays_revoked_when_another_gets_its_name() {
-    let mut bench = Bench::at_level(FEATURE_LEVEL_FIFTH);
+    let mut bench = Bench::at_level(FEATURE_LEVEL_GRANTS);
     let session = bench.open(1);
     bench.code(session, create("/a")).expect("open");
     bench.order(token("phone", 1, &["write:/a"], Some(5_000))).expect("new");
@@ -188,7 +188,7 @@ fn a_revoked_token_stays_revoked_when_another_gets_its_name() {
 
 #[test]
 fn the_last_administrator_stays() {
-    let mut bench = Bench::at_level(FEATURE_LEVEL_FIFTH);
+    let mut bench = Bench::at_level(FEATURE_LEVEL_GRANTS);
     bench.order(grant("x509:CN=ann", &["admin"])).expect("new");
     let by_ann = |bench: &mut Bench, order| bench.order_by("x509:CN=ann", order).map_err(|error| error.0);
     assert_eq!(by_ann(&mut bench, revoke("x509:CN=ann", &["admin"])), Err(Code::Conflict));
@@ -204,7 +204,7 @@ fn the_last_administrator_stays() {
 
 #[test]
 fn what_cannot_be_is_refused_with_the_next_step() {
-    let mut bench = Bench::at_level(FEATURE_LEVEL_FIFTH);
+    let mut bench = Bench::at_level(FEATURE_LEVEL_GRANTS);
     for (impossible, named) in [
         ("x509:billing", "x509:CN=billing"),
         ("digest:ann:secret", "whoami --auth"),
@@ -234,7 +234,7 @@ fn what_cannot_be_is_refused_with_the_next_step() {
 /// The cache of callers must not change any result.
 #[test]
 fn callers_are_judged_by_the_grants_of_the_moment() {
-    let mut bench = Bench::at_level(FEATURE_LEVEL_FIFTH);
+    let mut bench = Bench::at_level(FEATURE_LEVEL_GRANTS);
     let session = bench.open(1);
     bench.code(session, create("/a")).expect("open");
     bench.order(AccessOrder::Require(true)).expect("new");

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorate_model::{Call, Code, PluginId, Query, Reply, SessionId, Write};
 use quorate_plugin_host::{Admitted, Host};
 use quorate_tree::{
-    Body, FEATURE_LEVEL_LATEST, Origin, RecipeOrder, Subject,
+    Body, FEATURE_LEVEL_LATEST, Origin, RecipeCommand, Subject,
     recipe::{Export, InstanceInfo, NodeFault, Ran, Recipes, Scope},
 };
 use serde_json::Value;
@@ -98,8 +98,8 @@ impl Instance {
         let Admitted { plugin, author, component, descriptor } = admitted(file);
         let bytes = Bytes::copy_from_slice(&component);
         let total = bytes.len() as u64;
-        self.bench.done(RecipeOrder::PutPlugin { plugin, author, descriptor, offset: 0, total, bytes });
-        self.bench.done(RecipeOrder::Activate {
+        self.bench.done(RecipeCommand::PutPlugin { plugin, author, descriptor, offset: 0, total, bytes });
+        self.bench.done(RecipeCommand::Activate {
             instance: self.name.clone(),
             plugin,
             config: Bytes::new(),
@@ -156,9 +156,9 @@ impl Instance {
 
     /// Lets hooks pile up while `work` runs.
     pub(crate) fn while_suspended(&mut self, work: impl FnOnce(&mut Self)) {
-        self.bench.done(RecipeOrder::Suspend { instance: self.name.clone() });
+        self.bench.done(RecipeCommand::Suspend { instance: self.name.clone() });
         work(self);
-        self.bench.done(RecipeOrder::Resume { instance: self.name.clone() });
+        self.bench.done(RecipeCommand::Resume { instance: self.name.clone() });
         self.settle();
     }
 

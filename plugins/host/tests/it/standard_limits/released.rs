@@ -2,7 +2,7 @@
 //! of sessions that suspended them.
 
 use quorate_model::{Code, SessionId};
-use quorate_tree::{FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_FIFTH};
+use quorate_tree::{FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS};
 use serde_json::{Value, json};
 
 use super::instance::Instance;
@@ -28,7 +28,7 @@ fn end_session(recipe: &str, prepare: impl Fn(&mut Instance) -> SessionId, check
         check(instance);
     };
 
-    let mut upgraded = Instance::new(recipe, &released, FEATURE_LEVEL_FIFTH);
+    let mut upgraded = Instance::new(recipe, &released, FEATURE_LEVEL_GRANTS);
     let session = prepare(&mut upgraded);
     upgraded.close(session);
     let problems = upgraded.bench.state.instance_problems();

@@ -15,7 +15,7 @@ use futures::{Stream, StreamExt, stream};
 use http::{HeaderMap, HeaderValue, header::AUTHORIZATION};
 use quorate_common::{
     auth::{Caller, has_proxy_header, of_credential},
-    error::Trouble,
+    error::RequestError,
 };
 use quorate_model::{
     Code, Identity,
@@ -34,7 +34,7 @@ use tonic::{Request, Response, Status};
 
 use super::service::{about, status};
 use crate::{
-    node::{Active, Shell},
+    node::{Active, NodeContext},
     session::tokens,
 };
 
@@ -71,28 +71,28 @@ impl Requester {
 ///
 /// Errors: `AuthFailed` for a header that holds no valid credential, and for a token or a certificate that isn't
 /// valid.
-pub async fn requester(shell: &Shell, caller: &Caller, headers: &HeaderMap) -> Result<Requester, Trouble> {
-    let wall_ms = shell.seams().clock.wall_ms();
+pub async fn requester(context: &NodeContext, caller: &Caller, headers: &HeaderMap) -> Result<Requester, RequestError> {
+    let wall_ms = context.seams().clock.wall_ms();
     let mut logged = caller.identities()?;
-    check_certificate(shell, caller)?;
+    check_certificate(context, caller)?;
     for value in headers.get_all(AUTHORIZATION) {
         logged.push(match credential(value)? {
             Credential::Digest(secret) => of_credential("digest", &secret)?,
             Credential::Token(secret) => {
-                let active = shell.require_active()?;
+                let active = context.require_active()?;
                 tokens::authenticate(&active.reader, secret.as_bytes(), wall_ms).await?.identity
             }
         });
     }
     // The super user has every permission.
-    let superuser = shell.options().superuser.as_ref();
+    let superuser = context.options().superuser.as_ref();
     if superuser.is_some_and(|superuser| logged.contains(superuser)) {
         logged.push(Identity::new("super", ""));
     }
     let logged: Arc<[Identity]> = logged.into();
     let identities = named(&logged);
 
-    let options = shell.options();
+    let options = context.options();
     // A proxy on this machine may connect from an address that isn't loopback, so its headers count in any case.
     let is_administrator = if caller.is_forwarded() || has_proxy_header(headers) {
         options.insecure || options.administrators.include_by_identity(caller, &identities)
@@ -105,24 +105,24 @@ pub async fn requester(shell: &Shell, caller: &Caller, headers: &HeaderMap) -> R
 /// Checks whether the certificate of an open connection, if it has one, is still valid.
 ///
 /// Errors: `AuthFailed` if it has expired or was revoked.
-pub fn check_certificate(shell: &Shell, caller: &Caller) -> Result<(), Trouble> {
+pub fn check_certificate(context: &NodeContext, caller: &Caller) -> Result<(), RequestError> {
     let Some(certificate) = &caller.certificate else { return Ok(()) };
-    let refused = |why: &str| Trouble::new(Code::AuthFailed, format!("the certificate of this connection {why}"));
+    let refused = |why: &str| RequestError::new(Code::AuthFailed, format!("the certificate of this connection {why}"));
 
     let expires_ms = u64::try_from(certificate.not_after).unwrap_or(0).saturating_mul(1_000);
-    if expires_ms <= shell.seams().clock.wall_ms() {
+    if expires_ms <= context.seams().clock.wall_ms() {
         return Err(refused("has expired; connect with a new one"));
     }
 
-    let Some(endpoint) = shell.tls().client() else { return Ok(()) };
+    let Some(endpoint) = context.tls().client() else { return Ok(()) };
     endpoint.trusts(certificate).map_err(|why| refused(&format!("is not accepted any more: {why}")))
 }
 
 /// Returns the credentials in the headers of a request, each as the scheme and the secret of the native protocol.
 ///
 /// Errors: `AuthFailed` for a header of another form.
-pub fn credentials(headers: &HeaderMap) -> Result<Vec<(&'static str, Vec<u8>)>, Trouble> {
-    let parse = |value: &HeaderValue| -> Result<_, Trouble> {
+pub fn credentials(headers: &HeaderMap) -> Result<Vec<(&'static str, Vec<u8>)>, RequestError> {
+    let parse = |value: &HeaderValue| -> Result<_, RequestError> {
         Ok(match credential(value)? {
             Credential::Digest(secret) => ("digest", secret),
             Credential::Token(secret) => (TOKEN, secret.into_bytes()),
@@ -137,7 +137,7 @@ enum Credential {
 }
 
 /// Parses a header `Authorization`: `Basic` with `user:password` in base64, or `Bearer` with a token.
-fn credential(value: &HeaderValue) -> Result<Credential, Trouble> {
+fn credential(value: &HeaderValue) -> Result<Credential, RequestError> {
     let read = || {
         let (scheme, secret) = value.to_str().ok()?.split_once(' ')?;
         match scheme.to_ascii_lowercase().as_str() {
@@ -147,73 +147,73 @@ fn credential(value: &HeaderValue) -> Result<Credential, Trouble> {
         }
     };
     let form = "the header Authorization has the form: Bearer and a token, or Basic and base64 of user:password";
-    read().ok_or_else(|| Trouble::new(Code::AuthFailed, form))
+    read().ok_or_else(|| RequestError::new(Code::AuthFailed, form))
 }
 
 /// Checks whether the sender has a permission; a grant counts if it is in force on all nodes.
 ///
 /// Errors: `NoAuth`, which names the caller and the ways to get the permission; errors that prevent this node from
 /// catching up.
-pub async fn permit(shell: &Shell, who: &Requester, permission: Permission) -> Result<(), Trouble> {
+pub async fn permit(context: &NodeContext, who: &Requester, permission: Permission) -> Result<(), RequestError> {
     if who.is_administrator {
         return Ok(());
     }
-    let refusal = || shell.options().administrators.refusal(&who.identities, permission);
-    let Some(active) = shell.active() else { return Err(refusal()) };
+    let refusal = || context.options().administrators.refusal(&who.identities, permission);
+    let Some(active) = context.active() else { return Err(refusal()) };
     let allowed = view(&active).await?.access().allows(&who.identities, permission, "/");
     if allowed { Ok(()) } else { Err(refusal()) }
 }
 
 /// Returns a view of everything that was acknowledged before.
-async fn view(active: &Active) -> Result<Arc<View>, Trouble> {
+async fn view(active: &Active) -> Result<Arc<View>, RequestError> {
     let deadline = Instant::now() + DEADLINE;
     active.reader.barrier(deadline).await?;
     active.reader.view(deadline).await
 }
 
 /// Refuses a change that is larger than one write may be.
-fn check_size(order: &AccessOrder, by: &Arc<[Identity]>) -> Result<(), Trouble> {
+fn check_size(order: &AccessOrder, by: &Arc<[Identity]>) -> Result<(), RequestError> {
     let bytes = encode_body(&Body::Access { order: order.clone(), by: by.clone(), origin: Origin::default() }).len();
     if bytes <= COMMAND_MAX_BYTES {
         return Ok(());
     }
     let detail = format!("the change has {bytes} bytes, limit {COMMAND_MAX_BYTES}; send its grants in several changes");
-    Err(Trouble::new(Code::TooLarge, detail))
+    Err(RequestError::new(Code::TooLarge, detail))
 }
 
 /// Proposes a change and waits until it is applied.
-async fn carry_out(active: &Active, order: AccessOrder, by: Arc<[Identity]>) -> Result<(), Trouble> {
+async fn carry_out(active: &Active, order: AccessOrder, by: Arc<[Identity]>) -> Result<(), RequestError> {
     let make = |origin| Body::Access { order: order.clone(), by: by.clone(), origin };
     match crate::cluster::membership::levels::propose_and_wait(active, Instant::now() + DEADLINE, make).await? {
-        OriginReply::Failed(failure) => Err(Trouble::new(failure.code, failure.detail)),
+        OriginReply::Failed(failure) => Err(RequestError::new(failure.code, failure.detail)),
         _ => Ok(()),
     }
 }
 
 #[derive(Clone, Debug)]
 struct AccessService {
-    shell: Arc<Shell>,
+    context: Arc<NodeContext>,
 }
 
 /// Returns the `Access` service for the client port.
-pub fn service(shell: Arc<Shell>) -> v1::access_server::AccessServer<impl v1::access_server::Access + Clone> {
-    v1::access_server::AccessServer::new(AccessService { shell })
+pub fn service(context: Arc<NodeContext>) -> v1::access_server::AccessServer<impl v1::access_server::Access + Clone> {
+    v1::access_server::AccessServer::new(AccessService { context })
         .max_encoding_message_size(quorate_proto::FRAME_MAX_BYTES)
 }
 
 type Answer<T> = Result<Response<T>, Status>;
 
-fn missing(what: &str) -> Trouble {
-    Trouble::new(Code::MarshallingError, format!("{what} is missing"))
+fn missing(what: &str) -> RequestError {
+    RequestError::new(Code::MarshallingError, format!("{what} is missing"))
 }
 
-fn grant_of(grant: &v1::Grant) -> Result<Grant, Trouble> {
+fn grant_of(grant: &v1::Grant) -> Result<Grant, RequestError> {
     let path = if grant.path.is_empty() { "/" } else { &grant.path };
     let grant = grant.permission.parse().and_then(|permission| Grant::new(permission, path));
-    grant.map_err(|error| Trouble::new(Code::BadArguments, error.to_string()))
+    grant.map_err(|error| RequestError::new(Code::BadArguments, error.to_string()))
 }
 
-fn grants_of(grants: &[v1::Grant]) -> Result<Vec<Grant>, Trouble> {
+fn grants_of(grants: &[v1::Grant]) -> Result<Vec<Grant>, RequestError> {
     grants.iter().map(grant_of).collect()
 }
 
@@ -221,7 +221,7 @@ fn grant_message(grant: Grant) -> v1::Grant {
     v1::Grant { permission: grant.permission.name().into(), path: grant.path }
 }
 
-fn identity_of(identity: Option<v1::Identity>) -> Result<Identity, Trouble> {
+fn identity_of(identity: Option<v1::Identity>) -> Result<Identity, RequestError> {
     identity.map(|who| Identity::new(who.scheme, who.id)).ok_or_else(|| missing("the identity"))
 }
 
@@ -230,7 +230,7 @@ fn identity_message(who: &Identity) -> v1::Identity {
 }
 
 /// Returns the one role in a message that grants or revokes it.
-fn role_of(holder: v1::Holder) -> Result<(String, Identity), Trouble> {
+fn role_of(holder: v1::Holder) -> Result<(String, Identity), RequestError> {
     let role =
         <[String; 1]>::try_from(holder.roles).map_err(|_| missing("the role, of which there is one at a time,"))?;
     let [role] = role;
@@ -238,7 +238,7 @@ fn role_of(holder: v1::Holder) -> Result<(String, Identity), Trouble> {
 }
 
 /// Converts a message to a change, and its description for the audit log.
-fn order_of(change: v1::change_access_request::Change) -> Result<(AccessOrder, String), Trouble> {
+fn order_of(change: v1::change_access_request::Change) -> Result<(AccessOrder, String), RequestError> {
     use v1::change_access_request::Change;
     let text_of = |grants: &[Grant]| grants.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
     Ok(match change {
@@ -296,8 +296,8 @@ fn all_of(access: &Access, identities: &[Identity]) -> (Vec<v1::Grant>, Vec<Stri
 /// Returns the identities, grants and roles of a client.
 ///
 /// Errors: this node belongs to no cluster, or can't catch up.
-pub async fn describe(shell: &Shell, who: &Requester) -> Result<v1::WhoAmIReply, Trouble> {
-    let view = view(&*shell.require_active()?).await?;
+pub async fn describe(context: &NodeContext, who: &Requester) -> Result<v1::WhoAmIReply, RequestError> {
+    let view = view(&*context.require_active()?).await?;
     let (grants, roles) = all_of(view.access(), &who.identities);
     Ok(v1::WhoAmIReply {
         identities: who.identities.iter().map(identity_message).collect(),
@@ -310,13 +310,13 @@ pub async fn describe(shell: &Shell, who: &Requester) -> Result<v1::WhoAmIReply,
 
 impl AccessService {
     fn active(&self) -> Result<Arc<Active>, Status> {
-        self.shell.require_active().map_err(status)
+        self.context.require_active().map_err(status)
     }
 
     /// Authenticates the sender of a call that needs no permission.
     async fn asking<T>(&self, request: &Request<T>) -> Result<Requester, Status> {
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();
-        requester(&self.shell, &caller, &request.metadata().clone().into_headers()).await.map_err(status)
+        requester(&self.context, &caller, &request.metadata().clone().into_headers()).await.map_err(status)
     }
 
     async fn order(&self, request: &http::Extensions, order: AccessOrder) -> Result<Arc<Active>, Status> {
@@ -335,7 +335,7 @@ impl v1::access_server::Access for AccessService {
 
     async fn who_am_i(&self, request: Request<v1::WhoAmIRequest>) -> Answer<v1::WhoAmIReply> {
         let who = self.asking(&request).await?;
-        describe(&self.shell, &who).await.map(Response::new).map_err(status)
+        describe(&self.context, &who).await.map(Response::new).map_err(status)
     }
 
     async fn test(&self, request: Request<v1::TestAccessRequest>) -> Answer<v1::TestAccessReply> {
@@ -348,7 +348,7 @@ impl v1::access_server::Access for AccessService {
             Some(identity) => {
                 let identity = identity_of(Some(identity)).map_err(status)?;
                 if !who.identities.contains(&identity) {
-                    permit(&self.shell, &who, Permission::Access).await.map_err(status)?;
+                    permit(&self.context, &who, Permission::Access).await.map_err(status)?;
                 }
                 vec![identity]
             }
@@ -386,11 +386,11 @@ impl v1::access_server::Access for AccessService {
         let change = change.ok_or_else(|| status(missing("the change")))?;
         let (order, text) = order_of(change).map_err(status)?;
         if let AccessOrder::Require(required) = order
-            && let Some(set) = self.shell.options().grants_required
+            && let Some(set) = self.context.options().grants_required
             && set != required
         {
             let text = "access.mode is set in the configuration of this node; change it there, on every node";
-            return Err(status(Trouble::new(Code::Conflict, text)));
+            return Err(status(RequestError::new(Code::Conflict, text)));
         }
         let active = self.order(&extensions, order).await?;
         Ok(about(v1::ChangeAccessReply { zxid: active.handle.zxid().0 }, text))
@@ -399,10 +399,10 @@ impl v1::access_server::Access for AccessService {
     async fn create_token(&self, request: Request<v1::CreateTokenRequest>) -> Answer<v1::CreateTokenReply> {
         let (_, extensions, v1::CreateTokenRequest { name: token, grants, valid_ms, note }) = request.into_parts();
         let mut bytes = [0; SECRET_BYTES];
-        self.shell.seams().random.fill(&mut bytes);
+        self.context.seams().random.fill(&mut bytes);
         let secret = format!("qt_{}", URL_SAFE_NO_PAD.encode(bytes));
         let (hash, grants) = (Sha256::digest(&secret).into(), grants_of(&grants).map_err(status)?);
-        let expires_ms = (valid_ms > 0).then(|| self.shell.seams().clock.wall_ms().saturating_add(valid_ms));
+        let expires_ms = (valid_ms > 0).then(|| self.context.seams().clock.wall_ms().saturating_add(valid_ms));
         let text = format!("create token {token}");
         let order = AccessOrder::CreateToken { token, hash, grants, expires_ms, note };
         self.order(&extensions, order).await?;
@@ -412,7 +412,7 @@ impl v1::access_server::Access for AccessService {
     async fn audit(&self, request: Request<v1::AuditRequest>) -> Answer<Self::AuditStream> {
         let v1::AuditRequest { last, follow } = request.into_inner();
         let last = if last == 0 { AUDIT_LAST } else { last as usize };
-        let (last, live) = self.shell.meters().audit.follow(last);
+        let (last, live) = self.context.meters().audit.follow(last);
         let entry = |line: Arc<str>| Ok(v1::AuditEntry { json: line.as_ref().to_owned() });
         let last = stream::iter(last).map(entry);
         if !follow {
@@ -428,7 +428,7 @@ impl v1::access_server::Access for AccessService {
                 }
             }
         });
-        let closing = self.shell.closing().clone().cancelled_owned();
+        let closing = self.context.closing().clone().cancelled_owned();
         Ok(Response::new(Box::pin(last.chain(live.map(entry)).take_until(closing))))
     }
 }

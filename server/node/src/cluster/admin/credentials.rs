@@ -13,7 +13,7 @@ use quorate_tree::access::TOKEN;
 use tokio::time::Instant;
 
 use crate::{
-    node::{Active, Shell},
+    node::{Active, NodeContext},
     session::registry::Registry,
 };
 
@@ -21,7 +21,7 @@ use crate::{
 const EVERY: Duration = Duration::from_millis(500);
 
 /// Runs until the node closes.
-pub async fn run(shell: Weak<Shell>, registry: Arc<Registry>) {
+pub async fn run(context: Weak<NodeContext>, registry: Arc<Registry>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // The generation of the TLS files, and the newest connection that was checked with them.
@@ -29,13 +29,13 @@ pub async fn run(shell: Weak<Shell>, registry: Arc<Registry>) {
     let mut newest_checked = 0;
     loop {
         tick.tick().await;
-        let Some(shell) = shell.upgrade() else { return };
-        let wall_ms = shell.seams().clock.wall_ms();
+        let Some(context) = context.upgrade() else { return };
+        let wall_ms = context.seams().clock.wall_ms();
         // After a reload of the files, a certificate that was trusted may no longer be.
-        let endpoint = shell.tls().client();
+        let endpoint = context.tls().client();
         let generation = endpoint.as_ref().map(|endpoint| endpoint.generation());
         let changed = judged.replace(generation).is_some_and(|before| before != generation);
-        if changed && let Some(active) = shell.active() {
+        if changed && let Some(active) = context.active() {
             active.flags.check_credentials();
         }
         if changed {
@@ -61,7 +61,7 @@ pub async fn run(shell: Weak<Shell>, registry: Arc<Registry>) {
             }
         }
 
-        if let Some(active) = shell.active() {
+        if let Some(active) = context.active() {
             close_revoked(&active, wall_ms).await;
         }
     }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use http::{HeaderMap, Request, Response};
-use quorate_common::{audit, auth::Caller, error::Trouble};
+use quorate_common::{audit, auth::Caller, error::RequestError};
 use quorate_model::{Code, Zxid, access::Permission};
 use tonic::body::Body;
 
@@ -19,7 +19,7 @@ use super::{
     revocation::Permit,
     service::{About, status},
 };
-use crate::node::Shell;
+use crate::node::NodeContext;
 
 /// Calls that need no permission: those of sessions, which are checked in apply; those that read feature flags, which
 /// are checked per flag set; those that show the cluster's status; and those by which clients ask about themselves.
@@ -75,33 +75,38 @@ pub fn permission_of(path: &str) -> Option<Permission> {
 #[derive(Clone, Debug)]
 pub(crate) struct Guard<S> {
     inner: S,
-    shell: Arc<Shell>,
+    context: Arc<NodeContext>,
 }
 
 impl<S> Guard<S> {
     /// Wraps a service.
-    pub(crate) fn new(inner: S, shell: Arc<Shell>) -> Self {
-        Self { inner, shell }
+    pub(crate) fn new(inner: S, context: Arc<NodeContext>) -> Self {
+        Self { inner, context }
     }
 }
 
 /// Authenticates the sender of a call, and checks its permission. Refusals are written to the audit log.
 ///
 /// Errors: `AuthFailed`, `NoAuth`; errors that prevent this node from catching up.
-pub async fn check(shell: &Shell, caller: &Caller, headers: &HeaderMap, call: &str) -> Result<Requester, Trouble> {
-    let refused = |who: Option<&Requester>, trouble: &Trouble| {
-        log_call(shell, caller, who, call, ("", Some(trouble.code)));
+pub async fn check(
+    context: &NodeContext,
+    caller: &Caller,
+    headers: &HeaderMap,
+    call: &str,
+) -> Result<Requester, RequestError> {
+    let refused = |who: Option<&Requester>, trouble: &RequestError| {
+        log_call(context, caller, who, call, ("", Some(trouble.code)));
     };
-    let who = access::requester(shell, caller, headers).await.inspect_err(|trouble| refused(None, trouble))?;
+    let who = access::requester(context, caller, headers).await.inspect_err(|trouble| refused(None, trouble))?;
     if let Some(permission) = permission_of(call) {
-        access::permit(shell, &who, permission).await.inspect_err(|trouble| refused(Some(&who), trouble))?;
+        access::permit(context, &who, permission).await.inspect_err(|trouble| refused(Some(&who), trouble))?;
     }
     Ok(who)
 }
 
 /// Writes the result of a call to the audit log, with its object.
 pub fn log_call(
-    shell: &Shell,
+    context: &NodeContext,
     caller: &Caller,
     who: Option<&Requester>,
     call: &str,
@@ -121,9 +126,9 @@ pub fn log_call(
         _ => audit::Event::Admin,
     };
     let action = call.trim_start_matches("/quorate.v1.");
-    let zxid = shell.active().map_or(Zxid(0), |active| active.handle.zxid());
+    let zxid = context.active().map_or(Zxid(0), |active| active.handle.zxid());
     let address = &*caller.address;
-    shell.meters().audit.log(audit::Entry { event, identities, address, action, path: about, refused, zxid });
+    context.meters().audit.log(audit::Entry { event, identities, address, action, path: about, refused, zxid });
 }
 
 /// Returns the code that the message of a refused call begins with: `Name (number): sentence`.
@@ -159,8 +164,8 @@ where
         let call = request.uri().path().to_owned();
         let Some(permission) = permission_of(&call) else {
             // The connection may be older than the revocation of its certificate.
-            if let Err(trouble) = access::check_certificate(&self.shell, &caller) {
-                log_call(&self.shell, &caller, None, &call, ("", Some(trouble.code)));
+            if let Err(trouble) = access::check_certificate(&self.context, &caller) {
+                log_call(&self.context, &caller, None, &call, ("", Some(trouble.code)));
                 return Box::pin(std::future::ready(Ok(status(trouble).into_http())));
             }
             return Box::pin(self.inner.call(request));
@@ -169,19 +174,19 @@ where
         // tower requires that the instance that reported being ready also gets the request.
         let next = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, next);
-        let shell = self.shell.clone();
+        let context = self.context.clone();
         Box::pin(async move {
-            let who = match check(&shell, &caller, request.headers(), &call).await {
+            let who = match check(&context, &caller, request.headers(), &call).await {
                 Ok(who) => who,
                 Err(trouble) => return Ok(status(trouble).into_http()),
             };
             request.extensions_mut().insert(who.clone());
-            let permit = Arc::new(Permit { shell, caller, who, call, permission });
+            let permit = Arc::new(Permit { context, caller, who, call, permission });
 
             let response = inner.call(request.map(|body| permit.clone().guard_request(body))).await?;
             let about = response.extensions().get::<About>().map_or("", |about| &about.0);
             let refusal = refused(&response);
-            log_call(&permit.shell, &permit.caller, Some(&permit.who), &permit.call, (about, refusal));
+            log_call(&permit.context, &permit.caller, Some(&permit.who), &permit.call, (about, refusal));
 
             let is_stream = refusal.is_none() && STREAMS.contains(&permit.call.as_str());
             Ok(if is_stream { response.map(|body| permit.guard_response(body)) } else { response })

@@ -10,11 +10,11 @@ use std::{
 };
 
 use futures::future::join_all;
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_proto::v1;
 use quorate_seam::{Disk, Open};
 
-use crate::{cluster::membership::init::info_of, node::Shell};
+use crate::{cluster::membership::init::info_of, node::NodeContext};
 
 /// Number of small writes, each of which is synced.
 const SYNCS: usize = 50;
@@ -28,10 +28,10 @@ const FILE: &str = "disk-test";
 /// Measures this host. It takes as long as 50 syncs of the disk.
 ///
 /// Errors: the node's identity can't be read.
-pub(crate) async fn test(shell: &Arc<Shell>) -> Result<v1::TestHostReply, Trouble> {
-    let options = shell.options();
-    let (disk, folder) = (shell.seams().disk.clone(), options.data.clone());
-    let measured = shell
+pub(crate) async fn test(context: &Arc<NodeContext>) -> Result<v1::TestHostReply, RequestError> {
+    let options = context.options();
+    let (disk, folder) = (context.seams().disk.clone(), options.data.clone());
+    let measured = context
         .seams()
         .lanes
         .blocking(move || Ok::<_, io::Error>((measure_syncs(&*disk, &folder)?, disk.free_bytes(&folder)?)));
@@ -39,12 +39,12 @@ pub(crate) async fn test(shell: &Arc<Shell>) -> Result<v1::TestHostReply, Troubl
         Ok(measured) => (measured, String::new()),
         Err(error) => (Default::default(), format!("{}: {error}", options.data.display())),
     };
-    let own = shell.address().peer;
+    let own = context.address().peer;
     let others = options.join.iter().filter(|address| **address != own);
-    let peers = join_all(others.map(|address| test_peer(shell, address))).await;
+    let peers = join_all(others.map(|address| test_peer(context, address))).await;
     Ok(v1::TestHostReply {
         peer_address: own,
-        cluster: shell.identity()?.map_or_else(String::new, |identity| format!("{:032x}", identity.cluster)),
+        cluster: context.identity()?.map_or_else(String::new, |identity| format!("{:032x}", identity.cluster)),
         sync_us,
         disk_error,
         free_bytes,
@@ -74,13 +74,13 @@ fn measure_syncs(disk: &dyn Disk, folder: &Path) -> io::Result<Vec<u32>> {
     Ok(measured)
 }
 
-async fn test_peer(shell: &Arc<Shell>, address: &str) -> v1::PeerTest {
+async fn test_peer(context: &Arc<NodeContext>, address: &str) -> v1::PeerTest {
     // The first call also connects, so the second one is measured.
     let reached = async {
-        info_of(shell, address).await?;
+        info_of(context, address).await?;
         let start = Instant::now();
-        info_of(shell, address).await?;
-        Ok::<_, Trouble>(microseconds(start.elapsed()))
+        info_of(context, address).await?;
+        Ok::<_, RequestError>(microseconds(start.elapsed()))
     };
     let (round_trip_us, error) = match reached.await {
         Ok(time) => (time, String::new()),

@@ -15,10 +15,12 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt, future::join_all, stream};
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_model::{Code, Failure, NodeId, PluginId, limits::PLUGIN_CHUNK_MAX_BYTES};
 use quorate_proto::v1;
-use quorate_tree::{Body, FEATURE_LEVEL_SECOND, OriginReply, RecipeOrder, State, View, recipe, recipe::EPOCH_FIRST};
+use quorate_tree::{
+    Body, FEATURE_LEVEL_SIGNED_RECIPES, OriginReply, RecipeCommand, State, View, recipe, recipe::EPOCH_FIRST,
+};
 use sha2::{Digest as _, Sha256};
 use tokio::{task::spawn_blocking, time::Instant};
 use tonic::{Request, Response, Status};
@@ -26,7 +28,7 @@ use tonic::{Request, Response, Status};
 use super::service::{about, status};
 use crate::{
     cluster::{membership::levels, wire},
-    node::{Active, Shell},
+    node::{Active, NodeContext},
     recipes::{
         engine::{self, Admitted},
         signature,
@@ -63,12 +65,12 @@ type Answer<T> = Result<Response<T>, Status>;
 
 #[derive(Clone, Debug)]
 struct RecipeService {
-    shell: Arc<Shell>,
+    context: Arc<NodeContext>,
 }
 
 /// Returns the `Recipes` service for the client port.
 pub fn service(
-    shell: Arc<Shell>,
+    context: Arc<NodeContext>,
 ) -> impl tonic::codegen::Service<
     http::Request<tonic::body::Body>,
     Response = http::Response<tonic::body::Body>,
@@ -79,18 +81,18 @@ pub fn service(
 + Send
 + Sync
 + 'static {
-    v1::recipes_server::RecipesServer::new(RecipeService { shell })
+    v1::recipes_server::RecipesServer::new(RecipeService { context })
         .max_decoding_message_size(quorate_proto::FRAME_MAX_BYTES)
         .max_encoding_message_size(quorate_proto::FRAME_MAX_BYTES)
 }
 
-fn trouble(failure: Failure) -> Trouble {
+fn trouble(failure: Failure) -> RequestError {
     let detail = if failure.detail.is_empty() { failure.code.text().to_owned() } else { failure.detail };
-    Trouble::new(failure.code, detail)
+    RequestError::new(failure.code, detail)
 }
 
 /// Proposes an order and waits until it is applied.
-pub(crate) async fn order(active: &Active, order: RecipeOrder) -> Result<(), Trouble> {
+pub(crate) async fn order(active: &Active, order: RecipeCommand) -> Result<(), RequestError> {
     let deadline = Instant::now() + ORDER_DEADLINE;
     let make = |origin| Body::Recipe { order: order.clone(), origin };
     match levels::propose_and_wait(active, deadline, make).await? {
@@ -101,15 +103,15 @@ pub(crate) async fn order(active: &Active, order: RecipeOrder) -> Result<(), Tro
 }
 
 /// Checks a component on a blocking thread, because that compiles it.
-pub(crate) async fn admit(component: Bytes) -> Result<Admitted, Trouble> {
-    let host = engine::host().map_err(|why| Trouble::new(Code::PluginRefused, why))?;
+pub(crate) async fn admit(component: Bytes) -> Result<Admitted, RequestError> {
+    let host = engine::host().map_err(|why| RequestError::new(Code::PluginRefused, why))?;
     let admitted = spawn_blocking(move || host.admit(&component)).await;
-    let admitted = admitted.map_err(|_| Trouble::new(Code::PluginRefused, "admission failed on this node"))?;
-    admitted.map_err(|refused| Trouble::new(Code::PluginRefused, refused.to_string()))
+    let admitted = admitted.map_err(|_| RequestError::new(Code::PluginRefused, "admission failed on this node"))?;
+    admitted.map_err(|refused| RequestError::new(Code::PluginRefused, refused.to_string()))
 }
 
 /// Writes an accepted component to the log, piece by piece, with its signature if it has one.
-pub(crate) async fn install(active: &Active, admitted: &Admitted, signature: &Bytes) -> Result<(), Trouble> {
+pub(crate) async fn install(active: &Active, admitted: &Admitted, signature: &Bytes) -> Result<(), RequestError> {
     // An older node would store the component, and stop at its first run.
     let needed = engine::feature_level(&admitted.component);
     levels::require(active, needed, Instant::now() + ORDER_DEADLINE).await?;
@@ -117,16 +119,16 @@ pub(crate) async fn install(active: &Active, admitted: &Admitted, signature: &By
     let component = Bytes::copy_from_slice(&admitted.component);
     // Below that level, only this node's own check protects the cluster.
     let level = read_state(&active.handle, State::feature_level).await.ok_or(Code::Closing)?;
-    let second = level >= FEATURE_LEVEL_SECOND;
+    let second = level >= FEATURE_LEVEL_SIGNED_RECIPES;
     for offset in (0..component.len()).step_by(PLUGIN_CHUNK_MAX_BYTES) {
         let end = component.len().min(offset + PLUGIN_CHUNK_MAX_BYTES);
         let (plugin, author, descriptor) = (admitted.plugin, admitted.author, admitted.descriptor.clone());
         let (offset, total, bytes) = (offset as u64, component.len() as u64, component.slice(offset..end));
         let piece = match signature.is_empty() || !second {
-            true => RecipeOrder::PutPlugin { plugin, author, descriptor, offset, total, bytes },
+            true => RecipeCommand::PutPlugin { plugin, author, descriptor, offset, total, bytes },
             false => {
                 let signature = signature.clone();
-                RecipeOrder::PutSigned { signature, plugin, author, descriptor, offset, total, bytes }
+                RecipeCommand::PutSigned { signature, plugin, author, descriptor, offset, total, bytes }
             }
         };
         order(active, piece).await?;
@@ -137,7 +139,7 @@ pub(crate) async fn install(active: &Active, admitted: &Admitted, signature: &By
 /// Waits until every voter that answers has compiled a component.
 ///
 /// Errors: `NotCompiled`, naming the voters that have not.
-async fn wait_until_compiled(active: &Active, plugin: PluginId) -> Result<(), Trouble> {
+async fn wait_until_compiled(active: &Active, plugin: PluginId) -> Result<(), RequestError> {
     let deadline = Instant::now() + COMPILE_DEADLINE;
     let own = active.identity.node;
     let mut pause = COMPILED_AGAIN_FIRST;
@@ -159,7 +161,7 @@ async fn wait_until_compiled(active: &Active, plugin: PluginId) -> Result<(), Tr
             return Ok(());
         }
         if Instant::now() >= deadline {
-            return Err(Trouble::new(
+            return Err(RequestError::new(
                 Code::NotCompiled,
                 format!("component {plugin}: nodes {missing:?} have not compiled it yet"),
             ));
@@ -170,15 +172,16 @@ async fn wait_until_compiled(active: &Active, plugin: PluginId) -> Result<(), Tr
 }
 
 /// Returns a view of everything that was acknowledged before.
-async fn view(active: &Active) -> Result<Arc<View>, Trouble> {
+async fn view(active: &Active) -> Result<Arc<View>, RequestError> {
     let deadline = Instant::now() + ORDER_DEADLINE;
     active.reader.barrier(deadline).await?;
     active.reader.view(deadline).await
 }
 
-fn plugin_of(text: &str) -> Result<PluginId, Trouble> {
-    PluginId::parse(text)
-        .ok_or_else(|| Trouble::new(Code::BadArguments, format!("{text:?} is no hash of a component: 64 hex digits")))
+fn plugin_of(text: &str) -> Result<PluginId, RequestError> {
+    PluginId::parse(text).ok_or_else(|| {
+        RequestError::new(Code::BadArguments, format!("{text:?} is no hash of a component: 64 hex digits"))
+    })
 }
 
 fn hex(bytes: [u8; 32]) -> String {
@@ -254,13 +257,13 @@ fn migration_message(facts: recipe::MigrationFacts) -> v1::Migration {
 /// Returns the instance of this name, or all of them, and their components.
 ///
 /// Errors: `UnknownInstance`; this node belongs to no cluster, or can't catch up.
-pub async fn list(shell: &Shell, name: &str) -> Result<v1::ListRecipesReply, Trouble> {
-    let view = view(&*shell.require_active()?).await?;
+pub async fn list(context: &NodeContext, name: &str) -> Result<v1::ListRecipesReply, RequestError> {
+    let view = view(&*context.require_active()?).await?;
     let matching = view.instances().filter(|info| name.is_empty() || info.name == name);
     let instances: Vec<_> = matching.map(|info| instance_message(info, &view)).collect();
     if !name.is_empty() && instances.is_empty() {
         let detail = format!("{name}: {}", Code::UnknownInstance.text());
-        return Err(Trouble::new(Code::UnknownInstance, detail));
+        return Err(RequestError::new(Code::UnknownInstance, detail));
     }
     let used = |id: &PluginId| {
         let id = id.to_string();
@@ -272,17 +275,17 @@ pub async fn list(shell: &Shell, name: &str) -> Result<v1::ListRecipesReply, Tro
         .map(|(id, plugin)| plugin_message(id, plugin.author, plugin.component.len(), &plugin.descriptor))
         .collect();
     let (zxid, epoch) = (view.zxid().0, view.engine_epoch());
-    let standard_pending = shell.options().standard_recipes && epoch < EPOCH_FIRST;
+    let standard_pending = context.options().standard_recipes && epoch < EPOCH_FIRST;
     Ok(v1::ListRecipesReply { instances, plugins, zxid, epoch, standard_pending })
 }
 
 impl RecipeService {
     fn active(&self) -> Result<Arc<Active>, Status> {
-        self.shell.require_active().map_err(status)
+        self.context.require_active().map_err(status)
     }
 
     /// Applies an order and returns the resulting instance.
-    async fn carry_out(&self, name: &str, change: RecipeOrder) -> Answer<v1::InstanceReply> {
+    async fn carry_out(&self, name: &str, change: RecipeCommand) -> Answer<v1::InstanceReply> {
         let active = self.active()?;
         order(&active, change).await.map_err(status)?;
         self.show(&active, name).await
@@ -296,12 +299,12 @@ impl RecipeService {
         Ok(about(v1::InstanceReply { instance: Some(found.unwrap_or_else(removed)) }, name))
     }
 
-    async fn known(&self, name: &str) -> Result<recipe::InstanceInfo, Trouble> {
-        let active = self.shell.require_active()?;
+    async fn known(&self, name: &str) -> Result<recipe::InstanceInfo, RequestError> {
+        let active = self.context.require_active()?;
         let view = view(&active).await?;
-        view.instances()
-            .find(|info| info.name == name)
-            .ok_or_else(|| Trouble::new(Code::UnknownInstance, format!("{name}: {}", Code::UnknownInstance.text())))
+        view.instances().find(|info| info.name == name).ok_or_else(|| {
+            RequestError::new(Code::UnknownInstance, format!("{name}: {}", Code::UnknownInstance.text()))
+        })
     }
 
     async fn activate_component(
@@ -313,7 +316,7 @@ impl RecipeService {
     ) -> Answer<v1::InstanceReply> {
         let active = self.active()?;
         wait_until_compiled(&active, plugin).await.map_err(status)?;
-        let change = RecipeOrder::Activate { instance: name.clone(), plugin, config, new };
+        let change = RecipeCommand::Activate { instance: name.clone(), plugin, config, new };
         self.carry_out(&name, change).await
     }
 }
@@ -324,8 +327,8 @@ impl v1::recipes_server::Recipes for RecipeService {
         let active = self.active()?;
         let v1::InstallRequest { component, signature } = request.into_inner();
         let admitted = admit(component).await.map_err(status)?;
-        signature::check(&self.shell.options().trusted_keys, &admitted, &signature)
-            .map_err(|why| status(Trouble::new(Code::PluginRefused, why)))?;
+        signature::check(&self.context.options().trusted_keys, &admitted, &signature)
+            .map_err(|why| status(RequestError::new(Code::PluginRefused, why)))?;
         install(&active, &admitted, &signature).await.map_err(status)?;
         let Admitted { plugin, author, component, descriptor } = admitted;
         let text = format!("component {plugin}");
@@ -339,7 +342,7 @@ impl v1::recipes_server::Recipes for RecipeService {
         let view = view(&active).await.map_err(status)?;
         let found =
             view.plugin(id).map(|plugin| plugin_message(id, plugin.author, plugin.component.len(), &plugin.descriptor));
-        order(&active, RecipeOrder::RemovePlugin { plugin: id }).await.map_err(status)?;
+        order(&active, RecipeCommand::RemovePlugin { plugin: id }).await.map_err(status)?;
         Ok(about(v1::InstallReply { plugin: found }, format!("component {id}")))
     }
 
@@ -350,7 +353,7 @@ impl v1::recipes_server::Recipes for RecipeService {
             return self.activate_component(instance, plugin, config, false).await;
         }
         let model = self.known(&like).await.map_err(status)?;
-        let inactive = || status(Trouble::new(Code::Inactive, format!("{like}: {}", Code::Inactive.text())));
+        let inactive = || status(RequestError::new(Code::Inactive, format!("{like}: {}", Code::Inactive.text())));
         let plugin = model.facts.plugin.ok_or_else(inactive)?;
         self.activate_component(instance, plugin, config, true).await
     }
@@ -358,7 +361,7 @@ impl v1::recipes_server::Recipes for RecipeService {
     async fn rollback(&self, request: Request<v1::InstanceRequest>) -> Answer<v1::InstanceReply> {
         let name = request.into_inner().instance;
         let info = self.known(&name).await.map_err(status)?;
-        let none = || status(Trouble::new(Code::Conflict, format!("{name} has had no other component")));
+        let none = || status(RequestError::new(Code::Conflict, format!("{name} has had no other component")));
         // A migrating instance goes back to the component that it still has.
         let current = info.facts.plugin.filter(|_| info.facts.status == recipe::Status::Migrating);
         let previous = current.or(info.facts.previous).ok_or_else(none)?;
@@ -367,31 +370,31 @@ impl v1::recipes_server::Recipes for RecipeService {
 
     async fn suspend(&self, request: Request<v1::InstanceRequest>) -> Answer<v1::InstanceReply> {
         let instance = request.into_inner().instance;
-        self.carry_out(&instance.clone(), RecipeOrder::Suspend { instance }).await
+        self.carry_out(&instance.clone(), RecipeCommand::Suspend { instance }).await
     }
 
     async fn resume(&self, request: Request<v1::InstanceRequest>) -> Answer<v1::InstanceReply> {
         let instance = request.into_inner().instance;
-        self.carry_out(&instance.clone(), RecipeOrder::Resume { instance }).await
+        self.carry_out(&instance.clone(), RecipeCommand::Resume { instance }).await
     }
 
     async fn deactivate(&self, request: Request<v1::InstanceRequest>) -> Answer<v1::InstanceReply> {
         let instance = request.into_inner().instance;
-        self.carry_out(&instance.clone(), RecipeOrder::Deactivate { instance }).await
+        self.carry_out(&instance.clone(), RecipeCommand::Deactivate { instance }).await
     }
 
     async fn remove(&self, request: Request<v1::InstanceRequest>) -> Answer<v1::InstanceReply> {
         let instance = request.into_inner().instance;
-        self.carry_out(&instance.clone(), RecipeOrder::Remove { instance }).await
+        self.carry_out(&instance.clone(), RecipeCommand::Remove { instance }).await
     }
 
     async fn list(&self, request: Request<v1::ListRecipesRequest>) -> Answer<v1::ListRecipesReply> {
-        list(&self.shell, &request.into_inner().instance).await.map(Response::new).map_err(status)
+        list(&self.context, &request.into_inner().instance).await.map(Response::new).map_err(status)
     }
 }
 
 /// Installs and activates the standard recipes, once per cluster; runs until that is done.
-pub async fn standard(shell: Weak<Shell>) {
+pub async fn standard(context: Weak<NodeContext>) {
     if STANDARD.is_empty() {
         return;
     }
@@ -399,8 +402,8 @@ pub async fn standard(shell: Weak<Shell>) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        let Some(shell) = shell.upgrade() else { return };
-        let Some(active) = shell.active() else { continue };
+        let Some(context) = context.upgrade() else { return };
+        let Some(active) = context.active() else { continue };
         let known = read_state(&active.handle, |state| (state.cluster().is_some(), state.engine_epoch())).await;
         let Some((born, epoch)) = known else { return };
         if epoch >= EPOCH_FIRST {
@@ -422,7 +425,7 @@ pub async fn standard(shell: Weak<Shell>) {
     }
 }
 
-async fn set_up(active: &Active) -> Result<(), Trouble> {
+async fn set_up(active: &Active) -> Result<(), RequestError> {
     // The next component is admitted while the cluster stores and loads the current one.
     let admissions: Vec<_> = STANDARD.iter().map(|(_, component)| admit(Bytes::from_static(component))).collect();
     let mut admissions = stream::iter(admissions).buffered(2);
@@ -431,7 +434,7 @@ async fn set_up(active: &Active) -> Result<(), Trouble> {
         let Some(admitted) = admissions.next().await.transpose()? else { break };
         install(active, &admitted, &Bytes::new()).await?;
         wait_until_compiled(active, admitted.plugin).await?;
-        let activation = RecipeOrder::Activate {
+        let activation = RecipeCommand::Activate {
             instance: (*name).into(),
             plugin: admitted.plugin,
             config: Bytes::new(),
@@ -439,5 +442,5 @@ async fn set_up(active: &Active) -> Result<(), Trouble> {
         };
         order(active, activation).await?;
     }
-    order(active, RecipeOrder::SetEpoch { epoch: EPOCH_FIRST }).await
+    order(active, RecipeCommand::SetEpoch { epoch: EPOCH_FIRST }).await
 }

@@ -8,7 +8,7 @@ use std::{io, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt, stream};
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_model::Code;
 use quorate_proto::v1;
 use quorate_raft::Recorded;
@@ -17,7 +17,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::Status;
 
 use crate::{
-    node::{Active, Shell},
+    node::{Active, NodeContext},
     recipes::recording::{self, Entry, Head},
 };
 
@@ -69,17 +69,17 @@ impl Outgoing {
 /// Errors: `Overloaded` while another one is sent; `DataInconsistency` if there is nothing to record, or the disk
 /// fails.
 pub async fn record(
-    shell: &Arc<Shell>,
+    context: &Arc<NodeContext>,
     active: &Arc<Active>,
-) -> Result<impl Stream<Item = Result<v1::RecordingChunk, Status>> + Send + use<>, Trouble> {
+) -> Result<impl Stream<Item = Result<v1::RecordingChunk, Status>> + Send + use<>, RequestError> {
     let permit = UNDER_WAY.try_acquire().map_err(|_| {
-        Trouble::new(Code::Overloaded, "this node sends a recording already; ask again, or another node")
+        RequestError::new(Code::Overloaded, "this node sends a recording already; ask again, or another node")
     })?;
-    let failed = |error: String| Trouble::new(Code::DataInconsistency, format!("the recording failed: {error}"));
+    let failed = |error: String| RequestError::new(Code::DataInconsistency, format!("the recording failed: {error}"));
     let recorded = active.handle.recorded().await.map_err(|error| failed(error.to_string()))?;
     let Recorded { snapshot, entries, zxid, digest } = recorded;
     // Kept open, because a newer snapshot may replace the file meanwhile.
-    let file = snapshot.as_ref().map(|snapshot| shell.seams().disk.open(snapshot.path(), Open::Read)).transpose();
+    let file = snapshot.as_ref().map(|snapshot| context.seams().disk.open(snapshot.path(), Open::Read)).transpose();
     let file = file.map_err(|error| failed(error.to_string()))?;
     let snapshot_bytes = snapshot.as_ref().map_or(0, |snapshot| snapshot.length());
     let head = Head {

@@ -19,7 +19,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use hyper::body::{Body as _, Frame};
-use quorate_common::{auth::Caller, error::Trouble};
+use quorate_common::{auth::Caller, error::RequestError};
 use quorate_model::{Code, access::Permission};
 use quorate_tree::access::TOKEN;
 use tokio::time::{Instant, timeout};
@@ -30,7 +30,7 @@ use super::{
     guard::log_call,
     service::status,
 };
-use crate::node::Shell;
+use crate::node::NodeContext;
 
 /// Time between two checks of a body without data.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -40,7 +40,7 @@ const VIEW_DEADLINE: Duration = Duration::from_secs(60);
 
 /// A call that was allowed, and to whom.
 pub(crate) struct Permit {
-    pub(crate) shell: Arc<Shell>,
+    pub(crate) context: Arc<NodeContext>,
     pub(crate) caller: Caller,
     pub(crate) who: Requester,
     pub(crate) call: String,
@@ -75,7 +75,7 @@ impl Permit {
             let next = timeout(CHECK_EVERY, poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx))).await;
 
             if let Err(trouble) = self.check().await {
-                log_call(&self.shell, &self.caller, Some(&self.who), &self.call, ("", Some(trouble.code)));
+                log_call(&self.context, &self.caller, Some(&self.who), &self.call, ("", Some(trouble.code)));
                 return Err(status(trouble));
             }
             if let Ok(frame) = next {
@@ -85,25 +85,25 @@ impl Permit {
     }
 
     /// Errors: `AuthFailed` for a credential that is no longer valid, `NoAuth` without the permission.
-    async fn check(&self) -> Result<(), Trouble> {
-        let Self { shell, caller, who, permission, .. } = self;
-        check_certificate(shell, caller)?;
+    async fn check(&self) -> Result<(), RequestError> {
+        let Self { context, caller, who, permission, .. } = self;
+        check_certificate(context, caller)?;
 
         let tokens: Vec<_> = who.logged.iter().filter(|identity| identity.scheme == TOKEN).collect();
         if who.is_administrator && tokens.is_empty() {
             return Ok(());
         }
 
-        let view = shell.require_active()?.reader.view(Instant::now() + VIEW_DEADLINE).await?;
-        let wall_ms = shell.seams().clock.wall_ms();
+        let view = context.require_active()?.reader.view(Instant::now() + VIEW_DEADLINE).await?;
+        let wall_ms = context.seams().clock.wall_ms();
         if tokens.iter().any(|token| !view.access().is_valid(token, wall_ms)) {
-            return Err(Trouble::new(
+            return Err(RequestError::new(
                 Code::AuthFailed,
                 "the token was revoked or has expired; connect with another one",
             ));
         }
         if !who.is_administrator && !view.access().allows(&who.identities, *permission, "/") {
-            return Err(shell.options().administrators.refusal(&who.identities, *permission));
+            return Err(context.options().administrators.refusal(&who.identities, *permission));
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::{io, pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{Stream, stream::BoxStream};
-use quorate_common::{error::Trouble, listener::Accepted};
+use quorate_common::{error::RequestError, listener::Accepted};
 use quorate_model::{Code, NodeId, SessionId};
 use quorate_proto::v1;
 use quorate_raft::{self as raft, Member, PeerHandler};
@@ -24,7 +24,7 @@ use crate::{
         wire::{self, Promise},
     },
     http::flags::SyncService,
-    node::{Active, Shell},
+    node::{Active, NodeContext},
     replication::{leader::read_state, peer},
 };
 
@@ -36,53 +36,58 @@ const SESSIONS_PAGE_MAX: u32 = 1_000;
 
 /// Answers calls of other nodes, and accepts their forward links once this node is active.
 pub struct PeerCalls {
-    shell: std::sync::Weak<Shell>,
+    context: std::sync::Weak<NodeContext>,
 }
 
 impl PeerCalls {
     /// Holds only a weak reference, so that it does not keep the node running.
-    pub fn new(shell: std::sync::Weak<Shell>) -> Self {
-        Self { shell }
+    pub fn new(context: std::sync::Weak<NodeContext>) -> Self {
+        Self { context }
     }
 
-    async fn answer(&self, from: NodeId, kind: u32, data: Bytes) -> Result<Bytes, Trouble> {
-        let shell = self.shell.upgrade().ok_or(Code::Closing)?;
+    async fn answer(&self, from: NodeId, kind: u32, data: Bytes) -> Result<Bytes, RequestError> {
+        let context = self.context.upgrade().ok_or(Code::Closing)?;
         match kind {
-            wire::INFO => Ok(wire::encode(&shell.info().await)),
+            wire::INFO => Ok(wire::encode(&context.info().await)),
             wire::PROMISE => {
                 let promise: Promise = wire::decode(&data)?;
-                init::promise(&shell, promise).await?;
+                init::promise(&context, promise).await?;
                 Ok(Bytes::new())
             }
             wire::JOIN => {
-                crate::cluster::membership::joining::join(&shell, wire::decode(&data)?).await?;
+                crate::cluster::membership::joining::join(&context, wire::decode(&data)?).await?;
                 Ok(Bytes::new())
             }
             wire::ADMIN => {
-                let answer = crate::cluster::membership::members::handle_request(&shell, wire::decode(&data)?).await;
+                let answer = crate::cluster::membership::members::handle_request(&context, wire::decode(&data)?).await;
                 Ok(wire::encode(&answer.map_err(wire::Refused::from)))
             }
             wire::ADDRESS_REPORT => {
                 let answer =
-                    crate::cluster::membership::moving::handle_report(&shell, from, wire::decode(&data)?).await;
+                    crate::cluster::membership::moving::handle_report(&context, from, wire::decode(&data)?).await;
                 Ok(wire::encode(&answer.map_err(wire::Refused::from)))
             }
-            wire::MEMBERS => Ok(wire::encode(&crate::cluster::membership::joining::members(&*shell.require_active()?))),
+            wire::MEMBERS => {
+                Ok(wire::encode(&crate::cluster::membership::joining::members(&*context.require_active()?)))
+            }
             wire::COMPILED => {
-                let recipes = crate::recipes::engine::host().map_err(|why| Trouble::new(Code::NotCompiled, why))?;
+                let recipes =
+                    crate::recipes::engine::host().map_err(|why| RequestError::new(Code::NotCompiled, why))?;
                 Ok(wire::encode(&recipes.is_ready(wire::decode(&data)?)))
             }
-            wire::ZOOKEEPER => Ok(wire::encode(&shell.zookeeper_advertised())),
-            wire::ABILITIES => Ok(wire::encode(&crate::cluster::health::rounds::abilities(shell.options()))),
-            wire::GRANTS_REQUIRED => Ok(wire::encode(&shell.options().grants_required)),
-            wire::NAME => Ok(wire::encode(&shell.options().name)),
-            wire::PLAN_FAILURES => Ok(wire::encode(&shell.require_active()?.plan_failures.warnings())),
+            wire::ZOOKEEPER => Ok(wire::encode(&context.zookeeper_advertised())),
+            wire::ABILITIES => Ok(wire::encode(&crate::cluster::health::rounds::abilities(context.options()))),
+            wire::GRANTS_REQUIRED => Ok(wire::encode(&context.options().grants_required)),
+            wire::NAME => Ok(wire::encode(&context.options().name)),
+            wire::PLAN_FAILURES => Ok(wire::encode(&context.require_active()?.plan_failures.warnings())),
             wire::CLIENT_ADDRESSES => {
                 let sessions: Vec<SessionId> = wire::decode(&data)?;
-                Ok(wire::encode(&super::clients::addresses_here(&*shell.require_active()?, &sessions)))
+                Ok(wire::encode(&super::clients::addresses_here(&*context.require_active()?, &sessions)))
             }
-            wire::STATUS => Ok(wire::encode(&node_status(&*shell.require_active()?).await?)),
-            other => Err(Trouble::new(Code::Unimplemented, format!("peer call {other} is not known to this version"))),
+            wire::STATUS => Ok(wire::encode(&node_status(&*context.require_active()?).await?)),
+            other => {
+                Err(RequestError::new(Code::Unimplemented, format!("peer call {other} is not known to this version")))
+            }
         }
     }
 }
@@ -93,7 +98,7 @@ impl PeerHandler for PeerCalls {
     }
 
     fn forward(&self, _from: NodeId, incoming: BoxStream<'static, Bytes>) -> BoxStream<'static, Bytes> {
-        match self.shell.upgrade().and_then(|shell| shell.active()) {
+        match self.context.upgrade().and_then(|context| context.active()) {
             Some(active) => {
                 peer::serve(incoming, active.handle.clone(), active.registry.proposer().clone(), active.relay.clone())
             }
@@ -102,13 +107,13 @@ impl PeerHandler for PeerCalls {
     }
 }
 
-async fn node_status(active: &Active) -> Result<wire::NodeStatus, Trouble> {
+async fn node_status(active: &Active) -> Result<wire::NodeStatus, RequestError> {
     let state = read_state(&active.handle, |state| (state.last_zxid(), state.digest())).await.ok_or(Code::Closing)?;
     Ok(crate::cluster::health::status::own_status(active, state.0.0, state.1))
 }
 
 /// Converts an error to a gRPC status. The message begins with name and number of the code, for people and programs.
-pub fn status(trouble: Trouble) -> Status {
+pub fn status(trouble: RequestError) -> Status {
     let message = format!("{} ({}): {}", trouble.code.name(), trouble.code.number(), trouble.detail);
     match trouble.code {
         Code::NotInitialized | Code::NoLeader | Code::Closing | Code::Overloaded | Code::Behind => {
@@ -139,17 +144,17 @@ pub(crate) fn about<T>(reply: T, text: impl Into<String>) -> Response<T> {
 
 /// Serves gRPC on the client port until the node closes: sessions of clients in other languages, administration,
 /// reflection.
-pub async fn serve_clients(shell: Arc<Shell>, incoming: impl Stream<Item = io::Result<Accepted>>) {
+pub async fn serve_clients(context: Arc<NodeContext>, incoming: impl Stream<Item = io::Result<Accepted>>) {
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(quorate_proto::DESCRIPTORS)
         .build_v1()
         .expect("the descriptors were compiled with this crate");
-    let services = ClientServices { shell: shell.clone() };
-    let guarded = shell.clone();
+    let services = ClientServices { context: context.clone() };
+    let guarded = context.clone();
     let sessions = v1::session_server::SessionServer::new(services.clone())
         .max_decoding_message_size(quorate_proto::CLIENT_FRAME_MAX_BYTES)
         .max_encoding_message_size(usize::MAX);
-    let partials = shell.meters().partial.clone();
+    let partials = context.meters().partial.clone();
     let bounded = move |request: http::Request<tonic::body::Body>| {
         request.map(|body| tonic::body::Body::new(RequestBody::new(body, partials.clone())))
     };
@@ -163,21 +168,21 @@ pub async fn serve_clients(shell: Arc<Shell>, incoming: impl Stream<Item = io::R
         .layer(MapRequestLayer::new(bounded))
         .add_service(sessions)
         .add_service(v1::cluster_server::ClusterServer::new(services))
-        .add_service(super::recipes::service(shell.clone()))
-        .add_service(super::access::service(shell.clone()))
-        .add_service(SyncService::new(shell.clone()))
+        .add_service(super::recipes::service(context.clone()))
+        .add_service(super::access::service(context.clone()))
+        .add_service(SyncService::new(context.clone()))
         .add_service(reflection)
         .serve_with_incoming(incoming)
         .await;
     if let Err(error) = served {
-        shell.fail(format!("the client listener ended: {error}"));
+        context.fail(format!("the client listener ended: {error}"));
     }
 }
 
 /// The services of the client port; before the node is active, they return the reason.
 #[derive(Clone, Debug)]
 struct ClientServices {
-    shell: Arc<Shell>,
+    context: Arc<NodeContext>,
 }
 
 #[tonic::async_trait]
@@ -188,12 +193,12 @@ impl v1::session_server::Session for ClientServices {
         &self,
         request: Request<tonic::Streaming<v1::ClientFrame>>,
     ) -> Result<Response<Self::AttachStream>, Status> {
-        match self.shell.require_active() {
+        match self.context.require_active() {
             Ok(active) => {
                 let outgoing = v1::session_server::Session::attach(&active.native, request).await?;
                 Ok(outgoing.map(|stream| Box::pin(stream) as Self::AttachStream))
             }
-            Err(Trouble { code, detail }) => {
+            Err(RequestError { code, detail }) => {
                 let goodbye = v1::ServerFrame::goodbye_because(code, detail);
                 Ok(Response::new(Box::pin(futures::stream::iter([Ok(goodbye)]))))
             }
@@ -203,7 +208,7 @@ impl v1::session_server::Session for ClientServices {
 
 impl ClientServices {
     fn active(&self) -> Result<Arc<Active>, Status> {
-        self.shell.require_active().map_err(status)
+        self.context.require_active().map_err(status)
     }
 }
 
@@ -232,7 +237,7 @@ pub fn member(handle: &raft::Handle, seen: raft::MemberStatus) -> v1::Member {
 /// Returns the sessions after an id, in order, with the addresses of their clients; `limit` 0: a full page.
 ///
 /// Errors: this node can't catch up, or closes.
-pub async fn sessions(active: &Active, after: u64, limit: u32) -> Result<v1::ListSessionsReply, Trouble> {
+pub async fn sessions(active: &Active, after: u64, limit: u32) -> Result<v1::ListSessionsReply, RequestError> {
     active.reader.barrier(Instant::now() + ADMIN_DEADLINE).await?;
     let limit = match limit {
         0 => SESSIONS_PAGE_MAX,
@@ -265,7 +270,7 @@ pub async fn sessions(active: &Active, after: u64, limit: u32) -> Result<v1::Lis
 /// Ends a session, and returns the zxid of the state without it.
 ///
 /// Errors: `UnknownSession`; `NoLeader` after ten seconds.
-pub async fn close_session(active: &Active, session: SessionId) -> Result<u64, Trouble> {
+pub async fn close_session(active: &Active, session: SessionId) -> Result<u64, RequestError> {
     let deadline = Instant::now() + ADMIN_DEADLINE;
     match crate::cluster::membership::levels::propose_and_wait(active, deadline, |origin| Body::Kill {
         session,
@@ -273,7 +278,7 @@ pub async fn close_session(active: &Active, session: SessionId) -> Result<u64, T
     })
     .await?
     {
-        OriginReply::Refused(code) => Err(Trouble::new(code, format!("session {session}: {}", code.text()))),
+        OriginReply::Refused(code) => Err(RequestError::new(code, format!("session {session}: {}", code.text()))),
         _ => Ok(active.handle.zxid().0),
     }
 }
@@ -286,15 +291,15 @@ impl v1::cluster_server::Cluster for ClientServices {
     type SaveSnapshotStream = Pin<Box<dyn Stream<Item = Result<v1::SnapshotChunk, Status>> + Send>>;
 
     async fn status(&self, _: Request<v1::StatusRequest>) -> Answer<v1::StatusReply> {
-        crate::cluster::health::status::status(&self.shell).await.map(Response::new).map_err(status)
+        crate::cluster::health::status::status(&self.context).await.map(Response::new).map_err(status)
     }
 
     async fn init(&self, request: Request<v1::InitRequest>) -> Answer<v1::InitReply> {
-        let identity = init::init(&self.shell, request.into_inner().single).await.map_err(status)?;
+        let identity = init::init(&self.context, request.into_inner().single).await.map_err(status)?;
         let active = self.active()?;
         // Before the first election is over, the members are unknown.
         let _ = active.reader.barrier(Instant::now() + ADMIN_DEADLINE).await;
-        let members = crate::cluster::health::status::status(&self.shell).await.map_err(status)?.members;
+        let members = crate::cluster::health::status::status(&self.context).await.map_err(status)?.members;
         Ok(Response::new(v1::InitReply { cluster: identity.cluster.to_be_bytes().to_vec().into(), members }))
     }
 
@@ -340,7 +345,7 @@ impl v1::cluster_server::Cluster for ClientServices {
     }
 
     async fn join_token(&self, _: Request<v1::JoinTokenRequest>) -> Answer<v1::JoinTokenReply> {
-        let token = crate::cluster::membership::members::token(&self.shell).await.map_err(status)?;
+        let token = crate::cluster::membership::members::token(&self.context).await.map_err(status)?;
         Ok(Response::new(v1::JoinTokenReply {
             token,
             valid_seconds: crate::cluster::membership::members::TOKEN_SECONDS,
@@ -362,25 +367,25 @@ impl v1::cluster_server::Cluster for ClientServices {
 
     async fn record(&self, _: Request<v1::RecordRequest>) -> Answer<Self::RecordStream> {
         let active = self.active()?;
-        let chunks = super::recorder::record(&self.shell, &active).await.map_err(status)?;
+        let chunks = super::recorder::record(&self.context, &active).await.map_err(status)?;
         Ok(Response::new(Box::pin(chunks)))
     }
 
     async fn debug(&self, _: Request<v1::DebugRequest>) -> Answer<v1::DebugReply> {
-        Ok(Response::new(super::debug::report(&self.shell).await))
+        Ok(Response::new(super::debug::report(&self.context).await))
     }
 
     async fn clock(&self, _: Request<v1::ClockRequest>) -> Answer<v1::ClockReply> {
-        Ok(Response::new(v1::ClockReply { time_ms: self.shell.seams().clock.wall_ms() }))
+        Ok(Response::new(v1::ClockReply { time_ms: self.context.seams().clock.wall_ms() }))
     }
 
     async fn test_host(&self, _: Request<v1::TestHostRequest>) -> Answer<v1::TestHostReply> {
-        super::host_check::test(&self.shell).await.map(Response::new).map_err(status)
+        super::host_check::test(&self.context).await.map(Response::new).map_err(status)
     }
 
     async fn save_snapshot(&self, _: Request<v1::SaveSnapshotRequest>) -> Answer<Self::SaveSnapshotStream> {
         let active = self.active()?;
-        Ok(Response::new(Box::pin(crate::cluster::health::status::snapshot(&self.shell, &active))))
+        Ok(Response::new(Box::pin(crate::cluster::health::status::snapshot(&self.context, &active))))
     }
 }
 
@@ -390,8 +395,8 @@ impl ClientServices {
         change: crate::cluster::membership::members::MembershipChange,
         text: String,
     ) -> Answer<v1::MemberReply> {
-        crate::cluster::membership::members::carry_out(&self.shell, change).await.map_err(status)?;
-        let now = crate::cluster::health::status::status(&self.shell).await.map_err(status)?;
+        crate::cluster::membership::members::carry_out(&self.context, change).await.map_err(status)?;
+        let now = crate::cluster::health::status::status(&self.context).await.map_err(status)?;
         Ok(about(v1::MemberReply { members: now.members, leader: now.leader }, text))
     }
 }

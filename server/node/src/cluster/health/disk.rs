@@ -19,7 +19,7 @@ use quorate_raft::DiskNeeds;
 use quorate_seam::{Disk, Open};
 use tokio::task::spawn_blocking;
 
-use crate::node::{Active, Shell};
+use crate::node::{Active, NodeContext};
 
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::cluster::disk";
@@ -58,8 +58,8 @@ fn judge(was_low: bool, free: u64, reserved: bool, needs: DiskNeeds, marks: Mark
 }
 
 /// Checks the disk, and informs the modules of this node that depend on it.
-pub(crate) async fn watch(shell: &Shell, active: &Active) {
-    let (disk, options) = (shell.seams().disk.clone(), shell.options());
+pub(crate) async fn watch(context: &NodeContext, active: &Active) {
+    let (disk, options) = (context.seams().disk.clone(), context.options());
     let was_low = active.disk_low.load(Ordering::Relaxed);
     let needs = active.handle.disk_needs();
     let marks = Marks { low: options.disk_low_bytes, reserve: options.disk_reserve_bytes };

@@ -5,7 +5,7 @@
 //! the same time, since they have the same state. So set the same limit on every node, below what the smallest machine
 //! has. Not here: quotas of single znodes (core/tree).
 
-use crate::node::{Active, Shell};
+use crate::node::{Active, NodeContext};
 
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::cluster::memory";
@@ -20,8 +20,8 @@ fn is_full(was_full: bool, used: u64, limit: u64) -> bool {
 }
 
 /// Checks the state, informs the proposer, and returns a notice for operators if the limit is reached.
-pub(crate) fn watch(shell: &Shell, active: &Active) -> Option<String> {
-    let limit = shell.options().data_bytes_max;
+pub(crate) fn watch(context: &NodeContext, active: &Active) -> Option<String> {
+    let limit = context.options().data_bytes_max;
     if limit == 0 {
         return None;
     }

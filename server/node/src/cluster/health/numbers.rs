@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::{
     metrics::{FailingRecipe, Numbers},
-    node::Shell,
+    node::NodeContext,
     recipes::partitions,
 };
 
@@ -18,8 +18,8 @@ use crate::{
 const READ_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Returns the numbers; `None` if this node belongs to no cluster yet.
-pub async fn numbers(shell: &Shell) -> Option<Numbers> {
-    let active = shell.active()?;
+pub async fn numbers(context: &NodeContext) -> Option<Numbers> {
+    let active = context.active()?;
     let (raft, leadership) = (active.handle.metrics(), *active.handle.leadership().borrow());
     let membership = active.handle.membership();
     let view = active.reader.view(Instant::now() + READ_DEADLINE).await.ok()?;
@@ -57,15 +57,15 @@ pub async fn numbers(shell: &Shell) -> Option<Numbers> {
         connections: connections.len() as u64,
         fault_margin: neighbours.fault_margin,
         peers: neighbours.answered.iter().map(|(node, took)| (node.0, took.as_secs_f64())).collect(),
-        stored_bytes: raft.log.segments * shell.options().log_segment_bytes
+        stored_bytes: raft.log.segments * context.options().log_segment_bytes
             + snapshots.iter().map(|snapshot| snapshot.length()).sum::<u64>(),
         inflight: connections.iter().map(|connection| connection.inflight()).sum(),
         slow_readers: connections.iter().filter(|c| c.outbox.behind.load(Ordering::Relaxed)).count() as u64,
         attached: active.registry.attached().len() as u64,
         watches: active.watches.lock().by_kind(),
         disk_low: active.disk_low.load(Ordering::Relaxed),
-        certificates: shell.tls().expiries(),
-        disk_free_bytes: shell.seams().disk.free_bytes(&shell.options().data).ok(),
+        certificates: context.tls().expiries(),
+        disk_free_bytes: context.seams().disk.free_bytes(&context.options().data).ok(),
         groups: partitions::groups_with_failing(&view, &active.plan_failures.groups()),
         failing_recipes: view.instance_problems().into_iter().map(failing_recipe).collect(),
     })

@@ -22,7 +22,7 @@ use futures::future::join_all;
 use quorate_model::{Code, Identity, NodeId};
 use quorate_raft as raft;
 use quorate_tree::{
-    AccessOrder, Body, FEATURE_LEVEL_FIFTH, FEATURE_LEVEL_SECOND, Origin, RecipeOrder, recipe::EPOCH_FIRST,
+    AccessOrder, Body, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_SIGNED_RECIPES, Origin, RecipeCommand, recipe::EPOCH_FIRST,
 };
 use tokio::{task::spawn_blocking, time::Instant};
 
@@ -38,7 +38,7 @@ use crate::{
         membership::levels::{self, next_level},
         wire::{self, Abilities, NodeStatus},
     },
-    node::{Active, Neighbours, NodeOptions, Shell},
+    node::{Active, Neighbours, NodeContext, NodeOptions},
     recipes::engine::EPOCHS,
     replication::leader::{propose, read_state},
 };
@@ -53,19 +53,19 @@ const EVERY: Duration = Duration::from_secs(1);
 const ABILITIES_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Runs while a node is active.
-pub async fn run(shell: Weak<Shell>) {
+pub async fn run(context: Weak<NodeContext>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // If a split was stored before a restart, writes stay refused from the first round on.
-    let mut split = shell.upgrade().and_then(|shell| shell.split().ok()).flatten();
+    let mut split = context.upgrade().and_then(|context| context.split().ok()).flatten();
     let mut rounds_ahead = 0_u32;
     let mut instance_log = InstanceLog::default();
     loop {
         tick.tick().await;
-        let Some(shell) = shell.upgrade() else { return };
+        let Some(context) = context.upgrade() else { return };
         // The node stores its services right after it has started this task.
-        let Some(active) = shell.active() else { continue };
-        disk::watch(&shell, &active).await;
+        let Some(active) = context.active() else { continue };
+        disk::watch(&context, &active).await;
         let applied = active.handle.zxid().0;
         let statuses = ask_members(&active).await;
         let mut alarms = Vec::new();
@@ -76,13 +76,13 @@ pub async fn run(shell: Weak<Shell>) {
             alarms.push(ahead_sentence(active.identity.node, applied, leaders));
         }
         if conflict && leaders.is_some() && behind.is_none() {
-            return leave(&shell, &active, applied, "the leader lacks changes that were committed here".into()).await;
+            return leave(&context, &active, applied, "the leader lacks changes that were committed here".into()).await;
         }
         let verdict = compare(&active, &statuses);
         if let Verdict::Outvoted { zxid, right } = &verdict {
             hand_over(&active, right).await;
             let why = format!("its state differs from that of a majority at zxid {zxid}");
-            return leave(&shell, &active, *zxid, why).await;
+            return leave(&context, &active, *zxid, why).await;
         }
         let node = active.identity.node;
         match verdict {
@@ -93,9 +93,9 @@ pub async fn run(shell: Weak<Shell>) {
                     zxid,
                     "the nodes' states differ and no majority agrees: writes are stopped"
                 );
-                keep_split(&shell, Some(zxid));
+                keep_split(&context, Some(zxid));
                 split = Some(zxid);
-                dump(&shell, &active, zxid).await;
+                dump(&context, &active, zxid).await;
             }
             Verdict::Alike if split.is_some() => {
                 tracing::warn!(
@@ -103,7 +103,7 @@ pub async fn run(shell: Weak<Shell>) {
                     %node,
                     "a majority agrees with this node again: writes are accepted"
                 );
-                keep_split(&shell, None);
+                keep_split(&context, None);
                 split = None;
             }
             _ => {}
@@ -118,11 +118,11 @@ pub async fn run(shell: Weak<Shell>) {
             }
             None => disk_refusal(&active, &statuses, &mut alarms),
         };
-        alarms.extend(memory::watch(&shell, &active));
-        alarms.extend(shell.meters().audit.trouble());
+        alarms.extend(memory::watch(&context, &active));
+        alarms.extend(context.meters().audit.trouble());
         refuse_writes(&active, &statuses, own_refusal);
         *active.alarms.lock() = alarms;
-        lead(&shell, &active, &statuses).await;
+        lead(&context, &active, &statuses).await;
         instance_log.update(&active).await;
     }
 }
@@ -145,8 +145,8 @@ fn ahead_sentence(node: NodeId, applied: u64, leaders: u64) -> String {
 }
 
 /// Stores the zxid of a split. If that fails, writes stay refused only while this process is running.
-fn keep_split(shell: &Shell, zxid: Option<u64>) {
-    if let Err(error) = shell.note_split(zxid) {
+fn keep_split(context: &NodeContext, zxid: Option<u64>) {
+    if let Err(error) = context.note_split(zxid) {
         tracing::error!(target: LOG_TARGET, %error, "the result of the digest comparison cannot be stored");
     }
 }
@@ -210,18 +210,18 @@ async fn hand_over(active: &Active, right: &[NodeId]) {
 }
 
 /// Writes a dump of this node's state, which differs from that of the other nodes, and gives up its identity.
-async fn leave(shell: &Arc<Shell>, active: &Arc<Active>, zxid: u64, why: String) {
-    dump(shell, active, zxid).await;
-    let leaving = shell.clone();
+async fn leave(context: &Arc<NodeContext>, active: &Arc<Active>, zxid: u64, why: String) {
+    dump(context, active, zxid).await;
+    let leaving = context.clone();
     // In a task of the shell, because `give_up` aborts the active node's tasks, including this one.
-    shell.spawn(async move { leaving.give_up(why).await });
+    context.spawn(async move { leaving.give_up(why).await });
 }
 
-async fn dump(shell: &Shell, active: &Active, zxid: u64) {
+async fn dump(context: &NodeContext, active: &Active, zxid: u64) {
     let Some(state) = read_state(&active.handle, Clone::clone).await else { return };
     let node = active.identity.node;
-    let path = shell.options().data.join(format!("dump-{zxid}.qs"));
-    let (disk, at) = (shell.seams().disk.clone(), path.clone());
+    let path = context.options().data.join(format!("dump-{zxid}.qs"));
+    let (disk, at) = (context.seams().disk.clone(), path.clone());
     let written = spawn_blocking(move || raft::dump(&*disk, &at, &state)).await;
     match written.map_err(io::Error::other).and_then(|written| written) {
         Ok(()) => tracing::error!(target: LOG_TARGET, %node, zxid, path = %path.display(), "the state was dumped"),
@@ -265,7 +265,7 @@ fn refuse_writes(active: &Active, statuses: &MemberStatuses, own: Option<Code>) 
 
 /// The leader's part of a round: the next point for digests, the feature level, settings that all members have to agree
 /// on, and `/zookeeper/config`.
-async fn lead(shell: &Shell, active: &Active, statuses: &MemberStatuses) {
+async fn lead(context: &NodeContext, active: &Active, statuses: &MemberStatuses) {
     let leadership = *active.handle.leadership().borrow();
     if !leadership.is_leader {
         return;
@@ -275,25 +275,25 @@ async fn lead(shell: &Shell, active: &Active, statuses: &MemberStatuses) {
     if !levels::raise(active, supported) && active.points.newest() < zxid {
         propose(&active.handle, &active.stamper, leadership.term, &Body::Tick);
     }
-    if let Some(order) = agreed(shell, active, statuses).await {
+    if let Some(order) = agreed(context, active, statuses).await {
         let body = Body::Recipe { order, origin: Origin::default() };
         propose(&active.handle, &active.stamper, leadership.term, &body);
     }
-    if let Some(required) = grants_required(shell, active, statuses).await {
+    if let Some(required) = grants_required(context, active, statuses).await {
         let (order, by) = (AccessOrder::Require(required), [Identity::new("super", "")].into());
         let body = Body::Access { order, by, origin: Origin::default() };
         propose(&active.handle, &active.stamper, leadership.term, &body);
     }
     let answers = |id| statuses.iter().any(|(seen, status)| seen.id == id && status.is_some());
-    crate::cluster::membership::config::keep_published(shell, active, leadership.term, answers).await;
+    crate::cluster::membership::config::keep_published(context, active, leadership.term, answers).await;
 }
 
 /// Returns whether grants are required, if the configurations of all members agree on it and differ from the state.
-async fn grants_required(shell: &Shell, active: &Active, statuses: &MemberStatuses) -> Option<bool> {
-    let own = shell.options().grants_required?;
+async fn grants_required(context: &NodeContext, active: &Active, statuses: &MemberStatuses) -> Option<bool> {
+    let own = context.options().grants_required?;
     let state = read_state(&active.handle, |state| (state.feature_level(), state.access().is_required()));
     let (level, now) = state.await?;
-    if level < FEATURE_LEVEL_FIFTH || now == own {
+    if level < FEATURE_LEVEL_GRANTS || now == own {
         return None;
     }
     let answers = statuses.iter().map(|(seen, _)| async move {
@@ -313,19 +313,19 @@ pub(crate) fn abilities(options: &NodeOptions) -> Abilities {
 
 /// Returns the order that sets the engine epoch or the trusted keys, if all members, including learners, support or
 /// configure the same.
-async fn agreed(shell: &Shell, active: &Active, statuses: &MemberStatuses) -> Option<RecipeOrder> {
+async fn agreed(context: &NodeContext, active: &Active, statuses: &MemberStatuses) -> Option<RecipeCommand> {
     let state =
         read_state(&active.handle, |state| (state.feature_level(), state.engine_epoch(), state.trusted_keys())).await?;
     let (level, epoch, trusted) = state;
-    if level < FEATURE_LEVEL_SECOND {
+    if level < FEATURE_LEVEL_SIGNED_RECIPES {
         return None;
     }
     // The standard recipes have to be installed first: they have no signatures, and the first epoch marks that they are
     // installed.
-    if shell.options().standard_recipes && epoch < EPOCH_FIRST {
+    if context.options().standard_recipes && epoch < EPOCH_FIRST {
         return None;
     }
-    let (now, own) = (epoch.max(EPOCH_FIRST), abilities(shell.options()));
+    let (now, own) = (epoch.max(EPOCH_FIRST), abilities(context.options()));
     if own.epochs.1 <= now && own.trusted == trusted {
         return None;
     }
@@ -339,14 +339,14 @@ async fn agreed(shell: &Shell, active: &Active, statuses: &MemberStatuses) -> Op
 }
 
 /// Returns the order for the next epoch, or for keys that all members configure and the state doesn't have.
-fn next_order(epoch: u32, trusted: &[[u8; 32]], all: &[Abilities]) -> Option<RecipeOrder> {
+fn next_order(epoch: u32, trusted: &[[u8; 32]], all: &[Abilities]) -> Option<RecipeCommand> {
     let ranges: Vec<(u32, u32)> = all.iter().map(|abilities| abilities.epochs).collect();
     if let Some(epoch) = next_level(epoch, &ranges) {
-        return Some(RecipeOrder::SetEpoch { epoch });
+        return Some(RecipeCommand::SetEpoch { epoch });
     }
     let named = &all.first()?.trusted;
     let differs = named != trusted && all.iter().all(|abilities| abilities.trusted == *named);
-    differs.then(|| RecipeOrder::Trust { keys: named.clone() })
+    differs.then(|| RecipeCommand::Trust { keys: named.clone() })
 }
 
 #[cfg(test)]
@@ -367,14 +367,14 @@ mod tests {
             epochs: (1, highest),
             trusted: keys.iter().map(|key| [*key; 32]).collect(),
         };
-        let epoch = |epoch| Some(RecipeOrder::SetEpoch { epoch });
+        let epoch = |epoch| Some(RecipeCommand::SetEpoch { epoch });
         assert_eq!(next_order(1, &[], &[member(2, &[]), member(3, &[])]), epoch(2));
         assert_eq!(next_order(1, &[], &[member(2, &[]), member(1, &[]), member(3, &[])]), None, "one cannot");
         assert_eq!(next_order(1, &[], &[Abilities { epochs: (3, 4), ..member(4, &[]) }, member(2, &[])]), None);
-        let keys = Some(RecipeOrder::Trust { keys: vec![[7; 32]] });
+        let keys = Some(RecipeCommand::Trust { keys: vec![[7; 32]] });
         assert_eq!(next_order(1, &[], &[member(1, &[7]), member(1, &[7])]), keys);
         assert_eq!(next_order(1, &[[7; 32]], &[member(1, &[7]), member(1, &[7])]), None);
         assert_eq!(next_order(1, &[[7; 32]], &[member(1, &[7, 8]), member(1, &[7])]), None, "they differ");
-        assert_eq!(next_order(1, &[[7; 32]], &[member(1, &[])]), Some(RecipeOrder::Trust { keys: Vec::new() }));
+        assert_eq!(next_order(1, &[[7; 32]], &[member(1, &[])]), Some(RecipeCommand::Trust { keys: Vec::new() }));
     }
 }

@@ -10,7 +10,7 @@ use futures::{
     Stream, StreamExt,
     stream::{self, BoxStream},
 };
-use quorate_common::{access::LOOPBACK_WARNING, error::Trouble};
+use quorate_common::{access::LOOPBACK_WARNING, error::RequestError};
 use quorate_model::{Code, NodeId};
 use quorate_proto::v1;
 use quorate_tree::{Digest, State};
@@ -23,7 +23,7 @@ use crate::{
         admin::service::member,
         wire::{self, NodeStatus},
     },
-    node::{Active, Shell},
+    node::{Active, NodeContext},
     replication::leader::read_state,
 };
 
@@ -31,7 +31,7 @@ use crate::{
 const ASK_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Feature levels that this build can run, lowest and highest (rules.md 5).
-pub const LEVELS: (u32, u32) = (quorate_tree::FEATURE_LEVEL_FIRST, quorate_tree::FEATURE_LEVEL_LATEST);
+pub const LEVELS: (u32, u32) = (quorate_tree::FEATURE_LEVEL_INITIAL, quorate_tree::FEATURE_LEVEL_LATEST);
 
 /// Size of a backup's chunk in one message, in bytes.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -39,11 +39,11 @@ const CHUNK_BYTES: usize = 256 * 1024;
 /// Collects the status, asking every other member.
 ///
 /// Errors: only while the node closes. A dormant node answers with an empty cluster.
-pub async fn status(shell: &Arc<Shell>) -> Result<v1::StatusReply, Trouble> {
-    let Some(active) = shell.active() else {
-        let mut warnings = shell.options().warnings.clone();
-        warnings.extend(shell.tls().warnings());
-        warnings.push(shell.waits_for().unwrap_or_else(|| "not initialised: run `quorate cluster init`".into()));
+pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, RequestError> {
+    let Some(active) = context.active() else {
+        let mut warnings = context.options().warnings.clone();
+        warnings.extend(context.tls().warnings());
+        warnings.push(context.waits_for().unwrap_or_else(|| "not initialised: run `quorate cluster init`".into()));
         return Ok(v1::StatusReply { warnings, version: env!("CARGO_PKG_VERSION").into(), ..Default::default() });
     };
     let handle = &active.handle;
@@ -59,7 +59,7 @@ pub async fn status(shell: &Arc<Shell>) -> Result<v1::StatusReply, Trouble> {
         let id = seen.id;
         let mut member = member(handle, seen);
         let (status, name) = if id == own {
-            (Some(own_status(&active, zxid.0, digest)), shell.options().name.clone())
+            (Some(own_status(&active, zxid.0, digest)), context.options().name.clone())
         } else {
             futures::future::join(status_of(&active, id), name(&active, id)).await
         };
@@ -85,10 +85,10 @@ pub async fn status(shell: &Arc<Shell>) -> Result<v1::StatusReply, Trouble> {
     let members: Vec<v1::Member> = members.into_iter().map(|(member, _)| member).collect();
     let groups = handle.voter_groups();
     let margin = fault_margin(&groups, |id| members.iter().any(|member| member.id == id.0 && member.reachable));
-    let mut warnings = shell.options().warnings.clone();
-    warnings.extend(shell.tls().warnings());
+    let mut warnings = context.options().warnings.clone();
+    warnings.extend(context.tls().warnings());
     warnings.extend(plan_warnings);
-    if grants_required && shell.options().administrators.everybody && !shell.options().insecure {
+    if grants_required && context.options().administrators.everybody && !context.options().insecure {
         warnings.push(LOOPBACK_WARNING.into());
     }
     if let Some(leader) = leadership.leader.filter(|_| !healthy) {
@@ -109,7 +109,7 @@ pub async fn status(shell: &Arc<Shell>) -> Result<v1::StatusReply, Trouble> {
     warnings.extend(crate::cluster::health::warnings::of_instances(&instance_problems));
     warnings.extend(crate::cluster::health::warnings::of_releases(&levels));
     warnings.extend(active.alarms.lock().iter().cloned());
-    warnings.extend(shell.notice());
+    warnings.extend(context.notice());
     Ok(v1::StatusReply {
         cluster: active.identity.cluster.to_be_bytes().to_vec().into(),
         node: own.0,
@@ -172,11 +172,11 @@ const KEEPALIVE_EVERY: Duration = Duration::from_secs(1);
 /// Creates a snapshot and sends it in chunks; the file can be used as a backup (rules.md 7). While a large one is
 /// written to this node's disk, empty chunks are sent.
 pub fn snapshot(
-    shell: &Arc<Shell>,
+    context: &Arc<NodeContext>,
     active: &Arc<Active>,
 ) -> impl Stream<Item = Result<v1::SnapshotChunk, Status>> + Send + use<> {
-    let (shell, active) = (shell.clone(), active.clone());
-    let mut written = Box::pin(async move { written(&shell, &active).await });
+    let (context, active) = (context.clone(), active.clone());
+    let mut written = Box::pin(async move { written(&context, &active).await });
     let (sender, receiver) = tokio::sync::mpsc::channel(2);
     // If the client disconnects, sending the next chunk fails and the task ends.
     tokio::spawn(async move {
@@ -207,12 +207,12 @@ pub fn snapshot(
 ///
 /// Errors: disk I/O.
 async fn written(
-    shell: &Arc<Shell>,
+    context: &Arc<NodeContext>,
     active: &Arc<Active>,
-) -> Result<BoxStream<'static, Result<v1::SnapshotChunk, Status>>, Trouble> {
-    let failed = |error: String| Trouble::new(Code::DataInconsistency, format!("the snapshot failed: {error}"));
+) -> Result<BoxStream<'static, Result<v1::SnapshotChunk, Status>>, RequestError> {
+    let failed = |error: String| RequestError::new(Code::DataInconsistency, format!("the snapshot failed: {error}"));
     let snapshot = active.handle.snapshot_now().await.map_err(|error| failed(error.to_string()))?;
-    let disk = shell.seams().disk.clone();
+    let disk = context.seams().disk.clone();
     let file = disk.open(snapshot.path(), quorate_seam::Open::Read).map_err(|error| failed(error.to_string()))?;
     let total = snapshot.length();
     let chunks = stream::unfold(0, move |offset| {

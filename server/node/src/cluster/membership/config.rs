@@ -12,18 +12,18 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use futures::future::join_all;
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_model::{Code, NodeId};
 use quorate_raft::MembershipStatus;
 use quorate_tree::{
-    Body, FEATURE_LEVEL_SECOND, Origin,
+    Body, FEATURE_LEVEL_SIGNED_RECIPES, Origin,
     config::{Config, Server},
 };
 use tokio::time::Instant;
 
 use crate::{
     cluster::wire,
-    node::{Active, Shell},
+    node::{Active, NodeContext},
     replication::leader::{propose, read_state},
 };
 
@@ -44,7 +44,7 @@ const TELL_DEADLINE: Duration = Duration::from_secs(10);
 /// never follows a newer one.
 ///
 /// Errors: `NoLeader` if it could not be published in time; the leader tries again within a second or two.
-pub(crate) async fn publish(shell: &Shell, active: &Active) -> Result<(), Trouble> {
+pub(crate) async fn publish(context: &NodeContext, active: &Active) -> Result<(), RequestError> {
     let deadline = Instant::now() + TELL_DEADLINE;
     while settled(active).is_none() {
         if Instant::now() > deadline {
@@ -52,18 +52,18 @@ pub(crate) async fn publish(shell: &Shell, active: &Active) -> Result<(), Troubl
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
-    let Some(servers) = changed_servers(shell, active, |_| true).await else { return Ok(()) };
+    let Some(servers) = changed_servers(context, active, |_| true).await else { return Ok(()) };
     let make = |origin| Body::Config { servers: servers.clone(), origin };
     super::levels::propose_and_wait(active, deadline, make).await.map(drop)
 }
 
 /// Publishes a finished change of membership. If that fails now, the change is still valid and is published later.
-pub(crate) async fn publish_later(shell: &Shell, active: &Active) {
+pub(crate) async fn publish_later(context: &NodeContext, active: &Active) {
     let _changing = active.admission.changing.lock().await;
     if reconfiguring(active) {
         return;
     }
-    if let Err(trouble) = publish(shell, active).await {
+    if let Err(trouble) = publish(context, active).await {
         tracing::info!(
             target: LOG_TARGET,
             node = %active.identity.node,
@@ -74,13 +74,13 @@ pub(crate) async fn publish_later(shell: &Shell, active: &Active) {
 }
 
 /// Proposes the current list without waiting, in the leader's rounds; asks only the members that are known to answer.
-pub(crate) async fn keep_published(shell: &Shell, active: &Active, term: u64, answer: impl Fn(NodeId) -> bool) {
+pub(crate) async fn keep_published(context: &NodeContext, active: &Active, term: u64, answer: impl Fn(NodeId) -> bool) {
     // A running change of membership publishes its result itself.
     let Ok(_changing) = active.admission.changing.try_lock() else { return };
     if reconfiguring(active) {
         return;
     }
-    if let Some(servers) = changed_servers(shell, active, answer).await {
+    if let Some(servers) = changed_servers(context, active, answer).await {
         let body = Body::Config { servers, origin: Origin::default() };
         propose(&active.handle, &active.stamper, term, &body);
     }
@@ -99,14 +99,18 @@ fn settled(active: &Active) -> Option<MembershipStatus> {
 }
 
 /// Returns the published list; `None` if the feature level has none.
-async fn published_config(active: &Active) -> Result<Option<Config>, Trouble> {
-    read_state(&active.handle, |state| (state.feature_level() >= FEATURE_LEVEL_SECOND).then(|| state.config()))
+async fn published_config(active: &Active) -> Result<Option<Config>, RequestError> {
+    read_state(&active.handle, |state| (state.feature_level() >= FEATURE_LEVEL_SIGNED_RECIPES).then(|| state.config()))
         .await
         .ok_or_else(|| Code::Closing.into())
 }
 
 /// Returns the current list, if it differs from the published one.
-async fn changed_servers(shell: &Shell, active: &Active, answer: impl Fn(NodeId) -> bool) -> Option<Vec<Server>> {
+async fn changed_servers(
+    context: &NodeContext,
+    active: &Active,
+    answer: impl Fn(NodeId) -> bool,
+) -> Option<Vec<Server>> {
     let now = settled(active)?;
     if !active.handle.leadership().borrow().is_leader {
         return None;
@@ -117,7 +121,7 @@ async fn changed_servers(shell: &Shell, active: &Active, answer: impl Fn(NodeId)
     }
     let own = active.identity.node;
     let members = now.members.iter().map(|seen| seen.id).filter(|id| *id == own || answer(*id));
-    let answers = join_all(members.map(|id| async move { Some((id, reached(shell, active, id).await?)) })).await;
+    let answers = join_all(members.map(|id| async move { Some((id, reached(context, active, id).await?)) })).await;
     let clients: BTreeMap<NodeId, Option<String>> = answers.into_iter().flatten().collect();
     let known = |id: NodeId, peer: &str| {
         before.servers.iter().find(|server| server.id == id && server.peer == peer)?.client.clone()
@@ -135,9 +139,9 @@ async fn changed_servers(shell: &Shell, active: &Active, answer: impl Fn(NodeId)
 
 /// Returns the address at which ZooKeeper's clients reach a member, if it has one; the outer `None`: it does not
 /// answer.
-async fn reached(shell: &Shell, active: &Active, id: NodeId) -> Option<Option<String>> {
+async fn reached(context: &NodeContext, active: &Active, id: NodeId) -> Option<Option<String>> {
     if id == active.identity.node {
-        return Some(shell.zookeeper_advertised());
+        return Some(context.zookeeper_advertised());
     }
     let answer = active.peers.call(id, wire::ZOOKEEPER, Bytes::new(), ASK_DEADLINE).await.ok()?;
     wire::decode(&answer).ok()

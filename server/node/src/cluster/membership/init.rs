@@ -9,14 +9,14 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_model::{Code, NodeId};
 use quorate_raft::Member;
 
 use super::members::number;
 use crate::{
     cluster::wire::{self, Info, Promise},
-    node::{Shell, identity::Identity},
+    node::{NodeContext, identity::Identity},
 };
 
 /// If a peer does not answer within this time, init fails and names it as unreachable.
@@ -29,25 +29,25 @@ const PROMISE_DEADLINE: Duration = Duration::from_secs(60);
 /// Creates the cluster from this node.
 ///
 /// Errors: `BadArguments` with a sentence that names the peer and what to do.
-pub async fn init(shell: &Arc<Shell>, single: bool) -> Result<Identity, Trouble> {
-    let founding = shell.clone();
-    shell.run_to_completion(async move { create_cluster(&founding, single).await }).await
+pub async fn init(context: &Arc<NodeContext>, single: bool) -> Result<Identity, RequestError> {
+    let founding = context.clone();
+    context.run_to_completion(async move { create_cluster(&founding, single).await }).await
 }
 
-async fn create_cluster(shell: &Arc<Shell>, single: bool) -> Result<Identity, Trouble> {
-    if let Some(what) = shell.waits_for().filter(|_| shell.is_starting()) {
-        return Err(Trouble::new(Code::Behind, what));
+async fn create_cluster(context: &Arc<NodeContext>, single: bool) -> Result<Identity, RequestError> {
+    if let Some(what) = context.waits_for().filter(|_| context.is_starting()) {
+        return Err(RequestError::new(Code::Behind, what));
     }
-    if let Some(identity) = shell.identity()?
-        && shell.info().await.alive
+    if let Some(identity) = context.identity()?
+        && context.info().await.alive
     {
         return Err(refuse(format!("this node belongs to cluster {:032x} already", identity.cluster)));
     }
-    if let Some(Identity { lost: Some(_), cluster, .. }) = shell.identity()? {
+    if let Some(Identity { lost: Some(_), cluster, .. }) = context.identity()? {
         return Err(refuse(lost_sentence(cluster)));
     }
-    let own = shell.address();
-    let mut addresses = shell.options().join.clone();
+    let own = context.address();
+    let mut addresses = context.options().join.clone();
     if addresses.is_empty() || single {
         if !single {
             return Err(refuse("this node was started without --join; list all nodes there, or ask for a single node"));
@@ -56,7 +56,7 @@ async fn create_cluster(shell: &Arc<Shell>, single: bool) -> Result<Identity, Tr
     }
     let mut infos = Vec::new();
     for address in &addresses {
-        infos.push((address.clone(), info_of(shell, address).await?));
+        infos.push((address.clone(), info_of(context, address).await?));
     }
     if !infos.iter().any(|(_, info)| info.address == own) {
         return Err(refuse(format!("--join does not list this node itself: its peer address is {}", own.peer)));
@@ -80,7 +80,7 @@ async fn create_cluster(shell: &Arc<Shell>, single: bool) -> Result<Identity, Tr
     let mut members: Vec<(NodeId, Member)> = Vec::new();
     for (at, (address, info)) in infos.iter().enumerate() {
         // With TLS a node's certificate has its member number; otherwise its position in the list decides.
-        let node = NodeId(number(shell, address, None).await?.unwrap_or(at as u64 + 1));
+        let node = NodeId(number(context, address, None).await?.unwrap_or(at as u64 + 1));
         if let Some((_, other)) = members.iter().find(|(seen, _)| *seen == node) {
             return Err(refuse(format!(
                 "the certificates of {} and {address} are both for member {node}: make a new one for one of the two \
@@ -92,7 +92,7 @@ async fn create_cluster(shell: &Arc<Shell>, single: bool) -> Result<Identity, Tr
     }
     // An interrupted init has left promises: its cluster id is used again, so that they remain valid.
     let before = infos.iter().find_map(|(_, info)| info.cluster);
-    let cluster = before.unwrap_or_else(|| shell.random_u128());
+    let cluster = before.unwrap_or_else(|| context.random_u128());
     for ((node, _), (address, info)) in members.iter().zip(&infos) {
         if info.cluster.is_some_and(|promised| promised != cluster) {
             return Err(refuse(format!(
@@ -104,29 +104,30 @@ async fn create_cluster(shell: &Arc<Shell>, single: bool) -> Result<Identity, Tr
             continue;
         }
         let promise = Promise { cluster, node: *node, members: members.clone() };
-        let answer = shell.peers().call_address(address, wire::PROMISE, wire::encode(&promise), PROMISE_DEADLINE).await;
+        let answer =
+            context.peers().call_address(address, wire::PROMISE, wire::encode(&promise), PROMISE_DEADLINE).await;
         answer.map_err(|error| refuse(format!("{address} did not agree to join: {error}")))?;
     }
     let node = members.iter().find(|(_, member)| *member == own).map(|(node, _)| *node).expect("checked above");
     let identity = Identity { cluster, node, members, founder: true, ..Identity::default() };
-    let _becoming = shell.becoming().lock().await;
-    shell.promise(identity.clone()).await?;
+    let _becoming = context.becoming().lock().await;
+    context.promise(identity.clone()).await?;
     Ok(identity)
 }
 
 /// Stores this node's promise to belong to a new cluster.
 ///
 /// Errors: `BadArguments` if this node belongs to another cluster or has promised something else.
-pub async fn promise(shell: &Arc<Shell>, promise: Promise) -> Result<(), Trouble> {
-    let promising = shell.clone();
-    shell.run_to_completion(async move { store_promise(&promising, promise).await }).await
+pub async fn promise(context: &Arc<NodeContext>, promise: Promise) -> Result<(), RequestError> {
+    let promising = context.clone();
+    context.run_to_completion(async move { store_promise(&promising, promise).await }).await
 }
 
-async fn store_promise(shell: &Arc<Shell>, promise: Promise) -> Result<(), Trouble> {
+async fn store_promise(context: &Arc<NodeContext>, promise: Promise) -> Result<(), RequestError> {
     let identity =
         Identity { cluster: promise.cluster, node: promise.node, members: promise.members, ..Identity::default() };
-    let _becoming = shell.becoming().lock().await;
-    match shell.identity()? {
+    let _becoming = context.becoming().lock().await;
+    match context.identity()? {
         Some(Identity { lost: Some(_), cluster, .. }) => Err(refuse(lost_sentence(cluster))),
         Some(before) if before.cluster != identity.cluster => Err(refuse(format!(
             "this node has agreed to join cluster {:032x}, not {:032x}",
@@ -136,18 +137,18 @@ async fn store_promise(shell: &Arc<Shell>, promise: Promise) -> Result<(), Troub
             Err(refuse(format!("this node has agreed to join as node {} with another list of members", before.node)))
         }
         Some(_) => Ok(()),
-        None => shell.promise(identity).await,
+        None => context.promise(identity).await,
     }
 }
 
 /// Asks a node for its state.
 ///
 /// Errors: `BadArguments` if it can't be reached.
-pub(crate) async fn info_of(shell: &Arc<Shell>, address: &str) -> Result<Info, Trouble> {
-    if address == shell.address().peer {
-        return Ok(shell.info().await);
+pub(crate) async fn info_of(context: &Arc<NodeContext>, address: &str) -> Result<Info, RequestError> {
+    if address == context.address().peer {
+        return Ok(context.info().await);
     }
-    let answer = shell
+    let answer = context
         .peers()
         .call_address(address, wire::INFO, bytes::Bytes::new(), ASK_DEADLINE)
         .await
@@ -162,6 +163,6 @@ fn lost_sentence(cluster: u128) -> String {
     )
 }
 
-fn refuse(detail: impl Into<String>) -> Trouble {
-    Trouble::new(Code::BadArguments, detail)
+fn refuse(detail: impl Into<String>) -> RequestError {
+    RequestError::new(Code::BadArguments, detail)
 }

@@ -20,14 +20,14 @@ use std::{
 
 use bytes::Bytes;
 use futures::future::join_all;
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_model::{Code, NodeId};
 use tokio::time::Instant;
 
 use super::members;
 use crate::{
     cluster::wire::{self, Info, Join, JoinRequest, LeaderRequest, Members, Refused},
-    node::{Active, Shell, identity::Identity},
+    node::{Active, NodeContext, identity::Identity},
 };
 
 /// The name of this module in the log and in `log.level`.
@@ -65,37 +65,37 @@ pub fn waiting(identity: &Identity) -> String {
 }
 
 /// Runs until the node closes.
-pub async fn run(shell: Weak<Shell>) {
+pub async fn run(context: Weak<NodeContext>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // Whether this node has become the member that it was to be, and since when the other members do not know it.
     let (mut belonged, mut unknown, mut rounds) = (false, None, 0_u32);
     loop {
         tick.tick().await;
-        let Some(shell) = shell.upgrade() else { return };
-        let Some(active) = shell.active() else {
+        let Some(context) = context.upgrade() else { return };
+        let Some(active) = context.active() else {
             (belonged, unknown) = (false, None);
-            ask_to_join(&shell).await;
+            ask_to_join(&context).await;
             continue;
         };
         rounds += 1;
         belonged = belonged || has_become_member(&active);
         // Checked before anything that waits for a leader: a leader that does not know this node never answers it.
         let checks_membership = rounds.is_multiple_of(ASK_EVERY) || !belongs(&active) || !in_contact(&active);
-        if !checks_membership || !was_removed(&shell, &active, belonged).await {
+        if !checks_membership || !was_removed(&context, &active, belonged).await {
             unknown = None;
-            settle(&shell, &active).await;
+            settle(&context, &active).await;
             continue;
         }
         let since = *unknown.get_or_insert_with(Instant::now);
         let (node, cluster) = (active.identity.node, active.identity.cluster);
         if belonged {
-            shell.leave(format!("node {node} is no member of cluster {cluster:032x} any more"));
+            context.leave(format!("node {node} is no member of cluster {cluster:032x} any more"));
         } else if since.elapsed() >= UNKNOWN_FOR {
             let why = format!("cluster {cluster:032x} does not know node {node}: it was not added after all");
             // In a task of its own, so that this loop does not wait until the services have stopped.
-            let leaving = shell.clone();
-            shell.spawn(async move { leaving.abandon_join(why).await });
+            let leaving = context.clone();
+            context.spawn(async move { leaving.abandon_join(why).await });
         }
     }
 }
@@ -130,17 +130,17 @@ pub fn members(active: &Active) -> Option<Members> {
 /// Whether the cluster has removed this node: a majority of the voters of a later membership says so. Its own log may
 /// not show it, because the end of the change is not sent to it. Silence of the leader does not show it either, because
 /// the link stays open.
-async fn was_removed(shell: &Arc<Shell>, active: &Active, belonged: bool) -> bool {
+async fn was_removed(context: &Arc<NodeContext>, active: &Active, belonged: bool) -> bool {
     let own = active.identity.node;
     let here = belongs(active);
     let known = active.handle.membership();
     let promised = active.identity.members.iter().map(|(id, member)| (member.peer.clone(), *id));
     let mut targets: BTreeMap<String, NodeId> = promised.collect();
     targets.extend(known.members.iter().map(|seen| (seen.member.peer.clone(), seen.id)));
-    targets.retain(|peer, id| *peer != shell.address().peer && *id != own);
+    targets.retain(|peer, id| *peer != context.address().peer && *id != own);
     let ask_member = |(peer, id): (String, NodeId)| async move {
-        let call = shell.peers().call_at(&peer, Some(id), wire::MEMBERS, Bytes::new(), INFO_DEADLINE);
-        let (members, info) = futures::future::join(call, info(shell, &peer, Some(id))).await;
+        let call = context.peers().call_at(&peer, Some(id), wire::MEMBERS, Bytes::new(), INFO_DEADLINE);
+        let (members, info) = futures::future::join(call, info(context, &peer, Some(id))).await;
         let info = info.filter(|info| info.cluster == Some(active.identity.cluster))?;
         Some((info.node?, wire::decode::<Option<Members>>(&members.ok()?).ok()??))
     };
@@ -163,21 +163,22 @@ fn majority_removed(node: NodeId, least: u64, answers: &[(NodeId, Members)]) -> 
 }
 
 /// Asks a running cluster to add this node, if there is one and this node has a reason to join it.
-async fn ask_to_join(shell: &Arc<Shell>) {
-    let Ok(identity) = shell.identity() else { return };
+async fn ask_to_join(context: &Arc<NodeContext>) {
+    let Ok(identity) = context.identity() else { return };
     if identity.as_ref().is_some_and(|identity| identity.lost.is_none()) {
         // It has promised to belong to a cluster, and is about to become active.
         return;
     }
-    let own = shell.address();
+    let own = context.address();
     // The member that is expected at each address; at the addresses of `--join`, any node may answer.
-    let mut targets: BTreeMap<&String, Option<NodeId>> = shell.options().join.iter().map(|peer| (peer, None)).collect();
+    let mut targets: BTreeMap<&String, Option<NodeId>> =
+        context.options().join.iter().map(|peer| (peer, None)).collect();
     let once_known = identity.iter().flat_map(|identity| &identity.members);
     targets.extend(once_known.map(|(id, member)| (&member.peer, Some(*id))));
     targets.remove(&own.peer);
     let cluster = identity.as_ref().map(|identity| identity.cluster);
-    let token = shell.options().join_token.clone();
-    let infos = join_all(targets.iter().map(|(address, id)| info(shell, address, *id))).await;
+    let token = context.options().join_token.clone();
+    let infos = join_all(targets.iter().map(|(address, id)| info(context, address, *id))).await;
     let member = |info: &Info| info.members.iter().any(|(_, member)| member.peer == own.peer);
     let alive: Vec<(&String, Option<NodeId>)> = targets
         .into_iter()
@@ -202,8 +203,8 @@ async fn ask_to_join(shell: &Arc<Shell>) {
             was: identity.as_ref().map(|identity| identity.node),
             token: token.clone(),
         });
-        let answer = shell.peers().call_at(address, id, wire::ADMIN, wire::encode(&request), TAKE_IN_DEADLINE).await;
-        if shell.active().is_some() {
+        let answer = context.peers().call_at(address, id, wire::ADMIN, wire::encode(&request), TAKE_IN_DEADLINE).await;
+        if context.active().is_some() {
             return;
         }
         match answer.map(|bytes| wire::decode::<Result<String, Refused>>(&bytes)) {
@@ -214,27 +215,28 @@ async fn ask_to_join(shell: &Arc<Shell>) {
         }
     }
     if let Some(last_answer) = last_answer {
-        shell.set_notice(Some(format!("{why} (last answer: {last_answer})")));
+        context.set_notice(Some(format!("{why} (last answer: {last_answer})")));
     }
 }
 
 /// Returns what the node at an address reports about itself, if it answers in time. `member`: the member that is
 /// expected there.
-pub(crate) async fn info(shell: &Shell, address: &str, member: Option<NodeId>) -> Option<Info> {
-    let answer = shell.peers().call_at(address, member, wire::INFO, Bytes::new(), INFO_DEADLINE).await.ok()?;
+pub(crate) async fn info(context: &NodeContext, address: &str, member: Option<NodeId>) -> Option<Info> {
+    let answer = context.peers().call_at(address, member, wire::INFO, Bytes::new(), INFO_DEADLINE).await.ok()?;
     wire::decode(&answer).ok()
 }
 
 /// Asks for the vote that a joining node was promised, until it has it.
-async fn settle(shell: &Arc<Shell>, active: &Active) {
+async fn settle(context: &Arc<NodeContext>, active: &Active) {
     let identity = &active.identity;
     if !identity.joiner || !identity.votes || settled(active, identity.node, identity.replaces) {
         return;
     }
     let request =
-        JoinRequest { address: shell.address(), node: Some(identity.node), was: identity.replaces, token: None };
+        JoinRequest { address: context.address(), node: Some(identity.node), was: identity.replaces, token: None };
     // A failure is normal here: the leader knows why the node can't vote yet, and this node asks again.
-    if let Err(trouble) = members::send_to_leader(shell, LeaderRequest::JoinRequest(request), TAKE_IN_DEADLINE).await {
+    if let Err(trouble) = members::send_to_leader(context, LeaderRequest::JoinRequest(request), TAKE_IN_DEADLINE).await
+    {
         tracing::info!(target: LOG_TARGET, node = %identity.node, reason = %trouble, "this node does not vote yet");
     }
 }
@@ -250,20 +252,20 @@ pub(crate) fn settled(active: &Active, node: NodeId, replaces: Option<NodeId>) -
 /// Joins a cluster at the request of its leader.
 ///
 /// Errors: `BadArguments` if this node already belongs to a cluster; disk I/O.
-pub async fn join(shell: &Arc<Shell>, join: Join) -> Result<(), Trouble> {
-    let joining = shell.clone();
-    shell.run_to_completion(async move { become_member(&joining, join).await }).await
+pub async fn join(context: &Arc<NodeContext>, join: Join) -> Result<(), RequestError> {
+    let joining = context.clone();
+    context.run_to_completion(async move { become_member(&joining, join).await }).await
 }
 
-async fn become_member(shell: &Arc<Shell>, join: Join) -> Result<(), Trouble> {
-    let _becoming = shell.becoming().lock().await;
-    let before = shell.identity()?;
-    if shell.active().is_some() || before.as_ref().is_some_and(|before| before.lost.is_none()) {
-        return Err(Trouble::new(
+async fn become_member(context: &Arc<NodeContext>, join: Join) -> Result<(), RequestError> {
+    let _becoming = context.becoming().lock().await;
+    let before = context.identity()?;
+    if context.active().is_some() || before.as_ref().is_some_and(|before| before.lost.is_none()) {
+        return Err(RequestError::new(
             Code::BadArguments,
             format!(
                 "the node at {} belongs to a cluster already; start it on an empty directory",
-                shell.address().peer
+                context.address().peer
             ),
         ));
     }
@@ -277,7 +279,7 @@ async fn become_member(shell: &Arc<Shell>, join: Join) -> Result<(), Trouble> {
         mismatches: before.map_or(0, |before| before.mismatches),
         ..Identity::default()
     };
-    shell.promise(identity).await
+    context.promise(identity).await
 }
 
 #[cfg(test)]

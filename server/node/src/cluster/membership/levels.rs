@@ -6,11 +6,11 @@
 //! Not here: which command needs which level (`Body::feature_level`).
 
 use futures::future::join_all;
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_model::{Code, NodeId};
 use quorate_tree::{
-    Body, FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_FIFTH, FEATURE_LEVEL_FOURTH, FEATURE_LEVEL_SECOND, Origin,
-    OriginReply,
+    Body, FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_SIGNED_RECIPES,
+    Origin, OriginReply,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -27,7 +27,7 @@ pub(crate) async fn propose_and_wait(
     active: &Active,
     deadline: Instant,
     make: impl Fn(Origin) -> Body,
-) -> Result<OriginReply, Trouble> {
+) -> Result<OriginReply, RequestError> {
     let needed = make(Origin::default()).feature_level();
     require(active, needed, deadline).await?;
     active.registry.propose_and_wait(None, deadline, make).await
@@ -36,7 +36,7 @@ pub(crate) async fn propose_and_wait(
 /// Returns when the cluster has this feature level. If all members support it, the level rises within a second or two.
 ///
 /// Errors: `Unimplemented`, with the members that have an older release or don't answer; those of a read barrier.
-pub(crate) async fn require(active: &Active, needed: u32, deadline: Instant) -> Result<(), Trouble> {
+pub(crate) async fn require(active: &Active, needed: u32, deadline: Instant) -> Result<(), RequestError> {
     let is_reached = || active.handle.feature_level() >= needed;
     if is_reached() {
         return Ok(());
@@ -63,7 +63,7 @@ pub(crate) async fn require(active: &Active, needed: u32, deadline: Instant) -> 
             feature_name(needed),
             obstacles.join(", "),
         );
-        return Err(Trouble::new(Code::Unimplemented, detail));
+        return Err(RequestError::new(Code::Unimplemented, detail));
     }
 
     let mut applied = active.handle.applied();
@@ -78,9 +78,9 @@ pub(crate) async fn require(active: &Active, needed: u32, deadline: Instant) -> 
 /// Returns what a feature level has introduced, for error messages.
 fn feature_name(level: u32) -> String {
     match level {
-        FEATURE_LEVEL_SECOND => "signatures of recipes and no reconfig".into(),
-        FEATURE_LEVEL_FOURTH => "planners".into(),
-        FEATURE_LEVEL_FIFTH => "grants".into(),
+        FEATURE_LEVEL_SIGNED_RECIPES => "signatures of recipes and no reconfig".into(),
+        FEATURE_LEVEL_PLANNING => "planners".into(),
+        FEATURE_LEVEL_GRANTS => "grants".into(),
         FEATURE_LEVEL_BOUNDED_HOOKS => "support for recipes that import `budget`".into(),
         other => format!("feature level {other}"),
     }

@@ -12,7 +12,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use quorate_common::{error::Trouble, tls::MEMBERS_MAX};
+use quorate_common::{error::RequestError, tls::MEMBERS_MAX};
 use quorate_model::{Code, NodeId};
 use quorate_raft::{self as raft, MemberStatus};
 use serde::{Deserialize, Serialize};
@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::{config, joining::settled, moving, reconfig};
 use crate::{
     cluster::wire::{self, Info, Join, JoinRequest, LeaderRequest, Refused},
-    node::{Active, Shell},
+    node::{Active, NodeContext},
 };
 
 /// The name of this module in the log and in `log.level`.
@@ -114,51 +114,51 @@ pub async fn wait_until_unavailable(active: &Active, node: NodeId) {
 ///
 /// Errors: a sentence with the next step; `NoLeader` if there was no leader in time (nothing was done),
 /// `OperationTimeout` if it may still happen.
-pub async fn carry_out(shell: &Arc<Shell>, change: MembershipChange) -> Result<(), Trouble> {
-    send_to_leader(shell, LeaderRequest::MembershipChange(change), CHANGE_DEADLINE).await.map(drop)
+pub async fn carry_out(context: &Arc<NodeContext>, change: MembershipChange) -> Result<(), RequestError> {
+    send_to_leader(context, LeaderRequest::MembershipChange(change), CHANGE_DEADLINE).await.map(drop)
 }
 
 /// Creates a token with which one node may join within [`TOKEN_SECONDS`]: 128 random bits in hexadecimal.
 ///
 /// Errors: as [`carry_out`]; `LimitExceeded` if there are too many unused ones.
-pub async fn token(shell: &Arc<Shell>) -> Result<String, Trouble> {
-    send_to_leader(shell, LeaderRequest::Token, CHANGE_DEADLINE).await
+pub async fn token(context: &Arc<NodeContext>) -> Result<String, RequestError> {
+    send_to_leader(context, LeaderRequest::Token, CHANGE_DEADLINE).await
 }
 
 /// Handles a request that another node sent to this one as the leader. It is not passed on if this node does not lead:
 /// the sender then looks for the leader again.
 ///
 /// Errors: as [`carry_out`].
-pub async fn handle_request(shell: &Arc<Shell>, request: LeaderRequest) -> Result<String, Trouble> {
+pub async fn handle_request(context: &Arc<NodeContext>, request: LeaderRequest) -> Result<String, RequestError> {
     match request {
         // A node that asks to be added cannot know the leader.
         LeaderRequest::JoinRequest(request) if request.node.is_none() => {
-            send_to_leader(shell, LeaderRequest::JoinRequest(request), JOIN_DEADLINE).await
+            send_to_leader(context, LeaderRequest::JoinRequest(request), JOIN_DEADLINE).await
         }
         request => {
-            let active = shell.require_active()?;
+            let active = context.require_active()?;
             if !active.handle.leadership().borrow().is_leader {
                 return Err(Code::NoLeader.into());
             }
-            lead_in_task(shell, &active, request).await
+            lead_in_task(context, &active, request).await
         }
     }
 }
 
 /// Passes a request to the leader, and again if the leader has just changed.
 pub(crate) async fn send_to_leader(
-    shell: &Arc<Shell>,
+    context: &Arc<NodeContext>,
     request: LeaderRequest,
     limit: Duration,
-) -> Result<String, Trouble> {
+) -> Result<String, RequestError> {
     let deadline = Instant::now() + LEADER_DEADLINE.min(limit);
-    let active = shell.require_active()?;
+    let active = context.require_active()?;
     let mut leadership = active.handle.leadership();
     loop {
         let now = *leadership.borrow_and_update();
         let outcome = match now.leader {
             Some(leader) if leader == active.identity.node && now.is_leader => {
-                lead_in_task(shell, &active, request.clone()).await
+                lead_in_task(context, &active, request.clone()).await
             }
             Some(leader) if leader != active.identity.node => ask_leader(&active, leader, &request, limit).await,
             _ => Err(active.registry.proposer().no_leader()),
@@ -178,11 +178,11 @@ async fn ask_leader(
     leader: NodeId,
     request: &LeaderRequest,
     limit: Duration,
-) -> Result<String, Trouble> {
+) -> Result<String, RequestError> {
     match active.peers.call(leader, wire::ADMIN, wire::encode(request), limit).await {
-        Ok(answer) => wire::decode::<Result<String, Refused>>(&answer)?.map_err(Trouble::from),
+        Ok(answer) => wire::decode::<Result<String, Refused>>(&answer)?.map_err(RequestError::from),
         Err(raft::PeerError::Unknown(_) | raft::PeerError::Refused { .. }) => Err(Code::NoLeader.into()),
-        Err(error) => Err(Trouble::new(
+        Err(error) => Err(RequestError::new(
             Code::OperationTimeout,
             format!("{error}; it may have been done: look at `quorate member ls`"),
         )),
@@ -190,39 +190,47 @@ async fn ask_leader(
 }
 
 /// Carries out a request in a task of the node, so that a change is finished even if the client disconnects.
-async fn lead_in_task(shell: &Arc<Shell>, active: &Arc<Active>, request: LeaderRequest) -> Result<String, Trouble> {
-    let (of_task, active) = (shell.clone(), active.clone());
-    shell.run_to_completion(async move { lead(&of_task, &active, request).await }).await
+async fn lead_in_task(
+    context: &Arc<NodeContext>,
+    active: &Arc<Active>,
+    request: LeaderRequest,
+) -> Result<String, RequestError> {
+    let (of_task, active) = (context.clone(), active.clone());
+    context.run_to_completion(async move { lead(&of_task, &active, request).await }).await
 }
 
-async fn lead(shell: &Arc<Shell>, active: &Active, request: LeaderRequest) -> Result<String, Trouble> {
+async fn lead(context: &Arc<NodeContext>, active: &Active, request: LeaderRequest) -> Result<String, RequestError> {
     if request != LeaderRequest::Token {
         ask_silent_voters(active).await;
     }
     match request {
-        LeaderRequest::Token => return create_join_token(shell, active),
-        LeaderRequest::Reconfig(request) => return reconfig::lead(shell, active, request).await,
-        LeaderRequest::JoinRequest(request) => handle_join(shell, active, request).await?,
+        LeaderRequest::Token => return create_join_token(context, active),
+        LeaderRequest::Reconfig(request) => return reconfig::lead(context, active, request).await,
+        LeaderRequest::JoinRequest(request) => handle_join(context, active, request).await?,
         LeaderRequest::MembershipChange(MembershipChange::Transfer(node)) => {
-            return execute_change(shell, active, MembershipChange::Transfer(node)).await.map(|()| String::new());
+            return execute_change(context, active, MembershipChange::Transfer(node)).await.map(|()| String::new());
         }
-        LeaderRequest::MembershipChange(change) => execute_change(shell, active, change).await?,
+        LeaderRequest::MembershipChange(change) => execute_change(context, active, change).await?,
     }
     // `/zookeeper/config` should show the change when the client gets its answer.
-    config::publish_later(shell, active).await;
+    config::publish_later(context, active).await;
     Ok(String::new())
 }
 
-async fn execute_change(shell: &Arc<Shell>, active: &Active, change: MembershipChange) -> Result<(), Trouble> {
+async fn execute_change(
+    context: &Arc<NodeContext>,
+    active: &Active,
+    change: MembershipChange,
+) -> Result<(), RequestError> {
     let handle = &active.handle;
     match change {
         MembershipChange::Add { peer, voter } => {
-            let (node, votes, replaces) = match added_before(shell, active, &peer).await {
+            let (node, votes, replaces) = match added_before(context, active, &peer).await {
                 Some((node, replaces)) if replaces.is_some() || (voter && !member(active, node)?.voter) => {
                     (node, true, replaces)
                 }
                 // This refuses a member for which nothing is left to do.
-                _ => add_as_learner(shell, active, &peer, voter, None).await?,
+                _ => add_as_learner(context, active, &peer, voter, None).await?,
             };
             if votes { make_voter(active, node, replaces, CHANGE_DEADLINE).await } else { Ok(()) }
         }
@@ -267,10 +275,10 @@ async fn execute_change(shell: &Arc<Shell>, active: &Active, change: MembershipC
 
 /// Returns the id of the node at an address if it is a member with this address already, and the voter that it has still
 /// to replace. A repeated `member add` then does only what is left.
-async fn added_before(shell: &Shell, active: &Active, peer: &str) -> Option<(NodeId, Option<NodeId>)> {
+async fn added_before(context: &NodeContext, active: &Active, peer: &str) -> Option<(NodeId, Option<NodeId>)> {
     let members = active.handle.membership().members;
     let expected = members.iter().find(|seen| seen.member.peer == peer).map(|seen| seen.id);
-    let answer = shell.peers().call_at(peer, expected, wire::INFO, bytes::Bytes::new(), ASK_DEADLINE).await.ok()?;
+    let answer = context.peers().call_at(peer, expected, wire::INFO, bytes::Bytes::new(), ASK_DEADLINE).await.ok()?;
     let info: Info = wire::decode(&answer).ok()?;
     let node = info.node.filter(|_| !info.dormant && info.cluster == Some(active.identity.cluster))?;
 
@@ -281,7 +289,7 @@ async fn added_before(shell: &Shell, active: &Active, peer: &str) -> Option<(Nod
 }
 
 /// Handles a request of a joining node: to be added, or to get its vote.
-async fn handle_join(shell: &Arc<Shell>, active: &Active, request: JoinRequest) -> Result<(), Trouble> {
+async fn handle_join(context: &Arc<NodeContext>, active: &Active, request: JoinRequest) -> Result<(), RequestError> {
     if let Some(node) = request.node {
         let found = member(active, node)?;
         if found.member.peer != request.address.peer {
@@ -295,7 +303,7 @@ async fn handle_join(shell: &Arc<Shell>, active: &Active, request: JoinRequest) 
                 active,
                 old,
                 &request.address.peer,
-                Some(node.0 % MEMBERS_MAX).filter(|_| shell.tls().peer().is_some()),
+                Some(node.0 % MEMBERS_MAX).filter(|_| context.tls().peer().is_some()),
             )?;
         }
         return make_voter(active, node, request.was, Duration::from_secs(10)).await;
@@ -303,7 +311,7 @@ async fn handle_join(shell: &Arc<Shell>, active: &Active, request: JoinRequest) 
     let at_its_place = |seen: &MemberStatus| seen.member.peer == request.address.peer;
     let known = active.handle.membership().members.iter().any(at_its_place);
     let hash = match &request.token {
-        Some(token) => Some(known_token(shell, active, token)).flatten(),
+        Some(token) => Some(known_token(context, active, token)).flatten(),
         None => None,
     };
     if !known && hash.is_none() {
@@ -312,9 +320,9 @@ async fn handle_join(shell: &Arc<Shell>, active: &Active, request: JoinRequest) 
              `quorate cluster token`, or run `quorate member add {}`",
             request.address.peer, request.address.peer
         );
-        return Err(Trouble::new(Code::AuthFailed, detail));
+        return Err(RequestError::new(Code::AuthFailed, detail));
     }
-    add_as_learner(shell, active, &request.address.peer, true, request.was).await?;
+    add_as_learner(context, active, &request.address.peer, true, request.was).await?;
     if let Some(hash) = hash {
         active.admission.tokens.lock().remove(&hash);
     }
@@ -324,21 +332,21 @@ async fn handle_join(shell: &Arc<Shell>, active: &Active, request: JoinRequest) 
 /// Gives the node at an address a new id, adds it as a learner and asks it to join. Returns its id, whether it is to
 /// vote, and the member that it replaces: `was`, or the one at the same address, which has lost its data.
 pub(crate) async fn add_as_learner(
-    shell: &Arc<Shell>,
+    context: &Arc<NodeContext>,
     active: &Active,
     peer: &str,
     votes: bool,
     was: Option<NodeId>,
-) -> Result<(NodeId, bool, Option<NodeId>), Trouble> {
+) -> Result<(NodeId, bool, Option<NodeId>), RequestError> {
     // The new node looks for its leader at the addresses in the membership.
-    moving::correct(shell, active).await?;
+    moving::correct(context, active).await?;
     let _changing = active.admission.changing.lock().await;
     // The recorded address is called, not one that the sender names: only the node that listens there can be the one.
     // If a member at this address has lost its data, its certificate is still valid for that member, and perhaps not
     // for the host's address.
     let members = active.handle.membership().members;
     let lost = members.iter().find(|seen| seen.member.peer == peer).map(|seen| seen.id);
-    let answer = shell.peers().call_at(peer, lost, wire::INFO, bytes::Bytes::new(), ASK_DEADLINE).await;
+    let answer = context.peers().call_at(peer, lost, wire::INFO, bytes::Bytes::new(), ASK_DEADLINE).await;
     let info: Info =
         wire::decode(&answer.map_err(|error| refuse(format!("{error}; start it first, on an empty directory")))?)?;
     if !info.dormant {
@@ -352,7 +360,7 @@ pub(crate) async fn add_as_learner(
             None => format!("{peer} is about to join a cluster; look at `quorate member ls`"),
         }));
     }
-    let number = number(shell, peer, lost).await?;
+    let number = number(context, peer, lost).await?;
     if let Some(old) = was {
         check_replaceable(active, old, &info.address.peer, number)?;
     }
@@ -379,11 +387,11 @@ pub(crate) async fn add_as_learner(
     }
     let replaces = before.first().map(|seen| seen.id);
     let votes = votes || replaces.is_some();
-    let node = fresh_id(shell, active, number);
+    let node = fresh_id(context, active, number);
     active.handle.add_learner(node, info.address.clone()).await.map_err(trouble)?;
     let members = active.handle.membership().members.into_iter().map(|seen| (seen.id, seen.member)).collect();
     let join = Join { cluster: active.identity.cluster, node, members, votes, replaces };
-    if let Err(error) = shell.peers().call_at(peer, lost, wire::JOIN, wire::encode(&join), JOIN_DEADLINE).await {
+    if let Err(error) = context.peers().call_at(peer, lost, wire::JOIN, wire::encode(&join), JOIN_DEADLINE).await {
         // It may have joined nevertheless; then it asks for its vote, learns that it is not a member, and gets none.
         active.handle.remove(node).await.map_err(trouble)?;
         return Err(refuse(format!("{error}; it was not added: try again")));
@@ -397,7 +405,7 @@ pub(crate) async fn add_as_learner(
 /// running member.
 ///
 /// Errors: `BadArguments` with the next step.
-fn check_replaceable(active: &Active, old: NodeId, peer: &str, number: Option<u64>) -> Result<(), Trouble> {
+fn check_replaceable(active: &Active, old: NodeId, peer: &str, number: Option<u64>) -> Result<(), RequestError> {
     let Some(seen) = active.handle.membership().members.into_iter().find(|seen| seen.id == old) else { return Ok(()) };
     if seen.member.peer == peer {
         return Ok(());
@@ -422,11 +430,15 @@ fn check_replaceable(active: &Active, old: NodeId, peer: &str, number: Option<u6
 /// is expected there.
 ///
 /// Errors: `BadArguments` if the certificate is not trusted, or has no such number.
-pub(crate) async fn number(shell: &Shell, address: &str, lost: Option<NodeId>) -> Result<Option<u64>, Trouble> {
-    let certificate = if address == shell.address().peer {
-        shell.tls().peer().map(|endpoint| endpoint.certificate())
+pub(crate) async fn number(
+    context: &NodeContext,
+    address: &str,
+    lost: Option<NodeId>,
+) -> Result<Option<u64>, RequestError> {
+    let certificate = if address == context.address().peer {
+        context.tls().peer().map(|endpoint| endpoint.certificate())
     } else {
-        shell.peers().certificate(address, lost).await.map_err(|error| refuse(error.to_string()))?
+        context.peers().certificate(address, lost).await.map_err(|error| refuse(error.to_string()))?
     };
     let Some(certificate) = certificate else { return Ok(None) };
     let number = certificate.members.first().copied().ok_or_else(|| {
@@ -439,10 +451,10 @@ pub(crate) async fn number(shell: &Shell, address: &str, lost: Option<NodeId>) -
 }
 
 /// Returns an unused id: 31 random bits, and below them the number in the certificate, if there is one.
-fn fresh_id(shell: &Shell, active: &Active, number: Option<u64>) -> NodeId {
+fn fresh_id(context: &NodeContext, active: &Active, number: Option<u64>) -> NodeId {
     let members = active.handle.membership().members;
     loop {
-        let drawn = shell.seams().random.next_u64() >> 33;
+        let drawn = context.seams().random.next_u64() >> 33;
         let id = NodeId(number.map_or(drawn, |number| drawn * MEMBERS_MAX + number));
         if drawn > 0 && members.iter().all(|seen| seen.id != id) {
             return id;
@@ -451,7 +463,12 @@ fn fresh_id(shell: &Shell, active: &Active, number: Option<u64>) -> NodeId {
 }
 
 /// Makes a learner a voter once it has caught up, in place of another if one is named.
-async fn make_voter(active: &Active, node: NodeId, replaces: Option<NodeId>, limit: Duration) -> Result<(), Trouble> {
+async fn make_voter(
+    active: &Active,
+    node: NodeId,
+    replaces: Option<NodeId>,
+    limit: Duration,
+) -> Result<(), RequestError> {
     caught_up(active, node, limit).await?;
     let _changing = active.admission.changing.lock().await;
     let now = active.handle.membership();
@@ -474,7 +491,7 @@ async fn make_voter(active: &Active, node: NodeId, replaces: Option<NodeId>, lim
 /// Waits until a learner has caught up.
 ///
 /// Errors: `NoLeader` if this node no longer leads, `OperationTimeout` with the next step.
-pub(crate) async fn caught_up(active: &Active, node: NodeId, limit: Duration) -> Result<(), Trouble> {
+pub(crate) async fn caught_up(active: &Active, node: NodeId, limit: Duration) -> Result<(), RequestError> {
     let deadline = Instant::now() + limit;
     loop {
         let seen = member(active, node)?;
@@ -487,7 +504,7 @@ pub(crate) async fn caught_up(active: &Active, node: NodeId, limit: Duration) ->
             return Err(Code::NoLeader.into());
         }
         if Instant::now() >= deadline {
-            return Err(Trouble::new(
+            return Err(RequestError::new(
                 Code::OperationTimeout,
                 format!(
                     "node {node} is a learner and lags by {lag} entries, more than {LAG_MAX_ENTRIES}; it gets its vote when \
@@ -501,7 +518,7 @@ pub(crate) async fn caught_up(active: &Active, node: NodeId, limit: Duration) ->
 
 /// Hands the leadership over if this node itself is to be removed. The error `NoLeader` then sends the caller to the
 /// new leader.
-async fn hand_over_if_leaving(active: &Active, removed: NodeId) -> Result<(), Trouble> {
+async fn hand_over_if_leaving(active: &Active, removed: NodeId) -> Result<(), RequestError> {
     if removed != active.identity.node {
         return Ok(());
     }
@@ -513,7 +530,7 @@ async fn hand_over_if_leaving(active: &Active, removed: NodeId) -> Result<(), Tr
 /// Checks that a quorum of the voters without `going` and with `coming` answers.
 ///
 /// Errors: `NewConfigNoQuorum` if there would be no voters, or too few of them answer.
-pub(crate) fn quorum_without(active: &Active, removed: &[NodeId], added: &[NodeId]) -> Result<(), Trouble> {
+pub(crate) fn quorum_without(active: &Active, removed: &[NodeId], added: &[NodeId]) -> Result<(), RequestError> {
     let members = active.handle.membership().members;
     let voters: Vec<&MemberStatus> =
         members.iter().filter(|seen| (seen.voter && !removed.contains(&seen.id)) || added.contains(&seen.id)).collect();
@@ -521,7 +538,7 @@ pub(crate) fn quorum_without(active: &Active, removed: &[NodeId], added: &[NodeI
     if here > voters.len() / 2 {
         return Ok(());
     }
-    Err(Trouble::new(
+    Err(RequestError::new(
         Code::NewConfigNoQuorum,
         match voters.len() {
             0 => "the last voter cannot be removed; add another first, with `quorate member add`".to_owned(),
@@ -561,7 +578,7 @@ pub(crate) fn answers(active: &Active, seen: &MemberStatus) -> bool {
     seen.id == active.identity.node || seen.silent.is_some_and(|silent| silent < Duration::from_secs(3))
 }
 
-fn member(active: &Active, node: NodeId) -> Result<MemberStatus, Trouble> {
+fn member(active: &Active, node: NodeId) -> Result<MemberStatus, RequestError> {
     let members = active.handle.membership().members;
     let known: Vec<String> = members.iter().map(|seen| seen.id.to_string()).collect();
     members
@@ -570,13 +587,13 @@ fn member(active: &Active, node: NodeId) -> Result<MemberStatus, Trouble> {
         .ok_or_else(|| refuse(format!("node {node} is no member; the members are {}", known.join(", "))))
 }
 
-fn create_join_token(shell: &Shell, active: &Active) -> Result<String, Trouble> {
-    let token = format!("{:032x}", shell.random_u128());
-    let now = shell.seams().clock.boot_ms();
+fn create_join_token(context: &NodeContext, active: &Active) -> Result<String, RequestError> {
+    let token = format!("{:032x}", context.random_u128());
+    let now = context.seams().clock.boot_ms();
     let mut tokens = active.admission.tokens.lock();
     tokens.retain(|_, until| *until > now);
     if tokens.len() >= TOKENS_MAX {
-        return Err(Trouble::new(
+        return Err(RequestError::new(
             Code::LimitExceeded,
             format!("there are {TOKENS_MAX} unused join tokens already; use them, or wait until they expire"),
         ));
@@ -587,22 +604,22 @@ fn create_join_token(shell: &Shell, active: &Active) -> Result<String, Trouble> 
 
 /// Returns the hash of a token that is valid now. Looked up by hash, so that the time of the comparison reveals nothing
 /// about the token.
-fn known_token(shell: &Shell, active: &Active, token: &str) -> Option<[u8; 32]> {
+fn known_token(context: &NodeContext, active: &Active, token: &str) -> Option<[u8; 32]> {
     let hash: [u8; 32] = Sha256::digest(token.trim()).into();
-    let now = shell.seams().clock.boot_ms();
+    let now = context.seams().clock.boot_ms();
     active.admission.tokens.lock().get(&hash).is_some_and(|until| *until > now).then_some(hash)
 }
 
-fn refuse(detail: impl Into<String>) -> Trouble {
-    Trouble::new(Code::BadArguments, detail)
+fn refuse(detail: impl Into<String>) -> RequestError {
+    RequestError::new(Code::BadArguments, detail)
 }
 
-pub(crate) fn trouble(error: raft::Error) -> Trouble {
+pub(crate) fn trouble(error: raft::Error) -> RequestError {
     let code = match &error {
         raft::Error::NotLeader(_) | raft::Error::NoQuorum(_) => Code::NoLeader,
         raft::Error::Refused(_) => Code::ReconfigInProgress,
         raft::Error::Closed(_) => Code::Closing,
         raft::Error::Timeout(_) => Code::OperationTimeout,
     };
-    Trouble::new(code, error.to_string())
+    RequestError::new(code, error.to_string())
 }

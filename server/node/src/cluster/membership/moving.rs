@@ -21,7 +21,7 @@ use std::{
 };
 
 use futures::future::{join, join_all};
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_model::{Code, NodeId};
 use quorate_raft::{Member, PeerError};
 use tokio::time::timeout;
@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{
     cluster::wire::{self, AddressReport, Info, Refused},
-    node::{Active, Shell},
+    node::{Active, NodeContext},
 };
 
 /// The name of this module in the log and in `log.level`.
@@ -45,21 +45,21 @@ const EVERY: Duration = Duration::from_secs(1);
 const REPORT_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Runs while a node belongs to a cluster.
-pub async fn run(shell: Weak<Shell>) {
+pub async fn run(context: Weak<NodeContext>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // Log index of the membership that is stored in the node's identity.
     let mut stored_index = None;
     loop {
         tick.tick().await;
-        let Some(shell) = shell.upgrade() else { return };
+        let Some(context) = context.upgrade() else { return };
         // The node stores its services right after it has started this task.
-        let Some(active) = shell.active() else { continue };
-        look(&shell, &active).await;
+        let Some(active) = context.active() else { continue };
+        look(&context, &active).await;
         let index = members(&active).map(|members| members.index);
         if index.is_some() && index != stored_index {
             let now = active.handle.membership().members.into_iter().map(|seen| (seen.id, seen.member)).collect();
-            match shell.keep_members(active.identity.node, now).await {
+            match context.keep_members(active.identity.node, now).await {
                 Ok(()) => stored_index = index,
                 Err(error) => {
                     tracing::warn!(
@@ -75,26 +75,26 @@ pub async fn run(shell: Weak<Shell>) {
 }
 
 /// Compares this node's addresses with the membership, and reports them if they differ.
-async fn look(shell: &Arc<Shell>, active: &Active) {
-    let (node, own) = (active.identity.node, shell.address());
+async fn look(context: &Arc<NodeContext>, active: &Active) {
+    let (node, own) = (active.identity.node, context.address());
     let recorded = recorded(active, node);
     if recorded.as_ref() == Some(&own) {
-        shell.set_notice(None);
+        context.set_notice(None);
         if !in_contact(active) {
-            report(shell, active, &own).await;
+            report(context, active, &own).await;
         }
         return;
     }
-    let outcome = correct(shell, active).await;
+    let outcome = correct(context, active).await;
     let Some(recorded) = recorded else { return };
     let why = match outcome {
-        Ok(()) if self::recorded(active, node).as_ref() == Some(&own) => return shell.set_notice(None),
+        Ok(()) if self::recorded(active, node).as_ref() == Some(&own) => return context.set_notice(None),
         // The change has not reached this node's log yet.
         Ok(()) if in_contact(active) => return,
         Ok(()) => "no leader has recorded it yet".to_owned(),
         Err(trouble) => trouble.detail,
     };
-    shell.set_notice(Some(format!(
+    context.set_notice(Some(format!(
         "node {node} is reached at {}, but the membership says {}: {why}",
         differing_addresses(&own, &recorded),
         differing_addresses(&recorded, &own)
@@ -104,12 +104,12 @@ async fn look(shell: &Arc<Shell>, active: &Active) {
 /// Reports this node's addresses to the other members, and records them if it leads itself.
 ///
 /// Errors: other members cannot reach it there; then nothing is recorded.
-pub(crate) async fn correct(shell: &Arc<Shell>, active: &Active) -> Result<(), Trouble> {
-    let (node, own) = (active.identity.node, shell.address());
+pub(crate) async fn correct(context: &Arc<NodeContext>, active: &Active) -> Result<(), RequestError> {
+    let (node, own) = (active.identity.node, context.address());
     if recorded(active, node).as_ref() == Some(&own) {
         return Ok(());
     }
-    let answers = report(shell, active, &own).await;
+    let answers = report(context, active, &own).await;
     if !answers.iter().any(Result::is_ok)
         && let Some(Err(refusal)) = answers.into_iter().find(Result::is_err)
     {
@@ -139,10 +139,10 @@ fn differing_addresses(member: &Member, other: &Member) -> String {
 }
 
 /// Reports this node's addresses to every node that may be a member. Returns the answers of those that know it as one.
-async fn report(shell: &Arc<Shell>, active: &Active, own: &Member) -> Vec<Result<(), Trouble>> {
+async fn report(context: &Arc<NodeContext>, active: &Active, own: &Member) -> Vec<Result<(), RequestError>> {
     // The member that is expected at each address; at the addresses of `--join`, any node may answer.
     let mut targets: BTreeMap<String, Option<NodeId>> =
-        shell.options().join.iter().map(|peer| (peer.clone(), None)).collect();
+        context.options().join.iter().map(|peer| (peer.clone(), None)).collect();
     let recorded = active.handle.membership().members.into_iter().map(|seen| (seen.id, seen.member));
     let dialled = active.peers.members();
     let known = active.identity.members.iter().cloned().chain(recorded);
@@ -157,7 +157,7 @@ async fn report(shell: &Arc<Shell>, active: &Active, own: &Member) -> Vec<Result
             // A host name that can't be resolved must not delay the other answers.
             match timeout(REPORT_DEADLINE, call).await.ok()? {
                 Ok(answer) => {
-                    let result = wire::decode::<Result<(), Refused>>(&answer).ok()?.map_err(Trouble::from);
+                    let result = wire::decode::<Result<(), Refused>>(&answer).ok()?.map_err(RequestError::from);
                     result.as_ref().err().is_none_or(|refusal| refusal.code == Code::BadArguments).then_some(result)
                 }
                 // The peer belongs to another cluster, or its version knows no reports.
@@ -180,16 +180,20 @@ async fn report(shell: &Arc<Shell>, active: &Active, own: &Member) -> Vec<Result
 /// Handles a member's report that its addresses have changed.
 ///
 /// Errors: a sentence for the operator of that node; then nothing was changed.
-pub async fn handle_report(shell: &Arc<Shell>, from: NodeId, report: AddressReport) -> Result<(), Trouble> {
+pub async fn handle_report(
+    context: &Arc<NodeContext>,
+    from: NodeId,
+    report: AddressReport,
+) -> Result<(), RequestError> {
     let AddressReport { node, address } = report;
     if from != node {
-        return Err(Trouble::new(Code::NoAuth, format!("node {from} may not change the address of node {node}")));
+        return Err(RequestError::new(Code::NoAuth, format!("node {from} may not change the address of node {node}")));
     }
-    let active = shell.require_active()?;
+    let active = context.require_active()?;
     let recorded = recorded(&active, node).ok_or(Code::NotInitialized)?;
     let dialled = active.peers.members().get(&node).cloned();
     if dialled.as_ref() != Some(&address) {
-        confirm(shell, &active, node, &recorded, &address).await?;
+        confirm(context, &active, node, &recorded, &address).await?;
         active.peers.report(node, address.clone());
     }
     if recorded != address && active.handle.leadership().borrow().is_leader {
@@ -203,14 +207,15 @@ pub async fn handle_report(shell: &Arc<Shell>, from: NodeId, report: AddressRepo
 ///
 /// Errors: it can't be, or another process is running under its id.
 async fn confirm(
-    shell: &Arc<Shell>,
+    context: &Arc<NodeContext>,
     active: &Active,
     node: NodeId,
     recorded: &Member,
     address: &Member,
-) -> Result<(), Trouble> {
+) -> Result<(), RequestError> {
     let it_is = |info: &Info| info.cluster == Some(active.identity.cluster) && info.node == Some(node);
-    let (there, before) = join(info(shell, &address.peer, Some(node)), info(shell, &recorded.peer, Some(node))).await;
+    let (there, before) =
+        join(info(context, &address.peer, Some(node)), info(context, &recorded.peer, Some(node))).await;
     let own = active.identity.node;
     match there {
         Some(info) if it_is(&info) => {}
@@ -240,7 +245,7 @@ async fn confirm(
 /// Writes a member's addresses into the membership, as the leader. The caller holds the lock on changes of membership.
 ///
 /// Errors: `NoLeader` if this node no longer leads; a sentence if the node is no longer a member.
-pub(crate) async fn record(active: &Active, node: NodeId, address: &Member) -> Result<(), Trouble> {
+pub(crate) async fn record(active: &Active, node: NodeId, address: &Member) -> Result<(), RequestError> {
     let before = recorded(active, node).ok_or_else(|| refuse(format!("node {node} is no member")))?;
     if before == *address {
         return Ok(());
@@ -251,6 +256,6 @@ pub(crate) async fn record(active: &Active, node: NodeId, address: &Member) -> R
     Ok(())
 }
 
-fn refuse(detail: String) -> Trouble {
-    Trouble::new(Code::BadArguments, detail)
+fn refuse(detail: String) -> RequestError {
+    RequestError::new(Code::BadArguments, detail)
 }

@@ -20,10 +20,10 @@ use std::{
 };
 
 use futures::future::join_all;
-use quorate_common::error::Trouble;
+use quorate_common::error::RequestError;
 use quorate_model::{Code, Identity, NodeId, Zxid};
 use quorate_raft::MemberStatus;
-use quorate_tree::FEATURE_LEVEL_SECOND;
+use quorate_tree::FEATURE_LEVEL_SIGNED_RECIPES;
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout},
@@ -35,7 +35,7 @@ use super::{
 };
 use crate::{
     cluster::{health::status, wire::LeaderRequest},
-    node::{Active, Shell},
+    node::{Active, NodeContext},
     protocol::zookeeper::{Reconfig, Reconfigure},
     replication::leader::read_state,
 };
@@ -62,23 +62,23 @@ const LEVEL_EVERY: Duration = Duration::from_millis(50);
 
 /// Passes `reconfig` requests of a node's ZooKeeper port to the cluster.
 pub struct ReconfigForwarder {
-    shell: Weak<Shell>,
+    context: Weak<NodeContext>,
 }
 
 impl ReconfigForwarder {
     /// Holds only a weak reference, so that it does not keep the node running.
-    pub fn new(shell: Weak<Shell>) -> Self {
-        Self { shell }
+    pub fn new(context: Weak<NodeContext>) -> Self {
+        Self { context }
     }
 }
 
 impl Reconfigure for ReconfigForwarder {
-    fn begin(&self, request: Reconfig) -> oneshot::Receiver<Result<Zxid, Trouble>> {
+    fn begin(&self, request: Reconfig) -> oneshot::Receiver<Result<Zxid, RequestError>> {
         let (sender, result) = oneshot::channel();
-        if let Some(shell) = self.shell.upgrade() {
-            let of_task = shell.clone();
+        if let Some(context) = self.context.upgrade() {
+            let of_task = context.clone();
             // In a task of its own, so that a change is finished even if the client disconnects.
-            shell.spawn(async move {
+            context.spawn(async move {
                 let _ = sender.send(carry_out(&of_task, request).await);
             });
         }
@@ -89,16 +89,19 @@ impl Reconfigure for ReconfigForwarder {
 /// Carries out a `reconfig` from any node. Returns the zxid from which on this node shows the result.
 ///
 /// Errors: ZooKeeper's codes; `NoLeader` if there was no leader in time, `OperationTimeout` if it may still happen.
-pub async fn carry_out(shell: &Arc<Shell>, request: Reconfig) -> Result<Zxid, Trouble> {
-    let active = shell.require_active()?;
+pub async fn carry_out(context: &Arc<NodeContext>, request: Reconfig) -> Result<Zxid, RequestError> {
+    let active = context.require_active()?;
     wait_for_level(&active).await?;
-    let version = members::send_to_leader(shell, LeaderRequest::Reconfig(request), CHANGE_DEADLINE).await?;
-    let zxid = Zxid(version.parse().map_err(|_| Trouble::from(Code::MarshallingError))?);
+    let version = members::send_to_leader(context, LeaderRequest::Reconfig(request), CHANGE_DEADLINE).await?;
+    let zxid = Zxid(version.parse().map_err(|_| RequestError::from(Code::MarshallingError))?);
     let mut applied = active.handle.applied();
     let reached = async { while active.handle.zxid() < zxid && applied.changed().await.is_ok() {} };
     timeout(REACH_DEADLINE, reached).await.map_err(|_| {
         let here = active.handle.zxid();
-        Trouble::new(Code::OperationTimeout, format!("it was done, but this node is at zxid {here}, before {zxid}"))
+        RequestError::new(
+            Code::OperationTimeout,
+            format!("it was done, but this node is at zxid {here}, before {zxid}"),
+        )
     })?;
     Ok(zxid)
 }
@@ -106,13 +109,13 @@ pub async fn carry_out(shell: &Arc<Shell>, request: Reconfig) -> Result<Zxid, Tr
 /// Waits until the cluster has the feature level for `reconfig`. A new cluster reaches it within a second or two.
 ///
 /// Errors: a member has an older release, which as the leader would not understand the request.
-async fn wait_for_level(active: &Active) -> Result<(), Trouble> {
+async fn wait_for_level(active: &Active) -> Result<(), RequestError> {
     let deadline = Instant::now() + LEVEL_DEADLINE;
     while config_version(active, &[]).await?.is_none() {
         let own = active.identity.node;
         let others = active.handle.membership().members.into_iter().map(|seen| seen.id).filter(|id| *id != own);
         let statuses = join_all(others.map(|id| status::status_of(active, id))).await;
-        let is_old = statuses.iter().flatten().any(|status| status.levels.1 < FEATURE_LEVEL_SECOND);
+        let is_old = statuses.iter().flatten().any(|status| status.levels.1 < FEATURE_LEVEL_SIGNED_RECIPES);
         if is_old || Instant::now() >= deadline {
             return Err(too_old());
         }
@@ -123,28 +126,32 @@ async fn wait_for_level(active: &Active) -> Result<(), Trouble> {
 
 /// Returns the version of `/zookeeper/config`, and whether these identities may write it; `None` below the level for
 /// `reconfig`.
-async fn config_version(active: &Active, identities: &[Identity]) -> Result<Option<(Zxid, bool)>, Trouble> {
+async fn config_version(active: &Active, identities: &[Identity]) -> Result<Option<(Zxid, bool)>, RequestError> {
     let identities = identities.to_vec();
     let version = read_state(&active.handle, move |state| {
-        let known = state.feature_level() >= FEATURE_LEVEL_SECOND;
+        let known = state.feature_level() >= FEATURE_LEVEL_SIGNED_RECIPES;
         known.then(|| (state.config().version, state.may_configure(&identities)))
     });
     version.await.ok_or_else(|| Code::Closing.into())
 }
 
-fn too_old() -> Trouble {
-    Trouble::new(Code::Unimplemented, "a member of the cluster runs a release without reconfig; upgrade it first")
+fn too_old() -> RequestError {
+    RequestError::new(Code::Unimplemented, "a member of the cluster runs a release without reconfig; upgrade it first")
 }
 
 /// Carries out a `reconfig` as the leader. Returns the resulting version, as a number.
-pub(crate) async fn lead(shell: &Arc<Shell>, active: &Active, request: Reconfig) -> Result<String, Trouble> {
+pub(crate) async fn lead(
+    context: &Arc<NodeContext>,
+    active: &Active,
+    request: Reconfig,
+) -> Result<String, RequestError> {
     let Ok(_reconfiguring) = timeout(LOCK_DEADLINE, active.admission.reconfiguring.lock()).await else {
         return Err(Code::ReconfigInProgress.into());
     };
     active.reader.barrier(Instant::now() + BARRIER_DEADLINE).await?;
     let Some((version, allowed)) = config_version(active, &request.identities).await? else { return Err(too_old()) };
     if request.version != -1 && request.version != version.as_i64() {
-        return Err(Trouble::new(
+        return Err(RequestError::new(
             Code::BadVersion,
             format!("the configuration has version {:x}, not {:x}; read it again", version.0, request.version),
         ));
@@ -153,7 +160,7 @@ pub(crate) async fn lead(shell: &Arc<Shell>, active: &Active, request: Reconfig)
     let plan = Plan::of(&request, &members)?;
     plan.quorum(active, &members)?;
     if !allowed {
-        return Err(Trouble::new(
+        return Err(RequestError::new(
             Code::NoAuth,
             "a reconfig needs the permission to write /zookeeper/config, which the super user has and gives with setAcl",
         ));
@@ -165,7 +172,7 @@ pub(crate) async fn lead(shell: &Arc<Shell>, active: &Active, request: Reconfig)
         return Err(Code::NoLeader.into());
     }
     tracing::info!(target: LOG_TARGET, node = %active.identity.node, ?plan, "reconfig");
-    plan.carry_out(shell, active).await?;
+    plan.carry_out(context, active).await?;
     let version = match config_version(active, &[]).await? {
         Some((version, _)) => version,
         None => return Err(too_old()),
@@ -188,7 +195,7 @@ impl Plan {
     /// Converts a request into a plan.
     ///
     /// Errors: `BadArguments` and `MarshallingError`, where ZooKeeper has them.
-    fn of(request: &Reconfig, members: &[MemberStatus]) -> Result<Self, Trouble> {
+    fn of(request: &Reconfig, members: &[MemberStatus]) -> Result<Self, RequestError> {
         let mut plan = Self::default();
         let mut named = BTreeSet::new();
         if let Some(list) = &request.members {
@@ -207,7 +214,7 @@ impl Plan {
             for number in listed(&request.leaving) {
                 // Like ZooKeeper: an invalid number is an error, and the number of an unknown server is ignored.
                 let id = number.parse().map(NodeId).map_err(|_| {
-                    Trouble::new(Code::MarshallingError, format!("{number:?} is not the number of a server"))
+                    RequestError::new(Code::MarshallingError, format!("{number:?} is not the number of a server"))
                 })?;
                 plan.removed.extend(members.iter().map(|seen| seen.id).filter(|seen| *seen == id));
             }
@@ -233,7 +240,7 @@ impl Plan {
         server: ServerSpec,
         members: &[MemberStatus],
         named: &mut BTreeSet<NodeId>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RequestError> {
         let ServerSpec { id, peer, votes, .. } = server;
         // zkCli converts the whole request to lower case.
         let is_it = |other: &str| other.eq_ignore_ascii_case(&peer);
@@ -271,7 +278,7 @@ impl Plan {
     /// Checks that a quorum of the new voters answers; new servers are assumed to answer.
     ///
     /// Errors: `NewConfigNoQuorum` if too few do.
-    fn quorum(&self, active: &Active, members: &[MemberStatus]) -> Result<(), Trouble> {
+    fn quorum(&self, active: &Active, members: &[MemberStatus]) -> Result<(), RequestError> {
         let rest: Vec<&MemberStatus> = members
             .iter()
             .filter(|seen| (seen.voter || self.promoted.contains(&seen.id)) && !self.removed.contains(&seen.id))
@@ -282,7 +289,7 @@ impl Plan {
         if here > voters / 2 {
             return Ok(());
         }
-        Err(Trouble::new(
+        Err(RequestError::new(
             Code::NewConfigNoQuorum,
             format!(
                 "only {here} of the {voters} participants of the new configuration answer; start the others \
@@ -291,11 +298,11 @@ impl Plan {
         ))
     }
 
-    async fn carry_out(self, shell: &Arc<Shell>, active: &Active) -> Result<(), Trouble> {
+    async fn carry_out(self, context: &Arc<NodeContext>, active: &Active) -> Result<(), RequestError> {
         let Self { added, mut promoted, mut removed } = self;
         for (peer, votes) in added {
             // As a learner: it gets its vote together with the others, not by asking for it.
-            let (node, _, replaces) = members::add_as_learner(shell, active, &peer, false, None).await?;
+            let (node, _, replaces) = members::add_as_learner(context, active, &peer, false, None).await?;
             if votes || replaces.is_some() {
                 promoted.insert(node);
             }
@@ -322,8 +329,8 @@ impl Plan {
         for learner in learners {
             active.handle.remove(learner).await.map_err(members::trouble)?;
         }
-        config::publish(shell, active).await.map_err(|trouble| {
-            Trouble::new(
+        config::publish(context, active).await.map_err(|trouble| {
+            RequestError::new(
                 Code::OperationTimeout,
                 format!("the members are changed, but /zookeeper/config is updated later: {trouble}"),
             )
@@ -345,7 +352,7 @@ struct ServerSpec {
 }
 
 impl ServerSpec {
-    fn read(line: &str) -> Result<Self, Trouble> {
+    fn read(line: &str) -> Result<Self, RequestError> {
         let wrong = |what: &str| bad(format!("{line:?}: {what}; expected {FORM}"));
         let (key, value) = line.split_once('=').ok_or_else(|| wrong("there is no ="))?;
         let id = key.trim().strip_prefix("server.").and_then(|id| id.parse().ok()).map(NodeId);
@@ -395,8 +402,8 @@ fn listed(list: &Option<String>) -> impl Iterator<Item = &str> {
     list.iter().flat_map(|list| list.split(',')).map(str::trim).filter(|part| !part.is_empty())
 }
 
-fn bad(detail: impl Into<String>) -> Trouble {
-    Trouble::new(Code::BadArguments, detail)
+fn bad(detail: impl Into<String>) -> RequestError {
+    RequestError::new(Code::BadArguments, detail)
 }
 
 #[cfg(test)]

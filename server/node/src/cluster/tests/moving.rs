@@ -32,8 +32,8 @@ impl Cluster {
             let mut running = self.places.iter().filter_map(|place| place.node.as_ref());
             running
                 .all(|node| {
-                    let id = node.shell().active().map(|active| active.identity.node);
-                    id.and_then(|id| self.recorded(id)) == Some(node.shell().address())
+                    let id = node.context().active().map(|active| active.identity.node);
+                    id.and_then(|id| self.recorded(id)) == Some(node.context().address())
                 })
                 .then_some(())
         };
@@ -58,7 +58,7 @@ async fn a_member_that_is_started_at_another_address_is_followed() {
     let id = cluster.id(leader).expect("has an id");
     let now = cluster.leader().await;
     if now != leader {
-        carry_out(&cluster.node(now).shell().clone(), MembershipChange::Transfer(id)).await.expect("hands over");
+        carry_out(&cluster.node(now).context().clone(), MembershipChange::Transfer(id)).await.expect("hands over");
         wait("the moved one to lead", || cluster.leads(leader).then_some(())).await;
     }
     for at in 0..3 {
@@ -98,11 +98,11 @@ async fn a_restored_node_is_recorded_where_it_is_before_others_join() {
     cluster.leader().await;
     for at in 2..=3 {
         let add = MembershipChange::Add { peer: cluster.places[at].peer.clone(), voter: true };
-        carry_out(cluster.node(1).shell(), add).await.expect("adds");
+        carry_out(cluster.node(1).context(), add).await.expect("adds");
         assert!(cluster.reads(at, "/kept").await);
     }
     let third = cluster.id(2).expect("has an id");
-    carry_out(cluster.node(1).shell(), MembershipChange::Transfer(third)).await.expect("hands over");
+    carry_out(cluster.node(1).context(), MembershipChange::Transfer(third)).await.expect("hands over");
     wait("the heir to lead", || cluster.leads(2).then_some(())).await;
     assert!(cluster.reads(1, "/kept").await, "the restored one follows");
     cluster.down(2).await;
@@ -118,10 +118,10 @@ async fn a_copy_of_a_running_node_does_not_take_its_address() {
     copy(cluster.places[copied].dir.path(), cluster.places[3].dir.path());
     cluster.up(copied).await;
     wait("it to be back", || cluster.active(copied)?.handle.leadership().borrow().leader).await;
-    let before = cluster.node(copied).shell().address();
+    let before = cluster.node(copied).context().address();
     cluster.all_recorded().await;
     cluster.up(3).await;
-    let refused = || cluster.node(3).shell().notice().filter(|notice| notice.contains("is running at"));
+    let refused = || cluster.node(3).context().notice().filter(|notice| notice.contains("is running at"));
     let notice = wait("a refusal", refused).await;
     assert!(notice.contains(&before.peer) && notice.contains("stop one of the two"), "{notice}");
     assert_eq!(cluster.recorded(id), Some(before));
@@ -255,17 +255,17 @@ async fn a_node_with_a_slow_disk_can_join() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
             let node = Node::start(options, seams(Arc::new(disk.clone()))).await.expect("starts");
-            sender.send(node.shell().clone()).expect("somebody waits");
+            sender.send(node.context().clone()).expect("somebody waits");
             stopped.notified().await;
             disk.sync_ms.store(0, Ordering::Relaxed);
             node.stop().await;
         });
     });
-    let shell = started.await.expect("starts");
+    let context = started.await.expect("starts");
     let add = MembershipChange::Add { peer: cluster.places[1].peer.clone(), voter: false };
-    let added = carry_out(cluster.node(0).shell(), add).await;
-    let id = shell.active().map(|active| active.identity.node);
-    drop(shell);
+    let added = carry_out(cluster.node(0).context(), add).await;
+    let id = context.active().map(|active| active.identity.node);
+    drop(context);
     stop.notify_one();
     node.join().expect("ends well");
     added.expect("is taken in");
@@ -277,22 +277,23 @@ async fn a_token_puts_no_healthy_member_out() {
     let mut cluster = Cluster::start(3, 1).await;
     cluster.up_with(3, NodeOptions { join: Vec::new(), ..cluster.options(3) }).await;
     let leader = cluster.leader().await;
-    let shell = cluster.node(leader).shell().clone();
+    let context = cluster.node(leader).context().clone();
     let voters = cluster.voters().await;
     let healthy = cluster.id((leader + 1) % 3).expect("has an id");
-    let address = cluster.node(3).shell().address();
-    let minted = token(&shell).await.expect("mints");
+    let address = cluster.node(3).context().address();
+    let minted = token(&context).await.expect("mints");
     let request = JoinRequest { address, node: None, was: Some(healthy), token: Some(minted) };
-    let refused =
-        members::handle_request(&shell, LeaderRequest::JoinRequest(request.clone())).await.expect_err("it is running");
+    let refused = members::handle_request(&context, LeaderRequest::JoinRequest(request.clone()))
+        .await
+        .expect_err("it is running");
     assert!(refused.detail.contains(&format!("node {healthy} at")), "{refused}");
     // The member can't be replaced in two steps either.
-    members::handle_request(&shell, LeaderRequest::JoinRequest(JoinRequest { was: None, ..request.clone() }))
+    members::handle_request(&context, LeaderRequest::JoinRequest(JoinRequest { was: None, ..request.clone() }))
         .await
         .expect("the token is good still");
     let fresh = wait("an id", || cluster.id(3)).await;
     let refused = members::handle_request(
-        &shell,
+        &context,
         LeaderRequest::JoinRequest(JoinRequest { node: Some(fresh), token: None, ..request }),
     )
     .await;

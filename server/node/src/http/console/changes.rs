@@ -71,7 +71,7 @@ pub(super) async fn changes(
     visitor: Visitor,
     Query(query): Query<ChangesQuery>,
 ) -> Result<Response, Refused> {
-    let client = client::reader(&console.shell, &visitor).await?;
+    let client = client::reader(&console.context, &visitor).await?;
     let path = query.path.as_deref().unwrap_or("/");
     // Anybody may watch, but gets only events that its permissions allow. Silence would not say which one is missing.
     client.exists(path).await?;
@@ -82,7 +82,7 @@ pub(super) async fn changes(
     }
     let watch = watching.await?;
     let ready = event("ready", &json!({"zxid": id(watch.established().0)}));
-    let closing = console.shell.closing().clone().cancelled_owned();
+    let closing = console.context.closing().clone().cancelled_owned();
     let events = stream::iter([ready]).chain(watch.map(event_of)).take_until(closing).map(Ok::<_, Infallible>);
     Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response())
 }

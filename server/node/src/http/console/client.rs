@@ -19,7 +19,7 @@ use tokio::io::duplex;
 use super::{Refused, Visitor};
 use crate::{
     cluster::admin::access::credentials,
-    node::Shell,
+    node::NodeContext,
     protocol::native::{Native, plain},
 };
 
@@ -48,26 +48,26 @@ impl Connect for InProcess {
 /// Returns a client without a session, for reads and watches.
 ///
 /// Errors: `AuthFailed` for credentials that aren't valid; this node belongs to no cluster, or has too many connections.
-pub(super) async fn reader(shell: &Shell, visitor: &Visitor) -> Result<Client, Refused> {
-    connect(shell, visitor, true).await
+pub(super) async fn reader(context: &NodeContext, visitor: &Visitor) -> Result<Client, Refused> {
+    connect(context, visitor, true).await
 }
 
 /// Makes a change with a session of its own.
 ///
 /// Errors: as [`reader`], and those of the change.
 pub(super) async fn change<T, F: Future<Output = Result<T, Error>> + Send>(
-    shell: &Shell,
+    context: &NodeContext,
     visitor: &Visitor,
     change: impl FnOnce(Client) -> F + Send,
 ) -> Result<T, Refused> {
-    let client = connect(shell, visitor, false).await?;
+    let client = connect(context, visitor, false).await?;
     let done = change(client.clone()).await;
     client.close().await;
     Ok(done?)
 }
 
-async fn connect(shell: &Shell, visitor: &Visitor, reads_only: bool) -> Result<Client, Refused> {
-    let active = shell.require_active()?;
+async fn connect(context: &NodeContext, visitor: &Visitor, reads_only: bool) -> Result<Client, Refused> {
+    let active = context.require_active()?;
     let connector = InProcess { native: active.native.clone(), caller: visitor.caller.clone() };
     let mut builder = Client::builder().connector(Arc::new(connector)).operation_timeout(DEADLINE).fail_fast();
     for (scheme, secret) in credentials(&visitor.headers)? {

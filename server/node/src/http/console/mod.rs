@@ -25,12 +25,12 @@ use axum::{
     routing::{get, post},
 };
 use quorate_client::Error;
-use quorate_common::{auth::Caller, error::Trouble};
+use quorate_common::{auth::Caller, error::RequestError};
 use quorate_model::Code;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
-use crate::{http::refuse, node::Shell};
+use crate::{http::refuse, node::NodeContext};
 
 mod changes;
 mod client;
@@ -51,7 +51,7 @@ const CSRF_BYTES: usize = 16;
 /// The state of the routes.
 #[derive(Clone)]
 struct Console {
-    shell: Arc<Shell>,
+    context: Arc<NodeContext>,
     /// Repeated by each change. Other web pages can't read it, so they can't make changes.
     csrf: Arc<str>,
     /// Bounds the memory for changes that are on their way.
@@ -59,12 +59,12 @@ struct Console {
 }
 
 /// Returns the routes, for a router of any state. Without `listen.console`, there are only the reads.
-pub(crate) fn router<S: Clone + Send + Sync + 'static>(shell: Arc<Shell>) -> Router<S> {
+pub(crate) fn router<S: Clone + Send + Sync + 'static>(context: Arc<NodeContext>) -> Router<S> {
     let mut secret = [0; CSRF_BYTES];
-    shell.seams().random.fill(&mut secret);
+    context.seams().random.fill(&mut secret);
     let csrf: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
-    let has_page = shell.options().console;
-    let console = Console { shell, csrf: csrf.into(), writes: Arc::new(Semaphore::new(writes::AT_ONCE)) };
+    let has_page = context.options().console;
+    let console = Console { context, csrf: csrf.into(), writes: Arc::new(Semaphore::new(writes::AT_ONCE)) };
     let mut routes = Router::new()
         .route("/v1/whoami", get(reads::who_am_i))
         .route("/v1/acl", get(reads::acl))
@@ -124,7 +124,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Visitor {
 }
 
 /// Why a request is refused.
-struct Refused(Trouble);
+struct Refused(RequestError);
 
 type Answer = Result<Json<Value>, Refused>;
 
@@ -134,8 +134,8 @@ impl IntoResponse for Refused {
     }
 }
 
-impl From<Trouble> for Refused {
-    fn from(trouble: Trouble) -> Self {
+impl From<RequestError> for Refused {
+    fn from(trouble: RequestError) -> Self {
         Self(trouble)
     }
 }
@@ -145,10 +145,10 @@ impl From<Error> for Refused {
     fn from(error: Error) -> Self {
         let is_complete = matches!(error.code(), Code::NoAuth | Code::AuthFailed) && !error.detail().is_empty();
         let detail = if is_complete { error.detail().to_owned() } else { error.to_string() };
-        Self(Trouble::new(error.code(), detail))
+        Self(RequestError::new(error.code(), detail))
     }
 }
 
 fn bad_request(detail: impl Into<String>) -> Refused {
-    Refused(Trouble::new(Code::BadArguments, detail))
+    Refused(RequestError::new(Code::BadArguments, detail))
 }

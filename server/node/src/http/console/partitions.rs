@@ -11,7 +11,7 @@ use quorate_client::{
     recipes::assignment::{Assignment, GroupSettings},
 };
 use quorate_common::{
-    error::Trouble,
+    error::RequestError,
     json::partitions::{self, Counts},
 };
 use quorate_model::Code;
@@ -40,7 +40,7 @@ impl InstanceQuery {
 
 fn no_resource(group: &str, resource: &str) -> Refused {
     let detail = format!("the group `{group}` has no resource `{resource}`, or not this partition of it");
-    Trouble::new(Code::NotFound, detail).into()
+    RequestError::new(Code::NotFound, detail).into()
 }
 
 /// Lists the groups.
@@ -49,7 +49,7 @@ pub(super) async fn groups(
     visitor: Visitor,
     Query(query): Query<InstanceQuery>,
 ) -> Answer {
-    let client = client::reader(&console.shell, &visitor).await?;
+    let client = client::reader(&console.context, &visitor).await?;
     let names = query.group(&client, "").groups().await?;
     let mut rows = Vec::new();
     for name in names.iter().take(GROUPS_MAX) {
@@ -66,7 +66,7 @@ pub(super) async fn group(
     Path(group): Path<String>,
     Query(query): Query<InstanceQuery>,
 ) -> Answer {
-    let assignment = query.group(&client::reader(&console.shell, &visitor).await?, &group);
+    let assignment = query.group(&client::reader(&console.context, &visitor).await?, &group);
     let (state, info) = (assignment.read_for_planning().await?, assignment.info().await?);
     let resources = state.snapshot.resources.iter().map(|stored| {
         let Counts { partitions, owned, moving } = Counts::of(stored);
@@ -89,7 +89,7 @@ pub(super) async fn resource(
     Path((group, resource)): Path<(String, String)>,
     Query(query): Query<InstanceQuery>,
 ) -> Answer {
-    let client = client::reader(&console.shell, &visitor).await?;
+    let client = client::reader(&console.context, &visitor).await?;
     let state = query.group(&client, &group).read_for_planning().await?;
     let stored = state.resource(&resource).ok_or_else(|| no_resource(&group, &resource))?;
     let begin = query.after.map_or(0, |after| after.saturating_add(1));
@@ -107,11 +107,11 @@ pub(super) async fn why(
     Path((group, resource, partition)): Path<(String, String, u32)>,
     Query(query): Query<InstanceQuery>,
 ) -> Answer {
-    let client = client::reader(&console.shell, &visitor).await?;
+    let client = client::reader(&console.context, &visitor).await?;
     let state = query.group(&client, &group).read_for_planning().await?;
     let name = resource.clone();
     // On another thread, because this can take long for large groups, and the network's thread serves other clients.
     let explained =
-        console.shell.seams().lanes.blocking(move || partitions::explanation(&state, &name, partition)).await;
+        console.context.seams().lanes.blocking(move || partitions::explanation(&state, &name, partition)).await;
     Ok(Json(explained.ok_or_else(|| no_resource(&group, &resource))?))
 }

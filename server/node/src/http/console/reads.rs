@@ -20,8 +20,8 @@ const SESSIONS_PAGE: u32 = 200;
 /// Returns who the caller is, and the secret that its changes have to repeat.
 pub(super) async fn who_am_i(State(console): State<Console>, visitor: Visitor) -> Answer {
     let call = "/quorate.v1.Access/WhoAmI";
-    let who = guard::check(&console.shell, &visitor.caller, &visitor.headers, call).await?;
-    let about = access::describe(&console.shell, &who).await?;
+    let who = guard::check(&console.context, &visitor.caller, &visitor.headers, call).await?;
+    let about = access::describe(&console.context, &who).await?;
     let grants = about.grants.iter().map(|grant| json!({"permission": grant.permission, "path": grant.path}));
     Ok(Json(json!({
         "identities": who.identities.iter().map(without_secret).collect::<Vec<_>>(),
@@ -29,7 +29,7 @@ pub(super) async fn who_am_i(State(console): State<Console>, visitor: Visitor) -
         "grants": grants.collect::<Vec<_>>(),
         "administrator": about.administrator,
         "grants_required": about.grants_required,
-        "can_change": console.shell.options().console,
+        "can_change": console.context.options().console,
         "csrf": &*console.csrf,
     })))
 }
@@ -42,7 +42,7 @@ pub(super) struct AclQuery {
 /// Returns the ACL of a znode. Hashes of passwords are masked.
 pub(super) async fn acl(State(console): State<Console>, visitor: Visitor, Query(query): Query<AclQuery>) -> Answer {
     let path = query.path.unwrap_or_else(|| "/".into());
-    let (acl, about) = client::reader(&console.shell, &visitor).await?.get_acl(&path).await?;
+    let (acl, about) = client::reader(&console.context, &visitor).await?.get_acl(&path).await?;
     Ok(Json(json!({"path": path, "acl": json::acl(&acl), "stat": stat(&about)})))
 }
 
@@ -59,11 +59,11 @@ pub(super) async fn sessions(
     Query(query): Query<SessionsQuery>,
 ) -> Answer {
     let call = "/quorate.v1.Cluster/ListSessions";
-    guard::check(&console.shell, &visitor.caller, &visitor.headers, call).await?;
+    guard::check(&console.context, &visitor.caller, &visitor.headers, call).await?;
     let after = query.after.as_deref().unwrap_or("0");
     let after = after.parse().map_err(|_| bad_request(format!("after={after:?}: expected the id of a session")))?;
     let limit = query.limit.unwrap_or(SESSIONS_PAGE);
-    let page = service::sessions(&*console.shell.require_active()?, after, limit).await?;
+    let page = service::sessions(&*console.context.require_active()?, after, limit).await?;
     let sessions: Vec<Value> = page.sessions.iter().map(json::session).collect();
     Ok(Json(json!({"sessions": sessions, "more": page.more, "zxid": id(page.zxid)})))
 }

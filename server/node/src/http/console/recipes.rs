@@ -12,7 +12,7 @@ use quorate_client::{
     Client, Error,
     recipes::{RECIPES_ROOT, layout::KEYS_FOLDER, queue::DeadLetter},
 };
-use quorate_common::{error::Trouble, json::id};
+use quorate_common::{error::RequestError, json::id};
 use quorate_model::{ChildEntry, Code};
 use quorate_proto::v1;
 use serde::{Deserialize, Serialize};
@@ -48,7 +48,7 @@ fn recipe_of<'a>(listed: &'a v1::ListRecipesReply, instance: &v1::Instance) -> &
 
 /// Lists the instances of all recipes.
 pub(super) async fn instances(State(console): State<Console>) -> Answer {
-    let listed = recipes::list(&console.shell, "").await?;
+    let listed = recipes::list(&console.context, "").await?;
     let instance = |instance: &v1::Instance| {
         let plugin = listed.plugins.iter().find(|plugin| plugin.id == instance.plugin);
         json!({
@@ -68,7 +68,7 @@ pub(super) async fn instances(State(console): State<Console>) -> Answer {
 }
 
 async fn recipe_named(console: &Console, instance: &str) -> Result<String, Refused> {
-    let listed = recipes::list(&console.shell, instance).await?;
+    let listed = recipes::list(&console.context, instance).await?;
     Ok(listed.instances.first().map_or("", |found| recipe_of(&listed, found)).to_owned())
 }
 
@@ -89,7 +89,7 @@ pub(super) async fn keys(
 ) -> Answer {
     let recipe = recipe_named(&console, &instance).await?;
     let folders = FOLDERS.iter().find(|(name, _)| *name == recipe).map_or(&[][..], |(_, folders)| *folders);
-    let client = client::reader(&console.shell, &visitor).await?;
+    let client = client::reader(&console.context, &visitor).await?;
     let mut kinds = Vec::new();
     for (folder, kind) in folders.iter().filter(|(_, kind)| query.kind.as_ref().is_none_or(|only| only == kind)) {
         let limit = query.limit.unwrap_or(NAMES_PAGE).clamp(1, NAMES_PAGE);
@@ -141,7 +141,7 @@ pub(super) async fn state(
     Query(query): Query<StateQuery>,
 ) -> Answer {
     let recipe = recipe_named(&console, &instance).await?;
-    let client = client::reader(&console.shell, &visitor).await?;
+    let client = client::reader(&console.context, &visitor).await?;
     let on = instance.as_str();
     let state = match recipe.as_str() {
         "lock" => {
@@ -200,7 +200,7 @@ async fn dead_letters(client: &Client, instance: &str, key: &str, after: Option<
 }
 
 fn unreadable(instance: &str, error: &serde_json::Error) -> Refused {
-    Trouble::new(Code::MarshallingError, format!("the answer of {instance} is not as expected: {error}")).into()
+    RequestError::new(Code::MarshallingError, format!("the answer of {instance} is not as expected: {error}")).into()
 }
 
 #[derive(Deserialize)]
@@ -215,7 +215,7 @@ pub(super) async fn query(
     Path((instance, method)): Path<(String, String)>,
     Query(arguments): Query<Arguments>,
 ) -> Answer {
-    let client = client::reader(&console.shell, &visitor).await?;
+    let client = client::reader(&console.context, &visitor).await?;
     let answer = client.query(&instance, &method, arguments.args.unwrap_or_default()).await?;
     let (reply, encoding) = match serde_json::from_slice::<Value>(&answer.reply) {
         Ok(reply) => (reply, json!("json")),

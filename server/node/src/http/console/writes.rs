@@ -16,7 +16,7 @@ use axum::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use quorate_client::Client;
 use quorate_common::{
-    error::Trouble,
+    error::RequestError,
     json::{id, stat},
 };
 use quorate_model::{Code, SessionId, Zxid};
@@ -53,7 +53,7 @@ fn is_own_page(headers: &HeaderMap) -> bool {
 
 /// Checks that a change was sent by the console, then reads it.
 async fn receive<T: DeserializeOwned>(console: &Console, headers: &HeaderMap, body: Body) -> Result<T, Refused> {
-    let refused = |detail: &str| Err(Trouble::new(Code::NoAuth, detail).into());
+    let refused = |detail: &str| Err(RequestError::new(Code::NoAuth, detail).into());
     if !is_own_page(headers) {
         return refused("changes are accepted only from the console's own page; a proxy must pass the Host header on");
     }
@@ -79,7 +79,7 @@ async fn receive<T: DeserializeOwned>(console: &Console, headers: &HeaderMap, bo
 /// Errors: `Overloaded` if there are too many.
 fn begin(console: &Console) -> Result<OwnedSemaphorePermit, Refused> {
     let detail = || format!("{AT_ONCE} changes are under way on this node; try again");
-    console.writes.clone().try_acquire_owned().map_err(|_| Trouble::new(Code::Overloaded, detail()).into())
+    console.writes.clone().try_acquire_owned().map_err(|_| RequestError::new(Code::Overloaded, detail()).into())
 }
 
 #[derive(Deserialize)]
@@ -103,7 +103,7 @@ pub(super) async fn set(State(console): State<Console>, visitor: Visitor, body: 
     };
     let target = path.clone();
     let set = |client: Client| async move { client.set(target, data).version(version.unwrap_or(-1)).await };
-    let about = client::change(&console.shell, &visitor, set).await?;
+    let about = client::change(&console.context, &visitor, set).await?;
     Ok(Json(json!({"path": path, "stat": stat(&about)})))
 }
 
@@ -118,11 +118,11 @@ pub(super) async fn close_session(State(console): State<Console>, visitor: Visit
     let CloseSession { session } = receive(&console, &visitor.headers, body).await?;
     let session = session.parse().map_err(|_| bad_request(format!("{session:?} is not the id of a session")))?;
     let (session, call) = (SessionId(session), "/quorate.v1.Cluster/CloseSession");
-    let who = guard::check(&console.shell, &visitor.caller, &visitor.headers, call).await?;
-    let closed = service::close_session(&*console.shell.require_active()?, session).await;
+    let who = guard::check(&console.context, &visitor.caller, &visitor.headers, call).await?;
+    let closed = service::close_session(&*console.context.require_active()?, session).await;
     let refused = closed.as_ref().err().map(|trouble| trouble.code);
     let about = format!("session {session}");
-    guard::log_call(&console.shell, &visitor.caller, Some(&who), call, (&about, refused));
+    guard::log_call(&console.context, &visitor.caller, Some(&who), call, (&about, refused));
     Ok(Json(json!({"session": id(session.0), "zxid": id(closed?)})))
 }
 
@@ -143,7 +143,7 @@ pub(super) async fn break_lock(State(console): State<Console>, visitor: Visitor,
     let token = token.transpose()?.map(Zxid);
     let lock = key.clone();
     let take = |client: Client| async move { client.lock(lock).on(&instance).take_away(reason, token).await };
-    let broken = client::change(&console.shell, &visitor, take).await?;
+    let broken = client::change(&console.context, &visitor, take).await?;
     Ok(Json(json!({"key": key, "broken": broken})))
 }
 
@@ -160,7 +160,7 @@ pub(super) async fn revive(State(console): State<Console>, visitor: Visitor, bod
     let Revive { instance, key, id } = receive(&console, &visitor.headers, body).await?;
     let (queue, letter) = (key.clone(), id.clone());
     let revive = |client: Client| async move { client.queue(queue).on(&instance).revive(&letter).await };
-    client::change(&console.shell, &visitor, revive).await?;
+    client::change(&console.context, &visitor, revive).await?;
     Ok(Json(json!({"key": key, "id": id})))
 }
 

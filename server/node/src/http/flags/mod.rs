@@ -25,12 +25,12 @@ use quorate_common::{meters::Meters, tls::TlsEndpoint};
 use quorate_flags::{FLAGS_ROOT, FlagSet, Problem};
 use quorate_model::{Acl, Answer, Identity, Read, Zxid};
 use quorate_proto::flagd::SyncFlagsResponse;
-use quorate_seam::{Clock, LaneKind};
+use quorate_seam::{Clock, WorkerKind};
 use quorate_tree::{Subject, View};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::{node::Shell, replication::read::Reader, session::deliver::FlagNews};
+use crate::{node::NodeContext, replication::read::Reader, session::deliver::FlagNews};
 pub use sync::SyncService;
 
 /// The name of this module in the log and in `log.level`.
@@ -91,7 +91,7 @@ struct Version {
 pub struct Sets {
     reader: Reader,
     clock: Arc<dyn Clock>,
-    lanes: LaneKind,
+    lanes: WorkerKind,
     tls_endpoint: Option<Arc<TlsEndpoint>>,
     meters: Arc<Meters>,
     closing: CancellationToken,
@@ -113,18 +113,23 @@ impl std::fmt::Debug for Sets {
 
 impl Sets {
     /// Starts without sets. `news` notifies of changes in the state; streams end when `closing` fires.
-    pub fn new(shell: &Shell, reader: Reader, news: watch::Sender<FlagNews>, closing: CancellationToken) -> Self {
+    pub fn new(
+        context: &NodeContext,
+        reader: Reader,
+        news: watch::Sender<FlagNews>,
+        closing: CancellationToken,
+    ) -> Self {
         Self {
             reader,
-            clock: shell.seams().clock.clone(),
-            lanes: shell.seams().lanes.clone(),
-            tls_endpoint: shell.tls().client(),
-            meters: shell.meters().clone(),
+            clock: context.seams().clock.clone(),
+            lanes: context.seams().lanes.clone(),
+            tls_endpoint: context.tls().client(),
+            meters: context.meters().clone(),
             closing,
             news,
             added: Notify::new(),
             sets: Mutex::default(),
-            streams: Arc::new(Semaphore::new(shell.options().connections_max.min(Semaphore::MAX_PERMITS))),
+            streams: Arc::new(Semaphore::new(context.options().connections_max.min(Semaphore::MAX_PERMITS))),
             evaluations: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
         }
     }

@@ -16,7 +16,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::post,
 };
-use quorate_common::{auth::Caller, error::Trouble};
+use quorate_common::{auth::Caller, error::RequestError};
 use quorate_flags::{Budget, Context, EvaluationError, FlagSet, Kind};
 use quorate_model::Code;
 use serde_json::{Map, Value, json};
@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{origins, reading::Reading};
-use crate::node::Shell;
+use crate::node::NodeContext;
 
 /// Maximum size of a request, in bytes: a context has a few attributes.
 const REQUEST_MAX_BYTES: usize = 64 * 1024;
@@ -36,14 +36,14 @@ const ANSWER_MAX_BYTES: usize = 16 * 1024 * 1024;
 const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Returns the routes, for a router of any state.
-pub fn router<S: Clone + Send + Sync + 'static>(shell: Arc<Shell>) -> Router<S> {
+pub fn router<S: Clone + Send + Sync + 'static>(node: Arc<NodeContext>) -> Router<S> {
     Router::new()
         .route("/flags/{set}/ofrep/v1/evaluate/flags", post(evaluate))
         .route("/flags/{set}/ofrep/v1/evaluate/flags/{*key}", post(evaluate))
         .route("/ofrep/v1/evaluate/flags", post(evaluate))
         .route("/ofrep/v1/evaluate/flags/{*key}", post(evaluate))
-        .layer(middleware::from_fn_with_state(shell.clone(), origins::answer))
-        .with_state(shell)
+        .layer(middleware::from_fn_with_state(node.clone(), origins::answer))
+        .with_state(node)
 }
 
 /// Why there is no value, and the response for it.
@@ -59,8 +59,8 @@ impl Refused {
     }
 }
 
-impl From<Trouble> for Refused {
-    fn from(Trouble { code, detail }: Trouble) -> Self {
+impl From<RequestError> for Refused {
+    fn from(RequestError { code, detail }: RequestError) -> Self {
         let (status, name) = match code {
             Code::AuthFailed => (StatusCode::UNAUTHORIZED, "GENERAL"),
             Code::NoAuth => (StatusCode::FORBIDDEN, "GENERAL"),
@@ -83,7 +83,7 @@ impl From<EvaluationError> for Refused {
 }
 
 async fn evaluate(
-    State(shell): State<Arc<Shell>>,
+    State(node): State<Arc<NodeContext>>,
     ConnectInfo(caller): ConnectInfo<Caller>,
     Path(parameters): Path<BTreeMap<String, String>>,
     headers: HeaderMap,
@@ -91,7 +91,7 @@ async fn evaluate(
 ) -> Response {
     let key = parameters.get("key").cloned();
     let set = parameters.get("set").map_or("", String::as_str);
-    match answer(&shell, caller, &headers, set, key.clone(), body).await {
+    match answer(&node, caller, &headers, set, key.clone(), body).await {
         Ok(answer) => answered(answer, key.is_none().then(|| headers.get(header::IF_NONE_MATCH)).flatten()),
         Err(mut refused) => {
             if refused.status == StatusCode::FORBIDDEN && !headers.contains_key(header::AUTHORIZATION) {
@@ -121,26 +121,26 @@ fn answered(text: String, known: Option<&HeaderValue>) -> Response {
 }
 
 async fn answer(
-    shell: &Shell,
+    node: &NodeContext,
     caller: Caller,
     headers: &HeaderMap,
     set: &str,
     key: Option<String>,
     body: Body,
 ) -> Result<String, Refused> {
-    let mut reading = Reading::begin(shell, caller, headers, set, "ofrep").await?;
+    let mut reading = Reading::begin(node, caller, headers, set, "ofrep").await?;
     let context = context(body).await?;
 
     // A request whose client leaves while it waits here is never evaluated.
-    let evaluations = shell.require_active()?.flags.evaluations.clone();
-    let place = evaluations.acquire_owned().await.map_err(|_| Trouble::from(Code::Closing))?;
+    let evaluations = node.require_active()?.flags.evaluations.clone();
+    let place = evaluations.acquire_owned().await.map_err(|_| RequestError::from(Code::Closing))?;
     let Some(document) = reading.current().await? else {
         let details = "the flag set is invalid; `quorate flags check` shows why".into();
         return Err(Refused { status: StatusCode::INTERNAL_SERVER_ERROR, code: "PARSE_ERROR", details });
     };
-    let unix_time = shell.seams().clock.wall_ms() / 1_000;
+    let unix_time = node.seams().clock.wall_ms() / 1_000;
     // Evaluated on another thread, because rules can be long and the network's thread serves other clients.
-    let evaluated = shell.seams().lanes.blocking(move || {
+    let evaluated = node.seams().lanes.blocking(move || {
         let _place = place;
         match key {
             Some(key) => Ok(value(&document.flags, &key, &context, unix_time, &mut Budget::default())?),

@@ -12,16 +12,16 @@ use axum::{
     response::{IntoResponse, Response},
 };
 
-use crate::node::Shell;
+use crate::node::NodeContext;
 
 /// How long a browser may use the answer to a preflight request, in seconds; browsers have limits of their own.
 const PREFLIGHT_MAX_AGE: HeaderValue = HeaderValue::from_static("7200");
 
 /// Answers preflight requests, and adds the headers of CORS to the other responses.
-pub(super) async fn answer(State(shell): State<Arc<Shell>>, request: Request, next: Next) -> Response {
+pub(super) async fn answer(State(context): State<Arc<NodeContext>>, request: Request, next: Next) -> Response {
     let origin = request.headers().get(header::ORIGIN).cloned();
     let is_preflight = request.method() == Method::OPTIONS;
-    let allowed = origin.filter(|origin| may_read(origin, &shell.options().flag_origins));
+    let allowed = origin.filter(|origin| may_read(origin, &context.options().flag_origins));
     let mut response = match (is_preflight, &allowed) {
         (false, _) => next.run(request).await,
         (true, Some(_)) => StatusCode::NO_CONTENT.into_response(),

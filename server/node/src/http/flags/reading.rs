@@ -9,7 +9,7 @@
 use std::{sync::Arc, time::Duration};
 
 use http::HeaderMap;
-use quorate_common::{access::explain, audit, auth::Caller, error::Trouble};
+use quorate_common::{access::explain, audit, auth::Caller, error::RequestError};
 use quorate_flags::{FLAGS_ROOT, SET_NAME_RULE, is_set_name};
 use quorate_model::{Code, Identity, Permissions, Read, Stat, Zxid};
 use quorate_tree::{
@@ -24,7 +24,7 @@ use tokio::{
 use super::{Document, Sets, Version, highest};
 use crate::{
     cluster::admin::access::{Requester, requester},
-    node::Shell,
+    node::NodeContext,
 };
 
 /// Maximum time for a node to catch up or to read a document.
@@ -62,15 +62,15 @@ impl Reading {
     ///
     /// Errors: `AuthFailed`, `NoAuth`; `BadArguments` for an invalid or missing selector; `NoNode` if there is no set.
     pub(super) async fn begin(
-        shell: &Shell,
+        context: &NodeContext,
         caller: Caller,
         headers: &HeaderMap,
         selector: &str,
         action: &'static str,
-    ) -> Result<Self, Trouble> {
-        let active = shell.require_active()?;
+    ) -> Result<Self, RequestError> {
+        let active = context.require_active()?;
         let sets = active.flags.clone();
-        let who = match requester(shell, &caller, headers).await {
+        let who = match requester(context, &caller, headers).await {
             Ok(who) => who,
             Err(trouble) => {
                 let identities = caller.identities().unwrap_or_default();
@@ -92,25 +92,26 @@ impl Reading {
     /// Counts this client as an open stream.
     ///
     /// Errors: `Overloaded` if the node has too many.
-    pub(super) fn reserve_stream(mut self) -> Result<Self, Trouble> {
+    pub(super) fn reserve_stream(mut self) -> Result<Self, RequestError> {
         let place = self.sets.streams.clone().try_acquire_owned();
         let text = "this node has too many open streams (limits.connections); connect to another node";
-        self._place = Some(place.map_err(|_| Trouble::new(Code::Overloaded, text))?);
+        self._place = Some(place.map_err(|_| RequestError::new(Code::Overloaded, text))?);
         Ok(self)
     }
 
     /// Returns the current document; `None`: the set has never been valid since this node began to read it.
     ///
     /// Errors: why the client may not read it, or no longer; `Behind` if this node is too busy; `Closing`.
-    pub(super) async fn current(&mut self) -> Result<Option<Arc<Document>>, Trouble> {
-        let timeout_error = |_| Trouble::new(Code::Behind, "this node is too busy to read the flag set; try again");
+    pub(super) async fn current(&mut self) -> Result<Option<Arc<Document>>, RequestError> {
+        let timeout_error =
+            |_| RequestError::new(Code::Behind, "this node is too busy to read the flag set; try again");
         timeout(DEADLINE, self.newest()).await.map_err(timeout_error)?
     }
 
     /// Returns the next document that the client doesn't have yet; the first one at once.
     ///
     /// Errors: as of [`Reading::current`]; then the stream has ended.
-    pub(super) async fn next(&mut self) -> Result<Arc<Document>, Trouble> {
+    pub(super) async fn next(&mut self) -> Result<Arc<Document>, RequestError> {
         loop {
             if let Some(document) = self.newest().await?
                 && self.sent.as_ref().is_none_or(|sent| !Arc::ptr_eq(sent, &document))
@@ -122,7 +123,7 @@ impl Reading {
         }
     }
 
-    async fn newest(&mut self) -> Result<Option<Arc<Document>>, Trouble> {
+    async fn newest(&mut self) -> Result<Option<Arc<Document>>, RequestError> {
         loop {
             let version = self.versions.borrow_and_update().clone();
             if let Some(view) = self.sets.reader.view_at(Zxid(0)) {
@@ -145,7 +146,7 @@ impl Reading {
     }
 
     /// Resolves when the document or the client's permissions have to be checked again.
-    async fn changed(&mut self) -> Result<(), Trouble> {
+    async fn changed(&mut self) -> Result<(), RequestError> {
         let expires = self.client.expires_in(&self.sets);
         tokio::select! { biased;
             () = self.sets.closing.cancelled() => Err(Code::Closing.into()),
@@ -161,13 +162,13 @@ impl Client {
     }
 
     /// Checks whether the client may read a znode now. Returns the stat; `None`: there is no such znode.
-    fn check(&mut self, sets: &Sets, view: &View, path: &str) -> Result<Option<Stat>, Trouble> {
+    fn check(&mut self, sets: &Sets, view: &View, path: &str) -> Result<Option<Stat>, RequestError> {
         let checked = self.known(sets, view).and_then(|()| match view.stat(&self.subject(), path) {
             Ok(stat) => Ok(Some(stat)),
             Err(Code::NoNode) => Ok(None),
             Err(code) => {
                 let missing = view.access().missing(&self.who.identities, &needs_of_read(&Read::Get(path.to_owned())));
-                Err(Trouble::new(code, explain(&self.who.identities, missing.as_ref(), path)))
+                Err(RequestError::new(code, explain(&self.who.identities, missing.as_ref(), path)))
             }
         });
         checked.inspect_err(|trouble| {
@@ -176,8 +177,8 @@ impl Client {
     }
 
     /// Checks whether the client's credentials are still valid.
-    fn known(&mut self, sets: &Sets, view: &View) -> Result<(), Trouble> {
-        let refused = |text: String| Err(Trouble::new(Code::AuthFailed, text));
+    fn known(&mut self, sets: &Sets, view: &View) -> Result<(), RequestError> {
+        let refused = |text: String| Err(RequestError::new(Code::AuthFailed, text));
         let wall_ms = sets.clock.wall_ms();
         let mut tokens = self.who.logged.iter().filter(|who| who.scheme == TOKEN);
         if tokens.any(|who| !view.access().is_valid(who, wall_ms)) {
@@ -208,7 +209,7 @@ impl Client {
     }
 
     /// Returns the name of the only set that the client may read.
-    fn only_set(&self, view: &View) -> Result<String, Trouble> {
+    fn only_set(&self, view: &View) -> Result<String, RequestError> {
         let (highest, subject) = (highest(), self.subject());
         let names = view.names(&highest, FLAGS_ROOT).map(|(names, _)| names);
         let may_read = |name: &&str| view.stat(&subject, &format!("{FLAGS_ROOT}/{name}")).is_ok();
@@ -218,14 +219,14 @@ impl Client {
             [only] => Ok((*only).to_owned()),
             [] => {
                 let text = "there is no flag set that you may read; `quorate flags set NAME FILE` creates one";
-                Err(Trouble::new(Code::NoNode, text))
+                Err(RequestError::new(Code::NoNode, text))
             }
             _ => {
                 if found.len() > LISTED_MAX {
                     found[LISTED_MAX] = "...";
                 }
                 let text = format!("there are several flag sets, choose one of them: {}", found.join(", "));
-                Err(Trouble::new(Code::BadArguments, text))
+                Err(RequestError::new(Code::BadArguments, text))
             }
         }
     }
@@ -243,14 +244,14 @@ fn log_refusal(sets: &Sets, identities: &[Identity], caller: &Caller, action: &s
 }
 
 /// Returns the name in a selector: `app`, `flagSetId=app` or `/flags/app`; `None` for an empty one.
-fn name_of(selector: &str) -> Result<Option<String>, Trouble> {
+fn name_of(selector: &str) -> Result<Option<String>, RequestError> {
     let selector = selector.trim();
     let name = selector.strip_prefix("flagSetId=").or(selector.strip_prefix("/flags/")).unwrap_or(selector);
     if selector.is_empty() || is_set_name(name) {
         return Ok((!selector.is_empty()).then(|| name.to_owned()));
     }
     let text = format!("{selector:?} selects no flag set; expected its name, of {SET_NAME_RULE}");
-    Err(Trouble::new(Code::BadArguments, text))
+    Err(RequestError::new(Code::BadArguments, text))
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ use tokio::time::timeout;
 use tonic::{Code, Status, body::Body, server::NamedService};
 
 use super::reading::Reading;
-use crate::{cluster::admin::service::status, node::Shell};
+use crate::{cluster::admin::service::status, node::NodeContext};
 
 /// Maximum size of a request, in bytes: it has two short texts.
 const REQUEST_MAX_BYTES: usize = 64 * 1024;
@@ -44,13 +44,13 @@ const SELECTOR: &str = "flagd-selector";
 /// The service `flagd.sync.v1.FlagSyncService`.
 #[derive(Clone, Debug)]
 pub struct SyncService {
-    shell: Arc<Shell>,
+    context: Arc<NodeContext>,
 }
 
 impl SyncService {
     /// Creates the service for the flag sets of a node.
-    pub fn new(shell: Arc<Shell>) -> Self {
-        Self { shell }
+    pub fn new(context: Arc<NodeContext>) -> Self {
+        Self { context }
     }
 }
 
@@ -68,12 +68,12 @@ impl tower::Service<Request<Body>> for SyncService {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let shell = self.shell.clone();
-        Box::pin(async move { Ok(answer(&shell, request).await.unwrap_or_else(Status::into_http)) })
+        let context = self.context.clone();
+        Box::pin(async move { Ok(answer(&context, request).await.unwrap_or_else(Status::into_http)) })
     }
 }
 
-async fn answer(shell: &Shell, request: Request<Body>) -> Result<Response<Body>, Status> {
+async fn answer(context: &NodeContext, request: Request<Body>) -> Result<Response<Body>, Status> {
     let (parts, body) = request.into_parts();
     let follows = match parts.uri.path().rsplit('/').next() {
         Some("SyncFlags") => true,
@@ -87,7 +87,7 @@ async fn answer(shell: &Shell, request: Request<Body>) -> Result<Response<Body>,
     let selector = parts.headers.get(SELECTOR).and_then(|selector| selector.to_str().ok()).unwrap_or(&request.selector);
     let caller = parts.extensions.get::<Caller>().cloned().unwrap_or_default();
     let action = if follows { "flagd/SyncFlags" } else { "flagd/FetchAllFlags" };
-    let reading = Reading::begin(shell, caller, &parts.headers, selector, action).await;
+    let reading = Reading::begin(context, caller, &parts.headers, selector, action).await;
     let mut reading = reading.map_err(status)?;
     if follows {
         let reading = reading.reserve_stream().map_err(status)?;

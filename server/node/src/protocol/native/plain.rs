@@ -39,7 +39,7 @@ use tokio::{
 use tokio_util::codec::Framed;
 
 use super::{Native, Outgoing, hello};
-use crate::protocol::{RegisteredConnection, Trouble};
+use crate::protocol::{RegisteredConnection, RequestError};
 
 /// Time between two checks whether a client is still alive.
 const CHECK_EVERY: Duration = Duration::from_secs(15);
@@ -67,7 +67,7 @@ type Line = Framed<Stream, Frames<v1::ClientFrame>>;
 /// error, the client gets it as a goodbye.
 pub async fn serve(
     accepted: impl futures::Stream<Item = (Caller, Stream)>,
-    service: impl Fn() -> Result<Native, Trouble>,
+    service: impl Fn() -> Result<Native, RequestError>,
 ) {
     let mut accepted = pin!(accepted);
     let mut tasks = JoinSet::new();
@@ -83,7 +83,7 @@ pub async fn serve(
 }
 
 /// Serves one connection until it ends. If `native` is an error, the client gets it as a goodbye.
-pub async fn run(native: Result<Native, Trouble>, caller: Caller, io: Stream) {
+pub async fn run(native: Result<Native, RequestError>, caller: Caller, io: Stream) {
     let mut line = Line::new(io, Frames::default());
     line.codec_mut().limit(HELLO_MAX_BYTES);
     let hello = hello(&mut (&mut line).map_err(|error| error.to_string())).await;
@@ -112,7 +112,7 @@ pub async fn run(native: Result<Native, Trouble>, caller: Caller, io: Stream) {
             poll_fn(|cx| driver.poll(cx)).await;
             drop(driver.connection);
         }
-        Err(Trouble { code, detail }) => {
+        Err(RequestError { code, detail }) => {
             drop(timeout(CHECK_EVERY, line.send(v1::ServerFrame::goodbye_because(code, detail))).await);
         }
     }
@@ -232,7 +232,7 @@ impl Driver<'_> {
                     self.frames = self.frames.saturating_add(1);
                     let handled = match Requested::from_bytes(frame.message(&self.input)) {
                         Ok(requested) => self.native.handle_frame(&connection, requested),
-                        Err(error) => Err(Trouble::new(Code::MarshallingError, format!("frame refused: {error}"))),
+                        Err(error) => Err(RequestError::new(Code::MarshallingError, format!("frame refused: {error}"))),
                     };
                     frame.remove(&mut self.input);
                     if let Err(trouble) = handled {

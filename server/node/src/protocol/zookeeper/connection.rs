@@ -25,7 +25,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use quorate_common::{auth::Caller, error::Trouble};
+use quorate_common::{auth::Caller, error::RequestError};
 use quorate_jute::{Request, RequestHeader};
 use quorate_model::{Code, Refusal, Reply, SessionId, Zxid, limits};
 use quorate_seam::Stream;
@@ -85,8 +85,8 @@ enum Slot {
     Reconfig {
         xid: i32,
         since: Instant,
-        result: oneshot::Receiver<Result<Zxid, Trouble>>,
-        done: Option<Result<Zxid, Trouble>>,
+        result: oneshot::Receiver<Result<Zxid, RequestError>>,
+        done: Option<Result<Zxid, RequestError>>,
     },
     /// An error that was found at once.
     Error { xid: i32, error: i32 },

@@ -31,7 +31,7 @@ use futures::StreamExt;
 use parking_lot::Mutex;
 use quorate_common::{
     auth::{self, Caller},
-    error::Trouble,
+    error::RequestError,
 };
 use quorate_model::{Identity, Zxid};
 use quorate_seam::Stream;
@@ -80,7 +80,7 @@ pub struct Reconfig {
 pub trait Reconfigure: Send + Sync {
     /// Starts it. The receiver gets the zxid from which on this node shows the result. It continues even if the
     /// receiver is dropped.
-    fn begin(&self, request: Reconfig) -> oneshot::Receiver<Result<Zxid, Trouble>>;
+    fn begin(&self, request: Reconfig) -> oneshot::Receiver<Result<Zxid, RequestError>>;
 }
 
 /// Facts about the node that the adapter can't know itself, for monitoring tools.

@@ -271,7 +271,7 @@ impl Reader<'_> {
                 })
                 .and_then(|()| each(&request.persistent, PERSISTENT, &|_| None))
                 .and_then(|()| each(&request.recursive, RECURSIVE, &|_| None));
-        all.map_err(|trouble: quorate_common::error::Trouble| {
+        all.map_err(|trouble: quorate_common::error::RequestError| {
             tracing::warn!(target: LOG_TARGET, peer = %self.connection.peer, "{trouble}");
             Unanswered::from(trouble.code)
         })

@@ -9,7 +9,7 @@
 
 use bytes::Bytes;
 use quorate_seam::sim::{SimDisk, SimRandom};
-use quorate_seam::{Disk, LaneKind, Random};
+use quorate_seam::{Disk, Random, WorkerKind};
 use quorate_wal::{Entry, OpenError, Options, Record, Recovered, Wal};
 use std::future::Future;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ pub fn dir() -> PathBuf {
 }
 
 pub fn options(segment_bytes: u64) -> Options {
-    Options { segment_bytes, lane: LaneKind::task(), random: Arc::new(SimRandom::new(7)), ..Options::default() }
+    Options { segment_bytes, lane: WorkerKind::task(), random: Arc::new(SimRandom::new(7)), ..Options::default() }
 }
 
 pub fn open(disk: &SimDisk) -> Result<(Wal, Recovered), OpenError> {

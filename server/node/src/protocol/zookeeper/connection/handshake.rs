@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 
 use bytes::{Bytes, BytesMut};
-use quorate_common::{auth::Caller, error::Trouble, meters::Proto};
+use quorate_common::{auth::Caller, error::RequestError, meters::Proto};
 use quorate_jute::{ConnectRequest, ConnectResponse, begin_frame, codes::PASSWORD_BYTES, end_frame, take_frame};
 use quorate_model::{Code, SessionId, Zxid, limits};
 use quorate_seam::Stream;
@@ -125,7 +125,7 @@ async fn open(
     service: &ZooKeeperService,
     caller: &Caller,
     request: &ConnectRequest,
-) -> Result<(RegisteredConnection, Bytes), Trouble> {
+) -> Result<(RegisteredConnection, Bytes), RequestError> {
     let services = &service.services;
     let wait = Instant::now() + CATCH_UP;
     // A restarted node must not show an older state than it showed before it stopped.
@@ -152,7 +152,7 @@ async fn open(
         return Ok((connection, Bytes::copy_from_slice(password)));
     }
     if request.password.len() != PASSWORD_BYTES {
-        return Err(Trouble::from(Code::AuthFailed));
+        return Err(RequestError::from(Code::AuthFailed));
     }
     services.attach(&connection, SessionId(request.session as u64), &request.password).await?;
     Ok((connection, request.password.clone()))

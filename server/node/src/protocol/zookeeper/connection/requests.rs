@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::{Buf, Bytes};
-use quorate_common::{audit, auth, error::Trouble};
+use quorate_common::{audit, auth, error::RequestError};
 use quorate_jute::{DecodeError, Reader as Fields, Request, RequestHeader, codes::op, take_frame};
 use quorate_model::{Code, Read, Write, Zxid};
 use quorate_tree::{View, access::TOKEN};
@@ -207,7 +207,7 @@ impl<'a> Driver<'a> {
     }
 
     /// Looks a token up in the newest state of this node.
-    pub(super) fn find_token(&self, secret: &[u8], view: &View) -> Result<Option<tokens::TokenClient>, Trouble> {
+    pub(super) fn find_token(&self, secret: &[u8], view: &View) -> Result<Option<tokens::TokenClient>, RequestError> {
         let services = &self.service.services;
         let newest = services.handle.view(services.handle.zxid());
         tokens::find(newest.as_deref().map_or(view, |newest| newest), secret, services.clock.wall_ms())

@@ -19,7 +19,7 @@ const JOBS_MAX: usize = 4096;
 
 /// Whether a lane is a thread or a task.
 #[derive(Clone, Default)]
-pub enum LaneKind {
+pub enum WorkerKind {
     /// A std thread that blocks on the queue.
     #[default]
     Thread,
@@ -31,22 +31,22 @@ pub enum LaneKind {
     },
 }
 
-impl LaneKind {
+impl WorkerKind {
     /// Returns a task that never sleeps.
-    pub fn task() -> LaneKind {
-        LaneKind::Task { delay: Arc::new(|| Duration::ZERO) }
+    pub fn task() -> WorkerKind {
+        WorkerKind::Task { delay: Arc::new(|| Duration::ZERO) }
     }
 
     /// Runs two functions and waits for both: in parallel if lanes are threads, one after the other in a simulation,
     /// which must not depend on the system's scheduler. If one of them panics, this call panics.
     pub fn both<A: Send, B>(&self, aside: impl FnOnce() -> A + Send, here: impl FnOnce() -> B) -> (A, B) {
         match self {
-            LaneKind::Thread => thread::scope(|scope| {
+            WorkerKind::Thread => thread::scope(|scope| {
                 let aside = scope.spawn(aside);
                 let here = here();
                 (aside.join().unwrap_or_else(|panic| resume_unwind(panic)), here)
             }),
-            LaneKind::Task { .. } => (aside(), here()),
+            WorkerKind::Task { .. } => (aside(), here()),
         }
     }
 
@@ -55,7 +55,7 @@ impl LaneKind {
     /// it panics, this call panics.
     pub async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         match self {
-            LaneKind::Thread => match tokio::task::spawn_blocking(work).await {
+            WorkerKind::Thread => match tokio::task::spawn_blocking(work).await {
                 Ok(done) => done,
                 Err(error) => match error.try_into_panic() {
                     Ok(panic) => resume_unwind(panic),
@@ -63,7 +63,7 @@ impl LaneKind {
                     Err(_) => std::future::pending().await,
                 },
             },
-            LaneKind::Task { delay } => {
+            WorkerKind::Task { delay } => {
                 let pause = delay();
                 if !pause.is_zero() {
                     tokio::time::sleep(pause).await;
@@ -74,11 +74,11 @@ impl LaneKind {
     }
 }
 
-impl fmt::Debug for LaneKind {
+impl fmt::Debug for WorkerKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            LaneKind::Thread => "Thread",
-            LaneKind::Task { .. } => "Task",
+            WorkerKind::Thread => "Thread",
+            WorkerKind::Task { .. } => "Task",
         })
     }
 }
@@ -94,7 +94,7 @@ impl<J> fmt::Display for Closed<J> {
 }
 
 /// A queue and its worker. After a drop, the worker finishes the queued jobs and ends; `join` also waits for that.
-pub struct Lane<J> {
+pub struct Worker<J> {
     sender: Sender<J>,
     thread: Option<JoinHandle<()>>,
 }
@@ -104,19 +104,19 @@ enum Sender<J> {
     Task(tokio::sync::mpsc::UnboundedSender<J>),
 }
 
-impl<J: Send + 'static> Lane<J> {
+impl<J: Send + 'static> Worker<J> {
     /// Starts the worker. `work` gets all waiting jobs and empties the vector; jobs that it leaves are dropped.
     ///
-    /// Units:  `stack_bytes` of the thread; a task has its runtime's stack. Before: for `LaneKind::Task`, a tokio
+    /// Units:  `stack_bytes` of the thread; a task has its runtime's stack. Before: for `WorkerKind::Task`, a tokio
     /// runtime is entered (panics otherwise, as `tokio::spawn` does). Errors: the system can't start a thread.
     pub fn spawn(
-        kind: &LaneKind,
+        kind: &WorkerKind,
         name: &str,
         stack_bytes: usize,
         mut work: impl FnMut(&mut Vec<J>) + Send + 'static,
-    ) -> io::Result<Lane<J>> {
+    ) -> io::Result<Worker<J>> {
         match kind {
-            LaneKind::Thread => {
+            WorkerKind::Thread => {
                 let (sender, queue) = mpsc::channel();
                 let run = move || {
                     let mut jobs = Vec::new();
@@ -128,9 +128,9 @@ impl<J: Send + 'static> Lane<J> {
                     }
                 };
                 let thread = thread::Builder::new().name(name.to_owned()).stack_size(stack_bytes).spawn(run)?;
-                Ok(Lane { sender: Sender::Thread(sender), thread: Some(thread) })
+                Ok(Worker { sender: Sender::Thread(sender), thread: Some(thread) })
             }
-            LaneKind::Task { delay } => {
+            WorkerKind::Task { delay } => {
                 let (sender, mut queue) = tokio::sync::mpsc::unbounded_channel();
                 let delay = delay.clone();
                 tokio::spawn(async move {
@@ -144,7 +144,7 @@ impl<J: Send + 'static> Lane<J> {
                         jobs.clear();
                     }
                 });
-                Ok(Lane { sender: Sender::Task(sender), thread: None })
+                Ok(Worker { sender: Sender::Task(sender), thread: None })
             }
         }
     }
@@ -160,7 +160,7 @@ impl<J: Send + 'static> Lane<J> {
     /// Ends the lane: the worker finishes the queued jobs, and this call waits for it if it is a thread. A task ends
     /// later by itself. If the last owner is dropped inside a job, the thread does not wait for itself.
     pub fn join(self) {
-        let Lane { sender, thread } = self;
+        let Worker { sender, thread } = self;
         drop(sender);
         if let Some(thread) = thread
             && thread.thread().id() != thread::current().id()
@@ -171,7 +171,7 @@ impl<J: Send + 'static> Lane<J> {
     }
 }
 
-impl<J> fmt::Debug for Lane<J> {
+impl<J> fmt::Debug for Worker<J> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Lane")
             .field("thread", &self.thread.as_ref().map(|t| t.thread().name().map(str::to_owned)))
@@ -188,10 +188,10 @@ mod tests {
     fn both_are_done_at_once_by_threads_and_in_order_in_a_simulation() {
         // Each function waits for the other: one after the other, they would never end.
         let meeting = std::sync::Barrier::new(2);
-        let done = LaneKind::Thread.both(|| meeting.wait().is_leader(), || meeting.wait().is_leader());
+        let done = WorkerKind::Thread.both(|| meeting.wait().is_leader(), || meeting.wait().is_leader());
         assert_ne!(done.0, done.1);
         let order = Mutex::new(Vec::new());
-        LaneKind::task().both(|| order.lock().push(1), || order.lock().push(2));
+        WorkerKind::task().both(|| order.lock().push(1), || order.lock().push(2));
         assert_eq!(*order.lock(), [1, 2]);
     }
 
@@ -199,7 +199,7 @@ mod tests {
     async fn blocking_work_leaves_the_thread_to_others() {
         let (sender, receiver) = mpsc::channel();
         // There is only one thread: it must be free to send what the work waits for.
-        let work = LaneKind::Thread.blocking(move || receiver.recv_timeout(Duration::from_secs(30)));
+        let work = WorkerKind::Thread.blocking(move || receiver.recv_timeout(Duration::from_secs(30)));
         let (received, sent) = tokio::join!(work, async move { sender.send(7) });
         assert_eq!((received, sent), (Ok(7), Ok(())));
     }
@@ -208,7 +208,7 @@ mod tests {
     fn thread_works_everything_in_order_then_ends() {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let sink = seen.clone();
-        let lane = Lane::spawn(&LaneKind::Thread, "test", 256 << 10, move |jobs: &mut Vec<u32>| {
+        let lane = Worker::spawn(&WorkerKind::Thread, "test", 256 << 10, move |jobs: &mut Vec<u32>| {
             assert!(jobs.len() <= JOBS_MAX);
             sink.lock().append(jobs);
         })
@@ -220,8 +220,8 @@ mod tests {
 
     #[test]
     fn thread_panic_closes_the_lane() {
-        let lane =
-            Lane::spawn(&LaneKind::Thread, "test-panic", 256 << 10, |_: &mut Vec<u32>| panic!("on purpose")).unwrap();
+        let lane = Worker::spawn(&WorkerKind::Thread, "test-panic", 256 << 10, |_: &mut Vec<u32>| panic!("on purpose"))
+            .unwrap();
         let deadline = std::time::Instant::now() + Duration::from_secs(10);
         while lane.send(1).is_ok() {
             assert!(std::time::Instant::now() < deadline, "sends still succeed");
@@ -235,8 +235,8 @@ mod tests {
         let rounds = Arc::new(Mutex::new(Vec::new()));
         let sink = rounds.clone();
         let start = tokio::time::Instant::now();
-        let kind = LaneKind::Task { delay: Arc::new(|| Duration::from_millis(40)) };
-        let lane = Lane::spawn(&kind, "test", 0, move |jobs: &mut Vec<u32>| {
+        let kind = WorkerKind::Task { delay: Arc::new(|| Duration::from_millis(40)) };
+        let lane = Worker::spawn(&kind, "test", 0, move |jobs: &mut Vec<u32>| {
             sink.lock().push((start.elapsed().as_millis(), std::mem::take(jobs)));
         })
         .unwrap();

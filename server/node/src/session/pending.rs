@@ -1,4 +1,4 @@
-//! [`Lane`]: the unanswered writes of one attached session, in the order of their numbers.
+//! [`PendingWrites`]: the unanswered writes of one attached session, in the order of their numbers.
 //!
 //! A write is proposed when it is added, unless it is a call for which its client has no room in the log. Such a call
 //! is held back, and so are all later writes of the session, so that they stay in order.
@@ -32,7 +32,7 @@ pub(super) struct Pending {
 
 /// The writes of one attached session.
 #[derive(Debug)]
-pub(super) struct Lane {
+pub(super) struct PendingWrites {
     /// Sorted by their numbers.
     unanswered: VecDeque<Pending>,
     /// Number of writes at the end of `unanswered` that are held back.
@@ -48,7 +48,7 @@ pub(super) struct Lane {
     pub(super) progress: Option<Instant>,
 }
 
-impl Lane {
+impl PendingWrites {
     /// Creates an empty lane.
     pub(super) fn new(client: Option<Arc<Client>>) -> Arc<Mutex<Self>> {
         Arc::new_cyclic(|this| {
@@ -136,7 +136,7 @@ impl Lane {
         self.unanswered.iter_mut().filter_map(take_place).collect()
     }
 
-    /// Removes all writes, after [`Lane::stop_pacing`].
+    /// Removes all writes, after [`PendingWrites::stop_pacing`].
     pub(super) fn take_all(&mut self) -> VecDeque<Pending> {
         self.held = 0;
         std::mem::take(&mut self.unanswered)
