@@ -46,7 +46,8 @@ struct Shared {
 }
 
 fn cancelled() -> Failure {
-    let (code, message) = ("Cancelled".to_owned(), "the call was cancelled".to_owned());
+    let code = "Cancelled".to_owned();
+    let message = "the call was cancelled".to_owned();
     Failure { code, retry: "unknown", subject: String::new(), step: None, detail: String::new(), message }
 }
 
@@ -124,7 +125,8 @@ impl ResultQueue {
     pub(crate) fn deliver<T: IntoJs>(&self, call: Call<T>) -> u32 {
         let mut calls = self.0.lock();
         calls.last_id = calls.last_id.wrapping_add(1);
-        let (id, shared) = (calls.last_id, self.0.clone());
+        let id = calls.last_id;
+        let shared = self.0.clone();
         // The lock is held until the canceller is stored, so a call that finishes at once finds it.
         let canceller = call.on_done(move |result| {
             shared.finish(id, result.map(|value| Box::new(value) as Box<dyn IntoJs>));

@@ -190,7 +190,8 @@ fn run(file: &Path, admitted: &Admitted, instance: &str, recipes: &dyn Recipes) 
     let facts = Facts { head: *reader.head(), from: state.last_zxid() };
     let mut trial = Trial::new(&state, admitted, instance, recipes);
     let mut decoder = Decoder::default();
-    let (mut calls, mut known) = (0, has(&state, instance));
+    let mut calls = 0;
+    let mut known = has(&state, instance);
     while let Some(entry) = reader.entry().map_err(|error| refused(file, error))? {
         let zxid = zxid_of(state.zxid_base(), entry.index);
         // Only the very first entry comes before all zxids.
@@ -290,19 +291,21 @@ impl<'a> Trial<'a> {
             Body::Recipe { order: RecipeCommand::Activate { instance, config, new, .. }, origin }
                 if instance == self.instance =>
             {
-                let (instance, config) = (instance.clone(), config.clone());
+                let instance = instance.clone();
+                let config = config.clone();
                 let order = RecipeCommand::Activate { instance, plugin: self.plugin, config, new: *new };
                 Some(Command { stamp: command.stamp, body: Body::Recipe { order, origin: *origin } })
             }
             _ => None,
         };
         let tried = self.state.apply(zxid, term, activates.as_ref().unwrap_or(command), recipes);
-        let (mut then, mut now) = (visible_outputs(applied), visible_outputs(&tried));
+        let mut then = visible_outputs(applied);
+        let mut now = visible_outputs(&tried);
         if let Err(failure) = self.state.finish_migration(self.instance, recipes) {
             now.push(VisibleOutput::Activated(Err(failure)));
         }
-        let (began, migrates) =
-            (self.meantime.is_some(), recorded.is_some_and(|instance| instance.facts.status == Status::Migrating));
+        let began = self.meantime.is_some();
+        let migrates = recorded.is_some_and(|instance| instance.facts.status == Status::Migrating);
         if let Some((then_before, now_before)) = self.meantime.take() {
             then.splice(0..0, then_before);
             now.splice(0..0, now_before);
@@ -322,7 +325,8 @@ impl<'a> Trial<'a> {
                 now.retain(|output| !matches!(output, VisibleOutput::Activated(_)));
             }
         }
-        let (mut missing, mut new) = (without(&then, &now), without(&now, &then));
+        let mut missing = without(&then, &now);
+        let mut new = without(&now, &then);
         // An activation that was refused in the cluster, too, changed nothing there.
         if activates.is_some()
             && activated(applied).is_ok()
@@ -343,7 +347,8 @@ impl<'a> Trial<'a> {
 fn visible_outputs(applied: &Applied) -> Vec<VisibleOutput> {
     let mut all = Vec::new();
     if let Some((session, seq, verdict)) = &applied.reply {
-        let (session, seq) = (*session, *seq);
+        let session = *session;
+        let seq = *seq;
         all.push(match verdict {
             Verdict::Answered { result: Ok(Reply::Called(answer)), .. } => {
                 VisibleOutput::Answer { session, seq, answer: answer.clone() }
@@ -500,7 +505,8 @@ mod tests {
             };
             cluster.apply(Body::Init { cluster: 7, zxid_base: 0 });
             let Admitted { plugin, author, component, descriptor } = cluster.basic.clone();
-            let (total, bytes) = (component.len() as u64, Bytes::copy_from_slice(&component));
+            let total = component.len() as u64;
+            let bytes = Bytes::copy_from_slice(&component);
             cluster.order(RecipeCommand::PutPlugin { plugin, author, descriptor, offset: 0, total, bytes });
             cluster.order(RecipeCommand::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: true });
             cluster
@@ -511,7 +517,9 @@ mod tests {
             let command = Command { stamp: Stamp { wall_ms: 1, tick_ms: 1, seed: 5 }, body };
             self.entries.push(Entry { index: self.index, term: 1, command: command.encode() });
             // The engine needs as large a stack as in apply.
-            let (state, host, zxid) = (&mut self.state, &self.host, Zxid(self.index));
+            let state = &mut self.state;
+            let host = &self.host;
+            let zxid = Zxid(self.index);
             std::thread::scope(|scope| {
                 let apply = || state.apply(zxid, 1, &command, host);
                 let worker = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, apply);
@@ -570,7 +578,8 @@ mod tests {
 
         /// Parks a call and has another session answer it. Returns both sessions and the zxid of the answering entry.
         fn serve(&mut self) -> (SessionId, SessionId, Zxid) {
-            let (waiter, server) = (self.open(), self.open());
+            let waiter = self.open();
+            let server = self.open();
             self.call(waiter, "park", b"");
             let served = self.call(server, "free", b"{\"n\":1}");
             assert_eq!(served.completions.len(), 1, "{served:?}");
@@ -648,7 +657,8 @@ mod tests {
         let moving = include_bytes!("../../plugins/host/tests/guests/moving.wasm");
         let moving = cluster.host.admit(moving).expect("admitted");
         let Admitted { plugin, author, component, descriptor } = moving.clone();
-        let (total, bytes) = (component.len() as u64, Bytes::copy_from_slice(&component));
+        let total = component.len() as u64;
+        let bytes = Bytes::copy_from_slice(&component);
         cluster.order(RecipeCommand::PutPlugin { plugin, author, descriptor, offset: 0, total, bytes });
         let session = cluster.open();
         let before = cluster.state.clone();

@@ -155,7 +155,8 @@ fn range(unit: &str, min: u64, max: u64) -> String {
 
 #[test]
 fn the_configuration_reference_is_that_of_the_program() {
-    let (mut text, mut section) = (String::new(), "");
+    let mut text = String::new();
+    let mut section = "";
     for key in KEYS {
         let here = key.name.rsplit_once('.').map_or("", |(section, _)| section);
         if here != section {

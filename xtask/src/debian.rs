@@ -71,7 +71,9 @@ pub(crate) fn unpack_with_dependencies(home: &Path, root: &Path, packages: &[&st
 /// Unpacks what this command of apt downloads.
 fn unpack_by(verb: &[&str], home: &Path, root: &Path, packages: &[&str]) -> Result<String> {
     let work = home.join("apt");
-    let (lists, cache, debs) = (work.join("lists"), work.join("cache"), work.join("debs"));
+    let lists = work.join("lists");
+    let cache = work.join("cache");
+    let debs = work.join("debs");
     for dir in [lists.join("partial"), cache.clone(), debs.join("partial")] {
         fs::create_dir_all(dir)?;
     }

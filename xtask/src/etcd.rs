@@ -22,7 +22,8 @@ pub(crate) fn install() -> Result<PathBuf> {
 /// Returns the command for one node of a new cluster. `peers` has the addresses of all nodes for each other, and
 /// `number` is the position of this one.
 pub(crate) fn command(program: &Path, data: &Path, address: &str, peers: &[String], number: usize) -> Command {
-    let (clients, peer) = (format!("http://{address}"), format!("http://{}", peers[number]));
+    let clients = format!("http://{address}");
+    let peer = format!("http://{}", peers[number]);
     let all: Vec<_> = peers.iter().enumerate().map(|(number, peer)| format!("node{number}=http://{peer}")).collect();
     let mut command = Command::new(program);
     command.args(["--name", &format!("node{number}"), "--log-level", "error", "--data-dir"]).arg(data);

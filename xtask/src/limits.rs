@@ -18,7 +18,8 @@ const END: &str = "<!-- end -->\n";
 /// One row for each public constant.
 fn table(source: &str) -> Result<String> {
     let mut rows = String::from("| limit | value | notes |\n|---|--:|---|\n");
-    let (mut comment, mut known) = (String::new(), BTreeMap::new());
+    let mut comment = String::new();
+    let mut known = BTreeMap::new();
     for line in source.lines() {
         if let Some(text) = line.strip_prefix("///") {
             comment.push_str(text);
@@ -149,7 +150,8 @@ fn page(old: &str, source: &str) -> Result<Option<String>> {
 /// What is wrong with the page, if anything.
 pub(crate) fn check(root: &Path) -> Result<Option<String>> {
     let read = |path: &str| std::fs::read_to_string(root.join(path)).with_context(|| path.to_owned());
-    let (old, source) = (read(PAGE)?, read(SOURCE)?);
+    let old = read(PAGE)?;
+    let source = read(SOURCE)?;
     Ok(match page(&old, &source)? {
         None => Some(format!("{PAGE}: the lines around the generated table are missing")),
         Some(new) if new != old => Some(format!("{PAGE}: differs from {SOURCE}; run `cargo xtask fix`")),

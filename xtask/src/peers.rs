@@ -100,7 +100,8 @@ struct Comparison<'a> {
 
 impl Comparison<'_> {
     fn start(&self, system: System, nodes: u16) -> Result<Cluster> {
-        let (data, base) = (self.home.join(format!("data-{system:?}").to_lowercase()), self.args.base_port);
+        let data = self.home.join(format!("data-{system:?}").to_lowercase());
+        let base = self.args.base_port;
         let addresses =
             |first| (1..=nodes).map(|node| format!("127.0.0.1:{}", base + first + node)).collect::<Vec<_>>();
         match system {
@@ -247,7 +248,9 @@ impl Comparison<'_> {
             let before = rss(cluster.nodes[0].pid)? / 1_000_000;
             let report = self.measure(&cluster, side, &format!("hold --clients {sessions} --watches 10"))?;
             let after = report["processes"][0]["rss_bytes"].as_u64().context("no memory in the report")? / 1_000_000;
-            let (name, failed, seconds) = (side.name(), &report["failed"], &report["seconds"]);
+            let name = side.name();
+            let failed = &report["failed"];
+            let seconds = &report["seconds"];
             table += &format!("| {name}, {failed} failed | {seconds} | {before} | {after} |\n");
         }
         Ok(table)

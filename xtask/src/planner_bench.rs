@@ -49,9 +49,12 @@ type Results = BTreeMap<String, Vec<Measured>>;
 
 /// Measures both and prints the tables.
 pub(crate) fn run(args: &Args) -> Result<()> {
-    let (kafka, quorate) = (install_kafka()?, build()?);
+    let kafka = install_kafka()?;
+    let quorate = build()?;
     let groups = GROUPS.as_flattened();
-    let (mut ours, mut theirs, mut replicated) = (Results::new(), Results::new(), Results::new());
+    let mut ours = Results::new();
+    let mut theirs = Results::new();
+    let mut replicated = Results::new();
     for round in 0..args.rounds {
         let mut java = Command::new("java");
         java.arg("-Xmx2g").arg("-cp").arg(&kafka).arg("MeasureKafka").args(groups);
@@ -85,7 +88,8 @@ fn install_kafka() -> Result<String> {
     );
     let source = step::root().join("core/planner/benches/kafka");
     let home = step::target().join("tools/kafka");
-    let (jars, classes) = (home.join("jars"), home.join("classes"));
+    let jars = home.join("jars");
+    let classes = home.join("classes");
     let wanted = fs::read_to_string(source.join("pom.xml"))?;
     // This copy is written last, so it shows which libraries were installed completely.
     let installed = home.join("pom.xml");
@@ -125,7 +129,9 @@ fn measure(mut program: Command, results: &mut Results) -> Result<()> {
 fn parse(line: &str) -> Option<(String, Measured)> {
     let mut fields = line.rsplitn(4, ' ');
     let mut number = || fields.next()?.parse().ok();
-    let (difference, moves, microseconds) = (number()?, number()?, number()?);
+    let difference = number()?;
+    let moves = number()?;
+    let microseconds = number()?;
     Some((fields.next()?.to_owned(), Measured { microseconds, moves, difference }))
 }
 
@@ -141,7 +147,8 @@ fn tables(ours: &Results, theirs: &Results, replicated: &Results) -> Result<Stri
     for [topics, partitions, members] in GROUPS {
         for (event, title) in EVENTS {
             let name = format!("{topics} {partitions} {members} {event}");
-            let (our, their) = (median(ours, &name)?, median(theirs, &name)?);
+            let our = median(ours, &name)?;
+            let their = median(theirs, &name)?;
             text += &format!(
                 "| {topics} x {partitions}, {members} | {title} | {} | {} | {}, {} | {}, {} |\n",
                 milliseconds(our),
@@ -156,9 +163,10 @@ fn tables(ours: &Results, theirs: &Results, replicated: &Results) -> Result<Stri
     text += "\n10,000 partitions with 3 replicas over 200 members in 3 zones:\n\n";
     text += "| event | by count | moves | by weight | moves |\n|---|---|---|---|---|\n";
     for (event, title) in EVENTS {
-        let (count, weight) =
-            (median(replicated, &format!("count {event}"))?, median(replicated, &format!("weight {event}"))?);
-        let (count_time, weight_time) = (milliseconds(count), milliseconds(weight));
+        let count = median(replicated, &format!("count {event}"))?;
+        let weight = median(replicated, &format!("weight {event}"))?;
+        let count_time = milliseconds(count);
+        let weight_time = milliseconds(weight);
         text += &format!("| {title} | {count_time} | {} | {weight_time} | {} |\n", count.moves, weight.moves);
     }
     Ok(text)

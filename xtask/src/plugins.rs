@@ -365,7 +365,8 @@ debug = false
 
 /// Builds all components. The last file is the list of checksums.
 fn build(toolchain: &Toolchain) -> Result<BuiltFiles> {
-    let (stage, cores) = (stage(), step::target().join("plugins").join("cores"));
+    let stage = stage();
+    let cores = step::target().join("plugins").join("cores");
     let mut copied = BTreeSet::new();
     for folder in folders() {
         copy(folder, &stage, &mut copied)?;
@@ -416,7 +417,8 @@ fn build(toolchain: &Toolchain) -> Result<BuiltFiles> {
             .with_context(|| module.display().to_string())?;
     }
     for folder in C {
-        let (source, object) = (step::root().join(folder).join(format!("{}.c", short(folder))), cores.join("c.o"));
+        let source = step::root().join(folder).join(format!("{}.c", short(folder)));
+        let object = cores.join("c.o");
         let mut clang = run("clang");
         clang.args([
             "--target=wasm32-unknown-unknown",

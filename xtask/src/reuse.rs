@@ -53,7 +53,8 @@ impl Checkout {
 
 /// Sets the times of all source files for the target directory, if another checkout has used it last.
 pub(crate) fn set_file_times() -> Result<()> {
-    let (root, target) = (step::root(), step::target());
+    let root = step::root();
+    let target = step::target();
     fs::create_dir_all(&target)?;
     let only_ci = std::env::var_os(ONLY_CI_BUILDS).is_some();
     set_times(&root, &tidy::files(&root)?, &target.join("checkout.json"), only_ci, SystemTime::now())

@@ -138,7 +138,8 @@ fn check_source(file: &str, text: &str, used: &mut BTreeSet<usize>) -> Vec<Strin
         })
         .is_some()
     };
-    let (all_paths, paths) = (source::paths(&all), source::paths(&code));
+    let all_paths = source::paths(&all);
+    let paths = source::paths(&code);
     let applies = |ban: &&rules::Ban| {
         ban.below.iter().any(|below| file.starts_with(below)) && !ban.but.iter().any(|but| file.starts_with(but))
     };
@@ -241,7 +242,8 @@ fn check_crates(metadata: &Value) -> Vec<String> {
                 out.push(format!("{name} may not depend on {to}: see \"Dependencies\" in ARCHITECTURE.md"));
             }
         }
-        let (mut reached, mut queue) = (BTreeSet::new(), vec![id.to_owned()]);
+        let mut reached = BTreeSet::new();
+        let mut queue = vec![id.to_owned()];
         while let Some(next) = queue.pop() {
             queue.extend(edges.get(&next).into_iter().flatten().filter(|to| reached.insert((*to).clone())).cloned());
         }

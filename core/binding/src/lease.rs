@@ -51,9 +51,12 @@ impl Lease {
 
     fn of(grant: Grant, rejoined: bool) -> Self {
         let guard = grant.guard();
-        let (token, paths, session) = (guard.token().0, guard.paths().to_vec(), guard.session().0);
+        let token = guard.token().0;
+        let paths = guard.paths().to_vec();
+        let session = guard.session().0;
         let holder = guard.holder().to_owned();
-        let (grant, released) = (RwLock::new(Some(grant)), watch::Sender::new(false));
+        let grant = RwLock::new(Some(grant));
+        let released = watch::Sender::new(false);
         Self(ProcessBound::new(Arc::new(LeaseState { grant, token, paths, holder, session, rejoined, released })))
     }
 

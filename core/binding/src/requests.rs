@@ -338,7 +338,8 @@ impl Client {
             let mut all = own.chain(admin::ADMIN_REQUESTS).chain(access::ACCESS_REQUESTS);
             let (_, handler) =
                 all.find(|(known, _)| *known == name).ok_or_else(|| unknown(name, &REQUESTS.concat()))?;
-            let (core, args) = (core.clone(), Args::read(args)?);
+            let core = core.clone();
+            let args = Args::read(args)?;
             Ok(async move { handler(&core, &args).await })
         })
     }
@@ -357,23 +358,27 @@ impl Client {
     /// Makes a request that belongs to a lease, by its name in [`LEASE_REQUESTS`]. Returns JSON.
     pub fn lease_request(&self, lease: &Lease, name: &str, args: &str) -> Call<String> {
         let request = || {
-            let (core, args) = (self.connection()?, Args::read(args)?);
+            let core = self.connection()?;
+            let args = Args::read(args)?;
             Ok(match name {
                 "lock.downgrade" => {
                     let lock = lock(core, &args)?;
                     lease.request(move |guard| async move { lock.downgrade(guard).await }.boxed())
                 }
                 "semaphore.renew" => {
-                    let (semaphore, time) = (semaphore(core, &args)?, args.duration("lease_ms")?);
+                    let semaphore = semaphore(core, &args)?;
+                    let time = args.duration("lease_ms")?;
                     let time = time.ok_or_else(missing("lease_ms"))?;
                     lease.request(move |guard| async move { semaphore.renew(guard, time).await }.boxed())
                 }
                 "election.proclaim" => {
-                    let (election, data) = (election(core, &args)?, args.required_payload("data")?);
+                    let election = election(core, &args)?;
+                    let data = args.required_payload("data")?;
                     lease.request(move |guard| async move { election.proclaim(guard, data).await }.boxed())
                 }
                 "election.hand_over" => {
-                    let (election, to) = (election(core, &args)?, args.text("to")?);
+                    let election = election(core, &args)?;
+                    let to = args.text("to")?;
                     lease.request(move |guard| async move { election.hand_over(guard, &to).await.map(drop) }.boxed())
                 }
                 "assignment.confirm" => {
@@ -389,7 +394,8 @@ impl Client {
                     )
                 }
                 "assignment.fence" => {
-                    let (resource, partition) = (args.text("resource")?, assignment::partition(&args)?);
+                    let resource = args.text("resource")?;
+                    let partition = assignment::partition(&args)?;
                     let epoch = Zxid(args.number("epoch")?);
                     lease.member_request(
                         || Err(Failure::released()),
@@ -423,7 +429,8 @@ impl Client {
     pub fn take_jobs(&self, args: &str) -> Call<Vec<Job>> {
         self.start(|core| {
             let args = Args::read(args)?;
-            let (queue, max) = (queue(core, &args)?, args.optional_number("max")?.unwrap_or(1) as usize);
+            let queue = queue(core, &args)?;
+            let max = args.optional_number("max")?.unwrap_or(1) as usize;
             let wait = !args.flag("try")?;
             Ok(async move {
                 let jobs = if wait { queue.take_batch(max).await? } else { queue.try_take(max).await? };
@@ -437,7 +444,8 @@ impl Client {
     /// Errors: `BadArguments`.
     pub fn observe(&self, name: &str, args: &str) -> Result<Batches<String>> {
         let _runtime = crate::runtime().enter();
-        let (core, args) = (self.connection()?, Args::read(args)?);
+        let core = self.connection()?;
+        let args = Args::read(args)?;
         Ok(match name {
             "states" => batches(core.states().map(Ok), |state| state_name(*state)),
             "notices" => batches(notices(core), Value::clone),

@@ -226,7 +226,8 @@ impl From<WatchItem> for Change {
         let (event, value) = match item {
             WatchItem::Event { event, value } => (event, value),
             WatchItem::Resync { zxid } => {
-                let (path, index) = (String::new(), u32::MAX);
+                let path = String::new();
+                let index = u32::MAX;
                 return Self { kind: "Resync", path, zxid: zxid.0, index, data: None, stat: None };
             }
         };

@@ -216,10 +216,12 @@ impl Builder {
     /// refuses this client (`AuthFailed`, `WrongCluster`, `NotInitialized`); `ConnectionLoss` with the last failure
     /// when the time is over.
     pub async fn connect(self, target: &str) -> Result<Client> {
-        let (timeout, fail_fast) = (self.connect_timeout.unwrap_or(self.operation_timeout), self.fail_fast);
+        let timeout = self.connect_timeout.unwrap_or(self.operation_timeout);
+        let fail_fast = self.fail_fast;
         let client = self.connect_lazy(target)?;
         let shared = &client.inner.shared;
-        let (mut status, mut unreachable) = (shared.status.subscribe(), shared.unreachable.subscribe());
+        let mut status = shared.status.subscribe();
+        let mut unreachable = shared.unreachable.subscribe();
         let settled = async {
             tokio::select! {
                 biased;

@@ -131,13 +131,16 @@ impl Opening {
         };
         let now = self.client.inner.shared.clock.now_ms();
         let mut values = Values { defaults, context: Arc::new(self.context), ..Values::default() };
-        let (mut problem, mut cached_document) = (String::new(), None);
+        let mut problem = String::new();
+        let mut cached_document = None;
         let cache = self.cache.map(|folder| cache::Cache::new(folder, &self.set, &path, &self.client.inner.cache_key));
         if let Some(cache) = &cache {
             match cache.read() {
                 Ok(None) => {}
                 Ok(Some(cached)) => {
-                    let (cluster, version, document) = (cached.cluster, cached.version, cached.document);
+                    let cluster = cached.cluster;
+                    let version = cached.version;
+                    let document = cached.document;
                     cached_document = Some(follow::CachedDocument { cluster, version, document, written_at: None });
                     values.set = Some(Arc::new(cached.set));
                     values.source = Source::Cache;

@@ -256,7 +256,8 @@ impl Driver {
         let mut handles_left = true;
         let mut armed = u64::MAX;
         // Attempts since a node last answered, and how many connected to a silent one.
-        let (mut attempts, mut silent) = (0, 0);
+        let mut attempts = 0;
+        let mut silent = 0;
         let timer = sleep_until(Instant::now());
         tokio::pin!(timer);
         loop {

@@ -111,7 +111,8 @@ impl CustomOperator for SemVer {
 }
 
 fn compare(left: &DataValue<'_>, operator: &DataValue<'_>, right: &DataValue<'_>) -> Option<bool> {
-    let (left, right) = (version(left)?, version(right)?);
+    let left = version(left)?;
+    let right = version(right)?;
     let order = left.cmp_precedence(&right);
     Some(match operator.as_str()? {
         "=" => order == Ordering::Equal,

@@ -329,7 +329,8 @@ impl Request {
             op::PING => Self::Ping,
             op::CLOSE_SESSION => Self::CloseSession,
             op::AUTH => {
-                let (kind, scheme) = (reader.int()?, reader.text()?);
+                let kind = reader.int()?;
+                let scheme = reader.text()?;
                 Self::Auth { kind, scheme, auth: reader.buffer()?.ok_or(DecodeError::Null)? }
             }
             op::SASL => Self::Sasl { token: reader.buffer()? },
@@ -337,7 +338,8 @@ impl Request {
             op::SET_WATCHES2 => Self::SetWatches2(set_watches(reader, true)?),
             op::ADD_WATCH => {
                 // A null path is accepted like an empty one.
-                let (path, mode) = (reader.text()?, reader.int()?);
+                let path = reader.text()?;
+                let mode = reader.int()?;
                 match mode {
                     add_watch::PERSISTENT | add_watch::PERSISTENT_RECURSIVE => Self::AddWatch { path, mode },
                     other => return Err(DecodeError::Number(other)),
@@ -449,7 +451,9 @@ pub(crate) fn put_multi_header(out: &mut BytesMut, op: i32, done: bool, error: i
 }
 
 pub(crate) fn multi_header(reader: &mut Reader<'_>) -> Result<(i32, bool), DecodeError> {
-    let (op, done, _) = (reader.int()?, reader.bool()?, reader.int()?);
+    let op = reader.int()?;
+    let done = reader.bool()?;
+    let _ = reader.int()?;
     Ok((op, done))
 }
 
@@ -466,7 +470,8 @@ fn create_request(reader: &mut Reader<'_>, ttl: bool) -> Result<CreateRequest, D
 pub(crate) fn acl(reader: &mut Reader<'_>) -> Result<Vec<Acl>, DecodeError> {
     reader.vector(12, |reader| {
         let permissions = Permissions(reader.int()? as u8 & Permissions::ALL.0);
-        let (scheme, id) = (reader.text()?, reader.text_or_null()?);
+        let scheme = reader.text()?;
+        let id = reader.text_or_null()?;
         // Other schemes are refused, or don't use the id.
         if id.is_none() && matches!(scheme.as_str(), "world" | "digest" | "ip") {
             return Err(DecodeError::Null);

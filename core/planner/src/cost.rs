@@ -9,7 +9,9 @@ use crate::{Cost, Standing, Strategy};
 /// others count as one. The result is the less even of the two sums.
 pub(crate) fn measure(state: &State, owners: &[u16]) -> Cost {
     let members = state.members.len();
-    let (mut counts, mut weights, mut leaders) = (vec![0_u64; members], vec![0_u64; members], vec![0_u64; members]);
+    let mut counts = vec![0_u64; members];
+    let mut weights = vec![0_u64; members];
+    let mut leaders = vec![0_u64; members];
     let mut cost = Cost::default();
     for (resource, part) in state.parts.iter().enumerate() {
         let weighted = state.given(resource).strategy == Strategy::Weighted;

@@ -55,7 +55,8 @@ impl Counts<'_> {
     /// The sum of `count² / share` is least for the most even distribution. One replica less saves `(2 count - 1) /
     /// share`, and one more costs `(2 count + 1) / share`.
     pub(crate) fn gains(&self, from: u16, to: u16) -> bool {
-        let (from, to) = (usize::from(from), usize::from(to));
+        let from = usize::from(from);
+        let to = usize::from(to);
         let compare = |counts: &[u32]| {
             let saved = (2 * u64::from(counts[from])).saturating_sub(1) * self.shares[to];
             saved.cmp(&((2 * u64::from(counts[to]) + 1) * self.shares[from]))
@@ -75,7 +76,8 @@ impl Counts<'_> {
 
     /// Returns whether one member should give a replica away before another one.
     pub(crate) fn gives_before(&self, one: u16, other: u16) -> bool {
-        let (one, other) = (usize::from(one), usize::from(other));
+        let one = usize::from(one);
+        let other = usize::from(other);
         let compare = |counts: &[u32]| {
             let saved = |member: usize| (2 * u64::from(counts[member])).saturating_sub(1);
             (saved(one) * self.shares[other]).cmp(&(saved(other) * self.shares[one]))
@@ -85,7 +87,8 @@ impl Counts<'_> {
 
     /// Returns whether one member should get a replica before another one.
     pub(crate) fn gets_before(&self, one: u16, other: u16) -> bool {
-        let (one, other) = (usize::from(one), usize::from(other));
+        let one = usize::from(one);
+        let other = usize::from(other);
         let compare = |counts: &[u32]| {
             let cost = |member: usize| 2 * u64::from(counts[member]) + 1;
             (cost(one) * self.shares[other]).cmp(&(cost(other) * self.shares[one]))
@@ -158,7 +161,8 @@ impl Planner<'_> {
     }
 
     fn counts(&self) -> Counts<'_> {
-        let (state, aim) = (&self.state, self.aim);
+        let state = &self.state;
+        let aim = self.aim;
         Counts { aim, held: &state.held, total: &state.total, shares: &state.shares, sums: self.sums }
     }
 
@@ -169,8 +173,10 @@ impl Planner<'_> {
 
     /// Returns the members that should give first and get first, if a move between them is an improvement.
     fn extremes(&self) -> Option<(u16, u16)> {
-        let (state, counts) = (&self.state, self.counts());
-        let (mut gives, mut gets) = (None, None);
+        let state = &self.state;
+        let counts = self.counts();
+        let mut gives = None;
+        let mut gets = None;
         for member in 0..state.members.len() as u16 {
             if self.may_give(member) && gives.is_none_or(|known| counts.gives_before(member, known)) {
                 gives = Some(member);
@@ -179,7 +185,8 @@ impl Planner<'_> {
                 gets = Some(member);
             }
         }
-        let (gives, gets) = (gives?, gets?);
+        let gives = gives?;
+        let gets = gets?;
         counts.gains(gives, gets).then_some((gives, gets))
     }
 
@@ -285,14 +292,16 @@ impl Planner<'_> {
 
     /// Returns whether a member has at least one replica more than its share, by each of these sums.
     fn has_too_many(&self, member: u16, fair: [(u64, u64); 2]) -> bool {
-        let (held, share) = (self.state.held[usize::from(member)], self.state.shares[usize::from(member)]);
+        let held = self.state.held[usize::from(member)];
+        let share = self.state.shares[usize::from(member)];
         let is_over = |(all, shares): (u64, u64)| u64::from(held) * shares >= all * share + shares;
         self.may_give(member) && fair.into_iter().all(is_over)
     }
 
     /// Returns whether a member has at least one replica less than its share, by each of these sums.
     fn has_too_few(&self, member: u16, fair: [(u64, u64); 2]) -> bool {
-        let (held, share) = (self.state.held[usize::from(member)], self.state.shares[usize::from(member)]);
+        let held = self.state.held[usize::from(member)];
+        let share = self.state.shares[usize::from(member)];
         let is_under = |(all, shares): (u64, u64)| (u64::from(held) + 1) * shares <= all * share;
         self.may_get(member) && fair.into_iter().all(is_under)
     }
@@ -365,7 +374,9 @@ impl Planner<'_> {
             }
             self.search.begin(*from);
             let state = &self.state;
-            let (held, total, shares) = (&state.held, &state.total, &state.shares);
+            let held = &state.held;
+            let total = &state.total;
+            let shares = &state.shares;
             let counts = Counts { aim: self.aim, held, total, shares, sums: self.sums };
             if self.search.run(state, scope, |to| counts.gains(*from, to)) {
                 improved = self.follow(true);

@@ -196,8 +196,10 @@ fn why(state: &State, slot: Slot, number: u16) -> Why {
 }
 
 fn obstacle(state: &State, slot: Slot, member: u16) -> Obstacle {
-    let (resource, at) = (slot.resource, usize::from(member));
-    let (given, known) = (state.given(resource), state.members[at]);
+    let resource = slot.resource;
+    let at = usize::from(member);
+    let given = state.given(resource);
+    let known = state.members[at];
     match known.standing {
         Standing::Away => return Obstacle::Away,
         Standing::Drained => return Obstacle::Drained,

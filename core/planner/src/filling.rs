@@ -24,7 +24,8 @@ pub(crate) struct Filling {
 impl Planner<'_> {
     /// Fills all empty places of the current resource, if any member may have any of them. Returns whether it did.
     pub(crate) fn fill(&mut self) -> bool {
-        let (state, Filling { gets, totals, takers }) = (&mut self.state, &mut self.filling);
+        let state = &mut self.state;
+        let Filling { gets, totals, takers } = &mut self.filling;
         if !is_free(state) {
             return false;
         }

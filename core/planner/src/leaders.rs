@@ -87,7 +87,8 @@ impl Planner<'_> {
 
     fn lead(&mut self, resource: usize, first: bool) {
         let part = &self.state.parts[resource];
-        let (partitions, offset) = (part.partitions, part.first_partition);
+        let partitions = part.partitions;
+        let offset = part.first_partition;
         if part.replicas < 2 {
             return;
         }
@@ -114,7 +115,8 @@ impl Planner<'_> {
         if !self.state.problem.frozen && self.state.may_pass_over(resource) {
             self.balance_leaders(resource);
         }
-        let (first, replicas) = (self.state.parts[resource].first_place, self.state.parts[resource].replicas);
+        let first = self.state.parts[resource].first_place;
+        let replicas = self.state.parts[resource].replicas;
         for partition in 0..partitions {
             if self.state.owners[first + partition * replicas] != self.leaders.of[offset + partition] {
                 self.put_first(resource, partition);
@@ -166,7 +168,8 @@ impl Planner<'_> {
 
     /// Balances leaderships with chains of changes. `improve_any` in `counts.rs` explains the order.
     fn balance_leaders(&mut self, resource: usize) {
-        let (state, leaders) = (&self.state, &mut self.leaders);
+        let state = &self.state;
+        let leaders = &mut self.leaders;
         let part = &state.parts[resource];
         let range = part.first_partition..part.first_partition + part.partitions;
         let present = |member: &u16| state.members[usize::from(*member)].standing == Standing::Present;

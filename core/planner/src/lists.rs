@@ -60,7 +60,8 @@ impl Lists {
 
     pub(crate) fn remove(&mut self, number: usize, member: u16) {
         if self.range.contains(&number) {
-            let (previous, next) = (self.previous[number], self.next[number]);
+            let previous = self.previous[number];
+            let next = self.next[number];
             match previous {
                 END => self.first[usize::from(member)] = next,
                 _ => self.next[previous as usize] = next,

@@ -97,7 +97,8 @@ impl Planner<'_> {
 
     /// Calculates how many replicas each member should have. Returns whether there is a member for each replica.
     fn share_out(&mut self, resource: usize, sequence: &mut Sequence) -> bool {
-        let (state, sorted) = (&self.state, &mut self.heaps);
+        let state = &self.state;
+        let sorted = &mut self.heaps;
         let part = &state.parts[resource];
         let given = state.given(resource);
         sequence.quotas.clear();
@@ -123,7 +124,8 @@ impl Planner<'_> {
             let open = |zone: &usize| given.spread == 0 || sequence.zones[*zone] < partitions;
             let firsts = (0..zones).filter(open).filter_map(|zone| sorted.first(zone));
             let Some(member) = firsts.min_by_key(|member| sorted.key(*member)) else { return false };
-            let (at, zone) = (usize::from(member), usize::from(state.zone(resource, member)));
+            let at = usize::from(member);
+            let zone = usize::from(state.zone(resource, member));
             sequence.quotas[at] += 1;
             sequence.zones[zone] += 1;
             sequence.total[at] += 1;

@@ -37,7 +37,8 @@ impl FromIterator<u16> for Owners {
     #[inline]
     fn from_iter<I: IntoIterator<Item = u16>>(all: I) -> Owners {
         let mut all = all.into_iter();
-        let (mut count, mut members) = (0, [0; FEW]);
+        let mut count = 0;
+        let mut members = [0; FEW];
         while let Some(member) = all.next() {
             let Some(place) = members.get_mut(count) else {
                 return Owners(Held::Many(members.into_iter().chain([member]).chain(all).collect()));

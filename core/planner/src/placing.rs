@@ -16,7 +16,8 @@ impl Planner<'_> {
     /// Members that are equal in both have a different order each time. So the same members don't always share
     /// partitions, and if one is lost, many others can take over.
     pub(crate) fn key(&self, member: u16) -> Key {
-        let (state, at) = (&self.state, usize::from(member));
+        let state = &self.state;
+        let at = usize::from(member);
         let per_share = |load: u64, bits: u32| match state.shares[at] {
             // Most members have this share, and divisions are slow.
             1 => load << bits,
@@ -46,7 +47,8 @@ impl Planner<'_> {
 
     /// Sorts the members that may get more of the resource by load.
     fn sort(&mut self) {
-        let (state, resource) = (&self.state, self.state.resource);
+        let state = &self.state;
+        let resource = self.state.resource;
         let members = 0..state.members.len() as u16;
         let zones = match state.zone_count(resource) {
             zones if zones <= ZONES_MAX => zones,
@@ -69,7 +71,9 @@ impl Planner<'_> {
 
     /// Returns the least loaded member that may have a replica, and has room for it.
     pub(crate) fn choose(&mut self, slot: Slot, except: u16, soft: Soft) -> Option<u16> {
-        let (state, heaps, skipped) = (&self.state, &mut self.heaps, &mut self.search.skipped);
+        let state = &self.state;
+        let heaps = &mut self.heaps;
+        let skipped = &mut self.search.skipped;
         let spread = state.spreads(slot.resource, soft) && heaps.zones() == state.zone_count(slot.resource);
         let mut best: Option<u16> = None;
         for zone in 0..heaps.zones() {

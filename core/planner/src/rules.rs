@@ -105,7 +105,8 @@ impl Planner<'_> {
         let available = self.available();
         let state = &self.state;
         let given = state.given(slot.resource);
-        let (replicas, owner) = (u64::from(given.replicas), state.owners[slot.place]);
+        let replicas = u64::from(given.replicas);
+        let owner = state.owners[slot.place];
         let member = state.members[usize::from(owner)];
         match rule {
             Rule::Members | Rule::Pin => (replicas, available.members),

@@ -204,7 +204,8 @@ impl Planner<'_> {
         if !self.state.lists.has_all() {
             self.state.list(None);
         }
-        let (state, search) = (&self.state, &mut self.search);
+        let state = &self.state;
+        let search = &mut self.search;
         let present = |member: u16| state.members[usize::from(member)].standing == Standing::Present;
         let closed = core::mem::take(&mut search.closed);
         let leads_on =
@@ -354,7 +355,9 @@ impl Search {
     /// once, and each member exchanges at most one replica.
     fn trace(&mut self, state: &State, step: usize, last: Slot, goal: u16) -> bool {
         self.moves.clear();
-        let (mut step, mut slot, mut to) = (step, last, goal);
+        let mut step = step;
+        let mut slot = last;
+        let mut to = goal;
         loop {
             let twice = self.moves.iter().any(|(place, _)| {
                 let other = state.slot(*place);

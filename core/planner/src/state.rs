@@ -120,7 +120,9 @@ impl<'a> State<'a> {
         let apart = Apart::new(&problem.resources);
         let mut zones = Vec::new();
         let mut parts = Vec::with_capacity(problem.resources.len());
-        let (mut places, mut partitions, mut rows) = (0, 0, 0);
+        let mut places = 0;
+        let mut partitions = 0;
+        let mut rows = 0;
         for (resource, given) in problem.resources.iter().enumerate() {
             let replicas = usize::from(given.replicas);
             let count = if replicas == 0 { 0 } else { given.partitions() };
@@ -196,7 +198,8 @@ impl<'a> State<'a> {
         for resource in 0..self.parts.len() {
             let given = &self.problem.resources[resource];
             let part = &self.parts[resource];
-            let (first, replicas) = (part.first_place, part.replicas);
+            let first = part.first_place;
+            let replicas = part.replicas;
             let counts_only = part.row.is_none() && self.dimensions == 0 && given.strategy != Strategy::Weighted;
             for (place, number) in given.owners[..part.partitions * replicas].iter().enumerate() {
                 let member = find(*number);

@@ -77,7 +77,9 @@ impl Planner<'_> {
 
     /// Returns the member that is furthest above the allowed range, or else the one that is furthest below it.
     fn furthest(&self, allowed: &RangeInclusive<u64>) -> Option<u16> {
-        let (state, mut above, mut below) = (&self.state, None, None);
+        let state = &self.state;
+        let mut above = None;
+        let mut below = None;
         for (member, ratio) in self.ratios.iter().enumerate() {
             if allowed.contains(ratio)
                 || !state.open[member]
@@ -99,8 +101,10 @@ impl Planner<'_> {
 
     /// Returns the weight that has to move from one member to another, until both have the same for their shares.
     fn difference(&self, from: u16, to: u16) -> u64 {
-        let (from, to) = (usize::from(from), usize::from(to));
-        let (weighed, shares) = (&self.state.weighed, &self.state.shares);
+        let from = usize::from(from);
+        let to = usize::from(to);
+        let weighed = &self.state.weighed;
+        let shares = &self.state.shares;
         let more = (weighed[from] * shares[to]).saturating_sub(weighed[to] * shares[from]);
         more / (shares[from] + shares[to]).max(1)
     }

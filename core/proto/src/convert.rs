@@ -285,7 +285,8 @@ impl TryFrom<v1::Acl> for Acl {
 
 /// Encodes a request.
 pub fn encode_request(xid: Xid, op: Op) -> v1::Request {
-    let (xid, trace) = (xid.0, Bytes::new());
+    let xid = xid.0;
+    let trace = Bytes::new();
     match op {
         Op::Write { seq, write } => {
             v1::Request { xid, seq, op: Some(v1::request::Op::Write(write.into())), local: false, min_zxid: 0, trace }

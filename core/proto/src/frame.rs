@@ -133,7 +133,8 @@ impl<In, Out: Message> Encoder<Out> for Frames<In> {
 /// Appends a message as a frame.
 pub fn put(message: &impl Message, output: &mut BytesMut) {
     give_back(output);
-    let (at, length) = (output.len(), message.encoded_len());
+    let at = output.len();
+    let length = message.encoded_len();
     output.resize(at + HEAD_BYTES + length, 0);
     // A slice takes single bytes faster than a buffer that could grow.
     let mut unwritten = &mut output[at..];
@@ -201,7 +202,8 @@ mod tests {
         for number in 1..4 {
             frames().encode(ping(number), &mut sent).expect("fits");
         }
-        let (mut input, mut came) = (BytesMut::new(), Vec::new());
+        let mut input = BytesMut::new();
+        let mut came = Vec::new();
         for byte in sent {
             input.put_u8(byte);
             came.extend(frames().decode(&mut input).expect("is good").map(|frame| frame.ping));

@@ -161,7 +161,8 @@ impl Resolver {
             return Ok((Some(running.clone()), name.known.clone()));
         }
         let (done, running) = watch::channel(None);
-        let (resolver, name_and_port) = (self.clone(), host.to_owned());
+        let resolver = self.clone();
+        let name_and_port = host.to_owned();
         // Not a thread of the runtime, because the runtime would wait for the name server when it shuts down.
         let started = std::thread::Builder::new().name("resolver".into()).spawn(move || {
             let answer = (resolver.lookup)(&name_and_port);

@@ -52,7 +52,8 @@ impl Bench {
     /// Returns the time of applying these writes. They are applied in rounds, so that the commands themselves need
     /// little memory.
     fn run(&mut self, writes: impl Iterator<Item = Write>) -> Duration {
-        let (mut spent, mut writes) = (Duration::ZERO, writes.peekable());
+        let mut spent = Duration::ZERO;
+        let mut writes = writes.peekable();
         while writes.peek().is_some() {
             let round: Vec<Command> = writes.by_ref().take(10_000).map(|write| self.command(write)).collect();
             let start = cpu();
@@ -121,7 +122,8 @@ fn main() {
         |n: usize| Write::Set { path: path(n % 10_000.min(znodes)), data: Some(vec![b'z'; 100].into()), version: -1 };
     report("set, over 10,000 znodes", bench.run((0..sets).map(near)), sets);
 
-    let (view, subject) = (bench.state.view(), Subject::default());
+    let view = bench.state.view();
+    let subject = Subject::default();
     let reads: Vec<Read> = (0..sets).map(|n| Read::Get(path(scattered(n, znodes)))).collect();
     let start = cpu();
     reads.iter().for_each(|read| drop(black_box(view.query(&subject, read))));

@@ -527,7 +527,8 @@ impl Model {
                 self.nodes.get(path).ok_or(Code::NoNode)?;
                 self.need(path, who, ADMIN)?;
                 let node = self.nodes.get_mut(path).expect("found just now");
-                let (more, counted) = (created.wrapping_sub(node.suffix as u32), node.suffix as u32);
+                let more = created.wrapping_sub(node.suffix as u32);
+                let counted = node.suffix as u32;
                 if *created > counted {
                     node.suffix = *created as i32;
                     node.cversion = node.cversion.wrapping_add(more.wrapping_mul(2) as i32);
@@ -689,7 +690,9 @@ fn attached(session: SessionId, client: &Client) -> SessionNews {
 }
 
 fn run(seed: u64, entries: usize) {
-    let (mut generator, mut state, mut model) = (Generator::new(seed), State::new(), Model::new());
+    let mut generator = Generator::new(seed);
+    let mut state = State::new();
+    let mut model = Model::new();
     for at in 0..entries {
         let entry = generator.entry();
         let before = state.last_zxid();
@@ -703,7 +706,8 @@ fn run(seed: u64, entries: usize) {
         assert_eq!(changes, applied.changes.to_vec(), "the history ends with the changes of the entry; {}", place());
         for _ in 0..3 {
             let (subject, read) = generator.read();
-            let (theirs, ours) = (state.view().query(&subject, &read), model.query(&subject, &read));
+            let theirs = state.view().query(&subject, &read);
+            let ours = model.query(&subject, &read);
             assert_eq!(theirs, ours, "state left, model right; {read:?} by {subject:?}; {}", place());
         }
         generator.learn(&applied);

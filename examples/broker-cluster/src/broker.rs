@@ -190,7 +190,8 @@ impl Broker {
         | Request::Follow { place, .. }) = &request;
         let partition = self.partition(&place.topic, place.partition).await?;
         let mut partition = partition.lock().await;
-        let (table, id) = (&self.table, self.id.as_str());
+        let table = &self.table;
+        let id = self.id.as_str();
         match request {
             Request::Produce { place, record } => partition.produce(&place, record, table, id).await,
             Request::Fetch { place, offset } => partition.fetch(&place, offset, table, id).await,

@@ -62,7 +62,10 @@ async fn work(client: &Client, brokers: &Table, id: &str) -> Result<()> {
         }
         if order.kind == OrderKind::Acquire {
             let (stop, stopped) = watch::channel(false);
-            let (group, brokers, id, order) = (group.clone(), brokers.clone(), id.to_owned(), order.clone());
+            let group = group.clone();
+            let brokers = brokers.clone();
+            let id = id.to_owned();
+            let order = order.clone();
             let reader = tokio::spawn(async move {
                 if let Err(error) = read(&group, &brokers, &id, &order, stopped).await {
                     eprintln!("{id}: partition {}: {error:#}", order.partition);
@@ -82,7 +85,9 @@ async fn read(
     order: &Order,
     stopped: watch::Receiver<bool>,
 ) -> Result<()> {
-    let (topic, partition, epoch) = (order.resource.as_str(), order.partition, order.epoch.0);
+    let topic = order.resource.as_str();
+    let partition = order.partition;
+    let epoch = order.epoch.0;
     let offsets = group.offsets(topic).await?;
     let mut offset =
         offsets.iter().find(|known| known.partition == partition).and_then(|known| known.offset).unwrap_or(0);

@@ -133,7 +133,8 @@ impl Partition {
         for (id, address) in followers {
             let mut offset = self.agreed.get(&id).copied().unwrap_or(self.log.records.len());
             loop {
-                let (epoch_before, records) = (self.log.epoch_before(offset), self.log.records[offset..].to_vec());
+                let epoch_before = self.log.epoch_before(offset);
+                let records = self.log.records[offset..].to_vec();
                 let append = Request::Append { place: place.clone(), offset, epoch_before, records };
                 match ask(&address, &append).await? {
                     Reply::Done { .. } => break,

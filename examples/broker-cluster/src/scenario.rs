@@ -64,7 +64,8 @@ pub(crate) async fn run(target: &str, faults: u32) -> Result<()> {
     all_in_sync(&mut table).await?;
     println!("{PARTITIONS} partitions on 3 brokers; {PRODUCERS} producers and 2 consumers begin");
 
-    let (stop, acknowledged) = (Arc::new(AtomicBool::new(false)), Acknowledged::default());
+    let stop = Arc::new(AtomicBool::new(false));
+    let acknowledged = Acknowledged::default();
     let producers: Vec<JoinHandle<Result<()>>> = (0..PRODUCERS)
         .map(|producer| tokio::spawn(produce(producer, table.clone(), acknowledged.clone(), stop.clone())))
         .collect();
@@ -202,7 +203,8 @@ async fn all_in_sync(table: &mut Table) -> Result<()> {
 /// Waits until this many more records are acknowledged, and some more are consumed.
 async fn progress(acknowledged: &Acknowledged, read: &Read, more: usize) -> Result<()> {
     let now = || (acknowledged.lock().expect("whole").len(), read.lock().expect("whole").len());
-    let (before, begun) = (now(), Instant::now());
+    let before = now();
+    let begun = Instant::now();
     while now().0 < before.0 + more || now().1 <= before.1 {
         ensure!(begun.elapsed() < PATIENCE, "no progress: {:?} acknowledged and consumed", now());
         sleep(Duration::from_millis(20)).await;

@@ -77,7 +77,8 @@ async fn one_of_several_hosts_does_the_work_of_each_run() {
 async fn a_paused_host_is_replaced_and_records_nothing() {
     let cluster = cluster().await;
     let dir = tempfile::tempdir().expect("a folder");
-    let (begun, go) = (dir.path().join("begun"), dir.path().join("go"));
+    let begun = dir.path().join("begun");
+    let go = dir.path().join("go");
     let slow = format!("touch {}; while [ ! -e {} ]; do sleep 0.05; done", begun.display(), go.display());
     let paused = host(&cluster.target(), "monday", &slow);
     appears(&begun).await;

@@ -59,7 +59,8 @@ pub fn scaffold(name: &str) -> Result<Vec<(String, String)>> {
         );
     }
     let capitalized = name.split('-').map(|part| part[..1].to_uppercase() + &part[1..]);
-    let (snake, camel) = (name.replace('-', "_"), capitalized.collect::<String>());
+    let snake = name.replace('-', "_");
+    let camel = capitalized.collect::<String>();
     let named = |text: &str| text.replace("my-recipe", name).replace("my_recipe", &snake).replace("MyRecipe", &camel);
     let own = TEMPLATE.iter().map(|(path, text)| ((*path).to_owned(), named(text)));
     Ok(own.chain(GUEST.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned()))).collect())

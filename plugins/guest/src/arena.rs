@@ -37,7 +37,8 @@ static ARENA: Arena =
 // SAFETY: every block is inside the arena or in pages added for it, is aligned as requested, and has one owner.
 unsafe impl GlobalAlloc for Arena {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let (next, end) = (&mut *self.next.get(), &mut *self.end.get());
+        let next = &mut *self.next.get();
+        let end = &mut *self.end.get();
         if *end == 0 {
             *next = self.memory.get() as usize;
             *end = *next + ARENA_BYTES;

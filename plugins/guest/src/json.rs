@@ -256,7 +256,8 @@ pub(crate) const NUMBER_MAX_DIGITS: usize = 20;
 
 /// Writes a number in decimal, with leading zeros up to this width.
 pub(crate) fn write_number(mut number: u64, width: usize, out: &mut Vec<u8>) {
-    let (mut digits, mut at) = ([b'0'; NUMBER_MAX_DIGITS], NUMBER_MAX_DIGITS);
+    let mut digits = [b'0'; NUMBER_MAX_DIGITS];
+    let mut at = NUMBER_MAX_DIGITS;
     while number > 0 {
         at -= 1;
         digits[at] += (number % 10) as u8;

@@ -47,7 +47,8 @@ fn lock() {
     let mut bench = common::Bench::quick();
     let plugin = bench.install(&fs::read(path).expect("it is committed")).plugin;
     bench.done(RecipeCommand::Activate { instance: "lock".into(), plugin, config: Bytes::new(), new: true });
-    let (ann, bob) = (bench.open(), bench.open());
+    let ann = bench.open();
+    let bob = bench.open();
     let mut call = |session: SessionId, method: &str, round: usize| {
         let args = format!(r#"{{"holder":"{round:016x}","key":"nightly"}}"#);
         // Acknowledges the answer of the last call, which may be a grant.
@@ -56,14 +57,16 @@ fn lock() {
         let call = Call { instance: "lock".into(), method: method.into(), args: args.into(), acks };
         timed(|| drop(bench.write(session, Write::Call(call))))
     };
-    let (mut acquire, mut release) = (Vec::new(), Vec::new());
+    let mut acquire = Vec::new();
+    let mut release = Vec::new();
     for round in 0..RUNS / 2 {
         acquire.push(call(ann, "acquire", round));
         release.push(call(ann, "release", round));
     }
     print_times("lock: acquire, free", acquire.split_off(WARM));
     print_times("lock: release, nobody waits", release.split_off(WARM));
-    let (mut acquire, mut release) = (Vec::new(), Vec::new());
+    let mut acquire = Vec::new();
+    let mut release = Vec::new();
     call(ann, "acquire", 0);
     for round in 1..RUNS / 2 {
         let (holder, waiter) = if round % 2 == 1 { (ann, bob) } else { (bob, ann) };

@@ -90,7 +90,10 @@ pub(crate) fn admit(author: &[u8]) -> Result<Vec<u8>, Refused> {
 /// Validates the component with our list of features, and checks the limits.
 fn check(bytes: &[u8]) -> Result<(), Refused> {
     let mut validator = Validator::new_with_features(features());
-    let (mut functions, mut modules, mut depth, mut handler) = (0, 0, 0_usize, false);
+    let mut functions = 0;
+    let mut modules = 0;
+    let mut depth = 0_usize;
+    let mut handler = false;
     let mut allocations = Default::default();
     for payload in Parser::new(0).parse_all(bytes) {
         let payload = payload?;
@@ -258,7 +261,8 @@ fn rewrite_component(bytes: &[u8]) -> Result<Vec<u8>, Refused> {
 /// Copies a core module, and adds a counter of nested calls with code around each call that updates it.
 fn rewrite_module(bytes: &[u8]) -> Result<Vec<u8>, Refused> {
     let mut out = MODULE_HEADER.to_vec();
-    let (mut globals_before, mut own_globals): (u32, Option<u32>) = (0, None);
+    let mut globals_before: u32 = 0;
+    let mut own_globals: Option<u32> = None;
     let mut bodies: Vec<Vec<u8>> = Vec::new();
     let mut bodies_left = 0;
     for payload in Parser::new(0).parse_all(bytes) {
@@ -348,7 +352,8 @@ fn with_counter(globals: &GlobalSectionReader<'_>, bytes: &[u8]) -> Result<Vec<u
 /// Returns a function's code in which each call is surrounded by code for the counter: before it, "decrement, or trap
 /// at zero", and after it, "increment".
 fn rewrite_body(body: &FunctionBody<'_>, bytes: &[u8], counter: u32) -> Result<Vec<u8>, Refused> {
-    let (mut before, mut after) = (Vec::new(), Vec::new());
+    let mut before = Vec::new();
+    let mut after = Vec::new();
     let get = |out: &mut Vec<u8>| {
         out.push(0x23);
         number(counter.into(), out);

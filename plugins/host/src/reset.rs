@@ -49,7 +49,9 @@ pub(crate) struct Resettable {
 /// Adds the export to an admitted component. Returns `None` if its instances can't be reset.
 pub(crate) fn add_export(component: &[u8]) -> Option<Resettable> {
     let mut validator = Validator::new_with_features(features());
-    let (mut modules, mut instances, mut types) = (Vec::new(), Vec::new(), None);
+    let mut modules = Vec::new();
+    let mut instances = Vec::new();
+    let mut types = None;
     let mut depth = 0;
     for payload in Parser::new(0).parse_all(component) {
         let payload = payload.ok()?;
@@ -123,14 +125,17 @@ fn sections(bytes: &[u8]) -> Option<Vec<(u8, Range<usize>)>> {
 
 /// Appends the sections that export the reset of a core instance from the component.
 fn append_export(types: TypesRef<'_>, instance: u32, out: &mut Vec<u8>) {
-    let (clear, reset, memory) = (types.function_count(), types.function_count() + 1, types.memory_count());
+    let clear = types.function_count();
+    let reset = types.function_count() + 1;
+    let memory = types.memory_count();
     let mut aliases = ComponentAliasSection::new();
     for (kind, name) in [(ExportKind::Func, CLEAR), (ExportKind::Func, EXPORT), (ExportKind::Memory, MEMORY)] {
         aliases.alias(Alias::CoreInstanceExport { instance, kind, name });
     }
     aliases.append_to_component(out);
 
-    let (list, signature) = (types.component_type_count(), types.component_type_count() + 1);
+    let list = types.component_type_count();
+    let signature = types.component_type_count() + 1;
     let mut added = ComponentTypeSection::new();
     added.defined_type().list(PrimitiveValType::U8);
     added.function().params([("data", ComponentValType::Type(list))]).result(Some(PrimitiveValType::Bool.into()));
@@ -245,7 +250,8 @@ impl Module {
             (SectionId::Export, exports),
             (SectionId::Code, vec![encoded(clear), encoded(reset)]),
         ];
-        let (bytes, mut module) = (&component[self.range.clone()], wasm_encoder::Module::new());
+        let bytes = &component[self.range.clone()];
+        let mut module = wasm_encoder::Module::new();
         let mut extended = 0;
         for (id, range) in sections(bytes)? {
             let mut data = bytes[range].to_vec();

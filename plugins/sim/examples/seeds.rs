@@ -15,7 +15,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let subject = Subject::new(&fs::read(component)?, Plan::parse(&fs::read_to_string(plan)?)?)?;
     let first: u64 = rest.first().map_or(Ok(1), |first| first.parse())?;
     let since = Instant::now();
-    let (mut entries, mut calls) = (0, 0);
+    let mut entries = 0;
+    let mut calls = 0;
     for seed in first..first + seeds.parse::<u64>()? {
         let run = subject.run(subject.scenario(seed), false);
         (entries, calls) = (entries + run.entries, calls + run.calls);

@@ -37,7 +37,9 @@ impl fmt::Display for Card {
         writeln!(f, "{:<26} {:>9} {:>18} {:>14} {:>14}", "export", "runs", "fuel", "host calls", "us")?;
         for (name, cost) in &self.0 {
             let pair = |(sum, most): (u64, u64)| format!("{} ({most})", sum / cost.runs.max(1));
-            let (fuel, calls, micros) = (pair(cost.fuel), pair(cost.host_calls), pair(cost.micros));
+            let fuel = pair(cost.fuel);
+            let calls = pair(cost.host_calls);
+            let micros = pair(cost.micros);
             writeln!(f, "{name:<26} {:>9} {fuel:>18} {calls:>14} {micros:>14}", cost.runs)?;
         }
         Ok(())

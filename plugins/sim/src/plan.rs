@@ -273,7 +273,8 @@ mod tests {
 
     #[test]
     fn values_stand_for_others() {
-        let (args, reply) = (json!({"key": "k"}), json!({"items": [{"id": "7"}]}));
+        let args = json!({"key": "k"});
+        let reply = json!({"items": [{"id": "7"}]});
         let variables = Variables { args: &args, reply: &reply };
         let template = json!({"a": "$args.key", "b": "$reply.items.0.id", "c": "$reply.none", "d": "$pick:5",
             "e": ["$key", "$key"], "f": "$2..2", "g": "$pick:", "h": "$id"});

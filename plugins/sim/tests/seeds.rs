@@ -72,7 +72,8 @@ fn the_other_recipes_hold() {
 
 #[test]
 fn a_run_is_its_scenario() {
-    let (first, second) = (subject("recipes/lock"), subject("recipes/lock"));
+    let first = subject("recipes/lock");
+    let second = subject("recipes/lock");
     for seed in 1..=5 {
         let run = first.run(first.scenario(seed), true);
         assert!(run.trace.len() > 5, "{:?}", run.trace);

@@ -182,7 +182,8 @@ fn texts(holder: &Holder) -> Vec<String> {
 /// Errors: Denied if the permission is missing, or if `test` finds no grant; NotFound, Conflict and Usage from the
 /// cluster.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
-    let (admin, output) = (admin(globals)?, globals.output());
+    let admin = admin(globals)?;
+    let output = globals.output();
     match command {
         Commands::Ls { identity } => {
             let all = admin.access().await?;
@@ -255,7 +256,8 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
 ///
 /// Errors: as [`run`].
 pub async fn run_role(globals: &Globals, command: RoleCommands) -> Outcome {
-    let (admin, output) = (admin(globals)?, globals.output());
+    let admin = admin(globals)?;
+    let output = globals.output();
     match command {
         RoleCommands::Ls => {
             let all = admin.access().await?;
@@ -296,7 +298,8 @@ fn until(expires_ms: u64) -> String {
 ///
 /// Errors: as [`run`].
 pub async fn run_token(globals: &Globals, command: TokenCommands) -> Outcome {
-    let (admin, output) = (admin(globals)?, globals.output());
+    let admin = admin(globals)?;
+    let output = globals.output();
     match command {
         TokenCommands::Ls => {
             let all = admin.access().await?;

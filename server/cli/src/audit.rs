@@ -37,7 +37,9 @@ pub enum Commands {
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let Commands::Tail { last, follow } = command;
     let Target { hosts, tls, .. } = context::target(globals)?;
-    let (mut entries, mut live, mut refused) = (Vec::new(), Vec::new(), None);
+    let mut entries = Vec::new();
+    let mut live = Vec::new();
+    let mut refused = None;
     for host in hosts {
         let admin = match &tls {
             Some(tls) => Admin::with_tls(&host, tls.clone())?,

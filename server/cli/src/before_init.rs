@@ -48,7 +48,8 @@ pub(super) async fn findings(globals: &Globals) -> Outcome<Vec<Finding>> {
         let mut node = admin::connect_as(&connector, host, &credentials, globals.timeout()).await?;
         let reply = node.test_host(v1::TestHostRequest {}).await.map_err(admin::refused)?.into_inner();
         // The test takes time, so the clock is read with a call that takes none.
-        let (start, sent_ms) = (Instant::now(), SystemClock.wall_ms());
+        let start = Instant::now();
+        let sent_ms = SystemClock.wall_ms();
         let time_ms = node.clock(v1::ClockRequest {}).await.map_err(admin::refused)?.into_inner().time_ms;
         let trip_ms = i64::try_from(start.elapsed().as_millis()).unwrap_or(i64::MAX);
         let here_ms = i64::try_from(sent_ms).unwrap_or_default().saturating_add(trip_ms / 2);
@@ -118,7 +119,8 @@ fn of_disk(host: &str, reply: &v1::TestHostReply) -> Finding {
     let slowest = reply.sync_us.last().copied().unwrap_or_default();
     let found = verdict(typical, SYNC_WARNING_US, SYNC_CRITICAL_US).max(verdict(slowest, SYNC_CRITICAL_US, u32::MAX));
     let advice = if found == Verdict::Ok { "" } else { "; use a faster disk, or one that nothing else writes to" };
-    let (typical, slowest) = (milliseconds(typical), milliseconds(slowest));
+    let typical = milliseconds(typical);
+    let slowest = milliseconds(slowest);
     finding("disk", found, format!("{host} syncs a write in {typical}, at worst in {slowest}{advice}"))
 }
 
@@ -143,7 +145,8 @@ fn of_clocks(tested: &[&Tested]) -> Option<Finding> {
     if certain_ms < CLOCK_WARNING_MS {
         return Some(finding("clock", Verdict::Ok, format!("the clocks differ by {differ_ms} ms or less")));
     }
-    let (ahead, behind) = (&latest.reply.peer_address, &earliest.reply.peer_address);
+    let ahead = &latest.reply.peer_address;
+    let behind = &earliest.reply.peer_address;
     let detail =
         format!("{ahead} is {differ_ms} ms ahead of {behind}; synchronise the clocks, for example with chrony");
     Some(finding("clock", Verdict::Warning, detail))

@@ -158,7 +158,8 @@ pub async fn run_member(globals: &Globals, command: MemberCommands) -> Outcome {
             admin.remove_member(v1::MemberRequest { id }).await
         }
         MemberCommands::Replace { old, new } => {
-            let (old, new) = (member(&mut admin, &old).await?, member(&mut admin, &new).await?);
+            let old = member(&mut admin, &old).await?;
+            let new = member(&mut admin, &new).await?;
             admin.replace_member(v1::ReplaceMemberRequest { old, new }).await
         }
     };

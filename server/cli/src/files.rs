@@ -147,7 +147,8 @@ mod tests {
     #[test]
     fn a_file_replaces_a_link_and_not_what_it_points_to() {
         let dir = tempfile::tempdir().expect("a folder");
-        let (victim, link) = (dir.path().join("victim"), dir.path().join("link"));
+        let victim = dir.path().join("victim");
+        let link = dir.path().join("link");
         fs::write(&victim, b"mine").expect("a file");
         symlink(&victim, &link).expect("a link");
         assert_eq!(Destination::open(&link, false).err().expect("it exists").exit, Exit::Conflict);

@@ -297,7 +297,8 @@ async fn import(client: &Client, items: Vec<Item>, args: &DirArgs, bar: &Progres
     while !waiting.is_empty() {
         let mut again = Vec::new();
         let mut queue: VecDeque<Item> = std::mem::take(&mut waiting).into();
-        let (mut bytes_in_flight, mut cost) = (0usize, std::collections::BTreeMap::new());
+        let mut bytes_in_flight = 0usize;
+        let mut cost = std::collections::BTreeMap::new();
         let mut flying = FuturesUnordered::new();
         let mut number = 0u64;
         loop {
@@ -406,7 +407,8 @@ impl From<Failure> for ItemError {
 }
 
 async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
-    let (path, file) = (&item.path, &item.file);
+    let path = &item.path;
+    let file = &item.file;
     if item.folder {
         let folder = Create { path: path.clone(), acl: quorate_model::Acl::open(), ..Create::default() };
         let steps = client.multi(vec![Step::CreateIfAbsent(folder)]).await?;
@@ -484,7 +486,9 @@ async fn put(client: &Client, item: &Item, data: Bytes) -> Result<bool, ItemErro
 /// Returns size and hash of a file, without loading all of it into memory.
 fn measure(file: &Path) -> io::Result<parts::Manifest> {
     let mut open = File::open(file)?;
-    let (mut hash, mut size, mut piece) = (Sha256::new(), 0, vec![0; 256 * 1024]);
+    let mut hash = Sha256::new();
+    let mut size = 0;
+    let mut piece = vec![0; 256 * 1024];
     loop {
         match open.read(&mut piece)? {
             0 => return Ok(parts::Manifest::new(size, &hash.finalize())),

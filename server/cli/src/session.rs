@@ -44,7 +44,8 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let mut admin = admin::connect(globals).await?;
     match command {
         Commands::Ls => {
-            let (mut rows, mut after) = (Vec::new(), 0);
+            let mut rows = Vec::new();
+            let mut after = 0;
             loop {
                 let request = v1::ListSessionsRequest { after, limit: PAGE };
                 let page = admin.list_sessions(request).await.map_err(admin::refused)?.into_inner();

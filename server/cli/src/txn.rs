@@ -36,7 +36,8 @@ pub struct TxnArgs {
 /// Errors: Usage, naming the argument; Conflict if a comparison was false; those of the cluster.
 pub async fn run(globals: &Globals, args: TxnArgs) -> Outcome {
     let all = |texts: &[String]| texts.iter().map(|text| step(text)).collect::<Outcome<Vec<_>>>();
-    let (then, or_else) = (all(&args.steps)?, all(&args.or_else)?);
+    let then = all(&args.steps)?;
+    let or_else = all(&args.or_else)?;
     let compare = args.compare.iter().map(|text| comparison(text)).collect::<Outcome<Vec<_>>>()?;
     if then.is_empty() && or_else.is_empty() {
         return Err(Failure::usage("there is nothing to do; name at least one step, for example 'set /a x'"));

@@ -162,7 +162,8 @@ async fn change(globals: &Globals, path: &str, new: impl FnOnce(QuotaLimits) -> 
 }
 
 async fn ephemerals(client: &Client, top: String) -> Outcome<Vec<Value>> {
-    let (mut found, mut waiting) = (Vec::new(), vec![top.clone()]);
+    let mut found = Vec::new();
+    let mut waiting = vec![top.clone()];
     while let Some(parent) = waiting.pop() {
         let mut entries = client.children(&parent).with_stat().stream();
         while let Some(entry) = entries.next().await {
@@ -172,7 +173,8 @@ async fn ephemerals(client: &Client, top: String) -> Outcome<Vec<Value>> {
                 Err(error) if parent != top && matches!(error.code(), Code::NoNode | Code::NoAuth) => break,
                 Err(error) => return Err(error.into()),
             };
-            let (path, stat) = (path::join(&parent, &entry.name), entry.stat.unwrap_or_default());
+            let path = path::join(&parent, &entry.name);
+            let stat = entry.stat.unwrap_or_default();
             if stat.ephemeral_owner != SessionId::default() {
                 found.push((path, stat.ephemeral_owner));
             } else if stat.num_children > 0 {

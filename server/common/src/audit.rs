@@ -165,7 +165,9 @@ impl Audit {
         write(&settings.sink, &[])?;
         let (lines, waiting) = sync_channel(WAITING_MAX);
         let trouble = Arc::<Mutex<Option<String>>>::default();
-        let (sink, required, noted) = (settings.sink.clone(), settings.required, trouble.clone());
+        let sink = settings.sink.clone();
+        let required = settings.required;
+        let noted = trouble.clone();
         thread::Builder::new().name("audit".into()).spawn(move || {
             write_all(&sink, &waiting, |why| {
                 if let Some(why) = why.filter(|_| required) {
@@ -274,7 +276,8 @@ mod tests {
     use super::*;
 
     fn entry<'a>(identities: &'a [Identity], path: &'a str) -> Entry<'a> {
-        let (event, refused) = (Event::Denied, Some(Code::NoAuth));
+        let event = Event::Denied;
+        let refused = Some(Code::NoAuth);
         Entry { event, identities, address: "10.0.0.1:5", action: "set", path, refused, zxid: Zxid(7) }
     }
 
@@ -305,7 +308,8 @@ mod tests {
     #[test]
     fn a_file_may_be_renamed_and_a_node_hears_when_it_cannot_be_written() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (path, renamed) = (dir.path().join("audit.log"), dir.path().join("audit.log.1"));
+        let path = dir.path().join("audit.log");
+        let renamed = dir.path().join("audit.log.1");
         let audit = Audit::default();
         let (failed, failures) = mpsc::channel();
         let settings = Settings { sink: Sink::File(path.clone()), writes: true, required: true };

@@ -65,7 +65,8 @@ impl Default for Tls {
 impl Tls {
     /// Uses files from `folder`, the directory of the configuration file, if they are not in the working directory.
     pub fn look_in(&mut self, folder: &Path) {
-        let (client, peer) = (&mut self.client, &mut self.peer);
+        let client = &mut self.client;
+        let peer = &mut self.peer;
         let files = [&mut client.cert, &mut client.key, &mut client.ca, &mut client.crl];
         for file in files.into_iter().chain([&mut peer.cert, &mut peer.key, &mut peer.ca, &mut peer.crl]) {
             let beside = folder.join(&*file);

@@ -165,7 +165,8 @@ pub fn part(
                 Some(_) = waiting.join_next() => continue,
             };
             let Some(Ok(mut connection)) = next else { return };
-            let (to_frames, to_others) = (to_frames.clone(), to_others.clone());
+            let to_frames = to_frames.clone();
+            let to_others = to_others.clone();
             waiting.spawn(async move {
                 connection.preface = Some((0, Box::pin(sleep_until(Instant::now() + PREFACE_DEADLINE))));
                 // A failed send can be ignored: neither receiver is dropped before this task ends.

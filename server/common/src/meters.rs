@@ -45,7 +45,8 @@ impl LogReplay {
 
     /// Returns the progress in percent; `None` before the log was read.
     pub fn percent(&self) -> Option<u64> {
-        let (first, last) = (self.first.load(Relaxed), self.last.load(Relaxed));
+        let first = self.first.load(Relaxed);
+        let last = self.last.load(Relaxed);
         let done = self.applied.load(Relaxed).saturating_sub(first).min(last.saturating_sub(first));
         (last > first).then(|| done * 100 / (last - first))
     }

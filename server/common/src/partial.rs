@@ -193,7 +193,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn frames_are_read_to_their_end_in_order_as_far_as_they_fit() {
         let account = Arc::new(PartialFrames::new(100));
-        let (mut old, mut second, mut new) = (account.begin(60), account.begin(40), account.begin(20));
+        let mut old = account.begin(60);
+        let mut second = account.begin(40);
+        let mut new = account.begin(20);
         assert_eq!((more(&mut old, 10), more(&mut second, 10)), (GOES_ON, GOES_ON));
         assert_eq!(more(&mut new, 10), Poll::Pending, "it does not fit");
         drop(second);

@@ -220,7 +220,8 @@ impl Exporter {
             ],
             ..Resource::default()
         };
-        let (mut spans, mut was_reached) = (Vec::new(), true);
+        let mut spans = Vec::new();
+        let mut was_reached = true;
         while self.spans.recv_many(&mut spans, BATCH_MAX).await > 0 {
             if spans.len() < BATCH_MAX {
                 sleep(BATCH_EVERY).await;
@@ -277,7 +278,8 @@ mod tests {
     #[test]
     fn contexts_decide_and_other_writes_are_sampled() {
         let (traces, mut exporter) = started(25);
-        let (contexts, mut context) = (Contexts::default(), [5; TRACE_ID + SPAN_ID + 1]);
+        let contexts = Contexts::default();
+        let mut context = [5; TRACE_ID + SPAN_ID + 1];
         for flags in [0, 1] {
             context[TRACE_ID + SPAN_ID] = flags;
             traces.remember(&contexts, 7, &context);

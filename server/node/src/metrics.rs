@@ -226,7 +226,8 @@ impl Collector for NodeMetrics {
         }
         if let Some(seconds) = cpu_seconds() {
             let value = ConstCounter::new(seconds);
-            let (name, help) = ("process_cpu", "CPU time of the process");
+            let name = "process_cpu";
+            let help = "CPU time of the process";
             value.encode(out.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Counter)?)?;
         }
         let Some(now) = &self.0 else { return Ok(()) };
@@ -283,14 +284,13 @@ impl Collector for NodeMetrics {
             gauge("disk_free", "Free space of the file system with the data directory", Some(&Unit::Bytes), bytes)?;
         }
         let margin = ConstGauge::new(now.fault_margin);
-        let (name, help) = (
-            "raft_fault_margin",
-            "Voters that may fail before writes stop, by who answered in the last second; negative: writes have stopped. \
-             Alert on 0 or less in a cluster of three or more",
-        );
+        let name = "raft_fault_margin";
+        let help = "Voters that may fail before writes stop, by who answered in the last second; negative: writes have stopped. \
+             Alert on 0 or less in a cluster of three or more";
         margin.encode(out.encode_descriptor(name, help, None, MetricType::Gauge)?)?;
         if !now.peers.is_empty() {
-            let (name, help) = ("raft_peer_rtt", "Time that each other member took for its last answer");
+            let name = "raft_peer_rtt";
+            let help = "Time that each other member took for its last answer";
             let mut family = out.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Gauge)?;
             for (peer, seconds) in &now.peers {
                 ConstGauge::new(*seconds).encode(family.encode_family(&[("peer", peer.to_string())])?)?;

@@ -142,7 +142,9 @@ impl Starting {
             context.clone().resume(identity).await?;
             context.starting.store(false, Ordering::Relaxed);
         }
-        let (service, failing, closing) = (context.service.clone(), Arc::downgrade(context), context.closing.clone());
+        let service = context.service.clone();
+        let failing = Arc::downgrade(context);
+        let closing = context.closing.clone();
         context.spawn(async move {
             if let Err(error) = service.serve(peers, closing.cancelled_owned()).await
                 && let Some(context) = failing.upgrade()
@@ -177,7 +179,8 @@ impl Node {
         let tls = Tls::load(&options.tls).map_err(|error| StartError::Unusable(error.to_string()))?;
         let own = [&options.listen_peer, &options.advertise.peer];
         let others = options.join.iter().any(|peer| !own.contains(&peer));
-        let (disk, dir) = (seams.disk.clone(), options.data.clone());
+        let disk = seams.disk.clone();
+        let dir = options.data.clone();
         let opened = seams.lanes.blocking(move || Directory::open(&*disk, &dir, others)).await;
         let Directory { lock, store, identity } = opened?;
         let clients = seams.net.listen(&options.listen_client).await.map_err(unusable(format!(
@@ -278,7 +281,8 @@ impl Node {
         }));
         context.spawn(admin::service::serve_clients(context.clone(), parted.others));
         if let Some(listener) = old {
-            let (limit, shell_of) = (context.options.zookeeper.max_client_cnxns, Arc::downgrade(&context));
+            let limit = context.options.zookeeper.max_client_cnxns;
+            let shell_of = Arc::downgrade(&context);
             let service = move || Some(shell_of.upgrade()?.active()?.zookeeper.clone());
             let accepted = listener::connections(
                 listener,

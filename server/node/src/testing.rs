@@ -85,7 +85,8 @@ impl LocalCluster {
     async fn make(count: usize, set: fn(&mut NodeOptions), tls: impl Fn(usize) -> config::Tls) -> Result<Self> {
         log_if_asked();
         let dirs = (0..count).map(|_| TempDir::new()).collect::<std::io::Result<Vec<_>>>()?;
-        let (peers, clients) = (free_addresses(count)?, free_addresses(count)?);
+        let peers = free_addresses(count)?;
+        let clients = free_addresses(count)?;
         let tls = (0..count).map(tls).collect();
         let mut cluster = Self { nodes: (0..count).map(|_| None).collect(), dirs, peers, clients, set, tls };
         for at in 0..count {

@@ -79,7 +79,8 @@ mod tests {
         let group = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
         let begun = Instant::now() - Duration::from_secs(1);
         let at = |ms| begun + Duration::from_millis(ms);
-        let (three, five) = (group(&[1, 2, 3]), group(&[1, 2, 3, 4, 5]));
+        let three = group(&[1, 2, 3]);
+        let five = group(&[1, 2, 3, 4, 5]);
         assert!(acknowledgements.since(7, &[group(&[1])]) >= Some(begun), "alone it is its own quorum");
         assert_eq!(acknowledgements.since(7, std::slice::from_ref(&three)), None);
         acknowledgements.note(NodeId(2), 7, at(20));

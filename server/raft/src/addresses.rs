@@ -140,7 +140,8 @@ mod tests {
 
     #[test]
     fn a_report_counts_until_the_membership_has_changed() {
-        let (node, addresses) = (NodeId(2), Addresses::default());
+        let node = NodeId(2);
+        let addresses = Addresses::default();
         let peer = || addresses.peer(node);
         addresses.report(node, at("x:1"));
         assert_eq!(peer(), None, "it is no member");

@@ -74,8 +74,8 @@ mod tests {
 
     #[test]
     fn the_committed_entry_is_asked_for_once_per_leader() {
-        let (first, second) =
-            (Vote::new_committed(1, quorate_model::NodeId(1)), Vote::new_committed(2, quorate_model::NodeId(1)));
+        let first = Vote::new_committed(1, quorate_model::NodeId(1));
+        let second = Vote::new_committed(2, quorate_model::NodeId(1));
         let mut committed = Committed::default();
         assert_eq!(committed.of(&first), None);
         committed.set(first, Some(log_id(1, 5)));

@@ -90,7 +90,8 @@ pub(super) async fn run(
     let mut bytes_at_snapshot = 0;
     let mut newest = 0;
     let mut last_logged = 0;
-    let (mut seen, mut quiet_periods) = (0, 0u32);
+    let mut seen = 0;
+    let mut quiet_periods = 0u32;
     let mut waits = false;
     loop {
         tick.tick().await;

@@ -181,7 +181,8 @@ impl Handle {
             }
             let mut write = self.inner.raft.write(Payload(bytes)).with_leader(term);
             if n + 1 == last {
-                let (lost, meters) = (self.inner.lost.clone(), self.inner.published.meters.clone());
+                let lost = self.inner.lost.clone();
+                let meters = self.inner.published.meters.clone();
                 let started = Instant::now();
                 write = write.responder(Report(Box::new(move |result: openraft::raft::ClientWriteResult<Types>| {
                     if result.is_err() {
@@ -239,7 +240,8 @@ impl Handle {
             }
             Err(RaftError::Fatal(fatal)) => return Err(closed(fatal)),
         };
-        let (acknowledgements, groups) = (self.inner.peers.acknowledgements(), self.voter_groups());
+        let acknowledgements = self.inner.peers.acknowledgements();
+        let groups = self.voter_groups();
         if acknowledgements.since(term, &groups) >= Some(started) {
             return Ok(index);
         }

@@ -216,8 +216,10 @@ impl Handle {
 
     /// Returns the membership in force here. Only the leader knows the progress of the members.
     pub fn membership(&self) -> MembershipStatus {
-        let (server, data) = (self.inner.raft.server_metrics(), self.inner.raft.data_metrics());
-        let (server, data) = (server.borrow_watched(), data.borrow_watched());
+        let server = self.inner.raft.server_metrics();
+        let data = self.inner.raft.data_metrics();
+        let server = server.borrow_watched();
+        let data = data.borrow_watched();
         let now = &server.membership_config;
         let voters: BTreeSet<NodeId> = now.voter_ids().collect();
         let status = |(&id, member): (&NodeId, &Member)| MemberStatus {

@@ -40,7 +40,8 @@ impl Net for CountingNet {
 #[tokio::test]
 async fn a_failed_peer_is_tried_a_few_times_a_second() {
     let dir = tempfile::tempdir().unwrap();
-    let (world, net) = (World::real(), Arc::new(CountingNet::default()));
+    let world = World::real();
+    let net = Arc::new(CountingNet::default());
     let mut nodes = Vec::new();
     for id in 1..=3 {
         let at = dir.path().join(id.to_string());
@@ -51,7 +52,8 @@ async fn a_failed_peer_is_tried_a_few_times_a_second() {
     let stopped = nodes.iter().position(|node| node.id != first).unwrap();
     nodes[stopped].stop().await;
     let first = leader(&nodes).await;
-    let (begun, before) = (Instant::now(), net.refused.load(Ordering::Relaxed));
+    let begun = Instant::now();
+    let before = net.refused.load(Ordering::Relaxed);
     let mut nonce = 0;
     while begun.elapsed() < Duration::from_secs(2) {
         write(first, nonce..nonce + 1).await;
@@ -88,7 +90,8 @@ async fn a_change_of_voters_is_completed_when_the_client_has_gone() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::real();
     let nodes = cluster(&world, 1, dir.path()).await;
-    let (first, second) = (nodes[0].handle(), Node::real(&world, 2, dir.path()).await);
+    let first = nodes[0].handle();
+    let second = Node::real(&world, 2, dir.path()).await;
     first.add_learner(second.id, second.member()).await.unwrap();
     let last = write(&nodes[0], 0..10).await;
     second.wait_applied(last).await;
@@ -114,7 +117,8 @@ async fn a_leader_completes_a_joint_membership_that_it_finds() {
 async fn a_transfer_that_fails_leaves_a_cluster_that_elects_again() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::real();
-    let (first, second) = (Node::real(&world, 1, dir.path()).await, Node::real(&world, 2, dir.path()).await);
+    let first = Node::real(&world, 1, dir.path()).await;
+    let second = Node::real(&world, 2, dir.path()).await;
     // The second node can be reached, but can't reach the first one, so it cannot win.
     let unknown = Member { peer: "127.0.0.1:1".into(), ..first.member() };
     let members = BTreeMap::from([(first.id, unknown), (second.id, second.member())]);

@@ -164,8 +164,9 @@ impl Peers {
     /// Connections are opened when they are needed; with TLS if `tls_endpoint` is set. Must be called inside a tokio
     /// runtime.
     pub fn new(identity: Identity, net: Arc<dyn Net>, tls_endpoint: Option<Arc<TlsEndpoint>>) -> Self {
-        let (acknowledgements, addresses, channels) =
-            (Acknowledgements::new(identity.id), Addresses::default(), Mutex::default());
+        let acknowledgements = Acknowledgements::new(identity.id);
+        let addresses = Addresses::default();
+        let channels = Mutex::default();
         let reachable = Reachable::default();
         let shared = Shared { identity, acknowledgements, reachable, net, tls_endpoint, addresses, channels };
         Self { shared: Arc::new(shared) }
@@ -207,9 +208,11 @@ impl Peers {
         if let Err(error) = self.shared.net.resolve(address).await {
             return Err(PeerError::Unreachable { peer: address.to_owned(), reason: error.to_string() });
         }
-        let (shared, at) = (self.shared.clone(), address.to_owned());
+        let shared = self.shared.clone();
+        let at = address.to_owned();
         let client = connect(move || {
-            let (shared, at) = (shared.clone(), at.clone());
+            let shared = shared.clone();
+            let at = at.clone();
             async move { shared.in_time(&at, shared.dial(&at, member)).await.map(|(stream, _)| stream) }
         });
         self.call_with(client, address.to_owned(), NodeId(0), kind, data, limit).await
@@ -390,7 +393,8 @@ fn timeout_error(peer: String, limit: Duration) -> PeerError {
 }
 
 fn failed(peer: &str, status: &Status) -> PeerError {
-    let (peer, reason) = (peer.to_owned(), sentence(status));
+    let peer = peer.to_owned();
+    let reason = sentence(status);
     match status.code() {
         tonic::Code::Unavailable | tonic::Code::Unknown | tonic::Code::Cancelled | tonic::Code::Internal => {
             PeerError::Unreachable { peer, reason }

@@ -82,7 +82,8 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
     if identity.cluster == 0 || identity.id.0 == 0 {
         return Err(OpenError::Options(format!("identity {identity:?}; neither number may be 0")));
     }
-    let (snapshots, log) = (dir.join("snapshots"), dir.join("log"));
+    let snapshots = dir.join("snapshots");
+    let log = dir.join("log");
     let wal_options = quorate_wal::Options {
         segment_bytes: options.log_segment_bytes,
         lane: options.log_lane,
@@ -90,7 +91,9 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
         ..quorate_wal::Options::default()
     };
     // A restart waits only for these two, and neither depends on the other. They do not block the network's thread.
-    let (lane, files, wal_dir) = (options.background_lane.clone(), disk.clone(), log.clone());
+    let lane = options.background_lane.clone();
+    let files = disk.clone();
+    let wal_dir = log.clone();
     let read = move || {
         lane.both(
             || Wal::open(files.clone(), &wal_dir, wal_options),
@@ -125,7 +128,8 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
     let snapshot = store.newest().map_or(0, |newest| newest.last().index);
     options.meters.log_replay.begin(snapshot, tail.unwrap_or(0));
     let published = Published::new(identity.id, options.meters);
-    let (deliver, recipes) = (options.deliver, options.recipes);
+    let deliver = options.deliver;
+    let recipes = options.recipes;
     let lane = ApplyLane::spawn(&options.apply_lane, identity, published.clone(), deliver, recipes, store.clone())?;
     let peers = Peers::new(identity, net, service.tls_endpoint());
     let log = LogStore::new(log, published.clone());
@@ -216,7 +220,8 @@ async fn follow(
     let mut server = raft.server_metrics();
     let mut term = published.term.subscribe();
     let mut members = None;
-    let (mut last_leader, mut lost_at) = (None, None);
+    let mut last_leader = None;
+    let mut lost_at = None;
     loop {
         let applied_term = *term.borrow_and_update();
         {

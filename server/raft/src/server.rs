@@ -592,7 +592,9 @@ impl Node {
     /// than `last`. Otherwise the cluster would wait for the election timeout. The successor may still win with other
     /// votes, so it gets one turn, and so does each voter with a lower id, which may be doing the same.
     async fn replace_successor(self: Arc<Self>, refused: Vote, last: Option<LogId>) {
-        let (me, before, successor) = (self.peers.identity().id, self.vote(), refused.leader_id().voted_for);
+        let me = self.peers.identity().id;
+        let before = self.vote();
+        let successor = refused.leader_id().voted_for;
         let leader = before.leader_id().voted_for;
         let earlier = self.voters().range(..me).filter(|id| ![leader, successor].contains(id)).count();
         tokio::time::sleep(ELECTION_TURN * (1 + earlier as u32)).await;

@@ -157,7 +157,9 @@ impl Store {
             }
         }
         names.sort();
-        let (mut snapshots, mut damaged, mut newest_of) = (Vec::new(), Vec::new(), None);
+        let mut snapshots = Vec::new();
+        let mut damaged = Vec::new();
+        let mut newest_of = None;
         while let Some((last, path)) = names.pop() {
             let file = disk.open(&path, Open::Read)?;
             let length = file.len()?;
@@ -193,7 +195,8 @@ impl Store {
         let build = Background::spawn(lane, "snapshot-build")?;
         let files = Background::spawn(lane, "snapshot-files")?;
         let (meta, loaded) = newest_of.map_or_else(Default::default, |(last, meta, state)| (meta, Some((last, state))));
-        let (snapshots, loaded) = (Mutex::new((snapshots, meta)), Mutex::new(loaded));
+        let snapshots = Mutex::new((snapshots, meta));
+        let loaded = Mutex::new(loaded);
         let space = DiskSpace::new(disk.clone(), dir.clone());
         let shared = Shared { disk, dir, cluster, keep: keep.max(1), build, files, snapshots, loaded, space };
         Ok(Found { store: Store { shared: Arc::new(shared) }, damaged })
@@ -220,15 +223,19 @@ impl Store {
         let Some(last) = meta.last_log_id else {
             // Requested only at the start of a node whose log is purged and whose snapshots are missing. There is
             // nothing to write, and openraft refuses such a node as soon as it misses an entry.
-            let (path, hash) = (self.shared.dir.clone(), Arc::default());
+            let path = self.shared.dir.clone();
+            let hash = Arc::default();
             let stored = StoredSnapshot { last: log_id(0, 0), path, length: 0, hash, state_bytes: 0 };
             return Ok(SnapshotFile { stored, meta, store: self.clone() });
         };
-        let (shared, naming) = (self.shared.clone(), meta.clone());
+        let shared = self.shared.clone();
+        let naming = meta.clone();
         let stored = self.shared.build.run(move || {
-            let (place, space) = ((&*shared.disk, &*shared.dir), Some(&shared.space));
+            let place = (&*shared.disk, &*shared.dir);
+            let space = Some(&shared.space);
             let (path, length, hash) = write(place, space, shared.cluster, &naming, last, &state)?;
-            let (hash, state_bytes) = (Arc::new(OnceLock::from(hash)), state_bytes(&state));
+            let hash = Arc::new(OnceLock::from(hash));
+            let state_bytes = state_bytes(&state);
             shared.name(&path, naming, StoredSnapshot { last, path: path.clone(), length, hash, state_bytes })
         });
         Ok(SnapshotFile { stored: stored.await?, meta, store: self.clone() })
@@ -241,7 +248,8 @@ impl Store {
         {
             return Ok(state);
         }
-        let (disk, path) = (self.shared.disk.clone(), file.stored.path.clone());
+        let disk = self.shared.disk.clone();
+        let path = file.stored.path.clone();
         self.shared.files.run(move || read(&disk.open(&path, Open::Read)?).map(|(_, _, state)| state)).await
     }
 
@@ -268,7 +276,9 @@ impl Store {
 
     /// Returns how many bytes of an offered snapshot are already here from an interrupted transfer.
     pub(super) async fn resume_at(&self, from: NodeId, offer: &Offer) -> io::Result<u64> {
-        let (shared, path, length) = (self.shared.clone(), self.part(from, offer), offer.length);
+        let shared = self.shared.clone();
+        let path = self.part(from, offer);
+        let length = offer.length;
         self.shared
             .files
             .run(move || {
@@ -289,7 +299,9 @@ impl Store {
     ///
     /// Errors: `at` is not the offset of [`Store::resume_at`]; there is not enough space; disk I/O.
     pub(super) async fn receive(&self, from: NodeId, offer: &Offer, at: u64) -> io::Result<Incoming> {
-        let (shared, path, length) = (self.shared.clone(), self.part(from, offer), offer.length);
+        let shared = self.shared.clone();
+        let path = self.part(from, offer);
+        let length = offer.length;
         let opened = path.clone();
         let file = self
             .shared
@@ -441,7 +453,9 @@ impl SnapshotFile {
         if let Some(hash) = self.stored.hash.get() {
             return Ok(*hash);
         }
-        let (disk, path, cell) = (self.store.shared.disk.clone(), self.stored.path.clone(), self.stored.hash.clone());
+        let disk = self.store.shared.disk.clone();
+        let path = self.stored.path.clone();
+        let cell = self.stored.hash.clone();
         self.store
             .shared
             .files
@@ -454,7 +468,8 @@ impl SnapshotFile {
 
     /// Returns at most [`CHUNK_BYTES`] from an offset; empty at the end.
     pub(super) async fn read(&self, at: u64) -> io::Result<Bytes> {
-        let (disk, path) = (self.store.shared.disk.clone(), self.stored.path.clone());
+        let disk = self.store.shared.disk.clone();
+        let path = self.stored.path.clone();
         let length = self.stored.length.saturating_sub(at).min(CHUNK_BYTES as u64) as usize;
         self.store
             .shared
@@ -481,13 +496,16 @@ pub(super) struct Incoming {
 impl Incoming {
     /// Writes the next chunk. Errors: more bytes than were offered; disk I/O.
     pub(super) async fn write(&mut self, chunk: Bytes) -> io::Result<()> {
-        let (at, end) = (self.at, self.at + chunk.len() as u64);
+        let at = self.at;
+        let end = self.at + chunk.len() as u64;
         if end > self.offer.length {
             let sentence = format!("{end} bytes arrived of a snapshot of {}", self.offer.length);
             return Err(io::Error::new(io::ErrorKind::InvalidData, sentence));
         }
         let sync = end - self.synced >= SYNC_EVERY_BYTES;
-        let (file, path, shared) = (self.file.clone(), self.path.clone(), self.store.shared.clone());
+        let file = self.file.clone();
+        let path = self.path.clone();
+        let shared = self.store.shared.clone();
         let write = move || {
             if !sync {
                 return file.write_all_at(&chunk, at);
@@ -535,7 +553,8 @@ impl Incoming {
                 }
             };
             let last = LogId::from(offer.last);
-            let (hash, state_bytes) = (Arc::new(OnceLock::from(offer.hash)), state_bytes(&state));
+            let hash = Arc::new(OnceLock::from(offer.hash));
+            let state_bytes = state_bytes(&state);
             let stored = StoredSnapshot { last, path: path.clone(), length: offer.length, hash, state_bytes };
             let stored = shared.name(&path, meta.clone(), stored)?;
             *shared.loaded.lock() = Some((last, state));

@@ -77,7 +77,8 @@ impl Snapshots {
 
     /// Returns the estimated size of the next snapshot, in bytes.
     pub(super) fn next_bytes(&self) -> u64 {
-        let (znodes, data_bytes) = (self.published.znodes.load(Relaxed), self.published.data_bytes.load(Relaxed));
+        let znodes = self.published.znodes.load(Relaxed);
+        let data_bytes = self.published.data_bytes.load(Relaxed);
         self.store.next_bytes(data_bytes + ZNODE_BYTES * znodes)
     }
 
@@ -86,7 +87,8 @@ impl Snapshots {
     /// Errors: not enough space; disk I/O; the node stops. The node continues as before.
     pub(super) async fn write(&self) -> io::Result<()> {
         let _one = self.running.lock().await;
-        let (started, node) = (Instant::now(), self.published.node);
+        let started = Instant::now();
+        let node = self.published.node;
         let written = async {
             self.store.make_room(self.next_bytes()).await?;
             let frozen = self.raft.with_state_machine(|machine| Box::pin(machine.freeze())).await;
@@ -99,7 +101,9 @@ impl Snapshots {
                 let took = started.elapsed();
                 self.published.meters.snapshot.time(took);
                 self.failing.store(false, Relaxed);
-                let (index, bytes, ms) = (built.last().index, built.length(), took.as_millis() as u64);
+                let index = built.last().index;
+                let bytes = built.length();
+                let ms = took.as_millis() as u64;
                 tracing::info!(target: LOG_TARGET, %node, %zxid, index, bytes, ms, "snapshot written");
                 Ok(())
             }

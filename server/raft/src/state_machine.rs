@@ -397,7 +397,8 @@ fn check_versions(state: &State, recipes: &dyn Recipes) -> Result<(), String> {
              {advice}"
         ));
     }
-    let (required, supported) = (state.engine_epoch(), recipes.epochs());
+    let required = state.engine_epoch();
+    let supported = recipes.epochs();
     // The epoch is 0 until all standard recipes are installed.
     if required == 0 || supported.contains(&required) {
         return Ok(());
@@ -428,7 +429,8 @@ pub(super) fn step(
     recipes: &dyn Recipes,
     entry: &Entry,
 ) -> Result<Option<Applied>, String> {
-    let (index, term) = (entry.log_id.index, term_of(&entry.log_id));
+    let index = entry.log_id.index;
+    let term = term_of(&entry.log_id);
     let zxid = zxid_of(state.zxid_base(), index);
     match &entry.payload {
         EntryPayload::Normal(Payload(data)) => {
@@ -541,7 +543,8 @@ impl RaftStateMachine<Types> for StateMachine {
         let state = Box::new(self.store.load(&snapshot).await?);
         let zxid = state.last_zxid();
         self.lane.run_job(|done| Job::Install { state, last, done }).await?.map_err(io::Error::other)?;
-        let (node, took) = (self.published.node, started.elapsed());
+        let node = self.published.node;
+        let took = started.elapsed();
         self.published.meters.snapshot_install.time(took);
         tracing::info!(
             target: LOG_TARGET,

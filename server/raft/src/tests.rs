@@ -105,7 +105,8 @@ impl Node {
         address: &str,
     ) -> Node {
         disk.create_dir_all(&dir).unwrap();
-        let (world, address) = (world.clone(), address.to_owned());
+        let world = world.clone();
+        let address = address.to_owned();
         let mut node =
             Node { world, id: NodeId(id), dir, disk, net, address, running: None, recorder: Recorder::default() };
         node.restart().await;
@@ -500,7 +501,8 @@ async fn a_successor_with_a_shorter_log_is_replaced_at_once() {
         let world = World { lanes: WorkerKind::task(), timing, ..World::real() };
         let mut nodes = Vec::new();
         for id in 1..=count {
-            let (host, disk) = (format!("n{id}"), Arc::new(SimDisk::new(id)));
+            let host = format!("n{id}");
+            let disk = Arc::new(SimDisk::new(id));
             nodes.push(Node::start(&world, id, "/data".into(), disk, net.host(&host), &format!("{host}:1")).await);
         }
         begin(&nodes).await;
@@ -678,7 +680,8 @@ fn simulated(seed: u64) {
         let mut nodes = Vec::new();
         let disks: Vec<SimDisk> = (1..=3).map(|n| SimDisk::new(seed * 10 + n)).collect();
         for id in 1..=3 {
-            let (host, disk) = (format!("n{id}"), disks[id as usize - 1].clone());
+            let host = format!("n{id}");
+            let disk = disks[id as usize - 1].clone();
             let address = format!("n{id}:2381");
             nodes.push(Node::start(&world, id, "/data".into(), Arc::new(disk), net.host(&host), &address).await);
         }

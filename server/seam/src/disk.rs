@@ -177,10 +177,12 @@ mod tests {
     #[test]
     fn system_disk_does_what_the_trait_says() {
         let temp = tempfile::tempdir().unwrap();
-        let (disk, dir) = (SystemDisk, temp.path().join("a/b"));
+        let disk = SystemDisk;
+        let dir = temp.path().join("a/b");
         disk.create_dir_all(&dir).unwrap();
         assert_eq!(fs::metadata(&dir).unwrap().permissions().mode() & 0o777, 0o700);
-        let (old, new) = (dir.join("1"), dir.join("2"));
+        let old = dir.join("1");
+        let new = dir.join("2");
         assert_eq!(disk.open(&old, Open::ReadWrite).unwrap_err().kind(), io::ErrorKind::NotFound);
         let f = disk.open(&old, Open::CreateNew).unwrap();
         assert_eq!(disk.open(&old, Open::CreateNew).unwrap_err().kind(), io::ErrorKind::AlreadyExists);

@@ -161,7 +161,8 @@ impl Listener for SystemListener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(Stream, String)>> {
         Box::pin(async move {
             let (stream, peer) = self.socket.accept().await?;
-            let (descriptor, limit) = (u64::try_from(stream.as_raw_fd()).unwrap_or(0), open_files_max());
+            let descriptor = u64::try_from(stream.as_raw_fd()).unwrap_or(0);
+            let limit = open_files_max();
             if self.reserved > 0 && is_reserved(descriptor, limit, self.reserved) {
                 return Err(io::Error::new(
                     io::ErrorKind::QuotaExceeded,
@@ -221,7 +222,8 @@ mod tests {
         let mut listener = SystemNet.listen_local(&path).await.unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         let (client, accepted) = tokio::join!(tokio::net::UnixStream::connect(&path), listener.accept());
-        let (mut client, (mut server, peer)) = (client.unwrap(), accepted.unwrap());
+        let mut client = client.unwrap();
+        let (mut server, peer) = accepted.unwrap();
         assert_eq!(peer, "");
         client.write_all(b"ping").await.unwrap();
         let mut buf = [0; 4];
@@ -236,7 +238,8 @@ mod tests {
         let mut listener = SystemNet.listen("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr();
         let (client, accepted) = tokio::join!(SystemNet.connect(&addr), listener.accept());
-        let (mut client, (mut server, peer)) = (client.unwrap(), accepted.unwrap());
+        let mut client = client.unwrap();
+        let (mut server, peer) = accepted.unwrap();
         assert!(peer.starts_with("127.0.0.1:"));
         client.write_all(b"ping").await.unwrap();
         let mut buf = [0; 4];

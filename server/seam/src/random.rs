@@ -55,7 +55,8 @@ mod tests {
 
     #[test]
     fn system_random_fills_everything_and_differs() {
-        let (mut a, mut b) = ([0; 999], [0; 999]);
+        let mut a = [0; 999];
+        let mut b = [0; 999];
         SystemRandom.fill(&mut a);
         SystemRandom.fill(&mut b);
         assert_ne!(a, b);

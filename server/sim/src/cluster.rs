@@ -236,7 +236,8 @@ impl Cluster {
             *starts += 1;
             *starts
         };
-        let (disk, paused) = (slot.disk.clone(), slot.paused.clone());
+        let disk = slot.disk.clone();
+        let paused = slot.paused.clone();
         let delay = move || {
             let pause = paused.lock().map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()));
             disk.sync_delay() + pause

@@ -131,7 +131,8 @@ impl Injector {
     }
 
     async fn partition(&mut self) {
-        let (net, cluster) = (&self.cluster.net, &self.cluster);
+        let net = &self.cluster.net;
+        let cluster = &self.cluster;
         let at = self.victim();
         let others: Vec<usize> = (0..cluster.len()).filter(|other| *other != at).collect();
         let kind = self.random.below(6);

@@ -158,7 +158,8 @@ async fn prepare_cluster(world: &Arc<World>, plan: &Plan) -> Result<(), String> 
 
 /// Runs the clients under faults, then removes the faults.
 async fn load(world: &Arc<World>, plan: &Plan) {
-    let (cluster, oracle) = (&world.cluster, &world.oracle);
+    let cluster = &world.cluster;
+    let oracle = &world.oracle;
     let mut workers = JoinSet::new();
     for number in 0..plan.workers {
         workers.spawn(workload::work(world.clone(), number));
@@ -219,7 +220,8 @@ async fn last_write(world: &World) -> Result<Zxid, String> {
 
 /// Waits until there are no sessions and all nodes have the same zxid.
 async fn wait_until_settled(world: &Arc<World>, last: Zxid) {
-    let (cluster, oracle) = (&world.cluster, &world.oracle);
+    let cluster = &world.cluster;
+    let oracle = &world.oracle;
     let deadline = Instant::now() + LIVENESS + EXPIRY;
     loop {
         let mut sessions = 0;

@@ -286,7 +286,8 @@ impl Oracle {
 
     /// Records the state of a node at the end, on its apply lane.
     pub fn finish(&self, node: usize, state: &State) {
-        let (zxid, digest) = (state.last_zxid(), state.digest().to_string());
+        let zxid = state.last_zxid();
+        let digest = state.digest().to_string();
         let mut seen = self.seen.lock();
         seen.finals.retain(|last| last.node != node);
         seen.finals.push(Final { node, zxid, digest, invariants: state.invariants() });

@@ -265,7 +265,8 @@ impl Worker {
             }
             82..88 => self.burst(at).await,
             88..92 => {
-                let (tag, other) = (self.tag(), (at + 1) % KEYS);
+                let tag = self.tag();
+                let other = (at + 1) % KEYS;
                 let create = Create {
                     path: format!("{QUEUE}/m-"),
                     data: Some(tag.clone()),
@@ -320,7 +321,8 @@ impl Worker {
 
     /// Runs three operations in parallel: they must be applied in the order of the calls.
     async fn burst(&mut self, at: usize) {
-        let (first, second) = (self.sequential(), self.set(at));
+        let first = self.sequential();
+        let second = self.set(at);
         let is_local = self.random.below(2) == 0;
         let consistency = if is_local { Consistency::Local } else { Consistency::Linearizable };
         let read = Read::Get(key(at));

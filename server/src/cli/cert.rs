@@ -135,7 +135,8 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
             hosts.extend(LOCAL_HOSTS.map(String::from));
             hosts.sort();
             hosts.dedup();
-            let (peers, clients) = (place.authority(PEER_CA)?, place.authority(CLIENT_CA)?);
+            let peers = place.authority(PEER_CA)?;
+            let clients = place.authority(CLIENT_CA)?;
             let made = [
                 (format!("node-{id}-peer"), peers.peer(id, &hosts, valid(place.days)).map_err(Failure::usage)),
                 (format!("node-{id}-client"), clients.server(id, &hosts, valid(place.days)).map_err(Failure::usage)),
@@ -155,7 +156,8 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
                 return Err(Failure::usage(format!("--name is {name:?}, expected 1 to 64 bytes without a slash")));
             }
             let made = place.authority(CLIENT_CA)?.client(&name, valid(place.days)).map_err(Failure::usage);
-            let (file, out) = (format!("client-{name}"), place.out());
+            let file = format!("client-{name}");
+            let out = place.out();
             write(globals, out, [(file.clone(), made)])?;
             globals.output().remark(&format!(
                 "Next: quorate whoami --endpoints quorates://db1 --tls-ca {}/{CLIENT_CA}.crt --tls-cert {1}/{file}.crt \
@@ -241,7 +243,8 @@ impl Place {
                 Failure::new(Exit::NotFound, text)
             })
         };
-        let (cert, key) = (read("crt")?, read("key")?);
+        let cert = read("crt")?;
+        let key = read("key")?;
         Authority::read(&cert, &key)
             .map_err(|why| Failure::usage(format!("the CA in {}: {why}", self.dir.join(name).display())))
     }

@@ -107,7 +107,9 @@ async fn collect(globals: &Globals) -> Outcome<Vec<(String, Outcome<Report>)>> {
     let Target { hosts, tls, .. } = context::target(globals)?;
     let connector = tls::connector(tls, Arc::new(Tcp))?;
     let credentials = credentials(globals)?;
-    let (mut waiting, mut asked, mut reports) = (hosts, BTreeSet::new(), Vec::new());
+    let mut waiting = hosts;
+    let mut asked = BTreeSet::new();
+    let mut reports = Vec::new();
     while let Some(host) = waiting.pop() {
         if !asked.insert(host.clone()) {
             continue;

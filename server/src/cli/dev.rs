@@ -483,7 +483,8 @@ impl Dev {
             self.dir.display()
         );
         for member in &self.members {
-            let (id, pid) = (member.id, member.pid.unwrap_or_default());
+            let id = member.id;
+            let pid = member.pid.unwrap_or_default();
             let [client, http, zookeeper] = [0, 2, 3].map(|listener| self.address(id, listener));
             text += &format!("  node {id}  clients {client}  zookeeper {zookeeper}  http://{http}  pid {pid}\n");
         }
@@ -646,7 +647,8 @@ impl Stop {
     ///
     /// Errors: Failed if the system refuses.
     pub fn without_hangup() -> Outcome<Self> {
-        let (interrupt, terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let interrupt = signal(SignalKind::interrupt())?;
+        let terminate = signal(SignalKind::terminate())?;
         Ok(Self { interrupt, terminate, hang_up: None })
     }
 

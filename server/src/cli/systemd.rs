@@ -18,7 +18,8 @@ const GRACE: Duration = Duration::from_secs(30);
 /// Waits for a part of the start, and meanwhile reports that it continues. Reading a large log can take longer than
 /// systemd's limit for a start.
 pub(super) async fn while_starting<T>(work: impl Future<Output = T>) -> T {
-    let (mut work, mut tick) = (pin!(work), interval(STARTING_EVERY));
+    let mut work = pin!(work);
+    let mut tick = interval(STARTING_EVERY);
     loop {
         tokio::select! {
             done = &mut work => return done,

@@ -182,7 +182,9 @@ pub fn rules() -> String {
     for Alert { name, severity, expression, lasts, summary, action } in ALERTS {
         // Every JSON string is also one in YAML.
         let quoted = |text: &str| serde_json::Value::from(text).to_string();
-        let (expression, summary, action) = (quoted(expression), quoted(summary), quoted(action));
+        let expression = quoted(expression);
+        let summary = quoted(summary);
+        let action = quoted(action);
         // Writing into a string can't fail.
         let _ = write!(
             text,

@@ -59,7 +59,8 @@ fn files(dir: &Path, folders: usize, each: usize) {
 
 /// Returns every folder and file below `dir`, with its contents.
 fn tree(dir: &Path) -> Vec<(String, Option<Vec<u8>>)> {
-    let (mut found, mut waiting) = (Vec::new(), vec![dir.to_path_buf()]);
+    let mut found = Vec::new();
+    let mut waiting = vec![dir.to_path_buf()];
     while let Some(folder) = waiting.pop() {
         for entry in fs::read_dir(folder).expect("a folder") {
             let path = entry.expect("an entry").path();
@@ -81,7 +82,8 @@ fn tree(dir: &Path) -> Vec<(String, Option<Vec<u8>>)> {
 #[test]
 fn an_import_survives_its_leader_and_comes_back_the_same() {
     let dir = tempfile::tempdir().expect("a folder");
-    let (source, copy) = (dir.path().join("source"), dir.path().join("copy"));
+    let source = dir.path().join("source");
+    let copy = dir.path().join("copy");
     files(&source, 20, 60);
     let cluster = Dev::start(&dir.path().join("data"), &[], false);
     let leader = cluster.leader();
@@ -186,8 +188,10 @@ fn an_interrupt_leaves_no_process_and_the_data_go_on() {
 #[test]
 fn a_backup_becomes_a_new_cluster() {
     let dir = tempfile::tempdir().expect("a folder");
-    let (backup, data) = (dir.path().join("b.qs"), dir.path().join("restored"));
-    let (backup, data) = (backup.to_str().expect("UTF-8"), data.to_str().expect("UTF-8"));
+    let backup = dir.path().join("b.qs");
+    let data = dir.path().join("restored");
+    let backup = backup.to_str().expect("UTF-8");
+    let data = data.to_str().expect("UTF-8");
     let cluster = Dev::start(&dir.path().join("data"), &["--nodes", "1"], false);
     assert!(cluster.run(&["create", "/saved", "x"]).status.success());
     let saved = cluster.json(&["snapshot", "save", backup]);
@@ -266,7 +270,8 @@ fn the_state_of_recipes_is_in_a_backup_and_in_no_folder() {
     cluster.json(&["snapshot", "save", &file("backup")]);
     drop(cluster);
     let ports: Vec<String> = (0..3).map(|_| free_port()).collect();
-    let (backup, data) = (file("backup"), file("restored"));
+    let backup = file("backup");
+    let data = file("restored");
     let restore = ["snapshot", "restore", &backup, "--data", &data, "--listen", &ports[0], "--peer-listen", &ports[1]];
     assert!(quorate("", &restore).status.success());
     let _node = serve(&data, &ports);
@@ -355,7 +360,8 @@ fn a_reader_that_has_seen_enough_is_no_failure() {
 #[test]
 fn a_node_by_itself_creates_its_cluster_and_notifies_systemd() {
     let dir = tempfile::tempdir().expect("a folder");
-    let (data, path) = (dir.path().join("data"), dir.path().join("notify"));
+    let data = dir.path().join("data");
+    let path = dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).expect("a short path");
     let mut command = Command::new(BINARY);
     command.args(["serve", "--set", "cluster.single=true", "--data"]).arg(&data);
@@ -466,7 +472,8 @@ fn logs_tell_sessions_with_their_fields_and_no_secrets() {
     };
     let find = |message: &str| events().into_iter().find(|event| event["message"] == message);
     wait("the session's end", || find("session closed").is_some());
-    let (opened, closed) = (find("session opened").expect("told"), find("session closed").expect("told"));
+    let opened = find("session opened").expect("told");
+    let closed = find("session closed").expect("told");
     for event in [&opened, &closed] {
         assert!(event["node"] == "1" && number(&event["zxid"]) > 0, "{event}");
         assert_eq!(event["session"], opened["session"]);

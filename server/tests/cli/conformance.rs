@@ -192,7 +192,8 @@ fn run(step: &Value, cluster: &Cluster, objects: &Objects, cancelled: &AtomicBoo
         return Ok(json!({ "state": state }));
     }
     let client = get(&objects.clients, &name);
-    let (path, local) = (text(&step["path"]), step["local"] == true);
+    let path = text(&step["path"]);
+    let local = step["local"] == true;
     let args = step["args"].to_string();
     Ok(match operation {
         "close" => wait(client.close(), cancelled)?.into(),
@@ -340,8 +341,10 @@ impl Scenario {
     fn perform(&mut self, step: &Value) -> Result<Value> {
         match step["do"].as_str() {
             Some("start") => {
-                let (cluster, objects) = (self.cluster.clone(), self.objects.clone());
-                let (inner, cancelled) = (step["step"].clone(), Arc::new(AtomicBool::new(false)));
+                let cluster = self.cluster.clone();
+                let objects = self.objects.clone();
+                let inner = step["step"].clone();
+                let cancelled = Arc::new(AtomicBool::new(false));
                 let flag = cancelled.clone();
                 let task = std::thread::spawn(move || repeat(&inner, &cluster, &objects, &flag));
                 self.tasks.insert(text(&step["task"]), (task, cancelled));

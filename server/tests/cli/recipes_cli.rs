@@ -87,7 +87,8 @@ impl Stage {
     /// Returns a command that writes its token and process id, and runs until the file `<name>.go` exists.
     fn command_until_go_file(&self, name: &str) -> String {
         let file = |end: &str| self.file(&format!("{name}{end}")).display().to_string();
-        let (out, go) = (file(""), file(".go"));
+        let out = file("");
+        let go = file(".go");
         format!("echo $QUORATE_FENCING_TOKEN $$ > {out}; while [ ! -e {go} ]; do sleep 0.05; done; exit 7")
     }
 
@@ -170,7 +171,8 @@ fn commands_take_turns_over_the_death_of_holders_and_leaders() {
 fn commands_end_before_what_they_hold_is_anothers() {
     let stage = Stage::new(&["--nodes", "1"]);
     let exits_on = |name: &str, signal: &str| {
-        let (out, ready) = (stage.file(name), stage.file(&format!("{name}.ready")));
+        let out = stage.file(name);
+        let ready = stage.file(&format!("{name}.ready"));
         let trap = format!("trap 'echo told > {}; exit 3' {signal}; echo $$ > {}", out.display(), ready.display());
         format!("{trap}; while :; do sleep 0.05; done")
     };
@@ -489,7 +491,8 @@ fn a_recording_says_what_an_upgrade_would_change() {
     assert_eq!(stage.code(&["counter", "add", "n", "5"]), Some(0));
     let file = |name: &str| stage.file(name).display().to_string();
     let component = |path: &str| format!("{}/../plugins/{path}", env!("CARGO_MANIFEST_DIR"));
-    let (log, lock) = (file("log"), component("recipes/lock/lock.wasm"));
+    let log = file("log");
+    let lock = component("recipes/lock/lock.wasm");
     let broken = component("sim/broken-lock/broken-lock.wasm");
     let recording = stage.cluster.json(&["recipe", "record", &log]);
     assert_eq!(recording["after"], "0", "the log has its beginning: {recording}");

@@ -37,7 +37,8 @@ pub(crate) fn shared_file(release: &str, file: &str) -> PathBuf {
 fn unpack(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a folder");
     for entry in fs::read_dir(from).expect("a folder") {
-        let (path, to) = (entry.expect("readable").path(), to.join("x"));
+        let path = entry.expect("readable").path();
+        let to = to.join("x");
         let to = to.with_file_name(path.file_name().expect("it has one"));
         if path.is_dir() {
             unpack(&path, &to);
@@ -63,7 +64,8 @@ async fn znode(client: &Client, path: &str) -> Option<Value> {
         Err(error) if error.code() == Code::NoNode => return None,
         Err(error) => panic!("{path}: {error}"),
     };
-    let (acl, stat) = (client.get_acl(path).await.expect("it is there").0, &node.stat);
+    let acl = client.get_acl(path).await.expect("it is there").0;
+    let stat = &node.stat;
     let hash: String = Sha256::digest(node.bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
     let bytes = node.data.as_ref().map_or(-1, |data| data.len() as i64);
     let acl: Vec<String> = acl.iter().map(|entry| format!("{}:{}", entry.identity, entry.permissions.0)).collect();
@@ -86,7 +88,8 @@ async fn a_data_directory_opens_with_all_that_it_held() {
     let dir = tempfile::tempdir().expect("a folder");
     unpack(&released("data"), dir.path());
     let node = Serve::start(dir.path(), "true", &[]);
-    let (client, expected) = (operator(dir.path()).await, expected());
+    let client = operator(dir.path()).await;
+    let expected = expected();
     let znodes = expected["znodes"].as_array().expect("a list");
     assert!(znodes.len() > 700);
     for was in znodes {

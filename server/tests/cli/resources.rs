@@ -85,7 +85,8 @@ async fn half_sent_frames_take_little_memory_and_keep_nobody_waiting() {
     let before = node.resident_bytes();
     let mut halves = JoinSet::new();
     (0..150).for_each(|_| drop(halves.spawn(half_sent(node.client.clone()))));
-    let (mut connections, mut most) = (Vec::new(), 0);
+    let mut connections = Vec::new();
+    let mut most = 0;
     let deadline = Instant::now() + PATIENCE;
     // Each frame is either sent except for its last byte, or its connection is closed in favour of others. Some may
     // have to wait until the end.

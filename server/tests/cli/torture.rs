@@ -73,9 +73,12 @@ async fn a_leader_that_drains_takes_no_session_and_no_write_along() {
     };
     led_by(&|leader| leader == home).await;
 
-    let (acked, stop) = (Arc::new(Mutex::const_new(Vec::new())), Arc::new(AtomicBool::new(false)));
+    let acked = Arc::new(Mutex::const_new(Vec::new()));
+    let stop = Arc::new(AtomicBool::new(false));
     let writing = tokio::spawn({
-        let (client, acked, stop) = (client.clone(), acked.clone(), stop.clone());
+        let client = client.clone();
+        let acked = acked.clone();
+        let stop = stop.clone();
         async move {
             while !stop.load(Relaxed) {
                 let created = client.create("/writes/w-", "").sequential().await.expect("no write fails");

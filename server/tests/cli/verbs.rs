@@ -49,8 +49,8 @@ fn verbs_say_what_is_there() {
     ];
     for (line, expected) in table {
         let output = cluster.run(&line.split(' ').collect::<Vec<_>>());
-        let (output_text, complaint) =
-            (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        let output_text = String::from_utf8_lossy(&output.stdout);
+        let complaint = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success() && output_text == expected, "{line}: {output_text}{complaint}");
     }
     let quota = cluster.json(&["listquota", "/app"]);
@@ -194,7 +194,8 @@ impl Terminal {
         command.args(["--quiet", "--flush", "--return", "--command", &dev, "/dev/null"]);
         command.env("SHELL", "/bin/sh").env("QUORATE_RECIPES__STANDARD", "false");
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("util-linux is here");
-        let (mut out, output) = (child.stdout.take().expect("piped"), Arc::new(Mutex::new(String::new())));
+        let mut out = child.stdout.take().expect("piped");
+        let output = Arc::new(Mutex::new(String::new()));
         let received = output.clone();
         // The thread exits together with the process.
         std::thread::spawn(move || {

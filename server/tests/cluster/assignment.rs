@@ -134,7 +134,8 @@ async fn the_leader_plans_and_members_share_the_partitions_whoever_is_lost() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_former_owner_does_is_refused() {
     let cluster = cluster(1).await;
-    let (ann, bob) = (client(&cluster).await, client(&cluster).await);
+    let ann = client(&cluster).await;
+    let bob = client(&cluster).await;
     let group = ann.assignment("g");
     group.create("r", &settings(1, 1)).await.expect("created");
     let first = group.member("a").join().await.expect("joins");
@@ -219,7 +220,8 @@ async fn until_all_are_led(table: &Table) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replaced_member_owns_nothing_and_its_successor_only_new_epochs() {
     for cluster in [cluster(1).await, cluster_with_released_recipe().await] {
-        let (ann, bob) = (client(&cluster).await, client(&cluster).await);
+        let ann = client(&cluster).await;
+        let bob = client(&cluster).await;
         let group = ann.assignment("g");
         group.create("r", &settings(2_000, 1)).await.expect("created");
         let old = group.member("w").join().await.expect("joins");
@@ -253,7 +255,8 @@ async fn a_replaced_member_owns_nothing_and_its_successor_only_new_epochs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_successor_does_not_own_what_the_takeover_has_not_renewed_yet() {
     let cluster = cluster(1).await;
-    let (ann, bob) = (client(&cluster).await, client(&cluster).await);
+    let ann = client(&cluster).await;
+    let bob = client(&cluster).await;
     let group = ann.assignment("g");
     group.create("r", &settings(8_000, 1)).await.expect("created");
     let old = group.member("w").join().await.expect("joins");

@@ -294,7 +294,9 @@ async fn events_leave_before_replies_that_show_their_zxid() {
         frame.replies.len()
     }
     let writing = async {
-        let (mut newest_event, mut sent, mut answered) = (0, 0, 0);
+        let mut newest_event = 0;
+        let mut sent = 0;
+        let mut answered = 0;
         while answered < WRITES {
             while sent < WRITES && sent - answered < 64 {
                 sent += 1;
@@ -308,7 +310,9 @@ async fn events_leave_before_replies_that_show_their_zxid() {
         newest_event
     };
     let reading = async {
-        let (mut newest_event, mut xid, mut changes) = (0, 0, 0);
+        let mut newest_event = 0;
+        let mut xid = 0;
+        let mut changes = 0;
         // Until the last change has been read.
         while changes < WRITES {
             xid += 1;

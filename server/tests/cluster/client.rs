@@ -105,10 +105,8 @@ async fn a_namespace_is_a_tree_of_its_own() {
 #[tokio::test]
 async fn two_clients_with_many_writes_at_once_lose_none() {
     let cluster = LocalCluster::start(1).await.expect("starts");
-    let (first, second) = (
-        Client::connect(&cluster.target()).await.expect("connects"),
-        Client::connect(&cluster.target()).await.expect("connects"),
-    );
+    let first = Client::connect(&cluster.target()).await.expect("connects");
+    let second = Client::connect(&cluster.target()).await.expect("connects");
     first.create("/n", "").await.expect("creates");
     let all = (0..2_000).map(|n| if n % 2 == 0 { first.set("/n", "x") } else { second.set("/n", "x") });
     let done = futures::future::join_all(all.map(IntoFuture::into_future)).await;

@@ -143,10 +143,8 @@ async fn every_route_needs_its_grant() -> Result<()> {
         ("/v1/partitions", "read:/", "call:/quorate/recipes/assignment"),
     ];
     for (at, (path, wrong, right)) in reads.into_iter().enumerate() {
-        let (wrong, right) = (
-            token(&operator, &format!("wrong-{at}"), &[wrong]).await?,
-            token(&operator, &format!("right-{at}"), &[right]).await?,
-        );
+        let wrong = token(&operator, &format!("wrong-{at}"), &[wrong]).await?;
+        let right = token(&operator, &format!("right-{at}"), &[right]).await?;
         for (secret, expected) in [(None, 403), (Some(&wrong), 403), (Some(&right), 200)] {
             let answer = get(&address, path, secret.map(String::as_str)).await?;
             ensure!(answer.status == expected, "{path} with {secret:?}: {answer:?}");
@@ -180,10 +178,8 @@ async fn every_route_needs_its_grant() -> Result<()> {
         ("/v1/session/close", "members", "sessions", json!({"session": session})),
     ];
     for (at, (path, wrong, right, body)) in changes.into_iter().enumerate() {
-        let (wrong, right) = (
-            token(&operator, &format!("no-{at}"), &[wrong]).await?,
-            token(&operator, &format!("yes-{at}"), &[right]).await?,
-        );
+        let wrong = token(&operator, &format!("no-{at}"), &[wrong]).await?;
+        let right = token(&operator, &format!("yes-{at}"), &[right]).await?;
         for (secret, expected) in [(None, 403), (Some(&wrong), 403), (Some(&right), 200)] {
             let answer = change(&address, path, secret.map(String::as_str), &body).await?;
             ensure!(answer.status == expected, "{path} with {secret:?}: {answer:?}");
@@ -290,7 +286,8 @@ async fn lists_are_read_by_pages_and_changes_as_they_happen() -> Result<()> {
         client.create(format!("/p/{name}"), "12").await?;
     }
     let address = serve(&cluster).await?;
-    let (mut found, mut after) = (Vec::new(), String::new());
+    let mut found = Vec::new();
+    let mut after = String::new();
     loop {
         let page = get(&address, &format!("/v1/children?path=/p&limit=3&stats=true{after}"), None).await?.json();
         ensure!(page["stats"][0]["data_length"] == 2, "{page}");
@@ -314,7 +311,8 @@ async fn lists_are_read_by_pages_and_changes_as_they_happen() -> Result<()> {
 
     let mut socket = TcpStream::connect(&address).await?;
     socket.write_all(b"GET /v1/changes?path=/p HTTP/1.1\r\nHost: localhost\r\n\r\n").await?;
-    let (mut text, mut has_changed) = (Vec::new(), false);
+    let mut text = Vec::new();
+    let mut has_changed = false;
     let contains = |text: &[u8], part: &str| text.windows(part.len()).any(|found| found == part.as_bytes());
     while !contains(&text, "\"path\":\"/p/z\"") {
         ensure!(timeout(PATIENCE, socket.read_buf(&mut text)).await?? > 0, "the stream has ended: {text:?}");

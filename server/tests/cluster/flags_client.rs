@@ -75,7 +75,8 @@ async fn changes_arrive_by_name_and_a_snapshot_stays() {
     assert_eq!(flags.string("title", ""), "hello for pros");
     assert_eq!(flags.integer("new", 0), 7, "and for what the cluster doesn't have yet");
 
-    let (mut changes, mut problems) = (Box::pin(flags.changes()), Box::pin(flags.problems()));
+    let mut changes = Box::pin(flags.changes());
+    let mut problems = Box::pin(flags.problems());
     let screen = flags.snapshot();
     publisher.set("/flags/app", document(true, "hello")).await.expect("sets");
     assert_eq!(next(&mut changes).await, ["checkout"]);
@@ -87,7 +88,8 @@ async fn changes_arrive_by_name_and_a_snapshot_stays() {
     }
     assert_eq!(flags.string("missing", "nothing"), "nothing");
     publisher.set("/flags/app", "{\"flags\": 1}").await.expect("sets");
-    let (first, second) = (next(&mut problems).await, next(&mut problems).await);
+    let first = next(&mut problems).await;
+    let second = next(&mut problems).await;
     assert!(first.contains("\"checkout\"") && first.contains("integer"), "{first}");
     assert!(second.contains("/flags/app") && second.contains("can't be used"), "{second}");
     assert!(flags.bool("checkout", false), "the last good document counts");
@@ -106,7 +108,8 @@ async fn changes_arrive_by_name_and_a_snapshot_stays() {
 async fn an_app_starts_from_its_cache_and_catches_up() {
     let (mut cluster, publisher) = cluster_with(&document(true, "one")).await;
     let folder = tempfile::tempdir().expect("a folder");
-    let (target, cache) = (cluster.target(), folder.path().join("made/by/the/client"));
+    let target = cluster.target();
+    let cache = folder.path().join("made/by/the/client");
     let client = device(&target);
     let flags = open(&client, &cache);
     assert!(!flags.bool("checkout", false), "nothing is known yet");
@@ -143,7 +146,8 @@ async fn an_app_starts_from_its_cache_and_catches_up() {
 async fn a_cache_that_cannot_be_used_is_reported_and_the_app_goes_on() {
     let (cluster, _publisher) = cluster_with(&document(true, "one")).await;
     let folder = tempfile::tempdir().expect("a folder");
-    let (target, cache) = (cluster.target(), folder.path());
+    let target = cluster.target();
+    let cache = folder.path();
     let client = device(&target);
     assert!(open(&client, cache).wait_until_live(PATIENCE).await);
     until("the cache is written", async || cached_files(cache).len() == 1).await;

@@ -74,7 +74,8 @@ struct Setting {
 async fn start() -> Result<Setting> {
     let cluster = LocalCluster::start_with(1, guarded).await?;
     let socket = format!("unix:{}", cluster.dir(0).join("admin.sock").display());
-    let (client, operator) = (Client::connect(&socket).await?, Admin::new(&socket)?);
+    let client = Client::connect(&socket).await?;
+    let operator = Admin::new(&socket)?;
     client.create("/flags", "").await?;
     Ok(Setting { cluster, client, operator })
 }
@@ -209,8 +210,8 @@ async fn flags_need_a_grant_and_streams_end_with_it() -> Result<()> {
 
     // One of two streams ends, and the other one continues.
     let tablet = token(&operator, "tablet", "read:/flags/app", None).await?;
-    let (mut lost, mut remaining) =
-        (sync(&channel, "", Some(&phone)).await?, sync(&channel, "app", Some(&tablet)).await?);
+    let mut lost = sync(&channel, "", Some(&phone)).await?;
+    let mut remaining = sync(&channel, "app", Some(&tablet)).await?;
     assert_eq!((next(&mut lost).await?, next(&mut remaining).await?), (document(1), document(1)));
     operator.revoke_token("phone").await?;
     let why = ended(&mut lost).await?;
@@ -266,8 +267,10 @@ async fn a_stream_ends_when_the_certificate_of_its_client_is_revoked() -> Result
         let endpoint = Endpoint::from_shared(target.clone()).expect("well-formed");
         async move { endpoint.connect_with_connector(connect).await }
     };
-    let (lost, remaining) = (connect("lost").await?, connect("kept").await?);
-    let (mut lost, mut remaining) = (sync(&lost, "app", None).await?, sync(&remaining, "app", None).await?);
+    let lost = connect("lost").await?;
+    let remaining = connect("kept").await?;
+    let mut lost = sync(&lost, "app", None).await?;
+    let mut remaining = sync(&remaining, "app", None).await?;
     assert_eq!((next(&mut lost).await?, next(&mut remaining).await?), (EMPTY.to_owned(), EMPTY.to_owned()));
     made.revoke("lost");
     cluster.node(0)?.context().tls().reload();

@@ -107,7 +107,8 @@ fn fields_of(message: &str) -> BTreeSet<String> {
 }
 
 fn writes() -> Vec<(&'static str, Option<Permission>, Write)> {
-    let (path, write) = ("/app/x".to_owned(), Some(Permission::Write));
+    let path = "/app/x".to_owned();
+    let write = Some(Permission::Write);
     let new_znode = || Create { path: "/app/new".into(), acl: Acl::open(), ..Create::default() };
     let call = Call { instance: "it".into(), method: "m".into(), ..Call::default() };
     let compare = vec![quorate_client::model::Compare::Exists(path.clone())];
@@ -127,7 +128,8 @@ fn writes() -> Vec<(&'static str, Option<Permission>, Write)> {
 }
 
 fn reads() -> Vec<(&'static str, Option<Permission>, Read)> {
-    let (path, read) = ("/app/x".to_owned(), Some(Permission::Read));
+    let path = "/app/x".to_owned();
+    let read = Some(Permission::Read);
     let query = Query { instance: "it".into(), method: "m".into(), args: Bytes::new() };
     vec![
         ("get", read, Read::Get(path.clone())),
@@ -401,8 +403,10 @@ async fn a_revoked_certificate_stops_working_on_open_connections() -> Result<()>
         let (cert, key) = certificates.client(name);
         format!("{}?ca={ca}&cert={}&key={}", cluster.target(), cert.display(), key.display())
     };
-    let (lost, remaining) = (of("lost"), of("kept"));
-    let (client, other) = (Client::connect(&lost).await?, Client::connect(&remaining).await?);
+    let lost = of("lost");
+    let remaining = of("kept");
+    let client = Client::connect(&lost).await?;
+    let other = Client::connect(&remaining).await?;
     certificates.revoke("lost");
     cluster.node(0)?.context().tls().reload();
     let why = ended(&client).await?;
@@ -440,10 +444,12 @@ async fn grants_change_while_nodes_restart() -> Result<()> {
     eventually("grants are known", || first.require_grants(true)).await;
     drop(first);
     for round in 0..6 {
-        let (stopped, queried) = (round % 3, (round + 1) % 3);
+        let stopped = round % 3;
+        let queried = (round + 1) % 3;
         cluster.stop(stopped).await;
         let admin = operator(&cluster, queried);
-        let (holder, path) = (format!("x509:CN=app-{round}"), format!("/app/{round}"));
+        let holder = format!("x509:CN=app-{round}");
+        let path = format!("/app/{round}");
         let allowed = [Grant::new(Permission::Write, &path)?];
         eventually("it is granted", || admin.grant(&holder, &allowed)).await;
         eventually("it has a role", || async {
@@ -453,7 +459,8 @@ async fn grants_change_while_nodes_restart() -> Result<()> {
         })
         .await;
         if round > 0 {
-            let (before, path) = (format!("x509:CN=app-{}", round - 1), format!("/app/{}", round - 1));
+            let before = format!("x509:CN=app-{}", round - 1);
+            let path = format!("/app/{}", round - 1);
             let allowed = [Grant::new(Permission::Write, &path)?];
             eventually("it is revoked", || async {
                 let revoked = admin.revoke(&before, &allowed).await;
@@ -474,7 +481,8 @@ async fn grants_change_while_nodes_restart() -> Result<()> {
         let admin = operator(&cluster, at);
         let mut answers = Vec::new();
         for round in 0..6 {
-            let (holder, path) = (format!("x509:CN=app-{round}"), format!("/app/{round}"));
+            let holder = format!("x509:CN=app-{round}");
+            let path = format!("/app/{round}");
             let grant = Grant::new(Permission::Write, &path)?;
             let result = eventually("the node answers", || admin.test_access(Some(&holder), &grant)).await;
             answers.push(result.granted);

@@ -112,7 +112,8 @@ async fn rule_18_a_parked_call_outlives_the_leader_and_the_node_of_its_client() 
     let mut cluster = cluster().await;
     let leader = cluster.leader().await.expect("one leads");
     // Both clients know all nodes, because they may be connected to the leader, which is stopped.
-    let (ann, bob) = (client(&cluster.target()).await, client(&cluster.target()).await);
+    let ann = client(&cluster.target()).await;
+    let bob = client(&cluster.target()).await;
     let waiting = parked(&ann, &cluster, 1).await;
     cluster.stop(leader).await;
     let next = cluster.leader().await.expect("another leads");
@@ -135,7 +136,8 @@ async fn rule_18_a_parked_call_outlives_the_leader_and_the_node_of_its_client() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_that_ends_hands_on_and_time_answers() {
     let cluster = cluster().await;
-    let (ann, bob) = (client(&cluster.target()).await, client(&cluster.target()).await);
+    let ann = client(&cluster.target()).await;
+    let bob = client(&cluster.target()).await;
     assert_eq!(text(bob.call("basic", "own", "")).await, "0");
     let waiting = parked(&ann, &cluster, 1).await;
     bob.close().await;
@@ -150,7 +152,8 @@ async fn a_session_that_ends_hands_on_and_time_answers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_is_withdrawn_is_gone_and_one_that_was_faster_is_told() {
     let cluster = cluster().await;
-    let (ann, bob) = (client(&cluster.target()).await, client(&cluster.target()).await);
+    let ann = client(&cluster.target()).await;
+    let bob = client(&cluster.target()).await;
     let call = ann.call("basic", "park", "").timeout(PATIENCE);
     let canceller = call.canceller();
     let waiting = tokio::spawn(call);
@@ -199,7 +202,8 @@ async fn rule_23_events_are_followed_like_changes_and_notices_reach_their_sessio
 #[tokio::test(flavor = "multi_thread")]
 async fn recipes_come_back_from_disk() {
     let mut cluster = cluster().await;
-    let (ann, bob) = (client(&cluster.target()).await, client(&cluster.target()).await);
+    let ann = client(&cluster.target()).await;
+    let bob = client(&cluster.target()).await;
     assert_eq!(text(ann.call("basic", "make", "kept")).await, "0");
     let waiting = parked(&ann, &cluster, 1).await;
     for at in 0..3 {
@@ -315,7 +319,8 @@ async fn rule_21_without_its_component_a_recipe_has_no_verbs() {
         assert_eq!(done.expect_err(call).code(), Code::Inactive, "{call}");
     }
     // The grant can't be released either, and can still be used to guard a write.
-    let (path, token) = (guard.path().to_owned(), guard.token());
+    let path = guard.path().to_owned();
+    let token = guard.token();
     assert_eq!(guard.release().await.expect_err("no native twin").code(), Code::Inactive);
     let guarded = vec![quorate_client::step::guard(&path, token), quorate_client::step::create("/guarded", "")];
     ann.multi(guarded).await.expect("the grant is there");

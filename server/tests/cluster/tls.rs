@@ -127,7 +127,8 @@ async fn a_lost_node_comes_back_where_certificates_have_names_alone() {
     let join: Vec<String> = ports.iter().map(|port| format!("localhost:{port}")).collect();
     let mut dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().expect("a folder")).collect();
     let start = async |at: usize, dir: &Path| {
-        let (member, hosts) = (at as u64 + 1, ["localhost".to_owned()]);
+        let member = at as u64 + 1;
+        let hosts = ["localhost".to_owned()];
         let mut tls = made.node(member);
         (tls.peer.cert, tls.peer.key) =
             made.issue(&format!("named-{member}"), |peers, _| peers.peer(member, &hosts, Duration::from_secs(86_400)));
@@ -161,7 +162,8 @@ async fn a_lost_node_comes_back_where_certificates_have_names_alone() {
 
 #[tokio::test]
 async fn clients_are_told_why_they_are_not_let_in() {
-    let (made, other) = (Certificates::new(), Certificates::new());
+    let made = Certificates::new();
+    let other = Certificates::new();
     let open = LocalCluster::start(1).await.expect("starts");
     let mut config = made.node(1);
     config.client.require_client_cert = true;
@@ -185,10 +187,12 @@ async fn clients_are_told_why_they_are_not_let_in() {
 
 #[tokio::test]
 async fn a_peer_is_only_the_member_of_its_certificate() {
-    let (made, other) = (Certificates::new(), Certificates::new());
+    let made = Certificates::new();
+    let other = Certificates::new();
     let cluster = LocalCluster::secure(2, |at| made.node(at as u64 + 1)).await.expect("starts");
     let context = cluster.node(0).expect("runs").context();
-    let (address, active) = (context.address().peer, context.active().expect("runs"));
+    let address = context.address().peer;
+    let active = context.active().expect("runs");
     let as_peer = |made: &Certificates, claimed: u64| {
         let identity = raft::Identity { cluster: active.identity.cluster, id: NodeId(claimed) };
         let endpoint = tls::Tls::load(&made.node(3)).expect("good").peer();
@@ -346,7 +350,8 @@ async fn an_expired_certificate_is_refused_on_resumed_sessions_too() {
         (answer == "imok").then(|| stream.get_ref().1.handshake_kind())
     };
     assert!(resume().await.is_some(), "it is valid");
-    let (deadline, mut last) = (Instant::now() + Duration::from_secs(30), None);
+    let deadline = Instant::now() + Duration::from_secs(30);
+    let mut last = None;
     while let Some(kind) = resume().await {
         assert!(Instant::now() < deadline, "an expired certificate is still accepted");
         last = kind;

@@ -503,7 +503,8 @@ async fn a_notification_comes_before_the_writers_own_reply() -> Result<()> {
 #[tokio::test]
 async fn a_connection_that_is_closed_is_answered_nothing_that_it_was_not_told_of() -> Result<()> {
     let (cluster, address) = start_one().await?;
-    let (mut raw, mut other) = (Raw::open(&address).await?, Raw::open(&address).await?);
+    let mut raw = Raw::open(&address).await?;
+    let mut other = Raw::open(&address).await?;
     raw.make("/a").await?.flat()?;
     raw.make("/b").await?.flat()?;
     raw.request(get("/a", true)).await?.flat()?;
@@ -523,7 +524,8 @@ async fn a_connection_that_is_closed_is_answered_nothing_that_it_was_not_told_of
         connections.push(connection);
     }
     // Simulates that the deletion was applied first, and the connection was closed then.
-    let (outbox, xid) = (&connections[1].outbox, connections[1].unanswered()[0]);
+    let outbox = &connections[1].outbox;
+    let xid = connections[1].unanswered()[0];
     outbox.push(Out::Written { xid, zxid: active.handle.zxid(), result: Ok(Reply::Deleted), detail: String::new() });
     outbox.push(Out::Goodbye { code: Code::Closing, message: String::new() });
     active.handle.want_view();

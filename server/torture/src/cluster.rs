@@ -79,7 +79,10 @@ impl Cluster {
             create_dir_all(&data).with_context(|| format!("cannot make {}", data.display()))?;
             let log = dir.join(format!("node-{number}.log"));
             let seen = dir.join(format!("node-{number}.strace"));
-            let (client, peer, http, zookeeper) = (address(), address(), address(), address());
+            let client = address();
+            let peer = address();
+            let http = address();
+            let zookeeper = address();
             let quorate = quorate.to_path_buf();
             nodes.push(Node { quorate, data, log, client, peer, http, zookeeper, fault, seen, process: None });
         }

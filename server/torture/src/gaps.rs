@@ -143,7 +143,8 @@ pub async fn large(
     rounds: u32,
 ) -> Result<Large> {
     let mut cluster = start(quorate, dir).await?;
-    let (part, parents) = (count.div_ceil(TENTHS).to_string(), (PARENTS / TENTHS).to_string());
+    let part = count.div_ceil(TENTHS).to_string();
+    let parents = (PARENTS / TENTHS).to_string();
     let mut filling = Vec::new();
     for _ in 0..TENTHS {
         filling.push(full(quorate, &cluster, &["create", "--keep", "--count", &part, "--parents", &parents]).await?);
@@ -173,7 +174,8 @@ pub async fn large(
         restarts.push(begun.elapsed());
     }
     wait_until_healthy(&cluster).await?;
-    let (snapshots, term) = (snapshots(&cluster)?, term(&cluster).await?);
+    let snapshots = snapshots(&cluster)?;
+    let term = term(&cluster).await?;
     let load = full(quorate, &cluster, &["put", "--keep", "--seconds", &load.as_secs().to_string()]).await?;
     let snapshots = self::snapshots(&cluster)?.saturating_sub(snapshots);
     let steady = Steady { load, snapshots, terms: self::term(&cluster).await?.saturating_sub(term) };

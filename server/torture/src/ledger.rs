@@ -83,7 +83,8 @@ pub fn check(tallies: &[Tally], found: &Found) -> Result<()> {
             counter.version
         );
         for tally in tallies {
-            let (acknowledged, stored) = (tally.increments[at], counter.share(tally.client));
+            let acknowledged = tally.increments[at];
+            let stored = counter.share(tally.client);
             ensure!(
                 acknowledged == stored,
                 "client {} made {acknowledged} increments of counter {at}, the cluster holds {stored}",

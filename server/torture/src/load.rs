@@ -146,7 +146,8 @@ async fn increment(mut tally: Tally, client: &Client, progress: &Progress, mut r
                 continue;
             };
             let mut counter = Counter::decode(node.stat.version, node.data.as_deref().unwrap_or_default())?;
-            let (mine, expected) = (counter.share(tally.client), tally.increments[at]);
+            let mine = counter.share(tally.client);
+            let expected = tally.increments[at];
             if in_doubt && mine == expected + 1 {
                 tally.resolved += 1;
                 break;

@@ -83,7 +83,9 @@ const REST: Duration = Duration::from_secs(60);
 
 fn print_durations(what: &str, of: Vec<Duration>) {
     let ms = |of: Option<Duration>| of.map_or(0, |of| of.as_millis());
-    let (least, most, rounds) = (of.iter().min().copied(), of.iter().max().copied(), of.len());
+    let least = of.iter().min().copied();
+    let most = of.iter().max().copied();
+    let rounds = of.len();
     println!("{what}: median {} ms, {} to {} ms, {rounds} rounds", ms(gaps::median_duration(of)), ms(least), ms(most));
 }
 
@@ -112,7 +114,8 @@ fn measure(
         let Cost { failed, removed, warnings } = runtime.block_on(absent::run(quorate, dir.path(), rounds, load))?;
         let share =
             gaps::median(failed.iter().zip(&removed).map(|(failed, removed)| 100.0 * failed / removed).collect());
-        let (failed, removed) = (gaps::median(failed), gaps::median(removed));
+        let failed = gaps::median(failed);
+        let removed = gaps::median(removed);
         println!("writes with a failed follower: median {failed:.0}/s; with that follower removed: {removed:.0}/s");
         println!("median of the rounds' ratios: {share:.0} %; the leader has logged {warnings} warnings since");
     }

@@ -84,7 +84,8 @@ pub async fn run(quorate: &Path, dir: &Path, members: u32, partitions: u32) -> R
     wait_for(&mut table, |state| present(state) == members as usize).await.context("not all members have joined")?;
     let joined = begun.elapsed();
     wait_for(&mut table, is_even).await.context("the partitions are not shared")?;
-    let (shared, plans) = (begun.elapsed(), planned(&group).await?);
+    let shared = begun.elapsed();
+    let plans = planned(&group).await?;
 
     let hosts: Vec<String> = (0..NODES).map(|node| host(&cluster, node)).collect();
     let calm = bench(quorate, &hosts, &WRITES).await?;
@@ -127,8 +128,10 @@ async fn wait_for(table: &mut Table, condition: impl FnMut(&TableState) -> bool)
 fn describe(state: &TableState) -> String {
     let partitions: Vec<Entry> = state.resource(RESOURCE).into_iter().flat_map(|stored| stored.partitions()).collect();
     let moving: Vec<&Entry> = partitions.iter().filter(|entry| !entry.is_complete()).collect();
-    let (members, led) = (present(state), leaders(state));
-    let (least, most) = (led.values().min(), led.values().max());
+    let members = present(state);
+    let led = leaders(state);
+    let least = led.values().min();
+    let most = led.values().max();
     let first = moving.first();
     format!("{members} members, each leads {least:?} to {most:?}; {} partitions move, such as {first:?}", moving.len())
 }

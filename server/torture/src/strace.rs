@@ -138,7 +138,9 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
     let builder = Client::builder().never_reopen().operation_timeout(Duration::from_secs(5));
     let client = builder.connect(&cluster.target()).await.context("cannot connect")?;
     client.create(VALUE, "").await?;
-    let (mut acked, mut sent, mut quickest) = (0, 0, Duration::MAX);
+    let mut acked = 0;
+    let mut sent = 0;
+    let mut quickest = Duration::MAX;
     let status = loop {
         if let Some(status) = cluster.ended(0)? {
             break status;

@@ -35,10 +35,13 @@ fn measure(disk: Arc<SystemDisk>, dir: &Path) -> Result<(), Box<dyn std::error::
     }
     floor.sync_data()?;
     let (wal, _) = Wal::open(disk, &dir.join("log"), Options::default())?;
-    let (mut raw, mut lone, mut sync) = (Vec::new(), Vec::new(), Vec::new());
+    let mut raw = Vec::new();
+    let mut lone = Vec::new();
+    let mut sync = Vec::new();
     let batches = [8usize, 64, 512];
     let mut batch: [Vec<Duration>; 3] = Default::default();
-    let (mut index, mut at) = (1, 0u64);
+    let mut index = 1;
+    let mut at = 0u64;
     for _ in 0..ROUNDS {
         let mut times = Vec::new();
         for _ in 0..APPENDS {

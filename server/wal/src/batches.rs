@@ -42,7 +42,9 @@ impl Batches {
     fn entries(&self) -> io::Result<Vec<Entry>> {
         let mut bytes = vec![0; (self.to - self.from) as usize];
         self.file.read_exact_at(&mut bytes, self.from)?;
-        let (mut entries, mut at, mut batch) = (Vec::new(), 0, self.batch);
+        let mut entries = Vec::new();
+        let mut at = 0;
+        let mut batch = self.batch;
         while at < bytes.len() {
             let broken = |what: &str| self.broken(at as u64, &format!("batch {batch}: {what}"));
             // The number is checked, too: a valid batch from another place in the segment is also damage.

@@ -128,7 +128,8 @@ impl Record {
         if Some(crc32c::crc32c_append(seed.crc(&bytes[..21]), payload)) != u32_at(bytes, 21) {
             return Err("a record's checksum is wrong");
         }
-        let (index, term) = (u64_at(bytes, 5).ok_or(short)?, u64_at(bytes, 13).ok_or(short)?);
+        let index = u64_at(bytes, 5).ok_or(short)?;
+        let term = u64_at(bytes, 13).ok_or(short)?;
         // Copied, so that no entry keeps the whole segment's buffer in memory.
         let payload = Bytes::copy_from_slice(payload);
         let record = match bytes[4] {
@@ -191,7 +192,8 @@ pub(crate) fn decode_body(seed: Seed, frame: &Frame, body: &[u8]) -> Result<Vec<
     if seed.crc(body) != frame.body_crc {
         return Err("a batch's checksum is wrong");
     }
-    let (mut records, mut rest) = (Vec::new(), body);
+    let mut records = Vec::new();
+    let mut rest = body;
     while !rest.is_empty() {
         let record = Record::decode(seed, rest)?;
         rest = &rest[record.size()..];
@@ -275,7 +277,9 @@ impl Head {
             at += 2 + len;
             Some(part)
         };
-        let (meta, vote, committed) = (next()?, next()?, next()?);
+        let meta = next()?;
+        let vote = next()?;
+        let committed = next()?;
         let marks = Marks {
             last: if flags & 1 != 0 { Some(u64_at(bytes, 57)?) } else { None },
             purged: if flags & 2 != 0 { Some((u64_at(bytes, 65)?, meta)) } else { None },

@@ -138,7 +138,8 @@ fn mixture_of_two_attempts_at_one_batch_is_refused() {
         out
     };
     // Crashes interrupted both attempts, so sectors of both may be on the disk side by side.
-    let (first, second) = (body(1), body(2));
+    let first = body(1);
+    let second = body(2);
     let frame = Frame { batch: 1, body: first.len() as u32, records: 2, body_crc: seed.crc(&first) };
     assert_eq!(decode_body(seed, &frame, &first).unwrap().len(), 2);
     let half = first.len() / 2;

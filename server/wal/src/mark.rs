@@ -76,7 +76,8 @@ fn decode_slot(salt: u64, bytes: &[u8]) -> Option<Acknowledged> {
 impl Mark {
     /// Creates the file, and makes it and its name durable.
     pub(crate) fn create(disk: &dyn Disk, dir: &Path, salt: u64) -> io::Result<Mark> {
-        let (temporary, path) = (dir.join("mark.tmp"), dir.join("mark"));
+        let temporary = dir.join("mark.tmp");
+        let path = dir.join("mark");
         let file = disk.open(&temporary, Open::CreateOrOpen)?;
         let mut bytes = vec![0; LEN as usize];
         bytes[..IDENTITY + 4].copy_from_slice(&encode_identity(salt));

@@ -138,7 +138,8 @@ impl Scanner<'_> {
             self.buffer = MmapMut::map_anon(len as usize)?;
         }
         file.read_exact_at(&mut self.buffer, 0)?;
-        let (k, seed) = (self.scan.next_batch, Seed::new(self.salt, sequence));
+        let k = self.scan.next_batch;
+        let seed = Seed::new(self.salt, sequence);
         let head = Head::decode(&self.buffer[..BLOCK as usize]).map_err(|found| OpenError::Unsupported {
             file: path.to_owned(),
             found,
@@ -216,7 +217,8 @@ impl Scanner<'_> {
         // If no batch follows, the next one depends on the head.
         self.scan.last_unit = Some((0, BLOCK));
         let broken = loop {
-            let (offset, batch) = (self.scan.end, self.scan.next_batch);
+            let offset = self.scan.end;
+            let batch = self.scan.next_batch;
             let bytes = &self.buffer[(offset.min(limit)) as usize..limit as usize];
             let Some(frame) = Frame::decode(seed, bytes).filter(|f| f.batch == batch) else { break None };
             let end = offset + FRAME as u64 + u64::from(frame.body);
@@ -225,7 +227,8 @@ impl Scanner<'_> {
                 Ok(records) => records,
                 Err(what) => break Some((frame, what)),
             };
-            let (mut at, mut outcome) = (offset + FRAME as u64, Outcome::default());
+            let mut at = offset + FRAME as u64;
+            let mut outcome = Outcome::default();
             for record in &records {
                 (self.see)(ScannedRecord { file: path, offset: at, batch, record });
                 // Only a bug, or a valid checksum over wrong bytes, can cause this.
@@ -234,7 +237,8 @@ impl Scanner<'_> {
                 at += record.size() as u64;
             }
             let segment = self.scan.segments.last().expect("the caller added it");
-            let (file, sequence) = (segment.file.clone(), segment.sequence);
+            let file = segment.file.clone();
+            let sequence = segment.sequence;
             drop(
                 self.scan.tail.record_written(&outcome, Batches { file, sequence, seed, batch, from: offset, to: end }),
             );
@@ -254,7 +258,8 @@ impl Scanner<'_> {
         limit: u64,
         broken: Option<(Frame, &str)>,
     ) -> Result<(), OpenError> {
-        let (offset, batch) = (self.scan.end, self.scan.next_batch);
+        let offset = self.scan.end;
+        let batch = self.scan.next_batch;
         if let Some((later, number)) = self.later_frame(seed, offset, batch) {
             let what = format!("batch {batch} is broken, batch {number} follows at byte {later}");
             return Err(OpenError::damaged(path, offset, what));
@@ -296,7 +301,8 @@ impl Scanner<'_> {
     }
 
     fn finish(self, dir: &Path) -> Result<Scan, OpenError> {
-        let (scan, known) = (self.scan, self.acknowledged);
+        let scan = self.scan;
+        let known = self.acknowledged;
         if known.batch >= scan.next_batch {
             let (file, offset) = match scan.segments.last() {
                 Some(last) => (last.path.clone(), scan.end),

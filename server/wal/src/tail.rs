@@ -217,7 +217,8 @@ impl Tail {
                 None => self.written.push_back(Written { first: first.max(unpurged), last, at }),
             }
         }
-        let (mut count, mut beyond) = (0, self.memory.saturating_sub(self.bound));
+        let mut count = 0;
+        let mut beyond = self.memory.saturating_sub(self.bound);
         let written = self.written.back().map(|w| w.last);
         while let Some(entry) = self.entries.get(count).filter(|e| beyond > 0 && Some(e.index) <= written) {
             beyond = beyond.saturating_sub(weight(entry.payload.len()));
@@ -256,7 +257,8 @@ impl Tail {
     pub(crate) fn read(&self, range: Range<u64>, max_bytes: usize) -> Found {
         let Some((first, _)) = self.indexes() else { return Found::default() };
         let place = |index: u64| (index.saturating_sub(first).min(self.lengths.len() as u64)) as usize;
-        let (start, end) = (place(range.start), place(range.end));
+        let start = place(range.start);
+        let end = place(range.end);
         if start >= end {
             return Found::default();
         }
@@ -271,7 +273,8 @@ impl Tail {
         let newer = self.entries.range(start.max(let_go) - let_go..end.max(let_go) - let_go).cloned().collect();
         let mut older = Vec::new();
         if start < let_go {
-            let (from, to) = (first + start as u64, first + end.min(let_go) as u64 - 1);
+            let from = first + start as u64;
+            let to = first + end.min(let_go) as u64 - 1;
             let places = self.written.range(self.written.partition_point(|w| w.last < from)..);
             let places = places.take_while(|w| w.first <= to);
             older.extend(places.map(|w| (w.first.max(from)..=w.last.min(to), w.at.clone())));

@@ -111,7 +111,9 @@ impl Wal {
         let bytes = options.segment_bytes;
         let last_used = scan.segments.last().map_or(0, |s| s.sequence);
         let shared = Arc::new(Shared::default());
-        let (dir, pool, pooled) = (dir.to_owned(), VecDeque::new(), shared.pooled.clone());
+        let dir = dir.to_owned();
+        let pool = VecDeque::new();
+        let pooled = shared.pooled.clone();
         let spares = Spares { disk, dir, bytes, next, last_used, pool, unsynced: false, pooled };
         let entries = scan.tail.indexes().map_or(0, |(first, last)| last - first + 1);
         let recovered = Recovered { fresh, entries, cut: scan.cut };
@@ -123,7 +125,8 @@ impl Wal {
         let spares = writer.spares.clone();
         let lane = Worker::spawn(&options.lane, "wal", STACK, move |jobs| writer.work(jobs))?;
         let max_payload = options.segment_bytes as usize - BLOCK as usize - FRAME - RECORD;
-        let (order, reader) = (Mutex::default(), Reader::default());
+        let order = Mutex::default();
+        let reader = Reader::default();
         let wal = Wal { shared, order, lane: Some(lane), spares, reader, max_payload };
         Ok((wal, recovered))
     }

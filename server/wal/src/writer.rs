@@ -86,7 +86,9 @@ impl Writer {
     ) -> io::Result<Writer> {
         let (marks, next_batch, start) = position;
         let spares = Arc::new(Mutex::new(spares));
-        let (its_spares, its_shared, its_mark) = (spares.clone(), shared.clone(), mark.clone());
+        let its_spares = spares.clone();
+        let its_shared = shared.clone();
+        let its_mark = mark.clone();
         let work = move |chores: &mut Vec<SpareJob>| {
             for chore in chores.drain(..) {
                 let done = match chore {
@@ -107,7 +109,11 @@ impl Writer {
         let tries = if matches!(lane.0, WorkerKind::Thread) { TRIES_MAX } else { 1 };
         let seed = segments.last().map_or(Seed::new(0, 0), |s| Seed::new(mark.salt, s.sequence));
         let segments = VecDeque::from(segments);
-        let (unit, frame_at, records, outcome, waiting) = (vec![0; FRAME], 0, 0, Outcome::default(), Vec::new());
+        let unit = vec![0; FRAME];
+        let frame_at = 0;
+        let records = 0;
+        let outcome = Outcome::default();
+        let waiting = Vec::new();
         let _lock = lane.1;
         #[rustfmt::skip]
         let writer = Writer {
@@ -196,7 +202,8 @@ impl Writer {
         let file = self.next_file(sequence)?;
         let dir = self.spares.lock().dir.clone();
         let bytes = file.len()?;
-        let (salt, batch) = (self.mark.salt, self.next_batch);
+        let salt = self.mark.salt;
+        let batch = self.next_batch;
         let head = Head { salt, sequence, bytes, batch, previous_end, marks: self.marks.clone() };
         self.unit = head.encode();
         self.frame_at = self.unit.len();
@@ -248,7 +255,9 @@ impl Writer {
         active.file.sync_data()?;
         self.shared.synced(u64::from(self.records), self.unit.len() as u64, before.elapsed());
 
-        let (file, sequence, from) = (active.file.clone(), active.sequence, self.start + self.frame_at as u64);
+        let file = active.file.clone();
+        let sequence = active.sequence;
+        let from = self.start + self.frame_at as u64;
         let place = Batches { file, sequence, seed: self.seed, batch: frame.batch, from, to: end };
         let outcome = std::mem::take(&mut self.outcome);
         let begun = (self.frame_at > 0).then_some(sequence);

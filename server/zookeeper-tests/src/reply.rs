@@ -120,7 +120,9 @@ fn read_shape(shape: Shape, get: &mut Get<'_>, prefix: &str, into: &mut Vec<Fiel
         Shape::Multi => loop {
             let at = into.iter().filter(|(name, _)| name.ends_with("type")).count();
             let prefix = format!("[{at}].");
-            let (kind, done, err) = (get.int()?, get.byte()?, get.int()?);
+            let kind = get.int()?;
+            let done = get.byte()?;
+            let err = get.int()?;
             into.push((format!("{prefix}type"), Value::Int(kind.into())));
             into.push((format!("{prefix}done"), Value::Int(done.into())));
             into.push((format!("{prefix}err"), Value::Int(err.into())));
@@ -156,7 +158,10 @@ fn names(get: &mut Get<'_>, prefix: &str, into: &mut Vec<Field>) -> Option<()> {
 
 fn stat(get: &mut Get<'_>, prefix: &str, into: &mut Vec<Field>) -> Option<()> {
     let mut push = |field: &str, value| into.push((format!("{prefix}stat.{field}"), value));
-    let (czxid, mzxid, ctime, mtime) = (get.long()?, get.long()?, get.long()?, get.long()?);
+    let czxid = get.long()?;
+    let mzxid = get.long()?;
+    let ctime = get.long()?;
+    let mtime = get.long()?;
     push("czxid", Value::Zxid(czxid));
     push("mzxid", Value::Zxid(mzxid));
     push("ctime", Value::Time { zxid: czxid, ms: ctime });

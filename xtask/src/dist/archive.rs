@@ -99,7 +99,9 @@ pub(super) fn tar(files: &[File]) -> Result<Vec<u8>> {
 }
 
 fn write_tar<W: Write>(out: W, files: &[File]) -> Result<W> {
-    let (mut archive, time, mut folders) = (Builder::new(out), timestamp(), BTreeSet::new());
+    let mut archive = Builder::new(out);
+    let time = timestamp();
+    let mut folders = BTreeSet::new();
     for file in files {
         for (at, _) in file.path.match_indices('/') {
             // Otherwise the mode of the folder would depend on the system that unpacks the archive.

@@ -36,7 +36,8 @@ pub(super) fn split(built: &Path, work: &Path, symbols: &Path, effort: Effort) -
         built.display()
     );
     ensure!(step::has("objcopy") && step::has("readelf"), "`objcopy` or `readelf` is missing: install binutils");
-    let (stripped, path) = (work.join("stripped"), work.join("quorate"));
+    let stripped = work.join("stripped");
+    let path = work.join("quorate");
     let mut keep = Command::new("objcopy");
     keep.arg("--only-keep-debug");
     if effort == Effort::Small {

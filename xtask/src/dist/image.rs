@@ -35,7 +35,8 @@ struct Blobs(Vec<File>);
 impl Blobs {
     /// Adds a blob, and returns how others refer to it.
     fn add(&mut self, kind: &str, bytes: Vec<u8>) -> Value {
-        let (digest, size) = (sha256(&bytes), bytes.len());
+        let digest = sha256(&bytes);
+        let size = bytes.len();
         self.0.push(File::new(format!("blobs/sha256/{digest}"), bytes.into()));
         json!({ "mediaType": kind, "digest": format!("sha256:{digest}"), "size": size })
     }
@@ -49,7 +50,9 @@ pub(super) fn make(release: &Release) -> Result<()> {
         File::new("usr/share/doc/quorate/copyright", release.contents.licence.clone()),
         File::folder(DATA, 0o700, USER),
     ];
-    let (mut blobs, mut layers, mut contents) = (Blobs::default(), Vec::new(), Vec::new());
+    let mut blobs = Blobs::default();
+    let mut layers = Vec::new();
+    let mut contents = Vec::new();
     // The system comes first: it seldom changes, so an update downloads only the program.
     for files in [system(release)?, program] {
         let layer = tar(&files)?;
@@ -129,7 +132,8 @@ fn system(release: &Release) -> Result<Vec<File>> {
         Ok(fs::read(root.join(path)).with_context(|| format!("Debian has no {}", path.display()))?.into())
     };
     let text = |path: &str, text: &str| File::new(path, text.as_bytes().into());
-    let (needs, folder) = (&release.binary.needs, format!("usr/lib/{}-linux-gnu", consts::ARCH));
+    let needs = &release.binary.needs;
+    let folder = format!("usr/lib/{}-linux-gnu", consts::ARCH);
     let loader = Path::new(&needs.loader).file_name().context("the loader is a file")?.to_string_lossy();
     let mut files = vec![
         File::folder("tmp", 0o1777, 0),

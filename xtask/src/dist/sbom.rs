@@ -58,7 +58,8 @@ fn components(metadata: &Value, checksums: &BTreeMap<(String, String), String>) 
     let by_id = |values: &Value| -> BTreeMap<String, Value> {
         list(values).into_iter().filter_map(|value| Some((value["id"].as_str()?.to_owned(), value))).collect()
     };
-    let (packages, nodes) = (by_id(&metadata["packages"]), by_id(&metadata["resolve"]["nodes"]));
+    let packages = by_id(&metadata["packages"]);
+    let nodes = by_id(&metadata["resolve"]["nodes"]);
     let program = packages.values().find(|package| package["name"] == PROGRAM).context("cargo knows no server")?;
     let program = program["id"].as_str().context("a package has an id")?;
 
@@ -66,8 +67,10 @@ fn components(metadata: &Value, checksums: &BTreeMap<(String, String), String>) 
         let text = |key: &str| packages.get(id).and_then(|package| package[key].as_str()).unwrap_or_default();
         format!("pkg:cargo/{}@{}", text("name"), text("version"))
     };
-    let (mut found, mut queue) = (BTreeSet::new(), vec![program.to_owned()]);
-    let (mut components, mut dependencies) = (Vec::new(), Vec::new());
+    let mut found = BTreeSet::new();
+    let mut queue = vec![program.to_owned()];
+    let mut components = Vec::new();
+    let mut dependencies = Vec::new();
     while let Some(id) = queue.pop() {
         if !found.insert(id.clone()) {
             continue;
@@ -82,7 +85,8 @@ fn components(metadata: &Value, checksums: &BTreeMap<(String, String), String>) 
         dependencies.push(json!({ "ref": reference(&id), "dependsOn": needed }));
         queue.extend(needs);
         let package = &packages[&id];
-        let (name, version) = (package["name"].as_str().unwrap_or_default(), package["version"].as_str());
+        let name = package["name"].as_str().unwrap_or_default();
+        let version = package["version"].as_str();
         let mut component = json!({
             "type": "library",
             "bom-ref": reference(&id),

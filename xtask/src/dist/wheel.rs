@@ -23,7 +23,8 @@ const NAME: &str = "quorate_server";
 pub(super) fn make(release: &Release) -> Result<()> {
     let (major, minor) = release.binary.needs.glibc;
     let tag = format!("py3-none-manylinux_{major}_{minor}_{}", consts::ARCH);
-    let (info, text) = (format!("{NAME}-{VERSION}.dist-info"), |text: String| -> Rc<[u8]> { text.into_bytes().into() });
+    let info = format!("{NAME}-{VERSION}.dist-info");
+    let text = |text: String| -> Rc<[u8]> { text.into_bytes().into() };
     let metadata = format!(
         "Metadata-Version: 2.4\nName: {}\nVersion: {VERSION}\nSummary: {SUMMARY}\nLicense-Expression: Apache-2.0\n\
          License-File: LICENSE\nProject-URL: Source, {HOME}\nDescription-Content-Type: text/markdown\n\n\

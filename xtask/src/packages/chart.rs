@@ -64,7 +64,8 @@ const WRONG: [&str; 2] = ["replicas=2", "replica=3"];
 
 /// Checks the chart in the package.
 pub(super) fn check(place: &Place, report: &mut Report) -> Result<()> {
-    let (chart, compose) = ("packaging/helm/quorate/Chart.yaml", "packaging/compose.yaml");
+    let chart = "packaging/helm/quorate/Chart.yaml";
+    let compose = "packaging/compose.yaml";
     for (file, expected) in [
         (chart, format!("\nversion: {VERSION}\n")),
         (chart, format!("\nappVersion: \"{VERSION}\"\n")),

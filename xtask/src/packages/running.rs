@@ -186,7 +186,8 @@ impl Notifications {
 
     /// Waits until the service has sent this line.
     pub(super) fn wait_for(&mut self, line: &str, service: &Running) -> Result<()> {
-        let (deadline, mut buffer) = (Instant::now() + DEADLINE, [0; 4_096]);
+        let deadline = Instant::now() + DEADLINE;
+        let mut buffer = [0; 4_096];
         while !self.received.lines().any(|received| received == line) {
             match self.socket.recv(&mut buffer) {
                 Ok(length) => self.received += &String::from_utf8_lossy(&buffer[..length]),

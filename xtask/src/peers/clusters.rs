@@ -84,7 +84,8 @@ impl Cluster {
     pub(super) fn zookeeper(client: &Path, data: &Path, nodes: u16, base: u16) -> Result<Self> {
         let mut cluster = Self::empty(client, data)?;
         for node in 1..=nodes {
-            let (dir, port) = (data.join(node.to_string()), base + node);
+            let dir = data.join(node.to_string());
+            let port = base + node;
             fs::create_dir_all(&dir)?;
             fs::write(dir.join("myid"), node.to_string())?;
             // The limits are longer than the nodes are stopped while other systems are measured.
@@ -108,7 +109,8 @@ impl Cluster {
 
     /// Starts etcd with these addresses for clients and for other nodes.
     pub(super) fn etcd(client: &Path, data: &Path, addresses: &[String], peers: &[String]) -> Result<Self> {
-        let (mut cluster, program) = (Self::empty(client, data)?, etcd::install()?);
+        let mut cluster = Self::empty(client, data)?;
+        let program = etcd::install()?;
         for (number, address) in addresses.iter().enumerate() {
             let command = etcd::command(&program, &data.join(number.to_string()), address, peers, number);
             cluster.start_node(command, address.clone(), None)?;
@@ -145,7 +147,9 @@ impl Cluster {
     fn wait_until_ready(self) -> Result<Self> {
         let deadline = Instant::now() + PATIENCE;
         while let Some(node) = self.nodes.iter().find(|node| node.leads().is_none()) {
-            let (address, seconds, logs) = (&node.own, PATIENCE.as_secs(), self.data.display());
+            let address = &node.own;
+            let seconds = PATIENCE.as_secs();
+            let logs = self.data.display();
             ensure!(Instant::now() < deadline, "{address} does not serve within {seconds} s; see the logs in {logs}");
             thread::sleep(Duration::from_millis(100));
         }

@@ -59,7 +59,8 @@ fn loads(text: &str) -> Vec<(String, &'static str, &'static Load)> {
 
 /// Runs all rounds and prints the table.
 pub(crate) fn run(args: &Args) -> Result<()> {
-    let (chosen, names) = (loads(&args.only), loads("").into_iter().map(|(name, ..)| name).collect::<Vec<_>>());
+    let chosen = loads(&args.only);
+    let names = loads("").into_iter().map(|(name, ..)| name).collect::<Vec<_>>();
     ensure!(!chosen.is_empty(), "no load's name contains {:?}. The loads are:\n{}", args.only, names.join("\n"));
     let binary = args.binary.clone().map_or_else(step::shipped, Ok)?;
     let sides = [(&binary, &args.set[..]), (args.baseline.as_ref().unwrap_or(&binary), &[])];

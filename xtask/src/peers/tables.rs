@@ -72,7 +72,8 @@ pub(super) fn cpu_times(part: Part, reports: &Reports) -> String {
     for load in LOADS.iter().filter(|load| load.target(part).is_some()) {
         for side in [Side::Native, Side::Port] {
             let Some(rounds) = reports.get(&(load.name, side)) else { continue };
-            let (nodes, client) = (median(rounds.iter().map(servers_cpu_us)), median(rounds.iter().map(client_cpu_us)));
+            let nodes = median(rounds.iter().map(servers_cpu_us));
+            let client = median(rounds.iter().map(client_cpu_us));
             table += &format!("| {} | {} | {nodes:.2} | {client:.2} |\n", load.name, side.name());
         }
     }

@@ -122,7 +122,9 @@ struct Setup {
 pub(crate) fn run(args: &Args) -> Result<()> {
     ensure!(step::has("node") && step::has("npm"), "`node` or `npm` is missing: the Node SDK is measured, too");
     zookeeper::install()?;
-    let (etcd, python, node_modules) = (etcd::install()?, install_python_clients()?, install_node_clients()?);
+    let etcd = etcd::install()?;
+    let python = install_python_clients()?;
+    let node_modules = install_node_clients()?;
     let built = args.built.clone().map_or_else(build, |folder| Ok(folder.canonicalize()?))?;
 
     let home = step::target().join("sdk-bench");
@@ -177,7 +179,8 @@ impl Setup {
     }
 
     fn measure(&self, client: Client) -> Result<Times> {
-        let (python, node) = (step::root().join("sdk-python"), step::root().join("sdk-node"));
+        let python = step::root().join("sdk-python");
+        let node = step::root().join("sdk-node");
         let (program, script, server) = match client {
             Client::Rust => return self.measure_rust(),
             Client::Python => (self.python.as_path(), python.join("bench.py"), &self.quorate),
@@ -284,8 +287,10 @@ fn build() -> Result<PathBuf> {
 
 /// Copies the SDKs into `home` and adds their release builds. Those in the checkout are for its tests.
 fn copy_sdks(built: &Path, home: &Path) -> Result<PathBuf> {
-    let (sdks, root) = (home.join("sdks"), step::root());
-    let (python, node) = (sdks.join("python"), sdks.join("node"));
+    let sdks = home.join("sdks");
+    let root = step::root();
+    let python = sdks.join("python");
+    let node = sdks.join("node");
     fs::create_dir_all(&python)?;
     fs::create_dir_all(&node)?;
     let mut copy = Command::new("cp");
@@ -303,9 +308,10 @@ fn copy_sdks(built: &Path, home: &Path) -> Result<PathBuf> {
 
 /// Installs kazoo and etcd3 into an environment of their own, and returns its Python.
 fn install_python_clients() -> Result<PathBuf> {
-    let (home, wanted) =
-        (step::target().join("tools/python-bench-1"), step::root().join("sdk-python/benches/requirements.txt"));
-    let (python, installed) = (home.join("bin/python"), home.join("installed.txt"));
+    let home = step::target().join("tools/python-bench-1");
+    let wanted = step::root().join("sdk-python/benches/requirements.txt");
+    let python = home.join("bin/python");
+    let installed = home.join("installed.txt");
     let requirements = fs::read_to_string(&wanted)? + ETCD3;
     if fs::read_to_string(&installed).is_ok_and(|present| present == requirements) {
         return Ok(python);
@@ -329,8 +335,10 @@ fn install_python_clients() -> Result<PathBuf> {
 
 /// Installs etcd3 for Node, and returns the folder of its modules.
 fn install_node_clients() -> Result<PathBuf> {
-    let (home, wanted) = (step::target().join("tools/node-bench-1"), step::root().join("sdk-node/benches"));
-    let (modules, lock) = (home.join("node_modules"), fs::read(wanted.join("package-lock.json"))?);
+    let home = step::target().join("tools/node-bench-1");
+    let wanted = step::root().join("sdk-node/benches");
+    let modules = home.join("node_modules");
+    let lock = fs::read(wanted.join("package-lock.json"))?;
     // npm writes this file at the end of an installation.
     let installed = modules.join(".package-lock.json").is_file();
     if installed && fs::read(home.join("package-lock.json")).is_ok_and(|present| present == lock) {
@@ -361,7 +369,8 @@ fn start_quorate(program: &Path, home: &Path) -> Result<Server> {
 }
 
 fn start_zookeeper(home: &Path) -> Result<Server> {
-    let (data, address) = (home.join("zookeeper"), free_address()?);
+    let data = home.join("zookeeper");
+    let address = free_address()?;
     fs::create_dir_all(&data)?;
     let (host, port) = address.split_once(':').context("no port")?;
     let config = format!(

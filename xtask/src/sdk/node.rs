@@ -91,7 +91,9 @@ pub(crate) fn lint(package: &Path, files: &[&str]) -> Result<()> {
 /// Runs the linter, the type checker and the tests against the native part that [`super::build`] makes.
 pub(crate) fn verify(report: &mut Report) -> Result<()> {
     install_tools()?;
-    let (built, package, modules) = (super::build()?, package(), tools().join("node_modules"));
+    let built = super::build()?;
+    let package = package();
+    let modules = tools().join("node_modules");
     // A program that has loaded the old file keeps it.
     let new = package.join(format!("{ADDON}.new"));
     fs::copy(built.join(LIBRARY), &new)?;

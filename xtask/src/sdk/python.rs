@@ -42,7 +42,8 @@ pub(crate) fn require_python() -> Result<()> {
 
 /// A tool that runs in the package's folder. Its caches are in `target/tools`.
 fn tool(name: &str, args: &[&str]) -> Command {
-    let (mut command, caches) = (Command::new(tools().join("bin").join(name)), tools().join("caches"));
+    let mut command = Command::new(tools().join("bin").join(name));
+    let caches = tools().join("caches");
     command.args(args).current_dir(package());
     for (variable, folder) in
         [("MYPY_CACHE_DIR", "mypy"), ("RUFF_CACHE_DIR", "ruff"), ("PYTHONPYCACHEPREFIX", "python")]
@@ -55,8 +56,10 @@ fn tool(name: &str, args: &[&str]) -> Command {
 /// Installs pytest, mypy, ruff, maturin and kazoo into `target/tools`, unless these versions are there.
 pub(crate) fn install_tools() -> Result<()> {
     require_python()?;
-    let (wanted, home) = (package().join("requirements-test.txt"), tools());
-    let (requirements, installed) = (fs::read(&wanted)?, home.join("installed.txt"));
+    let wanted = package().join("requirements-test.txt");
+    let home = tools();
+    let requirements = fs::read(&wanted)?;
+    let installed = home.join("installed.txt");
     if fs::read(&installed).is_ok_and(|present| present == requirements) {
         return Ok(());
     }
@@ -99,7 +102,8 @@ fn pytest() -> Result<Command> {
     install_tools()?;
     let built = super::build()?;
     // A program that has loaded the old file keeps it.
-    let (module, new) = (package().join(MODULE), package().join(format!("{MODULE}.new")));
+    let module = package().join(MODULE);
+    let new = package().join(format!("{MODULE}.new"));
     fs::copy(built.join(LIBRARY), &new)?;
     fs::rename(new, module)?;
 

@@ -66,7 +66,8 @@ fn tools() -> PathBuf {
 
 /// Installs Swift's toolchain into `target/tools`. Without root rights or apt this machine's own Swift is used.
 pub(crate) fn install_tools() -> Result<()> {
-    let (home, list) = (tools(), tools().join("packages.txt"));
+    let home = tools();
+    let list = tools().join("packages.txt");
     if list.is_file() {
         return Ok(());
     }
@@ -122,7 +123,8 @@ fn write_sources(built: &Path) -> Result<()> {
     let mut build = step::cargo_command(&["build", "--locked", "--package", "sdk-swift"]);
     build.args(generator);
     step::run(build)?;
-    let (generated, fresh) = (package().join("generated"), step::target().join("swift-sources"));
+    let generated = package().join("generated");
+    let fresh = step::target().join("swift-sources");
     for part in ["--swift-sources", "--headers"] {
         let mut generate = Command::new(step::target().join("debug/uniffi-bindgen-swift"));
         generate.arg(part).arg(built.join(SHARED)).arg(&fresh).current_dir(step::root());
@@ -159,12 +161,11 @@ fn write_if_changed(path: &Path, contents: &[u8]) -> Result<()> {
 pub(crate) fn verify() -> Result<()> {
     install_tools()?;
     let built = super::build()?;
-    let (package, scratch) = (package(), step::target().join("swift-build"));
-    let (server, package, scratch) = (
-        format!("QUORATE_BIN={}", built.join("quorate").display()),
-        package.display().to_string(),
-        scratch.display().to_string(),
-    );
+    let package = package();
+    let scratch = step::target().join("swift-build");
+    let server = format!("QUORATE_BIN={}", built.join("quorate").display());
+    let package = package.display().to_string();
+    let scratch = scratch.display().to_string();
     let test =
         ["env", &server, "swift", "test", "--no-parallel", "--package-path", &package, "--scratch-path", &scratch];
     let sources =

@@ -36,7 +36,8 @@ fn until(chars: &[char], from: usize, found: impl Fn(usize) -> bool) -> usize {
 
 /// Returns the end of a block comment. Block comments can be nested.
 fn block(chars: &[char], from: usize) -> usize {
-    let (mut depth, mut at) = (0, from);
+    let mut depth = 0;
+    let mut at = from;
     while at < chars.len() {
         match (chars[at], chars.get(at + 1)) {
             ('/', Some('*')) => depth += 1,
@@ -140,7 +141,8 @@ fn next_word(code: &str, from: usize) -> Option<usize> {
 }
 
 fn expand(tree: &str, prefix: &str, out: &mut Vec<String>) {
-    let (mut depth, mut start) = (0, 0);
+    let mut depth = 0;
+    let mut start = 0;
     let cuts = tree.char_indices().filter_map(|(at, c)| {
         depth += i32::from(c == '{') - i32::from(c == '}');
         (c == ',' && depth == 0).then_some(at)

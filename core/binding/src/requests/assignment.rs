@@ -237,7 +237,8 @@ fn problem(state: &TableState) -> Problem<'_> {
 }
 
 fn resource_problem<'a>(state: &'a TableState, stored: &'a Stored) -> ResourceProblem<'a> {
-    let (resource, replicas) = (state.name_of(stored.id), stored.settings.replicas);
+    let resource = state.name_of(stored.id);
+    let replicas = stored.settings.replicas;
     let partitions = (0..stored.settings.partitions).filter_map(|partition| state.partition(resource, partition));
     let weights = state.snapshot.group.dimensions.iter().zip(&stored.weights);
     let weights = weights.filter(|(_, weights)| !weights.is_empty());

@@ -390,7 +390,8 @@ impl Admin {
     where
         F: Future<Output = Result<tonic::Response<R>, Status>>,
     {
-        let (mut tried, mut refusal) = (Vec::new(), None);
+        let mut tried = Vec::new();
+        let mut refusal = None;
         loop {
             let (host, node) = match self.node(&tried).await {
                 Ok(found) => found,

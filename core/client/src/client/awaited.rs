@@ -99,7 +99,8 @@ impl Awaited {
     #[cold]
     fn too_large(&self, request: &Request, mut what: String) -> Error {
         let namespace = &self.client.inner.namespace;
-        let (space, about) = (namespace.full("/"), request.about());
+        let space = namespace.full("/");
+        let about = request.about();
         if space != "/" {
             what += &format!("; paths count with the namespace {space}");
         }

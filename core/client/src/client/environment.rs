@@ -199,7 +199,8 @@ mod tests {
     #[test]
     fn a_node_that_does_not_listen_is_passed_over() {
         let listening = || std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a port");
-        let (first, second) = (listening(), listening());
+        let first = listening();
+        let second = listening();
         let addresses = [&first, &second].map(|socket| socket.local_addr().expect("bound").to_string());
         let addresses = [addresses[0].as_str(), addresses[1].as_str()];
         assert_eq!(first_listening(&addresses), addresses[0]);

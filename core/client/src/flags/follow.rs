@@ -231,8 +231,10 @@ impl Follower {
     async fn write(&mut self) {
         let (Some(cache), Some(cached_document)) = (&self.cache, &mut self.cached_document) else { return };
         cached_document.written_at = Some(self.shared.client.inner.shared.clock.now_ms());
-        let (cache, cluster, version, document) =
-            (cache.clone(), cached_document.cluster, cached_document.version, cached_document.document.clone());
+        let cache = cache.clone();
+        let cluster = cached_document.cluster;
+        let version = cached_document.version;
+        let document = cached_document.document.clone();
         let written = tokio::task::spawn_blocking(move || cache.write(cluster, version, &document)).await;
         if let Ok(Err(problem)) = written {
             self.shared.set_problem(problem);

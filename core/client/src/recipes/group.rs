@@ -183,7 +183,8 @@ impl Group {
         let on_event = move |_, _: &str, payload: Option<Bytes>| {
             let payload = payload.unwrap_or_default();
             let MemberEvent { event, reason } = instance.read("events", &payload)?;
-            let (member, reason): (Member<D>, _) = (instance.read("events", &payload)?, D::from_payload(reason));
+            let member: Member<D> = instance.read("events", &payload)?;
+            let reason = D::from_payload(reason);
             Ok(match event.as_str() {
                 "joined" => EventAction::Report(Change::Joined(member)),
                 "updated" => EventAction::Report(Change::Updated(member)),

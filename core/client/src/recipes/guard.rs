@@ -112,7 +112,8 @@ impl Grant {
         let session = self.instance.session().await?;
         let client = self.instance.client.clone();
         // Subscribed before the call, so that a revocation right after the grant isn't missed.
-        let (notices, states) = (client.notices(), client.states());
+        let notices = client.notices();
+        let states = client.states();
         let call = self.instance.call(self.acquire.0, self.acquire.1.clone()).timeout(Duration::MAX).of(session);
         let about = format!("{}.{}", self.instance.name, self.acquire.0);
         let lease_until = self.lease.map_or(u64::MAX, |lease| now_ms(&client).saturating_add(millis(lease)));
@@ -317,9 +318,11 @@ struct Hold {
 impl Hold {
     /// Must be created before the acquire is sent.
     fn new(instance: &Instance, session: SessionId, (release, args): (&'static str, Args)) -> Self {
-        let (inner, id) = (&instance.client.inner, (session, instance.name.clone(), args.encode()));
+        let inner = &instance.client.inner;
+        let id = (session, instance.name.clone(), args.encode());
         lock(&inner.claims).entry(id.clone()).or_default().users += 1;
-        let (client, runtime) = (Arc::downgrade(inner), Handle::current());
+        let client = Arc::downgrade(inner);
+        let runtime = Handle::current();
         Self { client, id, release, runtime, again: None, on_drop: DropAction::Nothing, progress: None }
     }
 }

@@ -140,7 +140,9 @@ impl Instance {
         limit: u32,
         args: Args,
     ) -> Result<(Vec<R>, Zxid)> {
-        let (mut all, mut after, mut first) = (Vec::new(), None::<String>, None);
+        let mut all = Vec::new();
+        let mut after = None::<String>;
+        let mut first = None;
         let mut limit = limit;
         loop {
             let args = args.clone().with("after", after.clone()).with("limit", limit);

@@ -160,7 +160,8 @@ impl<C: Call> Session<C> {
 
     /// Appends requests to a frame: first those to be sent again, then those that wait. Returns their number.
     pub(super) fn fill(&mut self, out: &mut BytesMut) -> usize {
-        let (mut count, start) = (0, out.len());
+        let mut count = 0;
+        let start = out.len();
         let full = |count, size| count >= FRAME_MAX_REQUESTS || size - start >= FRAME_FULL_BYTES;
         while !full(count, out.len())
             && let Some(xid) = self.calls.resend.pop_front()
@@ -405,7 +406,8 @@ impl<C: Call> Session<C> {
                 // The cluster doesn't answer the cancellation in time. The request stays, so that the call is still
                 // cancelled in the end.
                 parked.deadline = u64::MAX;
-                let (call, about) = (parked.call.take(), parked.about.clone());
+                let call = parked.call.take();
+                let about = parked.about.clone();
                 self.finish(call, Err(Error::unknown(Code::OperationTimeout, about, detail.clone())));
             } else {
                 self.withdraw_parked(seq, Withdrawing::ByDeadline, now.saturating_add(WITHDRAW_GRACE_MS));

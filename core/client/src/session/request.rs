@@ -123,7 +123,8 @@ impl Request {
 
     /// Replaces a write by an empty multi with the same id and number.
     pub(super) fn replace_by_filler(&mut self) {
-        let (xid, seq) = (self.xid(), self.seq());
+        let xid = self.xid();
+        let seq = self.seq();
         *self = Write::Multi(Vec::new()).into();
         self.set_numbers(xid, seq);
     }

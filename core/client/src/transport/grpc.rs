@@ -99,7 +99,9 @@ pub async fn dial(connector: Arc<dyn Connect>, host: String, timeout: Option<Dur
     let reason = Reason::default();
     let noting = reason.clone();
     let once = tower::service_fn(move |_| {
-        let (connector, host, reason) = (connector.clone(), host.clone(), noting.clone());
+        let connector = connector.clone();
+        let host = host.clone();
+        let reason = noting.clone();
         async move { connector.connect(&host).await.map(|io| TokioIo::new(RecordingIo { io, reason })) }
     });
     let connected = endpoint
@@ -126,7 +128,8 @@ impl Service<http::Request<Body>> for Node {
         for credential in &self.credentials {
             request.headers_mut().append(http::header::AUTHORIZATION, credential.clone());
         }
-        let (response, reason) = (self.channel.call(request), self.reason.clone());
+        let response = self.channel.call(request);
+        let reason = self.reason.clone();
         response.map_err(move |error| explained_error(&reason, error)).boxed()
     }
 }

@@ -191,7 +191,8 @@ impl<C, R> TaskEnd<C, R> {
 
     #[inline]
     fn finish(&self, results: impl ExactSizeIterator<Item = (usize, Option<R>)>) {
-        let (mut wakers, mut unwanted) = (SmallVec::<[Waker; 32]>::new(), Vec::new());
+        let mut wakers = SmallVec::<[Waker; 32]>::new();
+        let mut unwanted = Vec::new();
         let mut state = lock(&self.0.state);
         for (index, result) in results {
             let slot = &mut state.slots[index];

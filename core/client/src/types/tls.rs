@@ -178,7 +178,8 @@ impl Tls {
         let config = match (&self.cert, &self.key) {
             (None, None) => config.with_no_client_auth(),
             (Some(cert_from), Some(key_from)) => {
-                let (cert_name, key_name) = (cert_from.name("the certificate"), key_from.name("the key"));
+                let cert_name = cert_from.name("the certificate");
+                let key_name = key_from.name("the key");
                 let key = private_key(key).map_err(|why| Error::argument(&key_name, why))?;
                 config.with_client_auth_cert(certificates(cert, &cert_name)?, key).map_err(|error| match error {
                     rustls::Error::InconsistentKeys(_) => {

@@ -422,7 +422,8 @@ impl Clock for Sleeper {
     fn now_ms(&self) -> u64 {
         let asleep = self.asleep.lock().expect("whole").take_if(|(thread, ..)| *thread == thread::current().id());
         if let Some((_, fake, client)) = asleep {
-            let (before, late) = (client.session_id(), Instant::now() + SOON);
+            let before = client.session_id();
+            let late = Instant::now() + SOON;
             self.now.fetch_add(20_000, Ordering::AcqRel);
             fake.cut();
             while client.session_id().is_none_or(|now| Some(now) == before) {

@@ -284,7 +284,8 @@ async fn close_ends_everything_and_is_idempotent() {
     let mut watch = soon(client.watch("/w")).await.expect("armed");
     let other = client.clone();
     let (first, second) = tokio::join!(client.create("/a", "").into_future(), other.close());
-    let ((), created) = (second, first.expect("made before it was closed"));
+    let () = second;
+    let created = first.expect("made before it was closed");
     assert_eq!(created.path, "/a");
     assert_eq!(client.state(), State::Closed);
     assert!(soon(watch.next()).await.is_none());

@@ -33,7 +33,8 @@ const fn user(
     plan: &'static str,
     version: &'static str,
 ) -> [(&'static str, &'static str); 6] {
-    let (country, device) = (("country", "DE"), ("device", "phone"));
+    let country = ("country", "DE");
+    let device = ("device", "phone");
     [("targetingKey", key), ("email", email), ("plan", plan), ("version", version), country, device]
 }
 
@@ -111,12 +112,14 @@ fn main() {
 
 /// Prints the medians of both sides, which take turns, and how many times faster the first one is.
 fn compare(what: &str, count: usize, mut ours: impl FnMut(), mut theirs: impl FnMut()) {
-    let (mut our_times, mut their_times) = (Vec::new(), Vec::new());
+    let mut our_times = Vec::new();
+    let mut their_times = Vec::new();
     for _ in 0..ROUNDS {
         our_times.push(time(&mut ours));
         their_times.push(time(&mut theirs));
     }
-    let (ours, theirs) = (median(our_times), median(their_times));
+    let ours = median(our_times);
+    let theirs = median(their_times);
     println!("{what}:");
     println!("  quorate-flags           {:>12}", show(ours, count));
     println!("  flagd-evaluation-engine {:>12}", show(theirs, count));

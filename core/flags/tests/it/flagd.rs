@@ -39,7 +39,8 @@ fn all_scenarios_of_flagd_pass() {
     let suite = flagd("testbed/evaluator");
     let document = fs::read(suite.join("flags/testkit-flags.json")).expect("the flags of the suite");
     let flags = FlagSet::parse(&document).expect("well-formed");
-    let (mut run, mut failures) = (0, Vec::new());
+    let mut run = 0;
+    let mut failures = Vec::new();
     for file in files(&suite.join("gherkin")) {
         for scenario in scenarios(&fs::read_to_string(&file).expect("a feature")) {
             // Its hash has been replaced by that of fractional-v2.
@@ -67,8 +68,12 @@ struct Outcome {
 }
 
 fn run_scenario(flags: &FlagSet, scenario: &Scenario) -> Result<(), String> {
-    let (mut expected_type, mut kind, mut key, mut fallback) = (String::new(), Kind::Any, String::new(), Value::Null);
-    let (mut context, mut outcome) = (Map::new(), Outcome::default());
+    let mut expected_type = String::new();
+    let mut kind = Kind::Any;
+    let mut key = String::new();
+    let mut fallback = Value::Null;
+    let mut context = Map::new();
+    let mut outcome = Outcome::default();
     let expect = |what: &str, actual: &Value, expected: &Value| {
         let same = actual == expected || actual.as_f64().is_some_and(|number| Some(number) == expected.as_f64());
         if same { Ok(()) } else { Err(format!("the {what} is {actual}; expected {expected}")) }
@@ -150,7 +155,8 @@ fn value(type_name: &str, text: &str) -> Value {
 #[ignore = "needs ../shared/outside/flagd"]
 fn check_agrees_with_the_schemas_of_flagd() {
     let tests = flagd("schemas/json/test");
-    let (mut run, mut failures) = (0, Vec::new());
+    let mut run = 0;
+    let mut failures = Vec::new();
     for (folder, correct) in ["flagd", "flags", "targeting"].iter().flat_map(|name| [(name, true), (name, false)]) {
         for file in files(&tests.join(folder).join(if correct { "positive" } else { "negative" })) {
             run += 1;

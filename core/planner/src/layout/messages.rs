@@ -82,9 +82,14 @@ impl Proposal {
         if from.byte()? != VERSION {
             return Err(Malformed);
         }
-        let (group, inputs, flags, cause) = (from.text()?, from.long()?, from.byte()?, from.text()?);
+        let group = from.text()?;
+        let inputs = from.long()?;
+        let flags = from.byte()?;
+        let cause = from.text()?;
         let changes = from.list(|from| {
-            let (resource, partition, epoch) = (from.short()?, from.word()?, from.long()?);
+            let resource = from.short()?;
+            let partition = from.word()?;
+            let epoch = from.long()?;
             let count = from.byte()?;
             if count > REPLICAS_MAX {
                 return Err(Malformed);
@@ -139,7 +144,8 @@ impl Delta {
         if from.byte()? != DELTA_MARK {
             return Err(Malformed);
         }
-        let (resource, replicas) = (from.short()?, from.byte()?);
+        let resource = from.short()?;
+        let replicas = from.byte()?;
         if !(1..=REPLICAS_MAX).contains(&replicas) {
             return Err(Malformed);
         }

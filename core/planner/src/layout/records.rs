@@ -222,7 +222,8 @@ impl Settings {
     /// Reads everything before the pins.
     pub(super) fn read_head(from: &mut Reader<'_>) -> Result<Settings, Malformed> {
         version(from)?;
-        let (partitions, replicas) = (from.word()?, from.byte()?);
+        let partitions = from.word()?;
+        let replicas = from.byte()?;
         let strategy = match from.byte()? {
             0 => Strategy::Range,
             1 => Strategy::RoundRobin,
@@ -230,7 +231,8 @@ impl Settings {
             3 => Strategy::Weighted,
             _ => return Err(Malformed),
         };
-        let (spread, flags) = (from.byte()?, from.byte()?);
+        let spread = from.byte()?;
+        let flags = from.byte()?;
         Ok(Settings {
             partitions,
             replicas,

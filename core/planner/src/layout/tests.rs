@@ -155,7 +155,8 @@ fn a_member_is_found_in_a_page_wherever_it_stands() {
                 named.push(at);
             }
         }
-        let (mut found, mut next) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut next = 0;
         while let Some(at) = next_with(10 * u16::from(replicas), &page, replicas, next) {
             if Entry::read(&page[at * entry_bytes(replicas)..], replicas).is_held_by(10 * u16::from(replicas)) {
                 found.push(at);

@@ -31,7 +31,8 @@ impl State<'_> {
     #[inline(always)]
     fn add_changes_of(&self, resource: usize, replicas: usize, numbers: &[u16], plan: &mut Plan) {
         let given = self.given(resource);
-        let (owners, before) = (self.owners_of(resource), self.before_of(resource));
+        let owners = self.owners_of(resource);
+        let before = self.before_of(resource);
         let partitions = owners.chunks_exact(replicas).zip(before.chunks_exact(replicas));
         let partitions = partitions.zip(given.owners.chunks_exact(replicas));
         let reasons = &self.reasons[self.parts[resource].first_partition..];

@@ -99,7 +99,9 @@ fn nonsense_is_explained_without_a_panic() {
     for seed in 0..1_000 {
         let random = &mut Random(seed);
         let problem = nonsense(random);
-        let (resource, partition, member) = (random.below(5) as u16, random.below(9) as u32, random.below(8) as u16);
+        let resource = random.below(5) as u16;
+        let partition = random.below(9) as u32;
+        let member = random.below(8) as u16;
         let asked = std::panic::catch_unwind(|| {
             explain(&problem, resource, partition);
             stoppable(&problem, member);

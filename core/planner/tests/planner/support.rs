@@ -60,8 +60,11 @@ pub(crate) fn apply(problem: &mut Problem, plan: &Plan) {
 pub(crate) fn random_group(random: &mut Random) -> Problem {
     let count = random.below(9) as u16;
     let shares = random.once_in(4);
-    let (zones, away, drained) = (random.below(5) + 1, random.once_in(3), random.once_in(3));
-    let (limits, tags) = (random.once_in(3), random.once_in(3));
+    let zones = random.below(5) + 1;
+    let away = random.once_in(3);
+    let drained = random.once_in(3);
+    let limits = random.once_in(3);
+    let tags = random.once_in(3);
     let members = (1..=count).map(|number| Member {
         standing: match random.below(5) {
             0 if away => Standing::Away,

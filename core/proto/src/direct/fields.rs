@@ -127,7 +127,8 @@ impl<'a> Reader<'a> {
     /// Reads the number after the next key. It has at most 63 bits, so it can't overflow.
     #[inline(always)]
     fn varint(&mut self) -> Option<u64> {
-        let (mut number, mut rest) = (0, self.0.get(1..)?);
+        let mut number = 0;
+        let mut rest = self.0.get(1..)?;
         for at in 0..9 {
             let byte = *rest.split_off_first()?;
             number |= u64::from(byte & 0x7f) << (7 * at);
@@ -188,7 +189,9 @@ pub(super) fn read_first<'a, T>(
     key: u8,
     read: impl Fn(Reader<'a>) -> Option<T>,
 ) -> (Vec<T>, &'a [u8]) {
-    let (mut items, mut rest, mut reader) = (Vec::new(), frame, Reader(frame));
+    let mut items = Vec::new();
+    let mut rest = frame;
+    let mut reader = Reader(frame);
     while let Some(item) = reader.field(key).and_then(&read) {
         if items.is_empty() {
             // Items in a frame tend to have the same size. A wrong estimate must not take much memory.

@@ -78,7 +78,9 @@ fn stat_numbers(stat: &Stat) -> [u64; STAT_FIELDS] {
         num_children,
     } = *stat;
     let [version, cversion, aversion] = [version, cversion, aversion].map(to_zigzag);
-    let (owner, length, children) = (ephemeral_owner.0, data_length.into(), num_children.into());
+    let owner = ephemeral_owner.0;
+    let length = data_length.into();
+    let children = num_children.into();
     [czxid.0, mzxid.0, pzxid.0, ctime, mtime, version, cversion, aversion, owner, length, children]
 }
 
@@ -117,7 +119,8 @@ impl Decode for Received {
 
 #[inline]
 fn read_reply(mut reply: Reader<'_>) -> Option<Answered> {
-    let (xid, zxid) = (Xid(reply.number(REPLY_XID)?), Zxid(reply.number(REPLY_ZXID)?));
+    let xid = Xid(reply.number(REPLY_XID)?);
+    let zxid = Zxid(reply.number(REPLY_ZXID)?);
     let body = if reply.is_at(REPLY_WRITE) {
         Body::Write(Reply::Set { stat: read_stat(reply.last_field(REPLY_WRITE)?.last_field(WRITE_REPLY_SET)?)? })
     } else {

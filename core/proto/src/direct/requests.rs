@@ -54,7 +54,8 @@ impl FrequentOp {
     pub fn put_request(&self, Xid(xid): Xid, out: &mut BytesMut) {
         match self {
             Self::Get { path, local, min_zxid } => {
-                let (local, read_size) = (u64::from(*local), field_size(path.len()));
+                let local = u64::from(*local);
+                let read_size = field_size(path.len());
                 let size = number_size(xid) + field_size(read_size) + number_size(local) + number_size(min_zxid.0);
                 let mut request = Writer::append(FRAME_REQUESTS, size, out);
                 request.number(REQUEST_XID, xid);
@@ -64,7 +65,8 @@ impl FrequentOp {
                 request.number(REQUEST_MIN_ZXID, min_zxid.0);
             }
             Self::Set { seq, path, data, version } => {
-                let (data, version) = (data.as_deref(), to_zigzag(*version));
+                let data = data.as_deref();
+                let version = to_zigzag(*version);
                 let path_size = if path.is_empty() { 0 } else { field_size(path.len()) };
                 let set_size = path_size + data_size(data) + number_size(version);
                 let size = number_size(xid) + number_size(*seq) + field_size(field_size(set_size));
@@ -144,15 +146,19 @@ impl<'a> Requested<'a> {
 
 #[inline]
 fn read_request(mut request: Reader<'_>) -> Option<(Xid, FrequentOp<&str>)> {
-    let (xid, seq) = (Xid(request.number(REQUEST_XID)?), request.number(REQUEST_SEQ)?);
+    let xid = Xid(request.number(REQUEST_XID)?);
+    let seq = request.number(REQUEST_SEQ)?;
     let op = if seq == 0 {
         let path = request.field(REQUEST_READ)?.last_field(READ_GET)?;
-        let (local, min_zxid) = (request.number(REQUEST_LOCAL)? != 0, Zxid(request.number(REQUEST_MIN_ZXID)?));
+        let local = request.number(REQUEST_LOCAL)? != 0;
+        let min_zxid = Zxid(request.number(REQUEST_MIN_ZXID)?);
         request.end()?;
         FrequentOp::Get { path: path.into_text()?, local, min_zxid }
     } else {
         let mut set = request.last_field(REQUEST_WRITE)?.last_field(WRITE_SET)?;
-        let (path, data, version) = (set.field(SET_PATH)?, set.data(SET_DATA)?, from_zigzag(set.number(SET_VERSION)?)?);
+        let path = set.field(SET_PATH)?;
+        let data = set.data(SET_DATA)?;
+        let version = from_zigzag(set.number(SET_VERSION)?)?;
         set.end()?;
         FrequentOp::Set { seq, path: path.into_text()?, data, version }
     };

@@ -43,7 +43,8 @@ fn random_reply(random: &SimRandom, bits: u32, out: &mut BytesMut) -> Replied {
         0 => (Frequent::Set(&stat), Body::Write(Reply::Set { stat })),
         _ => (Frequent::Node(data.as_deref(), &stat), Body::Read(Answer::Node { data: data.clone(), stat })),
     };
-    let (xid, zxid) = (Xid(number()), Zxid(number()));
+    let xid = Xid(number());
+    let zxid = Zxid(number());
     direct::put_reply(xid, zxid, content, out);
     Replied { xid, zxid, result: Ok(body) }
 }
@@ -100,7 +101,8 @@ fn for_each_damaged(mut bytes: BytesMut, check: impl Fn(&[u8])) {
 
 /// Returns a `get` or a `set` whose numbers have up to `bits` bits.
 fn random_request(random: &SimRandom, bits: u32) -> (Xid, Op) {
-    let (number, path) = (|| random_number(random, bits), format!("/{}", "ä".repeat(random.below(70) as usize)));
+    let number = || random_number(random, bits);
+    let path = format!("/{}", "ä".repeat(random.below(70) as usize));
     let op = if random.below(2) == 0 {
         Op::Read { read: Read::Get(path), local: random.below(2) == 0, min_zxid: Zxid(number()) }
     } else {
@@ -114,7 +116,8 @@ fn random_request(random: &SimRandom, bits: u32) -> (Xid, Op) {
 
 /// Encodes requests as a client does, and checks that the generated code gives the same bytes.
 fn encode_directly(requests: &[(Xid, Op)]) -> BytesMut {
-    let (mut bytes, mut frame) = (BytesMut::new(), v1::ClientFrame::default());
+    let mut bytes = BytesMut::new();
+    let mut frame = v1::ClientFrame::default();
     for (xid, op) in requests {
         let generated = encode_request(*xid, op.clone());
         match FrequentOp::try_from(op.clone()) {

@@ -157,7 +157,9 @@ impl Scope {
     pub fn describe() -> Self {
         let moment = RunContext { zxid: Zxid(0), wall_ms: 0, tick_ms: 0, seed: 0, caller: None };
         let instance = (Arc::from(""), Arc::new(Instance::placeholder()));
-        let (tree, sessions, book) = (Tree::empty(), Sessions::default(), RecipeState::default());
+        let tree = Tree::empty();
+        let sessions = Sessions::default();
+        let book = RecipeState::default();
         Self::new(Mode::Describe, tree, sessions, book, instance, moment, Changed::new())
     }
 

@@ -427,7 +427,8 @@ fn rules_05_the_members_are_told_from_level_2_on() {
 #[test]
 fn rules_15_a_session_ends_in_one_entry() {
     let mut bench = Bench::new();
-    let (mine, other) = (bench.open(1), bench.open(2));
+    let mine = bench.open(1);
+    let other = bench.open(2);
     let fleeting = |path: &str| Write::Create(Create { mode: CreateMode::Ephemeral, ..create(path) });
     let expire = |term, session, generation| Body::Expire { term, sessions: vec![(session, generation)] };
     for path in ["/b", "/a", "/c"] {

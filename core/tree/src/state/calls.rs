@@ -113,7 +113,8 @@ impl State {
         // A hook that just failed may have suspended the instance.
         self.callable(&call.instance, &call.method, &caller.identities)?;
         let Some((name, instance)) = self.book.instance(&call.instance) else { return Err(Code::UnknownInstance) };
-        let (name, waits) = (Arc::clone(name), instance.migrates() || !instance.pending.is_empty());
+        let name = Arc::clone(name);
+        let waits = instance.migrates() || !instance.pending.is_empty();
         let view = CallerView { session: caller.session, principal: principal(&caller.identities), cxid: caller.seq };
         if waits || turn.called || !turn.may_run() {
             if instance.queued >= limits::QUEUED_CALLS_MAX {

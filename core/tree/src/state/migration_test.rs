@@ -229,7 +229,8 @@ impl Bench {
                 session_closed: Some(Interest::Touched),
                 ..Descriptor::default()
             };
-            let (total, bytes) = (component.len() as u64, Bytes::copy_from_slice(component.as_bytes()));
+            let total = component.len() as u64;
+            let bytes = Bytes::copy_from_slice(component.as_bytes());
             bench.done(RecipeCommand::PutPlugin {
                 plugin: id(component),
                 author: [0; 32],
@@ -413,7 +414,8 @@ fn an_inactive_instance_hears_later_who_has_gone() {
 #[test]
 fn many_steps_take_many_entries_and_calls_wait() {
     let mut bench = Bench::new(90);
-    let (ann, bob) = (bench.open(), bench.open());
+    let ann = bench.open();
+    let bob = bench.open();
     let before = bench.under_root();
     bench.activate("two");
     assert!(bench.migrates());
@@ -488,7 +490,8 @@ fn what_fails_in_the_entry_that_asks_for_it_was_never_begun() {
 #[test]
 fn what_is_taken_away_meanwhile_is_told_to_the_old_one_and_begins_it_anew() {
     let mut bench = Bench::new(60);
-    let (ann, bob) = (bench.open(), bench.open());
+    let ann = bench.open();
+    let bob = bench.open();
     bench.call(ann, "own", "n001-of-ann").expect("made");
     bench.call(bob, "own", "n002-of-bob").expect("made");
     bench.call(ann, "park", "").expect("parked");
@@ -548,7 +551,8 @@ fn steps_see_what_earlier_steps_did_to_calls_and_timers() {
     assert_eq!((bench.call(ann, "park", ""), bench.call(ann, "park", "")), (parked(), parked()));
     bench.call(ann, "later", "").expect("set");
     // The first step is run by hand, because otherwise both steps would fit into one entry.
-    let (mut turn, mut applied) = (ApplyContext::new(&Doubles, 7), Applied::default());
+    let mut turn = ApplyContext::new(&Doubles, 7);
+    let mut applied = Applied::default();
     bench.state.begin_migration("it", id("calls"), 1, Status::Active, &mut turn);
     bench.state.step(&Arc::from("it"), &mut turn, &mut applied);
     assert!(bench.migrates() && applied.completions.is_empty());
@@ -651,7 +655,8 @@ fn a_migration_beyond_its_limits_ends() {
 fn a_trial_goes_to_the_end_at_once() {
     let mut bench = Bench::new(60);
     let plugin = |component: &str| (**bench.state.view().plugin(id(component)).expect("installed")).clone();
-    let (two, trap) = (plugin("two"), plugin("trap"));
+    let two = plugin("two");
+    let trap = plugin("trap");
     let zxid = bench.state.last_zxid();
     let mut trial = bench.state.clone();
     assert_eq!(trial.try_component("it", id("trap"), trap, &Doubles).expect_err("it traps").code, Code::Trapped);

@@ -238,7 +238,8 @@ impl State {
             return Err(format!("ephemerals of session {orphan}, which is not open"));
         }
         self.draft_invariants()?;
-        let (digest, recomputed) = (self.digest(), self.recompute_digest());
+        let digest = self.digest();
+        let recomputed = self.recompute_digest();
         if digest != recomputed {
             return Err(format!("digest {digest}, recomputed {recomputed}"));
         }

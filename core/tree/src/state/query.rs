@@ -286,7 +286,9 @@ impl View {
             0 => limits::CHILDREN_PAGE_MAX,
             limit => limit.min(limits::CHILDREN_PAGE_MAX),
         };
-        let (mut entries, mut bytes, mut more) = (Vec::new(), 0, false);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        let mut more = false;
         let children = self.tree.children(&list.path);
         let range = children.map(|children| children.range::<_, str>((start, Bound::Unbounded)));
         for child in range.into_iter().flatten().take_while(|child| child.starts_with(&prefix)) {

@@ -113,13 +113,15 @@ fn large() -> State {
 #[test]
 fn snapshot_blocks_have_their_place() {
     let state = large();
-    let (mut bytes, mut paces) = (Vec::new(), Vec::new());
+    let mut bytes = Vec::new();
+    let mut paces = Vec::new();
     let info = write(&state, b"", &mut bytes, &mut |so_far| paces.push(so_far)).unwrap();
     assert!(info.blocks > 5 && paces.len() as u64 == info.blocks && paces.is_sorted());
     assert_eq!(read(&mut bytes.as_slice()).unwrap().0.digest(), state.digest());
     // Header, then blocks: take the first two and exchange them, then leave one out.
     let end = |at: usize| at + 12 + u32::from_le_bytes(bytes[at + 4..at + 8].try_into().unwrap()) as usize;
-    let (first, second) = (16..end(16), end(16)..end(end(16)));
+    let first = 16..end(16);
+    let second = end(16)..end(end(16));
     let parts = |order: &[&std::ops::Range<usize>]| {
         let mut reordered = bytes[..16].to_vec();
         order.iter().for_each(|range| reordered.extend_from_slice(&bytes[(*range).clone()]));
@@ -138,7 +140,8 @@ fn snapshot_content_that_is_no_state_is_refused() {
     let (bytes, info) = bytes_of(&sample());
     let mut content = content_of(&bytes);
     let frame = |content: &[u8]| {
-        let (mut out, mut pace) = (Vec::new(), |_| ());
+        let mut out = Vec::new();
+        let mut pace = |_| ();
         let mut blocks = BlockWriter::begin(VERSION_FIRST, &mut out, &mut pace).unwrap();
         blocks.bytes(content).unwrap();
         let Info { zxid, digest, znodes, sessions, .. } = info;

@@ -124,7 +124,8 @@ mod tests {
 
     #[test]
     fn digest_forgets_what_is_taken_back() {
-        let (a, b) = (Term::new(b'a').u64(1).finish(), Term::new(b'b').u64(1).finish());
+        let a = Term::new(b'a').u64(1).finish();
+        let b = Term::new(b'b').u64(1).finish();
         assert_ne!(a, b, "the domain must separate equal fields");
         let mut sum = Digest::default();
         sum.add(a);

@@ -101,15 +101,19 @@ mod tests {
 
     #[test]
     fn what_no_trusted_key_has_signed_is_refused_in_apply() {
-        let ((good, key), (stranger, _)) = (pair(1), pair(2));
+        let (good, key) = pair(1);
+        let (stranger, _) = pair(2);
         let plugin = PluginId(Sha256::digest(COMPONENT).into());
-        let (author, descriptor) = ([3; 32], Descriptor { name: "it".into(), ..Descriptor::default() });
+        let author = [3; 32];
+        let descriptor = Descriptor { name: "it".into(), ..Descriptor::default() };
         let signed = |pair: &Ed25519KeyPair, plugin| {
             let signature = pair.sign(&message(&author, plugin, &descriptor));
             Bytes::from([pair.public_key().as_ref(), signature.as_ref()].concat())
         };
         let piece = |signature: Bytes| {
-            let (descriptor, offset, total) = (descriptor.clone(), 0, COMPONENT.len() as u64);
+            let descriptor = descriptor.clone();
+            let offset = 0;
+            let total = COMPONENT.len() as u64;
             let bytes = Bytes::from_static(COMPONENT);
             if signature.is_empty() {
                 RecipeCommand::PutPlugin { plugin, author, descriptor, offset, total, bytes }

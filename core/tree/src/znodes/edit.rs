@@ -226,7 +226,8 @@ impl<'a> Edit<'a> {
         let acl = self.tree.acls.admit(&create.acl, self.context.identities, self.context.tokens)?;
         let parent = self.tree.get(parent_path).ok_or(Code::NoNode)?;
         self.require(parent, Permissions::CREATE)?;
-        let (parent_acl, parent_kind) = (Arc::clone(&parent.acl), parent.kind);
+        let parent_acl = Arc::clone(&parent.acl);
+        let parent_kind = parent.kind;
         let path: Arc<str> = if create.sequential {
             format!("{}{:010}", create.path, parent.created as i32).into()
         } else {
@@ -258,7 +259,8 @@ impl<'a> Edit<'a> {
     ) -> Result<(Arc<str>, Stat), Code> {
         let parent_path = parent_by_slash(path)?;
         let parent = self.tree.get(parent_path).ok_or(Code::NoNode)?;
-        let (parent_acl, parent_kind) = (Arc::clone(&parent.acl), parent.kind);
+        let parent_acl = Arc::clone(&parent.acl);
+        let parent_kind = parent.kind;
         let full: Arc<str> =
             if sequential { format!("{path}{:010}", parent.created as i32).into() } else { path.into() };
         valid(&full)?;
@@ -283,7 +285,8 @@ impl<'a> Edit<'a> {
     pub(crate) fn create_for_server(&mut self, path: &str, data: &[u8]) -> Result<(), Code> {
         let parent_path = parent_by_slash(path)?;
         let parent = self.tree.get(parent_path).ok_or(Code::NoNode)?;
-        let (parent_acl, parent_kind) = (Arc::clone(&parent.acl), parent.kind);
+        let parent_acl = Arc::clone(&parent.acl);
+        let parent_kind = parent.kind;
         if self.has(path) {
             return Err(Code::NodeExists);
         }

@@ -97,7 +97,8 @@ impl History {
 
     /// Returns all changes after a cursor. Changes are in order, so a binary search finds the first.
     fn rest(&self, cursor: (Zxid, u32)) -> impl Iterator<Item = &Arc<Change>> {
-        let (mut low, mut high) = (0, self.ring.len());
+        let mut low = 0;
+        let mut high = self.ring.len();
         while low < high {
             let middle = low + (high - low) / 2;
             match self.ring.get(middle) {

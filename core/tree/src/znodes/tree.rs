@@ -276,7 +276,8 @@ impl Tree {
     /// After: as after [`Tree::replace`].
     pub(crate) fn update(&mut self, path: &str, change: impl FnOnce(&mut Znode)) -> Option<Arc<Znode>> {
         let shared = of_path_mut(self.nodes.get_mut(&key(path))?, path)?;
-        let (marks, term) = (IndexKeys::of(shared), shared.term());
+        let marks = IndexKeys::of(shared);
+        let term = shared.term();
         let node = Arc::make_mut(shared);
         change(node);
         let new = Arc::clone(shared);
@@ -404,7 +405,8 @@ impl Tree {
             self.limit(limited, node);
         } else if !self.quotas.is_empty() || self.removed_quotas.as_ref().is_some_and(|removed| !removed.is_empty()) {
             let size = |marks: Option<IndexKeys>| marks.map_or((0, 0), |marks| (1, marks.bytes as i64));
-            let (before, after) = (size(old), size(new));
+            let before = size(old);
+            let after = size(new);
             for above in quota::with_ancestors(path) {
                 if let Some(quota) = self.quotas.get_mut(above).or_else(|| self.removed_quotas.as_mut()?.get_mut(above))
                 {
@@ -448,7 +450,9 @@ impl Tree {
     /// Checks every index and count against the znodes.
     pub(crate) fn invariants(&self) -> Result<(), String> {
         let mut seen = Self::empty();
-        let (mut nodes, mut indexed_children, mut limited) = (0, 0, 0);
+        let mut nodes = 0;
+        let mut indexed_children = 0;
+        let mut limited = 0;
         for node in self.walk("/") {
             let path = &node.path;
             path::validate(path).map_err(|error| error.to_string())?;

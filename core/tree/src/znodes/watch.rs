@@ -307,7 +307,8 @@ impl WatchTable {
         if self.paths.is_empty() {
             return;
         }
-        let (mut own, mut children) = (Vec::new(), Vec::new());
+        let mut own = Vec::new();
+        let mut children = Vec::new();
         for (depth, at) in std::iter::successors(Some(&*change.path), |path| path::parent_of(path)).enumerate() {
             if depth > 1 && self.counts.recursive == 0 {
                 break;

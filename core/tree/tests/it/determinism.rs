@@ -21,8 +21,10 @@ fn seeds() -> Vec<u64> {
 
 /// Returns the entries of a seed, and what they did when they were generated.
 fn history(seed: u64) -> (Vec<Entry>, Vec<Applied>, State) {
-    let (mut generator, mut state) = (Generator::new(seed), State::new());
-    let (mut entries, mut results) = (Vec::new(), Vec::new());
+    let mut generator = Generator::new(seed);
+    let mut state = State::new();
+    let mut entries = Vec::new();
+    let mut results = Vec::new();
     for _ in 0..ENTRIES {
         let entry = generator.entry();
         let applied = entry.apply(&mut state);

@@ -123,7 +123,8 @@ impl World {
             doc: String::new(),
         });
         let descriptor = Descriptor { methods: methods.into(), ..Descriptor::default() };
-        let (bytes, total) = (Bytes::from_static(COMPONENT), COMPONENT.len() as u64);
+        let bytes = Bytes::from_static(COMPONENT);
+        let total = COMPONENT.len() as u64;
         let orders = [
             RecipeCommand::PutPlugin { plugin, author: [0; 32], descriptor, offset: 0, total, bytes },
             RecipeCommand::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: true },
@@ -286,7 +287,8 @@ impl World {
         let as_admin = self.rng.chance(50);
         let Client { logged, name, session } = &self.clients[by];
         let identity = if as_admin { admin() } else { logged.clone() };
-        let (name, session) = (name.clone(), *session);
+        let name = name.clone();
+        let session = *session;
         let seq = self.state.session(session).expect("open").last_seq + 1;
         let caller = Caller { session, generation: 1, seq, acked: seq - 1, identities: [identity].into() };
         let applied = self.apply(Body::Write { caller, write: write.clone() });
@@ -318,7 +320,8 @@ impl World {
             let mut hits = Vec::new();
             self.watches.matches(change, self.state.access(), &mut hits);
             for (watcher, kind) in hits {
-                let (who, at) = (&self.clients[watcher.connection as usize].name, event_path(change, kind));
+                let who = &self.clients[watcher.connection as usize].name;
+                let at = event_path(change, kind);
                 // An emitted event has a path below its instance, and the instance's ACL.
                 let node = if kind == EventKind::Emitted { INSTANCE } else { at };
                 let by_acl = Self::acl_allows(self.acls.get(node), who) || Self::acl_allows(before.get(node), who);
@@ -335,8 +338,10 @@ impl World {
     }
 
     fn read(&mut self, seed: u64) {
-        let (by, path) = (self.rng.below(self.clients.len()), self.path());
-        let (subject, who) = (self.subject(by), self.clients[by].name.clone());
+        let by = self.rng.below(self.clients.len());
+        let path = self.path();
+        let subject = self.subject(by);
+        let who = self.clients[by].name.clone();
         let random_read = |rng: &mut Rng, path: String| match rng.below(7) {
             0 | 1 => Read::Get(path),
             2 => Read::Exists(path),

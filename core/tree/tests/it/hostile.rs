@@ -11,7 +11,8 @@ use quorate_tree::{Command, State, generate::Generator, recipe::NoRecipes, snaps
 #[test]
 fn damaged_commands_are_refused_or_keep_the_invariants() {
     let random = SimRandom::new(5);
-    let (mut generator, mut state) = (Generator::new(5), State::new());
+    let mut generator = Generator::new(5);
+    let mut state = State::new();
     let mut applied = 0;
     for _ in 0..300 {
         let entry = generator.entry();
@@ -33,7 +34,8 @@ fn damaged_commands_are_refused_or_keep_the_invariants() {
 #[test]
 fn damaged_snapshots_are_refused() {
     let random = SimRandom::new(6);
-    let (mut generator, mut state) = (Generator::new(6), State::new());
+    let mut generator = Generator::new(6);
+    let mut state = State::new();
     for _ in 0..200 {
         let entry = generator.entry();
         generator.learn(&entry.apply(&mut state));

@@ -49,7 +49,8 @@ impl<'a> Args<'a> {
             "version", "acl", "ttl", "timeout", "nonce", "secret", "seq", "gen", "acked", "after", "limit", "prefix",
             "since", "created", "term", "node",
         ];
-        let (mut plain, mut keyed) = (Vec::new(), BTreeMap::new());
+        let mut plain = Vec::new();
+        let mut keyed = BTreeMap::new();
         for arg in text.split_whitespace() {
             match arg.split_once('=') {
                 Some((key, value)) if KEYS.contains(&key) => {
@@ -100,7 +101,8 @@ fn expand(arg: &str) -> String {
 
 /// The other way: escapes, and runs of more than 20 as `{x*21}`.
 fn show(text: &str) -> String {
-    let (mut out, mut rest) = (String::new(), text.chars().peekable());
+    let mut out = String::new();
+    let mut rest = text.chars().peekable();
     while let Some(letter) = rest.next() {
         let mut run = 1;
         while rest.next_if_eq(&letter).is_some() {
@@ -453,7 +455,8 @@ impl Runner {
             },
             // force /a created=2147483647 version=2147483647      puts counters near their end
             "force" => {
-                let (created, version) = (args.number("created"), args.number("version"));
+                let created = args.number("created");
+                let version = args.number("version");
                 let done = self.state.force(&args.arg(0), created, version);
                 assert!(done, "no such znode");
             }
@@ -729,7 +732,8 @@ fn files(under: &Path, found: &mut Vec<PathBuf>) {
 #[test]
 fn scripts_give_what_they_say() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
-    let (rewrite, only) = (std::env::var_os("REWRITE").is_some(), std::env::var("SCRIPT").unwrap_or_default());
+    let rewrite = std::env::var_os("REWRITE").is_some();
+    let only = std::env::var("SCRIPT").unwrap_or_default();
     let mut all = Vec::new();
     files(&root, &mut all);
     assert!(all.len() >= FEWEST_SCRIPTS, "only {} scripts found", all.len());

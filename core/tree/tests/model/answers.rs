@@ -262,7 +262,8 @@ impl Model {
         if state.due(usize::MAX) != due {
             return Err(format!("due: state {:?}, model {due:?}", state.due(usize::MAX)));
         }
-        let (theirs, ours) = ((state.cluster(), state.feature_level()), (self.cluster, self.feature));
+        let theirs = (state.cluster(), state.feature_level());
+        let ours = (self.cluster, self.feature);
         if theirs != ours {
             return Err(format!("cluster and feature level: state {theirs:?}, model {ours:?}"));
         }

@@ -131,7 +131,8 @@ mod tests {
     #[test]
     fn who_waits_is_answered_by_the_hit_that_makes_it_enough() {
         let mut bench = Bench::<MyRecipe>::default();
-        let (hitter, waiter) = (bench.session(), bench.session());
+        let hitter = bench.session();
+        let waiter = bench.session();
         let waiting: Vec<_> =
             (0..120).map(|_| bench.call(waiter, "wait-for", r#"{"key":"a","count":2}"#).parked()).collect();
         bench.call(hitter, "hit", r#"{"key":"a"}"#).reply();

@@ -154,7 +154,8 @@ impl World {
     /// Ends an entry. Its changes are kept or undone.
     pub(crate) fn end(&mut self, keep: bool) {
         let undo = std::mem::take(&mut self.undo);
-        let (answered, telling) = (std::mem::take(&mut self.answered), std::mem::take(&mut self.telling));
+        let answered = std::mem::take(&mut self.answered);
+        let telling = std::mem::take(&mut self.telling);
         if keep {
             self.answers.extend(answered);
             self.told.extend(telling);
@@ -226,7 +227,8 @@ impl World {
         self.asked();
         check(path)?;
         self.wrote(data.len())?;
-        let (zxid, now_ms) = (self.zxid, self.now_ms);
+        let zxid = self.zxid;
+        let now_ms = self.now_ms;
         if self.nodes.contains_key(path) {
             return Err(TreeError::NodeExists);
         }
@@ -267,7 +269,8 @@ impl World {
         self.asked();
         check(path)?;
         self.wrote(data.len())?;
-        let (zxid, now_ms) = (self.zxid, self.now_ms);
+        let zxid = self.zxid;
+        let now_ms = self.now_ms;
         let node = self.nodes.get_mut(path).ok_or(TreeError::NoNode)?;
         if version.is_some_and(|version| version != node.stat.version) {
             return Err(TreeError::BadVersion);

@@ -92,7 +92,8 @@ impl Bench {
     /// Omits the checks after each entry, which take longer the larger the state is.
     pub(crate) fn quick() -> Self {
         let recipes = Arc::new(host());
-        let (state, decoder) = (State::new(), Decoder::default());
+        let state = State::new();
+        let decoder = Decoder::default();
         let mut bench = Self { state, host: host(), recipes, decoder, checks: false, index: 0, tick_ms: 1_000 };
         bench.apply(Body::Init { cluster: 7, zxid_base: 0 });
         bench

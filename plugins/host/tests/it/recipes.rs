@@ -45,7 +45,8 @@ fn a_call_answers_and_writes_only_if_it_succeeds() {
 #[test]
 fn a_parked_call_is_answered_alone_and_kept_until_acknowledged() {
     let mut bench = Bench::with_basic();
-    let (ann, bob) = (bench.open(), bench.open());
+    let ann = bench.open();
+    let bob = bench.open();
     assert_eq!(reply(&bench.call(ann, "park", "")), Ok(Reply::Parked));
     assert_eq!(reply(&bench.write_as(ann, 1, call("park", ""))), Ok(Reply::Parked), "it never runs twice");
     let applied = bench.call(bob, "free", "yours");
@@ -62,7 +63,8 @@ fn a_parked_call_is_answered_alone_and_kept_until_acknowledged() {
 #[test]
 fn a_withdrawn_call_was_answered_first_or_never_is() {
     let mut bench = Bench::with_basic();
-    let (ann, bob) = (bench.open(), bench.open());
+    let ann = bench.open();
+    let bob = bench.open();
     bench.call(ann, "park", "");
     bench.call(ann, "park", "");
     let withdrawn = bench.write(ann, Write::Cancel { seq: 1 });
@@ -78,7 +80,8 @@ fn a_withdrawn_call_was_answered_first_or_never_is() {
 #[test]
 fn deadlines_and_timers_wait_for_the_replicated_time() {
     let mut bench = Bench::with_basic();
-    let (ann, bob) = (bench.open(), bench.open());
+    let ann = bench.open();
+    let bob = bench.open();
     assert_eq!(bench.state.next_wake(), None);
     bench.call(ann, "park", "with a deadline");
     assert_eq!(bench.state.next_wake(), Some(2_000));
@@ -100,7 +103,8 @@ fn deadlines_and_timers_wait_for_the_replicated_time() {
 #[test]
 fn a_session_takes_its_calls_along_and_its_hook_comes_before_newcomers() {
     let mut bench = Bench::with_basic();
-    let (ann, bob) = (bench.open(), bench.open());
+    let ann = bench.open();
+    let bob = bench.open();
     bench.call(ann, "park", "");
     bench.call(bob, "park", "");
     assert_eq!(reply(&bench.call(ann, "own", "")), Ok(Reply::Called(Ok(text("0")))));
@@ -113,7 +117,8 @@ fn a_session_takes_its_calls_along_and_its_hook_comes_before_newcomers() {
 #[test]
 fn hooks_that_trap_are_tried_again_and_suspend_at_last() {
     let mut bench = Bench::with_basic();
-    let (ann, bob) = (bench.open(), bench.open());
+    let ann = bench.open();
+    let bob = bench.open();
     bench.call(bob, "park", "");
     bench.call(ann, "own", "");
     bench.call(ann, "x", "");
@@ -258,7 +263,8 @@ fn a_guard_ends_with_the_znode_that_it_depends_on() {
     for (level, after_its_end) in [(FEATURE_LEVEL_BOUNDED_HOOKS, false), (FEATURE_LEVEL_BOUNDED_HOOKS - 1, true)] {
         let mut bench = Bench::with_basic();
         bench.apply(Body::SetFeature { level, origin: Origin::default() });
-        let (ann, bob) = (bench.open(), bench.open());
+        let ann = bench.open();
+        let bob = bench.open();
         bench.call(ann, "own", "");
         let token = bench.call(bob, "make", "quorate:depends-on:own").zxid;
         let guard =
@@ -337,7 +343,8 @@ fn queries_see_and_change_nothing() {
 #[test]
 fn an_instance_is_deactivated_rolled_back_and_removed() {
     let mut bench = Bench::with_basic();
-    let (ann, bob) = (bench.open(), bench.open());
+    let ann = bench.open();
+    let bob = bench.open();
     let first = bench.state.view().instances().next().and_then(|one| one.facts.plugin).expect("active");
     let other = bench.install(&common::component(&common::BASIC.replace("\"basic1.0.0\"", "\"basic2.0.0\"")));
     assert_ne!(other.plugin, first);

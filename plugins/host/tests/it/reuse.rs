@@ -135,13 +135,15 @@ impl Cache for Program {
 fn the_precompiled_lock_is_reused_with_the_same_results_and_fuel() {
     let lock =
         fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../recipes/lock/lock.wasm")).expect("it is committed");
-    let (host, (plugin, code)) = (new_host(), precompile(&lock).expect("it compiles"));
+    let host = new_host();
+    let (plugin, code) = precompile(&lock).expect("it compiles");
     host.keep_compiled(Arc::new(Program(plugin, code)));
     let kept = compare(&host, &lock, |bench| {
         let sessions = [(); 3].map(|()| bench.open());
         bench.answer(sessions[0], "acquire", r#"{"key":"k0","holder":"h"}"#).expect("it is free");
         for turn in 0..200 {
-            let (key, session) = (turn % 2, sessions[turn % 3]);
+            let key = turn % 2;
+            let session = sessions[turn % 3];
             // Some arguments are so large that the memory has to grow.
             let meta = "m".repeat(if turn % 13 == 0 { 60_000 } else { turn });
             match turn % 5 {

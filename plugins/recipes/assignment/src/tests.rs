@@ -29,7 +29,9 @@ fn join(b: &mut B, id: &str, rest: &str) -> SessionId {
 /// Runs the query `plan` and proposes the result, as the cluster's leader does. Returns the number of changes.
 fn plan(b: &mut B) -> u64 {
     let Json::Raw(bytes) = b.query("plan", r#"{"group":"g"}"#).expect("a plan") else { panic!("bytes") };
-    let (s, mut rest, mut applied) = (b.session(), &bytes[..], 0);
+    let s = b.session();
+    let mut rest = &bytes[..];
+    let mut applied = 0;
     while !rest.is_empty() {
         let length = u32::from_le_bytes(rest[..4].try_into().expect("four")) as usize;
         let reply = b.call_bytes(s, "propose", &rest[4..4 + length]).reply();
@@ -284,7 +286,8 @@ fn the_znode_for_guard_goes_with_the_epoch() {
     let members = BTreeMap::from(["a", "b"].map(|id| (id.to_owned(), join(&mut b, id, ""))));
     plan(&mut b);
     let Seen { leader: Some(leader), epoch, .. } = partitions(&mut b)[0].clone() else { panic!("somebody leads") };
-    let (s1, other) = (members[&leader], if leader == "a" { "b" } else { "a" });
+    let s1 = members[&leader];
+    let other = if leader == "a" { "b" } else { "a" };
     let args = format!(r#"{{"group":"g","id":"{leader}","resource":"r","partition":0,"epoch":{epoch}}}"#);
     let reply = b.call(s1, "guard", &args).reply();
     let path = reply.get("path").as_text().expect("a path").to_owned();

@@ -140,7 +140,8 @@ impl Recipe for Barrier {
         if method != "state" {
             return Err(Failure::unknown_method(method));
         }
-        let (w, d) = (format!("w/{key}"), format!("d/{key}"));
+        let w = format!("w/{key}");
+        let d = format!("d/{key}");
         let count = |folder: &str| tree::exists(folder).map(|stat| stat.map_or(0, |stat| stat.num_children));
         let meeting = match Cycle::find(&w)? {
             Some(cycle) => object([("waiting", count(&cycle.folder)?.into()), ("parties", cycle.parties.into())]),
@@ -358,7 +359,8 @@ fn leave(base: &str, args: &mut Args) -> Result<Outcome, Failure> {
     let wait = args.wait()?;
     let not_inside = || Failure::not_owner("this holder is not inside");
     let cycle = Cycle::find(base)?.filter(|cycle| cycle.inside).ok_or_else(not_inside)?;
-    let (inside, out) = (format!("{}/in/h{}", cycle.folder, owner.name()), format!("{}/out", cycle.folder));
+    let inside = format!("{}/in/h{}", cycle.folder, owner.name());
+    let out = format!("{}/out", cycle.folder);
     let path = format!("{out}/h{}", owner.name());
     let call = object([("call", context::zxid().into())]).encode();
     match tree::delete(&inside, None) {

@@ -89,7 +89,8 @@ fn a_double_barrier_is_left_together() {
     let last = member(&mut b, s[2], "enter", 3).reply();
     let token = last.get("token").as_u64();
     b.settle();
-    let (first, second) = (b.granted(first), b.granted(second));
+    let first = b.granted(first);
+    let second = b.granted(second);
     assert_eq!(first.get("token").as_u64(), token);
     for granted in [first, second, &last] {
         let path = granted.get("path").as_text().expect("where it is inside").to_owned();

@@ -72,7 +72,9 @@ impl Recipe for Counter {
                 object([("value", value.into()), ("previous", previous.into())])
             }
             "compare-and-set" => {
-                let (path, expect, value) = (format!("n/{key}"), args.integer("expect")?, args.integer("value")?);
+                let path = format!("n/{key}");
+                let expect = args.integer("expect")?;
+                let value = args.integer("value")?;
                 let value = args.need("value", value)?;
                 let now = number(&path)?;
                 if now != expect {
@@ -94,7 +96,8 @@ impl Recipe for Counter {
             }
             "take" => take(&format!("b/{key}"), args)?,
             "ids" => {
-                let (path, count) = (format!("i/{key}"), args.number("count", 1..=IDS_MAX)?.unwrap_or(1));
+                let path = format!("i/{key}");
+                let count = args.number("count", 1..=IDS_MAX)?.unwrap_or(1);
                 let node = tree::find(&path)?;
                 let first = node.map_or(Ok(Some(1)), |node| Json::stored(&node.data).map(|next| next.as_u64()))?;
                 let first = first.ok_or_else(|| Failure::internal("the next id does not read"))?;
@@ -151,7 +154,8 @@ fn swap(path: &str, value: i64) -> Result<Option<i64>, Failure> {
 
 fn add(path: &str, args: &mut Args) -> Result<Json, Failure> {
     let delta = args.integer("delta")?.unwrap_or(1);
-    let (min, max) = (args.integer("min")?.unwrap_or(i64::MIN), args.integer("max")?.unwrap_or(i64::MAX));
+    let min = args.integer("min")?.unwrap_or(i64::MIN);
+    let max = args.integer("max")?.unwrap_or(i64::MAX);
     let previous = number(path)?.unwrap_or(0);
     let value = previous.checked_add(delta).filter(|value| (min..=max).contains(value));
     let value = value.ok_or_else(|| Failure::limit(format!("{previous} and {delta} is not from {min} to {max}")))?;
@@ -180,15 +184,18 @@ fn set_value(path: &str, args: &mut Args) -> Result<Json, Failure> {
 /// The level is counted in fractions of a token. One token has `per-ms` fractions, so each ms adds `refill` fractions,
 /// and nothing is rounded.
 fn take(path: &str, args: &mut Args) -> Result<Json, Failure> {
-    let (capacity, refill) = (args.number("capacity", 1..=TOKENS_MAX)?, args.number("refill", 1..=TOKENS_MAX)?);
-    let (capacity, refill) = (args.need("capacity", capacity)?, args.need("refill", refill)?);
+    let capacity = args.number("capacity", 1..=TOKENS_MAX)?;
+    let refill = args.number("refill", 1..=TOKENS_MAX)?;
+    let capacity = args.need("capacity", capacity)?;
+    let refill = args.need("refill", refill)?;
     let per = args.number("per-ms", 1..=PER_MAX_MS)?;
     let per = args.need("per-ms", per)?;
     let tokens = args.number("tokens", 1..=TOKENS_MAX)?.unwrap_or(1);
     if tokens > capacity {
         return Err(Failure::limit(format!("{tokens} tokens are wanted of a bucket of {capacity}")));
     }
-    let (now, full) = (context::now_ms(), capacity * per);
+    let now = context::now_ms();
+    let full = capacity * per;
     let level = match tree::find(path)? {
         None => full,
         Some(node) => {

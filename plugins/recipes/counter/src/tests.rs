@@ -95,8 +95,11 @@ fn random_buckets_follow_the_model() {
     for seed in 0..200 {
         let mut rng = Rng::new(seed);
         let (mut b, s) = start();
-        let (capacity, refill, per) = (1 + rng.below(20), 1 + rng.below(20), 1 + rng.below(3000));
-        let (mut level, mut at) = (u128::from(capacity * per), b.now_ms());
+        let capacity = 1 + rng.below(20);
+        let refill = 1 + rng.below(20);
+        let per = 1 + rng.below(3000);
+        let mut level = u128::from(capacity * per);
+        let mut at = b.now_ms();
         for step in 0..100 {
             b.advance(rng.below(per));
             let tokens = 1 + rng.below(capacity);

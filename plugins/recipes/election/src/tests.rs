@@ -48,7 +48,8 @@ fn the_first_leads_and_priority_decides_who_follows() {
 #[test]
 fn observers_hear_every_change_in_order() {
     let mut b = bench();
-    let (s1, s2) = (b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
     campaign(&mut b, s1, "h", r#","data":"one""#).reply();
     campaign(&mut b, s2, "h", r#","data":"two""#).parked();
     ask(&mut b, s1, "proclaim", "h", r#","data":"uno""#).reply();
@@ -88,7 +89,8 @@ fn the_lead_is_handed_over_to_a_named_candidate() {
 #[test]
 fn a_repeated_campaign_of_one_holder_is_one() {
     let mut b = bench();
-    let (s1, s2) = (b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
     let first = campaign(&mut b, s1, "h", "").reply();
     assert_eq!(campaign(&mut b, s1, "h", "").reply(), first);
     let older = campaign(&mut b, s2, "h", "").parked();
@@ -105,7 +107,8 @@ fn a_repeated_campaign_of_one_holder_is_one() {
 #[test]
 fn a_deposed_leader_is_told_why() {
     let mut b = bench();
-    let (s1, s2) = (b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
     let token = campaign(&mut b, s1, "h", "").reply().get("token").as_u64().expect("a token");
     let next = campaign(&mut b, s2, "h", "").parked();
     let wrong = format!(r#"{{"key":"web","reason":"stuck","token":{}}}"#, token + 1);
@@ -139,7 +142,8 @@ fn run(seed: u64) {
         match rng.below(10) {
             0..=4 => {
                 let session = *rng.pick(&sessions).expect("sessions");
-                let (holder, priority) = (format!("h{step}"), rng.below(3));
+                let holder = format!("h{step}");
+                let priority = rng.below(3);
                 let wait = ["", r#","wait-ms":40"#][rng.below(2) as usize];
                 match campaign(&mut b, session, &holder, &format!(r#","priority":{priority}{wait}"#)) {
                     Called::Reply(reply) => {

@@ -235,9 +235,11 @@ fn join(folder: &str, id: &str, args: &mut Args) -> Result<Outcome, Failure> {
     let grace = args.number("grace-ms", 1..=GRACE_MAX_MS)?;
     // A member with a grace period that returns before its old session has ended is the same member.
     let takeover = args.flag("takeover")? || grace.is_some();
-    let (meta, tags) = (args.meta("meta")?, tags(args)?);
+    let meta = args.meta("meta")?;
+    let tags = tags(args)?;
     let member = object([("meta", meta.into()), ("tags", tags.into()), ("grace-ms", grace.into())]);
-    let (path, away) = (format!("{folder}/m{id}"), format!("{folder}/a{id}"));
+    let path = format!("{folder}/m{id}");
+    let away = format!("{folder}/a{id}");
     tree::ensure(folder)?;
     // The known member with this id: in this session, in another one, or without a session.
     let known = match tree::find(&path)? {

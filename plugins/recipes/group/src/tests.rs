@@ -37,7 +37,8 @@ fn members(bench: &mut Bench<Group>, rest: &str) -> Vec<String> {
 #[test]
 fn members_come_and_go_and_observers_hear_it() {
     let mut b = bench();
-    let (s1, s2) = (b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
     let reply = join(&mut b, s1, "a", r#","meta":{"zone":"x"},"tags":["http","v2"]"#).reply();
     assert_eq!((reply.get("token").as_u64(), reply.get("returned").as_bool()), (Some(b.zxid()), Some(false)));
     join(&mut b, s2, "b", r#","tags":["http"]"#).reply();
@@ -68,7 +69,8 @@ fn one_session_may_leave_for_good_and_for_a_while() {
 #[test]
 fn a_repeated_join_of_one_session_is_one() {
     let mut b = bench();
-    let (s1, s2) = (b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
     let first = join(&mut b, s1, "a", "").reply();
     assert_eq!(join(&mut b, s1, "a", "").reply(), first);
     join(&mut b, s1, "a", r#","meta":1"#).reply();
@@ -118,7 +120,8 @@ fn a_rolling_restart_of_stable_members_causes_no_event() {
 #[test]
 fn a_member_that_is_away_can_be_expelled() {
     let mut b = bench();
-    let (s1, s2) = (b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
     join(&mut b, s1, "a", r#","grace-ms":5000"#).reply();
     join(&mut b, s2, "b", "").reply();
     b.close(s1);
@@ -141,7 +144,8 @@ fn a_large_group_is_read_in_pages_and_costs_joiners_nothing() {
         costs.insert(b.cost().nodes_read);
     }
     assert_eq!(costs.len(), 1, "{costs:?}");
-    let (mut seen, mut after) = (0, String::new());
+    let mut seen = 0;
+    let mut after = String::new();
     loop {
         let page = b.query("members", &format!(r#"{{"group":"w","limit":1000{after}}}"#)).expect("a page");
         seen += page.get("members").as_list().expect("a list").len();

@@ -36,7 +36,9 @@ const SHARED: &str = r#""key":"a","mode":"shared""#;
 #[test]
 fn grants_come_in_order_in_the_entry_of_the_release() {
     let mut b = bench();
-    let (s1, s2, s3) = (b.session(), b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
+    let s3 = b.session();
     let first = acquire(&mut b, s1, "h", A).reply();
     assert_eq!(token(&first), b.zxid(), "the token is the zxid of the grant");
     assert_eq!(first.get("paths").encode(), format!(r#"["k/a/h{s1}.h"]"#).into_bytes());
@@ -55,7 +57,8 @@ fn grants_come_in_order_in_the_entry_of_the_release() {
 #[test]
 fn a_repeated_acquire_of_one_holder_is_one() {
     let mut b = bench();
-    let (s1, s2) = (b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
     let first = acquire(&mut b, s1, "h", A).reply();
     assert_eq!(acquire(&mut b, s1, "h", A).reply(), first);
     assert_eq!(acquire(&mut b, s1, "h", SHARED).failed(), FailureCode::Conflict, "no silent change of mode");
@@ -73,7 +76,8 @@ fn a_repeated_acquire_of_one_holder_is_one() {
 #[test]
 fn a_try_waits_for_nothing_and_leaves_nothing() {
     let mut b = bench();
-    let (s1, s2) = (b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
     acquire(&mut b, s1, "h", A).reply();
     let before = b.size();
     assert_eq!(acquire(&mut b, s2, "h", r#""key":"a","wait-ms":0"#).failed(), FailureCode::WouldBlock);
@@ -84,7 +88,9 @@ fn a_try_waits_for_nothing_and_leaves_nothing() {
 #[test]
 fn a_deadline_frees_the_place_and_wakes_those_behind() {
     let mut b = bench();
-    let (s1, s2, s3) = (b.session(), b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
+    let s3 = b.session();
     acquire(&mut b, s1, "h", SHARED).reply();
     let writer = acquire(&mut b, s2, "h", r#""key":"a","wait-ms":500"#).parked();
     let reader = acquire(&mut b, s3, "h", SHARED).parked();
@@ -99,7 +105,9 @@ fn a_deadline_frees_the_place_and_wakes_those_behind() {
 #[test]
 fn a_cancel_before_the_grant_withdraws_and_after_it_gives_the_answer() {
     let mut b = bench();
-    let (s1, s2, s3) = (b.session(), b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
+    let s3 = b.session();
     acquire(&mut b, s1, "h", A).reply();
     let early = acquire(&mut b, s2, "h", A).parked();
     let late = acquire(&mut b, s3, "h", A).parked();
@@ -114,7 +122,10 @@ fn a_cancel_before_the_grant_withdraws_and_after_it_gives_the_answer() {
 #[test]
 fn a_dead_holder_and_a_dead_waiter_are_passed_over() {
     let mut b = bench();
-    let (s1, s2, s3, s4) = (b.session(), b.session(), b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
+    let s3 = b.session();
+    let s4 = b.session();
     acquire(&mut b, s1, "h", A).reply();
     let dead = acquire(&mut b, s2, "h", A).parked();
     let next = acquire(&mut b, s3, "h", A).parked();
@@ -132,7 +143,8 @@ fn a_dead_holder_and_a_dead_waiter_are_passed_over() {
 #[test]
 fn a_session_that_waits_behind_itself_is_removed_as_a_whole() {
     let mut b = bench();
-    let (s1, s2) = (b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
     acquire(&mut b, s1, "one", A).reply();
     let own = acquire(&mut b, s1, "two", A).parked();
     let other = acquire(&mut b, s2, "h", A).parked();
@@ -148,7 +160,8 @@ fn readers_share_and_no_writer_starves() {
     for &reader in &readers {
         acquire(&mut b, reader, "h", SHARED).reply();
     }
-    let (w, late) = (b.session(), b.session());
+    let w = b.session();
+    let late = b.session();
     let writer = acquire(&mut b, w, "h", A).parked();
     let after = acquire(&mut b, late, "h", SHARED).parked();
     for &reader in &readers {
@@ -166,7 +179,8 @@ fn readers_share_and_no_writer_starves() {
 #[test]
 fn a_broken_lock_goes_to_the_next_and_the_holder_is_told_why() {
     let mut b = bench();
-    let (s1, s2) = (b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
     let first = token(&acquire(&mut b, s1, "h", A).reply());
     let next = acquire(&mut b, s2, "h", A).parked();
     assert_eq!(b.call(s2, "break", r#"{"key":"a"}"#).failed(), FailureCode::BadArguments, "a reason is asked for");
@@ -186,7 +200,10 @@ fn a_broken_lock_goes_to_the_next_and_the_holder_is_told_why() {
 #[test]
 fn several_keys_are_taken_at_once_or_not_at_all() {
     let mut b = bench();
-    let (s1, s2, s3, s4) = (b.session(), b.session(), b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
+    let s3 = b.session();
+    let s4 = b.session();
     acquire(&mut b, s1, "h", r#""key":"b""#).reply();
     let multi = acquire(&mut b, s2, "h", r#""keys":["c","a","b"]"#).parked();
     assert_eq!(count(&mut b, "holders", "a"), 0, "nothing is held while it waits");
@@ -268,7 +285,8 @@ fn a_long_line_costs_no_more_than_a_short_one() {
 #[test]
 fn a_session_with_many_locks_hands_all_of_them_on() {
     let mut b = bench();
-    let (holder, waiter) = (b.session(), b.session());
+    let holder = b.session();
+    let waiter = b.session();
     let mut waiting = Vec::new();
     for at in 0..200 {
         let key = format!(r#""key":"key-{at}""#);
@@ -308,7 +326,8 @@ fn run(seed: u64) {
     let mut rng = Rng::new(seed);
     let mut b = bench();
     let mut sessions: Vec<SessionId> = (0..4).map(|_| b.session()).collect();
-    let (mut waiting, mut held): (Vec<Asked>, Vec<(Asked, u64)>) = (Vec::new(), Vec::new());
+    let mut waiting: Vec<Asked> = Vec::new();
+    let mut held: Vec<(Asked, u64)> = Vec::new();
     let mut newest: BTreeMap<String, u64> = BTreeMap::new();
     for step in 0..120 {
         match rng.below(10) {
@@ -319,7 +338,8 @@ fn run(seed: u64) {
                 if keys.is_empty() {
                     continue;
                 }
-                let (holder, shared) = (format!("h{step}"), rng.below(3) == 0);
+                let holder = format!("h{step}");
+                let shared = rng.below(3) == 0;
                 let wait = ["", r#","wait-ms":40"#, r#","wait-ms":0"#][rng.below(3) as usize];
                 let mode = if shared { "shared" } else { "exclusive" };
                 let rest = format!(r#""keys":["{}"],"mode":"{mode}"{wait}"#, keys.join("\",\""));

@@ -404,7 +404,8 @@ impl At {
 
     /// Adds all items of a put. Returns their ids.
     fn admit(&self, items: &[Json]) -> Result<Json, Failure> {
-        let (mut ids, mut duplicates) = (Vec::new(), 0u64);
+        let mut ids = Vec::new();
+        let mut duplicates = 0u64;
         let entry = format!("{:020}-", context::zxid());
         for (item, at) in items.iter().zip(self.next_number(&entry)?..) {
             let id = format!("{entry}{at:03}");
@@ -490,7 +491,8 @@ impl At {
     }
 
     fn named_flight(&self, args: &mut Args) -> Result<(String, Json), Failure> {
-        let (id, token) = (args.key("id")?, args.number("token", 0..=u64::MAX)?);
+        let id = args.key("id")?;
+        let token = args.number("token", 0..=u64::MAX)?;
         let flight = self.flight(&id, args.need("token", token)?)?;
         Ok((id, flight.ok_or_else(stale)?))
     }
@@ -653,7 +655,8 @@ fn stale() -> Failure {
 }
 
 fn put(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
-    let (owner, wait) = (owner(args)?, args.wait()?);
+    let owner = owner(args)?;
+    let wait = args.wait()?;
     let items = match args.json("items") {
         None => vec![item(args)?],
         Some(Json::List(list)) if (1..=BATCH_MAX).contains(&list.len()) => {
@@ -719,7 +722,8 @@ fn item(args: &mut Args) -> Result<Json, Failure> {
 }
 
 fn take(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
-    let (owner, wait) = (owner(args)?, args.wait()?);
+    let owner = owner(args)?;
+    let wait = args.wait()?;
     let max = args.number("max", 1..=BATCH_MAX as u64)?.unwrap_or(1);
     let visibility = args.number("visibility-ms", 1..=DELAY_MAX_MS)?.unwrap_or(queue.visibility);
     let wish = object([("max", max.into()), ("visibility-ms", visibility.into())]);
@@ -743,11 +747,13 @@ fn ack(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
         Some(Json::List(list)) if (1..=BATCH_MAX).contains(&list.len()) => list,
         Some(_) => return Err(Failure::bad_arguments(format!("`items` is a list of 1 to {BATCH_MAX} items"))),
         None => {
-            let (id, token) = (args.key("id")?, args.number("token", 0..=u64::MAX)?);
+            let id = args.key("id")?;
+            let token = args.number("token", 0..=u64::MAX)?;
             vec![object([("id", id.into()), ("token", args.need("token", token)?.into())])]
         }
     };
-    let (mut acked, mut gone) = (0u64, Vec::new());
+    let mut acked = 0u64;
+    let mut gone = Vec::new();
     for item in &items {
         let id = text(item, "id");
         let Some(flight) = queue.flight(id, number(item, "token"))? else {

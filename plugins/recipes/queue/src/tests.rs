@@ -68,7 +68,8 @@ fn priority_first_then_age() {
 #[test]
 fn takers_wait_in_order_and_get_it_in_the_entry_of_the_put() {
     let (mut b, s) = start();
-    let (t1, t2) = (b.session(), b.session());
+    let t1 = b.session();
+    let t2 = b.session();
     let first = ask(&mut b, t1, "take", "").parked();
     let second = ask(&mut b, t2, "take", r#","wait-ms":1000"#).parked();
     put(&mut b, s, r#","data":1"#);
@@ -272,7 +273,8 @@ fn run(seed: u64) {
     // Each item with its taker and its token, as far as the takers know.
     let mut flying: BTreeMap<String, (SessionId, u64)> = BTreeMap::new();
     let mut tokens: BTreeMap<String, u64> = BTreeMap::new();
-    let (mut admitted, mut done) = (0u64, 0u64);
+    let mut admitted = 0u64;
+    let mut done = 0u64;
     for step in 0..150 {
         let session = *rng.pick(&sessions).expect("sessions");
         let mut got: Vec<(SessionId, Json)> = Vec::new();

@@ -72,7 +72,8 @@ impl Recipe for Semaphore {
         match method {
             "acquire" => acquire(args),
             "release" => {
-                let (folder, owner) = (folder(args)?, args.owner()?);
+                let folder = folder(args)?;
+                let owner = args.owner()?;
                 let mut state = State::need(&folder)?;
                 let permits = state.take_back(&folder, &owner)?;
                 let (permits, _) = permits.ok_or_else(|| Failure::not_owner("this holder has no permits here"))?;
@@ -268,7 +269,8 @@ fn gone_with(removed: &Child) -> Result<u64, Failure> {
 }
 
 fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
-    let (folder, owner) = (folder(args)?, args.owner()?);
+    let folder = folder(args)?;
+    let owner = args.owner()?;
     let permits = args.number("permits", 1..=PERMITS_MAX)?.unwrap_or(1);
     let limit = args.number("limit", 1..=PERMITS_MAX)?;
     let lease = args.number("lease-ms", 1..=LEASE_MAX_MS)?;

@@ -46,7 +46,8 @@ fn permits_are_weighted_and_the_line_is_fair() {
 #[test]
 fn a_repeated_acquire_of_one_holder_is_one() {
     let mut b = bench();
-    let (s1, s2) = (b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
     let first = acquire(&mut b, s1, "h", "").reply();
     assert_eq!(acquire(&mut b, s1, "h", "").reply(), first);
     assert_eq!(used(&mut b), 1);
@@ -83,7 +84,8 @@ fn a_resize_grants_at_once_and_never_takes_away() {
 #[test]
 fn a_resize_below_a_waiters_wish_refuses_it() {
     let mut b = bench();
-    let (s1, s2) = (b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
     acquire(&mut b, s1, "h", r#","limit":3"#).reply();
     let greedy = acquire(&mut b, s2, "h", r#","permits":3"#).parked();
     let modest = acquire(&mut b, s2, "i", "").parked();
@@ -95,7 +97,8 @@ fn a_resize_below_a_waiters_wish_refuses_it() {
 #[test]
 fn a_lease_ends_by_itself_and_can_be_renewed() {
     let mut b = bench();
-    let (s1, s2) = (b.session(), b.session());
+    let s1 = b.session();
+    let s2 = b.session();
     acquire(&mut b, s1, "h", r#","lease-ms":1000"#).reply();
     let next = acquire(&mut b, s2, "h", "").parked();
     b.advance(999);
@@ -168,13 +171,15 @@ fn run(seed: u64) {
     let mut limit = 5;
     b.call(boss, "resize", r#"{"key":"a","limit":5}"#).reply();
     let mut sessions: Vec<SessionId> = (0..4).map(|_| b.session()).collect();
-    let (mut held, mut waiting): (Vec<Asked>, Vec<Asked>) = (Vec::new(), Vec::new());
+    let mut held: Vec<Asked> = Vec::new();
+    let mut waiting: Vec<Asked> = Vec::new();
     for step in 0..120 {
         let mut lowered = false;
         match rng.below(10) {
             0..=4 => {
                 let session = *rng.pick(&sessions).expect("sessions");
-                let (holder, permits) = (format!("h{step}"), 1 + rng.below(4));
+                let holder = format!("h{step}");
+                let permits = 1 + rng.below(4);
                 let wait = ["", r#","wait-ms":40"#, r#","wait-ms":0"#][rng.below(3) as usize];
                 match acquire(&mut b, session, &holder, &format!(r#","permits":{permits}{wait}"#)) {
                     Called::Reply(_) => held.push((session, holder, permits, b.zxid())),

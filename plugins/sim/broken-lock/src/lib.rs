@@ -35,7 +35,8 @@ impl Recipe for BrokenLock {
     }
 
     fn call(method: &str, args: &mut Args) -> Result<Outcome, Failure> {
-        let (key, owner) = (args.key("key")?, args.owner()?);
+        let key = args.key("key")?;
+        let owner = args.owner()?;
         match method {
             "acquire" => {
                 let wait = args.wait()?;

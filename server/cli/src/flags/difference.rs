@@ -40,7 +40,8 @@ pub(super) fn differences(old: &[u8], new: &[u8]) -> Vec<Difference> {
             vec![Difference { name: "document".into(), old: text(old), new: text(new) }]
         };
     };
-    let (old_flags, new_flags) = (flags(&old_root), flags(&new_root));
+    let old_flags = flags(&old_root);
+    let new_flags = flags(&new_root);
     let names = changed_flags(old, new).into_iter();
     let mut found: Vec<Difference> = names
         .map(|name| Difference {
@@ -54,7 +55,8 @@ pub(super) fn differences(old: &[u8], new: &[u8]) -> Vec<Difference> {
     };
     let none = Map::new();
     let rules = |root| Value::as_object(Value::get(root, "$evaluators").unwrap_or(&Value::Null)).unwrap_or(&none);
-    let (old_rules, new_rules) = (rules(&old_root), rules(&new_root));
+    let old_rules = rules(&old_root);
+    let new_rules = rules(&new_root);
     let names: BTreeSet<&String> = old_rules.keys().chain(new_rules.keys()).collect();
     found.extend(
         names
@@ -96,7 +98,8 @@ impl Difference {
             Some(Value::String(text)) => text.clone(),
             Some(value) => format!("{value:#}"),
         };
-        let (old, new) = (lines(&self.old), lines(&self.new));
+        let old = lines(&self.old);
+        let new = lines(&self.new);
         let mut text = format!("{}: {}\n", printable::line(&self.name), self.kind());
         let difference = TextDiff::from_lines(&old, &new);
         for (index, group) in difference.grouped_ops(CONTEXT_LINES).iter().enumerate() {

@@ -51,7 +51,8 @@ pub(super) async fn publish(
 async fn publish_with(output: Output, set: &Set, source: Source, expected: Option<u32>, entry: Entry) -> Outcome {
     let name = &set.name;
     let mut state = set.state().await?;
-    let (read_at, read_version) = (state.written_at(), state.newest().map(|newest| newest.number));
+    let read_at = state.written_at();
+    let read_version = state.newest().map(|newest| newest.number);
     if let Some(expected) = expected
         && (read_version != Some(expected) || state.unrecorded_document().is_some())
     {
@@ -165,7 +166,8 @@ pub(super) async fn schema(globals: &Globals, name: String, file: Option<String>
 }
 
 async fn change_schema(output: Output, set: &Set, schema: Option<Bytes>) -> Outcome {
-    let (name, path) = (&set.name, set.history("/schema"));
+    let name = &set.name;
+    let path = set.history("/schema");
     let Some(schema) = schema else {
         return match set.client.delete(path).await {
             Err(error) if error.code() == Code::NoNode => Err(no_schema(name)),

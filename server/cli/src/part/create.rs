@@ -160,7 +160,8 @@ impl Settings {
 impl GroupFlags {
     fn read(&self) -> Option<GroupSettings> {
         let handover_ms = self.handover.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
-        let (moves_max, lost_max) = (self.moves_max, self.lost_max);
+        let moves_max = self.moves_max;
+        let lost_max = self.lost_max;
         let settings = GroupSettings { handover_ms, moves_max, lost_max, ..GroupSettings::default() };
         Some(settings).filter(|settings| *settings != GroupSettings::default())
     }
@@ -168,7 +169,8 @@ impl GroupFlags {
 
 pub(super) async fn create(globals: &Globals, args: Create) -> Outcome {
     let Create { target, partitions, settings, group } = args;
-    let (settings, name) = (settings.read(Some(partitions))?, target.name.clone());
+    let settings = settings.read(Some(partitions))?;
+    let name = target.name.clone();
     let resource = name.resource.as_deref().unwrap_or(&name.group);
     write(globals, &target.instance, &name.group, async |assignment| {
         assignment.create(resource, &settings).await?;
@@ -185,7 +187,8 @@ pub(super) async fn create(globals: &Globals, args: Create) -> Outcome {
 
 pub(super) async fn configure(globals: &Globals, args: Configure) -> Outcome {
     let Configure { target, partitions, settings, group } = args;
-    let (settings, group) = (settings.read(partitions)?, group.read());
+    let settings = settings.read(partitions)?;
+    let group = group.read();
     let of_resource = settings != ResourceSettings::default();
     if !of_resource && group.is_none() {
         return Err(Failure::usage("no setting is given; `quorate part configure --help` lists them"));

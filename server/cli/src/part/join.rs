@@ -63,7 +63,8 @@ pub struct Join {
 
 fn ttl(text: &str) -> Result<Duration, String> {
     let ttl = duration(text)?;
-    let (least, most) = (SESSION_TIMEOUT_MIN_MS.into(), SESSION_TIMEOUT_MAX_MS.into());
+    let least = SESSION_TIMEOUT_MIN_MS.into();
+    let most = SESSION_TIMEOUT_MAX_MS.into();
     let is_good = (Duration::from_millis(least)..=Duration::from_millis(most)).contains(&ttl);
     if is_good { Ok(ttl) } else { Err("a session timeout is 1s to 5m".into()) }
 }
@@ -153,8 +154,10 @@ impl Joined {
         let output = self.globals.output();
         let mut exchange = Exchange::new(output, confirm, tokio::io::stdout(), lines, through);
         output.remark("It is a member until this is interrupted (Ctrl-C).");
-        let (assignment, id) = (self.assignment.clone(), self.membership.id().to_owned());
-        let (mut stop_requested, mut draining) = (false, None);
+        let assignment = self.assignment.clone();
+        let id = self.membership.id().to_owned();
+        let mut stop_requested = false;
+        let mut draining = None;
         {
             let exchanging = exchange.run(&self.membership);
             tokio::pin!(exchanging);
@@ -188,7 +191,8 @@ impl Joined {
         let client = self.client.clone();
         let mut certainty = Certainty { client: &client, loss: None };
         let token = self.membership.guard().token().to_string();
-        let (assignment, id) = (self.assignment.clone(), self.membership.id().to_owned());
+        let assignment = self.assignment.clone();
+        let id = self.membership.id().to_owned();
         let variables = [
             ("QUORATE_FENCING_TOKEN", token),
             ("QUORATE_GROUP", assignment.group().to_owned()),
@@ -208,7 +212,9 @@ impl Joined {
         let mut exchange = Exchange::new(output, confirm, orders, Some(lines), Some(tokio::io::stdout()));
         let lost = self.membership.guard().ended();
         tokio::pin!(lost);
-        let (mut stop_requested, mut draining, mut is_over) = (false, None, false);
+        let mut stop_requested = false;
+        let mut draining = None;
+        let mut is_over = false;
         let code = {
             // The same future is used for the whole loop, because a confirmation can take longer than the time between
             // two deadline checks.

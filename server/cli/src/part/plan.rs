@@ -108,7 +108,9 @@ async fn propose(assignment: &Assignment, state: &TableState, plan: &Plan, drain
         [] => "an operator applied a plan".to_owned(),
         drained => format!("an operator applied a plan that drains {}", drained.join(", ")),
     };
-    let (mut applied, mut outdated, mut refused) = (0, 0, serde_json::Map::new());
+    let mut applied = 0;
+    let mut outdated = 0;
+    let mut refused = serde_json::Map::new();
     for proposal in state.snapshot.proposals(assignment.group(), &cause, plan) {
         let done = assignment.propose(&proposal).await?;
         applied += done["applied"].as_u64().unwrap_or_default();

@@ -69,7 +69,8 @@ fn chosen(target: &Target, state: &TableState) -> Outcome<Vec<String>> {
 
 pub(super) async fn ls(globals: &Globals, args: Ls) -> Outcome {
     let Ls { name, member, instance } = args;
-    let (output, client) = (globals.output(), connect::reader(globals).await?);
+    let output = globals.output();
+    let client = connect::reader(globals).await?;
     let Some(name) = name else { return groups(output, &client, &instance).await };
     let target = Target { name, instance };
     let state = target.group(&client).read_for_planning().await?;
@@ -77,7 +78,8 @@ pub(super) async fn ls(globals: &Globals, args: Ls) -> Outcome {
         return Err(not_found(format!("the group `{}` has no member `{id}`", target.name.group)));
     }
     let chosen = chosen(&target, &state)?;
-    let (mut rows, mut totals) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut totals = Vec::new();
     for name in &chosen {
         let Some(stored) = state.resource(name) else { continue };
         for (partition, entry) in (0..).zip(stored.partitions()) {
@@ -153,7 +155,8 @@ pub(super) fn check_partition(resource: &str, partition: u32, count: u32) -> Out
 }
 
 pub(super) async fn describe(globals: &Globals, args: Describe) -> Outcome {
-    let (target, output) = (args.target, globals.output());
+    let target = args.target;
+    let output = globals.output();
     let client = connect::reader(globals).await?;
     let assignment = target.group(&client);
     let state = assignment.read_for_planning().await?;

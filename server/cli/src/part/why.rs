@@ -40,7 +40,8 @@ pub struct StoppableArgs {
 
 pub(super) async fn why(globals: &Globals, args: WhyArgs) -> Outcome {
     let WhyArgs { target, partition } = args;
-    let (output, client) = (globals.output(), connect::reader(globals).await?);
+    let output = globals.output();
+    let client = connect::reader(globals).await?;
     let state = target.group(&client).read_for_planning().await?;
     let resource = target.resource(&resources(&state))?;
     let stored = state.resource(&resource).ok_or_else(|| not_found(format!("{resource} was deleted")))?;
@@ -88,7 +89,8 @@ fn present(state: &TableState) -> Problem {
 
 pub(super) async fn stoppable(globals: &Globals, args: StoppableArgs) -> Outcome {
     let StoppableArgs { target, member } = args;
-    let (output, client) = (globals.output(), connect::reader(globals).await?);
+    let output = globals.output();
+    let client = connect::reader(globals).await?;
     let state = target.group(&client).read_for_planning().await?;
     let group = &target.name.group;
     let known = state.members.values().find(|known| known.id == member);
@@ -101,7 +103,8 @@ pub(super) async fn stoppable(globals: &Globals, args: StoppableArgs) -> Outcome
     };
     let problems: Vec<Value> =
         result.violations.iter().map(|violation| partitions::violation(&state, violation)).collect();
-    let (unavailable, reduced) = (count(&result.unavailable), count(&result.reduced));
+    let unavailable = count(&result.unavailable);
+    let reduced = count(&result.reduced);
     if output.is_json() {
         output.show(&json!({
             "member": member, "stoppable": result.is_safe(),

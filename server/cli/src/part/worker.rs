@@ -345,7 +345,8 @@ mod tests {
     #[test]
     fn an_order_that_is_written_back_settles_those_before_it() {
         let mut open = Open::default();
-        let (acquire, release) = (order(OrderKind::Acquire, "a", 1, 9), order(OrderKind::Release, "a", 1, 9));
+        let acquire = order(OrderKind::Acquire, "a", 1, 9);
+        let release = order(OrderKind::Release, "a", 1, 9);
         open.add(acquire);
         open.add(release.clone());
         assert_eq!(open.confirm(Confirmation::Order(release.clone())), Ok(release));

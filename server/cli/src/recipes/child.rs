@@ -125,7 +125,9 @@ pub(super) async fn run(
     tokio::pin!(feed);
     let mut look = interval(LOOK_EVERY);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut warned, mut killed, mut stop) = (None::<Instant>, false, false);
+    let mut warned = None::<Instant>;
+    let mut killed = false;
+    let mut stop = false;
     let mut kill = |group: &ProcessGroup| {
         group.send(Signal::KILL);
         if !std::mem::replace(&mut killed, true) {

@@ -58,7 +58,8 @@ pub(super) async fn show_kinds(globals: &Globals, instance: &str, kinds: &[(&str
 
 /// Lists queues with the number of their items.
 pub(super) async fn show_queues(globals: &Globals, instance: &Instance) -> Outcome {
-    let (client, instance) = (connect::reader(globals).await?, instance.name("queue"));
+    let client = connect::reader(globals).await?;
+    let instance = instance.name("queue");
     let names = names(&client, instance, "q").await?;
     let rows = stream::iter(names).map(|(key, _)| {
         let queue = client.queue(&key).on(instance);

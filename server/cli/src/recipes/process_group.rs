@@ -82,7 +82,8 @@ pub(super) async fn kill_with_environment(value: &str, spared: Pid) {
     // The list is read until it has no new process, because one may start another and exit before it is examined.
     while let Ok(pids) = pids() {
         let unknown: Vec<i32> = pids.filter(|pid| !others.contains(pid)).collect();
-        let (mut killed, mut undecided) = (false, false);
+        let mut killed = false;
+        let mut undecided = false;
         for &pid in &unknown {
             match has_variable(pid, ending.as_bytes()) {
                 Some(true) => killed |= Pid::from_raw(pid).is_some_and(|pid| kill_process(pid, Signal::KILL).is_ok()),
@@ -146,7 +147,8 @@ impl Stat {
         // The second field is the command's name in parentheses; it can hold blanks and parentheses itself.
         let fields: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').collect();
         let number = |index: usize| fields.get(index).and_then(|field| field.parse::<u64>().ok()).unwrap_or(0);
-        let (memory_bytes, code_end) = (number(20), number(24));
+        let memory_bytes = number(20);
+        let code_end = number(24);
         // The kernel sets the end of the code after it has copied the environment. Zombies have no memory.
         let is_loading = memory_bytes > 0 && code_end == 0;
         Some(Self {
@@ -190,7 +192,8 @@ mod tests {
 
     #[test]
     fn a_job_is_started_by_the_first_ancestor_outside_it() {
-        let (me, group) = (rustix::process::getpid(), rustix::process::getpgrp());
+        let me = rustix::process::getpid();
+        let group = rustix::process::getpgrp();
         assert_ne!(starter_of(me, group), Some(group));
         let other = Pid::from_raw(group.as_raw_nonzero().get() + 1).expect("not 0");
         assert_eq!(starter_of(me, other), Some(group), "this process is outside that job");

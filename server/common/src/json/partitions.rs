@@ -34,7 +34,8 @@ pub fn partition(state: &TableState, resource: &str, partition: u32, entry: &Ent
 
 /// Returns a row for each member, with its partitions.
 pub fn members(state: &TableState) -> Vec<Value> {
-    let (mut leads, mut replicas) = (BTreeMap::<u16, u32>::new(), BTreeMap::<u16, u32>::new());
+    let mut leads = BTreeMap::<u16, u32>::new();
+    let mut replicas = BTreeMap::<u16, u32>::new();
     for entry in state.snapshot.resources.iter().flat_map(Stored::partitions) {
         entry.leader().into_iter().for_each(|leader| *leads.entry(leader).or_default() += 1);
         entry.holders().iter().for_each(|holder| *replicas.entry(*holder).or_default() += 1);

@@ -98,7 +98,8 @@ pub(super) fn pair(
     (key_path, key): (&Path, &[u8]),
     provider: &CryptoProvider,
 ) -> Result<Pair, TlsError> {
-    let (cert_name, key_name) = (cert_path.display(), key_path.display());
+    let cert_name = cert_path.display();
+    let key_name = key_path.display();
     let chain = certificates(&format!("{section}.cert"), cert_path, cert)?;
     let facts = Certificate::read(&chain[0]).map_err(|why| TlsError(format!("{section}.cert: {cert_name} {why}")))?;
     if facts.authority {

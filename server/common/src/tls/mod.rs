@@ -560,7 +560,9 @@ impl<T: Send + 'static> Handshakes<T> {
 
     /// Starts a handshake that may take at most ten seconds. If it fails, that is logged and the connection is closed.
     pub fn begin(&self, stream: Stream, peer: String, with: T) {
-        let (endpoint, protocol, done) = (self.endpoint.clone(), self.protocol, self.done.clone());
+        let endpoint = self.endpoint.clone();
+        let protocol = self.protocol;
+        let done = self.done.clone();
         tokio::spawn(async move {
             match timeout(HANDSHAKE_DEADLINE, endpoint.accept(stream, protocol)).await {
                 // Fails only if the listener was dropped.

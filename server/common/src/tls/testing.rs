@@ -28,7 +28,8 @@ impl Certificates {
             std::fs::write(dir.path().join(format!("{name}.crt")), &ca.cert).expect("a file");
             Authority::read(&ca.cert, &ca.key).expect("what was made")
         };
-        let (peers, clients) = (write_authority("peer-ca"), write_authority("client-ca"));
+        let peers = write_authority("peer-ca");
+        let clients = write_authority("client-ca");
         let none = clients.revoked(None, &[]).expect("an empty list");
         std::fs::write(dir.path().join("client-ca.crl"), none).expect("a file");
         Self { dir, peers, clients }

@@ -41,7 +41,8 @@ fn subjects_are_written_as_javas_x500principal_writes_them() {
 
 #[test]
 fn files_are_read_as_editors_save_them() {
-    let (made, dir) = (Certificates::new(), TempDir::new().expect("a folder"));
+    let made = Certificates::new();
+    let dir = TempDir::new().expect("a folder");
     let mut tls = made.node(1);
     let text = |path: &PathBuf| fs::read_to_string(path).expect("made");
     tls.client.cert = put(&dir, "marked.crt", &format!("\u{feff}{}", text(&tls.client.cert)));
@@ -72,7 +73,8 @@ fn a_certificate_speaks_for_its_member_under_every_id_that_it_gets() {
 
 #[test]
 fn files_that_are_wrong_are_named_with_what_is_wrong() {
-    let (made, other) = (Certificates::new(), Certificates::new());
+    let made = Certificates::new();
+    let other = Certificates::new();
     let good = made.node(1);
     let peer = |change: &dyn Fn(&mut TlsPeer)| {
         let mut tls = good.clone();
@@ -145,7 +147,8 @@ fn files_are_taken_again_when_they_changed_and_are_good() {
     assert_eq!(endpoint.certificate(), before);
     // The new certificate without its key: the old pair stays in use, and there is a warning for the operator.
     let fresh = made.issue("fresh", |_, clients| clients.server(9, &["fresh.example".into()], HOUR));
-    let (cert, key) = (fs::read_to_string(&fresh.0).expect("made"), fs::read_to_string(&fresh.1).expect("made"));
+    let cert = fs::read_to_string(&fresh.0).expect("made");
+    let key = fs::read_to_string(&fresh.1).expect("made");
     fs::write(&config.client.cert, cert).expect("ours");
     tls.reload();
     assert_eq!(endpoint.certificate(), before);
@@ -181,9 +184,12 @@ async fn meet(
 
 #[tokio::test]
 async fn peers_trust_only_their_ca_and_the_member_that_they_expect() {
-    let (made, other) = (Certificates::new(), Certificates::new());
+    let made = Certificates::new();
+    let other = Certificates::new();
     let endpoint = |made: &Certificates, id| Tls::load(&made.node(id)).expect("good").peer().expect("is on");
-    let (one, two, stranger) = (endpoint(&made, 1), endpoint(&made, 2), endpoint(&other, 2));
+    let one = endpoint(&made, 1);
+    let two = endpoint(&made, 2);
+    let stranger = endpoint(&other, 2);
     let (accepted, dialled) = meet(&one, &two, Some(1)).await;
     assert_eq!(accepted.expect("is let in").certificate.expect("was shown").members, [2]);
     assert_eq!(dialled.expect("is trusted").members, [1]);

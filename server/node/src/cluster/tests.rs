@@ -287,7 +287,9 @@ async fn a_component_that_went_past_its_node_s_check_is_refused_where_it_is_appl
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rule_01_a_wiped_voter_is_a_new_node() {
     let mut cluster = Cluster::start(3, 0).await;
-    let (a, b, c) = (0, 1, 2);
+    let a = 0;
+    let b = 1;
+    let c = 2;
     cluster.down(c).await;
     cluster.leader().await;
     cluster.write(a, "/acked").await;
@@ -333,7 +335,8 @@ async fn rule_01_a_wiped_voter_is_a_new_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rule_01_a_node_without_its_log_is_replaced_by_itself() {
     let mut cluster = Cluster::start(3, 0).await;
-    let (a, b) = (0, 1);
+    let a = 0;
+    let b = 1;
     cluster.write(a, "/acked").await;
     let old = cluster.id(b).expect("has an id");
     cluster.down(b).await;
@@ -482,7 +485,8 @@ async fn a_leader_that_has_not_heard_from_all_yet_waits_for_them() {
     let disks: Vec<FaultyDisk> = (0..3).map(|_| FaultyDisk::default()).collect();
     let cluster = Cluster::on(3, 0, |at| Arc::new(disks[at].clone())).await;
     let old = cluster.leader().await;
-    let (new, slow) = ((old + 1) % 3, (old + 2) % 3);
+    let new = (old + 1) % 3;
+    let slow = (old + 2) % 3;
     let id = |at: usize| cluster.id(at).expect("has an id");
     // Its acknowledgement arrives long after the other two have agreed on the new leader.
     disks[slow].sync_ms.store(300, Ordering::Relaxed);
@@ -584,7 +588,8 @@ async fn rule_26_an_odd_node_is_taken_in_anew_and_stops_the_second_time() {
     cluster.write(0, "/before").await;
     // The leader's state is changed, so it has to hand over first.
     let outvoted = cluster.leader().await;
-    let (old, well) = (cluster.id(outvoted).expect("has an id"), (outvoted + 1) % 3);
+    let old = cluster.id(outvoted).expect("has an id");
+    let well = (outvoted + 1) % 3;
     tamper(&cluster.active(outvoted).expect("active"));
     cluster.write(well, "/after").await;
     let fresh = wait("a new id", || cluster.id(outvoted).filter(|id| *id != old)).await;

@@ -363,7 +363,9 @@ async fn read(
 /// Writes a refused read to the audit log.
 fn log_refusal(service: &HttpService, caller: &Caller, identities: &[Identity], path: &str, code: Code) {
     let event = if code == Code::NoAuth { audit::Event::Denied } else { audit::Event::AuthFailed };
-    let (address, refused, zxid) = (&*caller.address, Some(code), Zxid(0));
+    let address = &*caller.address;
+    let refused = Some(code);
+    let zxid = Zxid(0);
     let entry = audit::Entry { event, identities, address, action: "http", path, refused, zxid };
     service.context.meters().audit.log(entry);
 }

@@ -196,7 +196,9 @@ mod tests {
         let closing = CancellationToken::new();
         let serving = tokio::spawn(serve(port, app, closing.clone(), |caller| caller.address));
         let connect = || async { TcpStream::connect(address).await.expect("connects") };
-        let (mut silent, mut half, mut good) = (connect().await, connect().await, connect().await);
+        let mut silent = connect().await;
+        let mut half = connect().await;
+        let mut good = connect().await;
         half.write_all(b"GET /who HTTP/1.1\r\nhost: x\r\n").await.expect("sends");
         let own = good.local_addr().expect("connected").to_string();
         for _ in 0..2 {

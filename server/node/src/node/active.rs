@@ -126,7 +126,8 @@ impl NodeContext {
         self.meters.audit.set_node(identity.node.0);
         let closing = self.closing.child_token();
         let mut tasks = JoinSet::new();
-        let (node, clock) = (identity.node, self.seams.clock.clone());
+        let node = identity.node;
+        let clock = self.seams.clock.clone();
         // Step 5: admitted commands go to the leader.
         let (route_changes, routes) = watch::channel(Route::default());
         let (proposer, queue) = Proposer::new(routes.clone(), self.options.outstanding_bytes);
@@ -252,7 +253,8 @@ impl NodeContext {
         let flags = Arc::new(Sets::new(&self, reader.clone(), flag_news, closing.clone()));
         tasks.spawn(self.fail_on_panic(flags.clone().run()));
         tasks.spawn(self.fail_on_panic(credentials::run(Arc::downgrade(&self), registry.clone())));
-        let (context, failing) = (Arc::downgrade(&self), handle.clone());
+        let context = Arc::downgrade(&self);
+        let failing = handle.clone();
         tasks.spawn(async move {
             let mut fatal = failing.fatal();
             let sentence = fatal.wait_for(Option::is_some).await.ok().and_then(|sentence| sentence.clone());

@@ -363,13 +363,15 @@ mod tests {
             Ok(())
         }
         fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
-            let (bytes, at) = (self.0.lock(), usize::try_from(offset).expect("small"));
+            let bytes = self.0.lock();
+            let at = usize::try_from(offset).expect("small");
             let found = bytes.get(at..at + buf.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
             buf.copy_from_slice(found);
             Ok(())
         }
         fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
-            let (mut bytes, at) = (self.0.lock(), usize::try_from(offset).expect("small"));
+            let mut bytes = self.0.lock();
+            let at = usize::try_from(offset).expect("small");
             let end = bytes.len().max(at + buf.len());
             bytes.resize(end, 0);
             bytes[at..at + buf.len()].copy_from_slice(buf);

@@ -107,7 +107,8 @@ pub fn recover_with(
     let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
     let used = |error| unusable(dir, error);
     let [identity, log, _] = DATA.map(|name| disk.exists(&dir.join(name)));
-    let (named, logged) = (identity.map_err(used)?, log.map_err(used)?);
+    let named = identity.map_err(used)?;
+    let logged = log.map_err(used)?;
     if !named && !logged {
         let text = format!("{} is no data directory of a node: it has no {}", dir.display(), DATA[0]);
         return Err(OfflineError::Unusable(text));
@@ -167,9 +168,11 @@ fn suspend(state: &mut State, instance: &str) -> Result<(), OfflineError> {
 fn renew(disk: &Arc<dyn Disk>, dir: &Path, node: NodeId, member: Member, mut state: State) -> io::Result<Renewed> {
     let mut id = [0; 16];
     SystemRandom.fill(&mut id);
-    let (cluster, zxid) = (u128::from_be_bytes(id), state.last_zxid().0);
+    let cluster = u128::from_be_bytes(id);
+    let zxid = state.last_zxid().0;
     state.rebase(cluster);
-    let (base, znodes) = (state.zxid_base(), state.stats().znodes as u64);
+    let base = state.zxid_base();
+    let znodes = state.stats().znodes as u64;
     let renewed = Renewed { cluster, node, member: member.clone(), zxid, base, znodes };
     let link = raft::Identity { cluster, id: node };
     raft::write_data_dir(disk, dir, Arc::new(SystemRandom), link, member.clone(), state)?;
@@ -219,7 +222,8 @@ mod tests {
     #[test]
     fn a_restored_directory_holds_the_state_of_a_new_cluster() {
         let dir = tempfile::tempdir().expect("a folder");
-        let (file, data) = (backup(dir.path()), dir.path().join("data"));
+        let file = backup(dir.path());
+        let data = dir.path().join("data");
         fs::create_dir_all(data.join("lost+found")).expect("a new volume");
         let info = verify(&file).expect("sound");
         let first = restore(&file, &data, Member::default()).expect("restored");

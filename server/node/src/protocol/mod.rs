@@ -127,8 +127,11 @@ impl AdapterServices {
     fn refused(&self, caller: &Caller, trouble: &RequestError) {
         if trouble.code == Code::AuthFailed {
             let identities = caller.identities().unwrap_or_default();
-            let (event, refused) = (audit::Event::AuthFailed, Some(trouble.code));
-            let (address, action, zxid) = (&*caller.address, "connect", Zxid(0));
+            let event = audit::Event::AuthFailed;
+            let refused = Some(trouble.code);
+            let address = &*caller.address;
+            let action = "connect";
+            let zxid = Zxid(0);
             let entry = audit::Entry { event, identities: &identities, address, action, path: "", refused, zxid };
             self.registry.meters().audit.log(entry);
         }
@@ -153,7 +156,8 @@ impl Drop for RegisteredConnection {
     fn drop(&mut self) {
         self.services.registry.disconnect(&self.connection);
         // Queued on the apply thread, so that it runs after the watches that the client has just requested.
-        let (watches, id) = (self.services.watches.clone(), self.connection.id);
+        let watches = self.services.watches.clone();
+        let id = self.connection.id;
         self.services.handle.on_state(Box::new(move |_| watches.lock().remove_connection(id)));
     }
 }

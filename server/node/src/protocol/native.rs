@@ -215,7 +215,8 @@ impl Native {
             Err(trouble) => {
                 let peer = caller.address.clone();
                 let registry = &self.services.registry;
-                let (node, code) = (registry.node(), trouble.code.name());
+                let node = registry.node();
+                let code = trouble.code.name();
                 tracing::warn!(target: LOG_TARGET, %node, peer, code, detail = %trouble, "connection refused");
                 registry.meters().refuse_connection(trouble.code);
                 self.services.refused(caller, &trouble);
@@ -234,7 +235,8 @@ impl Native {
     /// Errors: the reason why the connection has to be closed.
     fn handle_frame(&self, connection: &Arc<Connection>, frame: Requested<'_>) -> Result<(), RequestError> {
         let Requested { first_requests, rest: frame } = frame;
-        let (services, now) = (&self.services, Instant::now());
+        let services = &self.services;
+        let now = Instant::now();
         if connection.is_over(services.clock.wall_ms()) {
             return Err(expired());
         }
@@ -263,7 +265,8 @@ impl Native {
             self.watch(connection, order);
         }
         for watch in frame.unwatch {
-            let (watches, id) = (services.watches.clone(), connection.id);
+            let watches = services.watches.clone();
+            let id = connection.id;
             services.handle.on_state(Box::new(move |_| watches.lock().remove(id, watch)));
         }
         Ok(())
@@ -279,8 +282,9 @@ impl Native {
             acl_events: order.acl_events,
             with_values: order.with_values,
         };
-        let (watches, connection, handle) =
-            (self.services.watches.clone(), connection.clone(), self.services.handle.clone());
+        let watches = self.services.watches.clone();
+        let connection = connection.clone();
+        let handle = self.services.handle.clone();
         let arm = move |handle: &raft::Handle, order: Order| {
             handle.on_state(Box::new(move |state| {
                 watches.lock().add(state, &connection, order);
@@ -439,7 +443,8 @@ impl Outgoing {
         }
         let has_more = ready!(self.connection.outbox.poll_drain(cx, &mut self.queue));
         if has_more && self.connection.outbox.behind.swap(false, Ordering::Relaxed) {
-            let (watches, connection) = (self.services.watches.clone(), self.connection.clone());
+            let watches = self.services.watches.clone();
+            let connection = self.connection.clone();
             self.services.handle.on_state(Box::new(move |state| {
                 watches.lock().drained(state, connection.id);
                 connection.wake();

@@ -113,7 +113,8 @@ fn count(view: &View, instance: &InstanceInfo, name: &str) -> Option<GroupCount>
     for resource in resources.iter().filter(|name| !name.is_empty()) {
         let path = format!("{path}/r/{resource}");
         let settings = Settings::decode(view.peek_data(&path)?).ok()?;
-        let (mut owned, mut settled) = (0, 0);
+        let mut owned = 0;
+        let mut settled = 0;
         for page in 0..settings.partitions.div_ceil(PAGE_PARTITIONS) {
             let data = view.peek_data(&format!("{path}/p/{page:04}")).unwrap_or_default();
             for raw in data.chunks_exact(entry_bytes(settings.replicas)) {

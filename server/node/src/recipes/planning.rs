@@ -298,7 +298,8 @@ async fn is_superseded(active: &Active, key: &GroupKey, requested: Zxid, turn_en
 /// Splits a plan into the arguments of `propose`; each comes after its length.
 fn pieces(plan: &Bytes) -> Result<Vec<Bytes>, RequestError> {
     let wrong = || RequestError::new(Code::RecipeFailed, "`plan` returned no list of proposals");
-    let (mut rest, mut pieces) = (plan.clone(), Vec::new());
+    let mut rest = plan.clone();
+    let mut pieces = Vec::new();
     while !rest.is_empty() {
         let length = rest.get(..4).and_then(|four| four.try_into().ok()).map(u32::from_le_bytes).ok_or_else(wrong)?;
         let end = 4 + length as usize;

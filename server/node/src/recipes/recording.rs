@@ -188,7 +188,9 @@ impl<R: Read> Reader<R> {
         if fill(&mut self.input, &mut front)? < front.len() {
             return Err(RecordingError::Truncated(place()));
         }
-        let (index, term, length) = (u64_at(&front, 0), u64_at(&front, 8), u32_at(&front, 16) as usize);
+        let index = u64_at(&front, 0);
+        let term = u64_at(&front, 8);
+        let length = u32_at(&front, 16) as usize;
         if length > COMMAND_MAX_BYTES {
             return Err(RecordingError::Damaged(place(), "length"));
         }

@@ -79,7 +79,8 @@ impl Signature {
         let parts: Vec<&str> = text.split_whitespace().collect();
         match parts[..] {
             [FILE_MARK, key, signature] => {
-                let (key, signature) = (bytes_of(key), bytes_of(signature));
+                let key = bytes_of(key);
+                let signature = bytes_of(signature);
                 let both = key.zip(signature).ok_or("the signature is damaged; sign the component again")?;
                 Ok(Self { key: PublicKey(both.0), signature: both.1 })
             }

@@ -46,7 +46,8 @@ pub async fn run(handle: raft::Handle, expiry: Arc<Expiry>, stamper: Arc<Stamper
             continue;
         }
         if expiry.term() != Some(now.term) {
-            let (expiry, term) = (expiry.clone(), now.term);
+            let expiry = expiry.clone();
+            let term = now.term;
             let Some(born) = read_state(&handle, move |state| {
                 expiry.lead(term, state);
                 state.cluster().is_some()

@@ -311,7 +311,8 @@ pub fn serve(
                     }
                 }
                 Ok(ToLeader::Barrier(id)) => {
-                    let (handle, answers) = (handle.clone(), answers.clone());
+                    let handle = handle.clone();
+                    let answers = answers.clone();
                     tokio::spawn(async move {
                         let index = handle.read_index().await.ok();
                         let _ = answers.send(encode(&FromLeader::Barrier { id, index }));

@@ -182,7 +182,8 @@ impl Reader {
     ///
     /// Errors: `Behind` at the deadline; `Closing` if this node stops.
     pub async fn view(&self, deadline: Instant) -> Result<Arc<quorate_tree::View>, RequestError> {
-        let (mut viewed, now) = (self.handle.viewed(), self.handle.zxid());
+        let mut viewed = self.handle.viewed();
+        let now = self.handle.zxid();
         loop {
             viewed.mark_unchanged();
             if let Some(view) = self.handle.view(now) {

@@ -40,7 +40,8 @@ pub async fn run(registry: Arc<Registry>, watches: Arc<Mutex<Watches>>, limit: u
             connections.iter().map(|connection| (memory_of(connection), connection.clone())).collect()
         };
         for (bytes, connection) in over_limit(usage, limit) {
-            let (node, peer) = (connection.node, &connection.peer);
+            let node = connection.node;
+            let peer = &connection.peer;
             tracing::warn!(
                 target: LOG_TARGET,
                 %node,

@@ -127,7 +127,9 @@ impl Delivery {
             self.registry.attach(*session, connection);
             Self::send_pending(state, *session, connection);
             self.touch(connection.clone());
-            let (node, peer, client) = (self.registry.node(), &connection.peer, &connection.client);
+            let node = self.registry.node();
+            let peer = &connection.peer;
+            let client = &connection.client;
             match reply {
                 OriginReply::Opened { .. } => {
                     tracing::info!(
@@ -160,7 +162,8 @@ impl Delivery {
     }
 
     fn news(&self, zxid: Zxid, news: &SessionNews) {
-        let (here, meters) = (self.registry.node(), self.registry.meters());
+        let here = self.registry.node();
+        let meters = self.registry.meters();
         match *news {
             SessionNews::Attached { session, generation, timeout_ms, node } => {
                 if generation > 1 {
@@ -344,9 +347,12 @@ mod tests {
         let (registry, _gaps) = Registry::new(NodeId(1), proposer.clone(), None, 1, 9, meters.clone());
         let watches = Arc::new(Mutex::new(Watches::new(meters)));
         let clock = Arc::new(SystemClock);
-        let (expiry, ticks) = (Expiry::new(clock.clone(), 0), Ticks::new(clock));
+        let expiry = Expiry::new(clock.clone(), 0);
+        let ticks = Ticks::new(clock);
         let (concerned, _woken) = mpsc::unbounded_channel();
-        let (expiry, ticks, flags) = (expiry.into(), ticks.into(), watch::Sender::default());
+        let expiry = expiry.into();
+        let ticks = ticks.into();
+        let flags = watch::Sender::default();
         let mut delivery =
             Delivery::new(registry.clone(), watches.clone(), expiry, ticks, Arc::default(), concerned, flags);
         let mut state = State::new();
@@ -361,9 +367,12 @@ mod tests {
             let connection = registry.connect(proto, String::new(), String::new(), Vec::new()).expect("there is room");
             connection.attach(session, 1, 10_000, 0);
             registry.attach(session, &connection);
-            let (mode, kind, seen) = (WatchMode::OneShot, WatchKind::Data, state.last_zxid());
+            let mode = WatchMode::OneShot;
+            let kind = WatchKind::Data;
+            let seen = state.last_zxid();
             if proto == Proto::Native {
-                let (path, with_values) = (path.into(), false);
+                let path = path.into();
+                let with_values = false;
                 let order = Order { id: 1, path, mode, kind, after: None, acl_events: false, with_values };
                 watches.lock().add(&state, &connection, order);
             } else {

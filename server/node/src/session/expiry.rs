@@ -317,7 +317,8 @@ mod tests {
     #[test]
     fn expiry_waits_for_the_lease_of_the_leader_before() {
         let (hand, expiry) = leader();
-        let (mut state, origin) = (State::new(), Origin { node: NodeId(1), ticket: 1 });
+        let mut state = State::new();
+        let origin = Origin { node: NodeId(1), ticket: 1 };
         let open = Body::Open(OpenSession { nonce: 1, secret_hash: [0; 32], timeout_ms: 5_000, origin });
         state.apply(Zxid(1), 1, &Command { stamp: Stamp::default(), body: open }, &NoRecipes);
         expiry.lead(2, &state);

@@ -193,8 +193,11 @@ impl Connection {
             self.meters.traces.record(&self.traced, traces::Request { xid, op, session, zxid, code, took });
         }
         if took >= SLOW {
-            let (node, session) = (self.node, self.attached().map_or(SessionId(0), |attached| attached.session));
-            let (op, code, ms) = (op.label(), code.map_or("Ok", Code::name), took.as_millis() as u64);
+            let node = self.node;
+            let session = self.attached().map_or(SessionId(0), |attached| attached.session);
+            let op = op.label();
+            let code = code.map_or("Ok", Code::name);
+            let ms = took.as_millis() as u64;
             tracing::warn!(target: LOG_TARGET, %node, %session, xid, %zxid, op, code, ms, "slow request");
         }
     }
@@ -287,7 +290,8 @@ impl Connection {
     /// Writes an action of this client to the audit log.
     pub fn audit(&self, event: audit::Event, action: &str, path: &str, refused: Option<Code>, zxid: Zxid) {
         let identities = self.identities.read().named.clone();
-        let (identities, address) = (&*identities, &*self.peer);
+        let identities = &*identities;
+        let address = &*self.peer;
         self.meters.audit.log(audit::Entry { event, identities, address, action, path, refused, zxid });
     }
 
@@ -579,7 +583,8 @@ mod tests {
 
     #[test]
     fn the_super_user_passes_everywhere_and_nobody_else() {
-        let (root, ann) = (Identity::new("digest", "super:h"), Identity::new("digest", "ann:h"));
+        let root = Identity::new("digest", "super:h");
+        let ann = Identity::new("digest", "ann:h");
         let highest = Identity::new("super", "");
         let connection = |identities: Vec<Identity>, superuser: Option<&Identity>| {
             Connection::new(1, NodeId(1), Proto::Native, String::new(), String::new(), identities, Arc::default())

@@ -202,7 +202,8 @@ impl Reads {
     /// reads.
     fn serve(&self, view: &View, job: &Job, now: Instant) {
         let Job { connection, requests, since, .. } = job;
-        let (subject, took) = (connection.subject(), now - *since);
+        let subject = connection.subject();
+        let took = now - *since;
         let mut nodes = Nodes::new(view.zxid(), requests.len());
         for (xid, wanted) in &requests.reads {
             if let Wanted::Get(path) = wanted
@@ -226,11 +227,14 @@ impl Reads {
 
     /// Passes a query to its recipe, which answers on another thread.
     fn query(&self, view: &View, job: &Job, xid: u64, query: &Query) {
-        let (connection, read, since) = (job.connection.clone(), Read::Query(query.clone()), job.since);
+        let connection = job.connection.clone();
+        let read = Read::Query(query.clone());
+        let since = job.since;
         if let Err(what) = query.check_limits() {
             return refuse_read(&connection, (xid, &read), RequestError::new(Code::TooLarge, what), since.elapsed());
         }
-        let (zxid, access) = (view.zxid(), view.access().clone());
+        let zxid = view.zxid();
+        let access = view.access().clone();
         self.queries.submit(view.clone(), connection.subject(), query.clone(), move |result| {
             match result {
                 Ok(result) => answer(&connection, (xid, &read), (zxid, &access), result, since.elapsed()),

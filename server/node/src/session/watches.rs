@@ -526,7 +526,9 @@ mod tests {
 
         fn write(&mut self, write: Write) {
             self.writes += 1;
-            let (session, generation, seq) = (SessionId(zxid_of(0, 1).0), 1, self.writes);
+            let session = SessionId(zxid_of(0, 1).0);
+            let generation = 1;
+            let seq = self.writes;
             let caller = Caller { session, generation, seq, acked: seq - 1, identities: [].into() };
             self.apply(Body::Write { caller, write });
         }

@@ -88,7 +88,8 @@ impl<'a> Batch<'a> {
     }
 
     fn admit(&self) {
-        let (connection, mut commands) = (self.connection, &self.commands[..]);
+        let connection = self.connection;
+        let mut commands = &self.commands[..];
         // Each copy has the exact size, which is what the limit for unanswered bytes counts.
         if self.writes.len() > 1
             && connection.admit_all(self.proposer, &self.writes, Bytes::copy_from_slice(commands), self.since).is_ok()

@@ -7,7 +7,8 @@ fn simulated() -> World {
 }
 
 async fn start(world: &World, id: u64, disk: &SimDisk, net: &SimNet) -> Node {
-    let (name, files) = (format!("n{id}"), Arc::new(disk.clone()));
+    let name = format!("n{id}");
+    let files = Arc::new(disk.clone());
     Node::start(world, id, "/data".into(), files, net.host(&name), &format!("{name}:1")).await
 }
 
@@ -22,7 +23,8 @@ fn leave(disk: &SimDisk, bytes: u64) {
 
 #[tokio::test]
 async fn a_snapshot_that_finds_no_room_costs_nothing() {
-    let (disk, net) = (SimDisk::new(1), SimNet::new(1));
+    let disk = SimDisk::new(1);
+    let net = SimNet::new(1);
     let node = start(&simulated(), 1, &disk, &net).await;
     begin(std::slice::from_ref(&node)).await;
     write(&node, 0..20).await;
@@ -40,7 +42,8 @@ async fn a_snapshot_that_finds_no_room_costs_nothing() {
 
 #[tokio::test]
 async fn a_follower_without_room_for_a_snapshot_waits_for_it() {
-    let (disks, net) = ([SimDisk::new(1), SimDisk::new(2)], SimNet::new(1));
+    let disks = [SimDisk::new(1), SimDisk::new(2)];
+    let net = SimNet::new(1);
     let world = simulated();
     let first = start(&world, 1, &disks[0], &net).await;
     begin(std::slice::from_ref(&first)).await;

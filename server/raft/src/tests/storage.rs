@@ -144,7 +144,8 @@ async fn a_node_whose_snapshots_are_gone_refuses_to_start() {
 
 #[tokio::test]
 async fn a_log_that_cannot_be_synced_stops_the_node_and_acknowledges_nothing() {
-    let (disk, net) = (SimDisk::new(1), SimNet::new(1));
+    let disk = SimDisk::new(1);
+    let net = SimNet::new(1);
     let world = World { lanes: WorkerKind::task(), ..World::real() };
     let files: Arc<dyn Disk> = Arc::new(disk.clone());
     let node = Node::start(&world, 1, "/data".into(), files, net.host("n1"), "n1:1").await;
@@ -165,7 +166,8 @@ async fn a_broken_snapshot_transfer_goes_on_where_it_stopped_and_a_wrong_one_is_
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(seed));
         Store::open(disk, "/snapshots".into(), CLUSTER, 2, &WorkerKind::task()).unwrap().store
     };
-    let (from, to) = (open_store(1), open_store(2));
+    let from = open_store(1);
+    let to = open_store(2);
     let mut state = State::new();
     for n in 1..2000 {
         let command = Command::decode(&open_session(n)).unwrap();

@@ -266,7 +266,8 @@ impl SimDisk {
     /// the same data.
     pub fn fork(&self, seed: u64) -> SimDisk {
         let fork = SimDisk::new(seed);
-        let (from, mut to) = (self.inner.lock(), fork.inner.lock());
+        let from = self.inner.lock();
+        let mut to = fork.inner.lock();
         for (id, inode) in &from.inodes {
             let bytes = inode.durable.clone();
             to.inodes.insert(*id, Inode { current: bytes.clone(), durable: bytes, ..Inode::default() });

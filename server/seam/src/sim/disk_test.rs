@@ -21,7 +21,8 @@ fn read(disk: &SimDisk, path: &Path) -> Vec<u8> {
 #[test]
 fn synced_bytes_and_names_survive_every_crash() {
     for seed in 0..50 {
-        let (disk, path) = (disk(seed), Path::new("/d/f"));
+        let disk = disk(seed);
+        let path = Path::new("/d/f");
         let f = disk.open(path, Open::CreateNew).unwrap();
         f.write_all_at(&[7; 2000], 0).unwrap();
         f.sync_data().unwrap();
@@ -34,9 +35,12 @@ fn synced_bytes_and_names_survive_every_crash() {
 
 #[test]
 fn pending_bytes_are_lost_kept_and_torn_by_sector() {
-    let (mut lost, mut kept, mut torn) = (0, 0, 0);
+    let mut lost = 0;
+    let mut kept = 0;
+    let mut torn = 0;
     for seed in 0..200 {
-        let (disk, path) = (disk(seed), Path::new("/d/f"));
+        let disk = disk(seed);
+        let path = Path::new("/d/f");
         let f = disk.open(path, Open::CreateNew).unwrap();
         f.write_all_at(&[0; 2048], 0).unwrap();
         f.sync_data().unwrap();
@@ -91,7 +95,8 @@ fn directory_made_with_its_name_synced_survives_every_crash() {
 fn failed_sync_is_forgotten_by_the_next_one() {
     let mut lost = 0;
     for seed in 0..40 {
-        let (disk, path) = (disk(seed), Path::new("/d/f"));
+        let disk = disk(seed);
+        let path = Path::new("/d/f");
         let f = disk.open(path, Open::CreateNew).unwrap();
         disk.sync_dir(Path::new(DIR)).unwrap();
         f.write_all_at(&[1; 100], 0).unwrap();
@@ -107,7 +112,8 @@ fn failed_sync_is_forgotten_by_the_next_one() {
 
 #[test]
 fn crash_at_sync_stays_down_until_restart() {
-    let (disk, path) = (disk(1), Path::new("/d/f"));
+    let disk = disk(1);
+    let path = Path::new("/d/f");
     let f = disk.open(path, Open::CreateNew).unwrap();
     disk.sync_dir(Path::new(DIR)).unwrap();
     disk.crash_at_sync(2);
@@ -120,7 +126,8 @@ fn crash_at_sync_stays_down_until_restart() {
 
 #[test]
 fn capacity_write_faults_flips_and_truncation() {
-    let (disk, path) = (disk(1), Path::new("/d/f"));
+    let disk = disk(1);
+    let path = Path::new("/d/f");
     disk.set_capacity(1000);
     let f = disk.open(path, Open::CreateNew).unwrap();
     f.write_all_at(&[1; 600], 0).unwrap();
@@ -143,7 +150,8 @@ fn capacity_write_faults_flips_and_truncation() {
 
 #[test]
 fn lock_is_exclusive_until_dropped_or_killed() {
-    let (disk, path) = (disk(1), Path::new("/d/lock"));
+    let disk = disk(1);
+    let path = Path::new("/d/lock");
     let first = disk.lock(path).unwrap();
     assert_eq!(disk.lock(path).err().unwrap().kind(), io::ErrorKind::WouldBlock);
     disk.kill();
@@ -156,7 +164,8 @@ fn lock_is_exclusive_until_dropped_or_killed() {
 
 #[test]
 fn unlinked_file_lives_with_its_handle_and_is_freed_after() {
-    let (disk, path) = (disk(1), Path::new("/d/f"));
+    let disk = disk(1);
+    let path = Path::new("/d/f");
     let f = disk.open(path, Open::CreateNew).unwrap();
     f.write_all_at(b"x", 0).unwrap();
     disk.remove(path).unwrap();
@@ -169,7 +178,8 @@ fn unlinked_file_lives_with_its_handle_and_is_freed_after() {
 
 #[test]
 fn attached_view_dies_with_its_process() {
-    let (disk, path) = (disk(1), Path::new("/d/f"));
+    let disk = disk(1);
+    let path = Path::new("/d/f");
     let first = disk.attach();
     first.open(path, Open::CreateNew).unwrap();
     disk.kill();

@@ -55,7 +55,8 @@ impl SimFile {
         }
         self.with(|inner| {
             inner.writes += 1;
-            let (mut change, mut result) = (change, Ok(()));
+            let mut change = change;
+            let mut result = Ok(());
             let len = inner.inodes[&self.id].current.len() as u64;
             let end = match &change {
                 Change::Write(at, data) => at + data.len() as u64,

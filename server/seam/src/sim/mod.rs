@@ -63,7 +63,8 @@ mod tests {
         // The first outputs of splitmix64 for seed 1234567, as published with the reference implementation.
         let r = SimRandom::new(1_234_567);
         assert_eq!([r.next_u64(), r.next_u64()], [6_457_827_717_110_365_317, 3_203_168_211_198_807_973]);
-        let (a, b) = (SimRandom::new(9), SimRandom::new(9));
+        let a = SimRandom::new(9);
+        let b = SimRandom::new(9);
         assert!((0..1000).all(|_| a.below(7) == b.below(7)));
         assert!((0..1000).all(|_| a.below(3) < 3));
         assert_eq!(a.below(0), 0);

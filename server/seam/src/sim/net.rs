@@ -125,7 +125,8 @@ impl SimNet {
     /// Restores both directions between two hosts; delayed data arrive.
     pub fn heal(&self, a: &str, b: &str) {
         self.change(|s| {
-            let (a, b) = (s.host(a), s.host(b));
+            let a = s.host(a);
+            let b = s.host(b);
             s.blocked.remove(&(a, b));
             s.blocked.remove(&(b, a));
         });

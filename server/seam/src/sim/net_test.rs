@@ -119,7 +119,8 @@ async fn same_seed_same_times() {
         let net = SimNet::new(7);
         net.set_latency(Duration::from_millis(1), Duration::from_millis(50));
         let (mut near, mut far, _listener) = pair(&net).await;
-        let (start, mut times) = (Instant::now(), Vec::new());
+        let start = Instant::now();
+        let mut times = Vec::new();
         for _ in 0..20 {
             near.write_all(b"x").await.unwrap();
             far.read_u8().await.unwrap();

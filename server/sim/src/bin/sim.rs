@@ -46,7 +46,8 @@ fn main() -> ExitCode {
         .without_time()
         .init();
     let seeds = args.seed.map_or(args.seeds.clone(), |seed| seed..seed + 1);
-    let (mut runs, mut bad) = (0, 0);
+    let mut runs = 0;
+    let mut bad = 0;
     let begun = Instant::now();
     for seed in seeds {
         let mut plan = Plan { ops: args.ops, ..Plan::of(seed) };

@@ -17,7 +17,9 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
     }
     ends.sort_unstable();
     starts.sort_unstable();
-    let (mut ended, mut greatest, mut found) = (0, Zxid(0), Vec::new());
+    let mut ended = 0;
+    let mut greatest = Zxid(0);
+    let mut found = Vec::new();
     for (start, zxid, client) in starts {
         while ended < ends.len() && ends[ended].0 < start {
             greatest = greatest.max(ends[ended].1);

@@ -71,7 +71,8 @@ async fn rule_14_a_read_joins_only_a_round_that_starts_after_it() {
         let writer = client_of(&world, leader, "writer", Duration::from_secs(20)).await;
         writer.create("/x", "old").await.expect("creates");
         reader.get("/x").await.expect("reads");
-        let (from, to) = (world.cluster.name(leader).to_owned(), world.cluster.name(follower).to_owned());
+        let from = world.cluster.name(leader).to_owned();
+        let to = world.cluster.name(follower).to_owned();
         world.cluster.net.partition_one_way(&from, &to);
         let first = tokio::spawn({
             let reader = reader.clone();

@@ -265,7 +265,8 @@ fn inspect(globals: &Globals, file: &Path) -> Outcome {
         .wants
         .iter()
         .map(|requirement| {
-            let (name, rights) = (format!("@{}", requirement.name), rights(requirement.rights));
+            let name = format!("@{}", requirement.name);
+            let rights = rights(requirement.rights);
             json!({"wants": name, "rights": rights, "about": requirement.doc})
         })
         .collect();
@@ -385,7 +386,8 @@ fn sim(globals: &Globals, args: &SimArgs) -> Outcome {
         return simulate_one(globals, &subject, args, seed);
     }
     let since = Instant::now();
-    let (mut calls, mut entries) = (0, 0);
+    let mut calls = 0;
+    let mut entries = 0;
     for seed in args.first..args.first.saturating_add(args.seeds) {
         let run = subject.run(subject.scenario(seed), false);
         (calls, entries) = (calls + run.calls, entries + run.entries);
@@ -442,7 +444,8 @@ fn costs(card: &Card) -> Value {
 }
 
 fn failed(globals: &Globals, folder: &Path, scenario: Scenario, run: &Run) -> Outcome {
-    let (output, what) = (globals.output(), run.violation.as_ref().map_or_else(String::new, ToString::to_string));
+    let output = globals.output();
+    let what = run.violation.as_ref().map_or_else(String::new, ToString::to_string);
     let repeat = format!("quorate recipe sim {} {scenario}", folder.display());
     if output.is_json() {
         output.show(&json!({"violation": what, "log": run.trace, "repeat_with": repeat}))?;

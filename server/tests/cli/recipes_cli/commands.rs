@@ -19,7 +19,8 @@ use crate::{
 /// Returns a shell command that starts a worker in the background and exits. The worker writes its process id to the
 /// file `name`, and runs until the file `<name>.go` exists.
 fn leaves_worker(stage: &Stage, name: &str) -> String {
-    let (file, go) = (stage.file(name).display().to_string(), stage.file(&format!("{name}.go")).display().to_string());
+    let file = stage.file(name).display().to_string();
+    let go = stage.file(&format!("{name}.go")).display().to_string();
     format!(
         "sh -c 'trap \"\" TERM; echo $$ > {file}.new; mv {file}.new {file}; while [ ! -e {go} ]; do sleep 0.05; done' & \
          while [ ! -e {file} ]; do sleep 0.05; done"
@@ -107,7 +108,8 @@ fn a_command_is_gone_before_another_holds_the_lock_of_a_frozen_verb() {
     // `quorate` is stopped only for a moment: the command stops and continues together with it. On a busy machine this
     // may take seconds. The shell must not start a process in the meantime: if one is stopped before it runs its
     // program, the shell doesn't stop.
-    let (token_file, go) = (stage.file("short").display().to_string(), stage.file("short.go").display().to_string());
+    let token_file = stage.file("short").display().to_string();
+    let go = stage.file("short.go").display().to_string();
     let short =
         run("1m", &format!("mkfifo {go}; echo $QUORATE_FENCING_TOKEN $$ > {token_file}; read line < {go}; exit 7"));
     let (_, command) = stage.token_and_pid("short");

@@ -129,7 +129,8 @@ fn ctrl_z_stops_the_job_and_fg_continues_it() {
     }
     // The job is stopped for longer than its session timeout. Its command must be killed before another client gets the
     // lock.
-    let (pid, next) = (stage.file("pid").display().to_string(), stage.file("next").display().to_string());
+    let pid = stage.file("pid").display().to_string();
+    let next = stage.file("next").display().to_string();
     shell.command(&format!("$QUORATE lock run a --ttl 2s -- sh -c 'echo $$ > {pid}; exec sleep 600'"));
     let command: i32 = stage.written("pid").parse().expect("a pid");
     shell.press(CTRL_Z);

@@ -119,7 +119,8 @@ impl Three {
         let ports = quorate_seam::free_ports(dirs.len()).expect("ports");
         let peers: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let start = |(dir, peer): (&TempDir, &String)| {
-            let (join, listen) = (peers.join(","), format!("listen.peer={peer}"));
+            let join = peers.join(",");
+            let listen = format!("listen.peer={peer}");
             let flags = [&["--join", &join, "--set", &listen], flags].concat();
             Serve::start(dir.path(), &limits(dir.path()), &flags)
         };

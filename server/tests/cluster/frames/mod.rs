@@ -72,7 +72,8 @@ impl Raw {
 
     /// Sends the requests in one frame, and returns their results.
     pub async fn exchange(&mut self, requests: Vec<v1::Request>) -> Results {
-        let (count, mut results) = (requests.len(), Results::new());
+        let count = requests.len();
+        let mut results = Results::new();
         self.frames.send(v1::ClientFrame { requests, ..Default::default() }).await.expect("is sent");
         while results.len() < count {
             for reply in self.next().await.expect("the connection stays open").replies {

@@ -56,12 +56,15 @@ struct Received {
 /// Errors: those of the load; Failed if the devices can't connect.
 pub(super) fn run(globals: &Globals, args: &Args, count: u32) -> Outcome {
     let unloaded = native::run_during(globals, args, Some(&|| thread::sleep(Duration::from_secs(args.seconds))))?;
-    let ((ready, connected), (begin, begun), (end, ended)) = (mpsc::channel(), mpsc::channel(), mpsc::channel());
+    let (ready, connected) = mpsc::channel();
+    let (begin, begun) = mpsc::channel();
+    let (end, ended) = mpsc::channel();
     let (loaded, received) = thread::scope(|scope| {
         let devices = scope.spawn(move || block_on(follow(globals, args, count, ready, begun, end)));
         // This fails if the devices couldn't connect. Then the error of the devices is the one to report.
         let loaded = connected.recv().map(|()| {
-            let (begin, ended) = (Mutex::new(begin), Mutex::new(ended));
+            let begin = Mutex::new(begin);
+            let ended = Mutex::new(ended);
             let meanwhile = || {
                 let _ = begin.lock().expect("nothing panics with it").send(());
                 let _ = ended.lock().expect("nothing panics with it").recv();
@@ -132,7 +135,8 @@ async fn follow(
     let arrived = Arc::new(AtomicUsize::new(0));
     let hosts = context::target(globals)?.hosts;
     let devices = (0..count as usize).map(|number| {
-        let (host, path) = (&hosts[number % hosts.len()], path.as_str());
+        let host = &hosts[number % hosts.len()];
+        let path = path.as_str();
         async move {
             let builder = connect::builder(globals, globals.timeout())?.sessionless().timeout(DEVICE_TIMEOUT);
             let device: Client = builder.connect(host).await?;
@@ -142,7 +146,10 @@ async fn follow(
     let devices: Vec<_> = futures::stream::iter(devices).buffered(CONNECTS_AT_ONCE).collect().await;
     let mut following = tokio::task::JoinSet::new();
     for device in devices.into_iter().collect::<Outcome<Vec<_>>>()? {
-        let (written, delays, arrived, mut device) = (written.clone(), delays.clone(), arrived.clone(), device);
+        let written = written.clone();
+        let delays = delays.clone();
+        let arrived = arrived.clone();
+        let mut device = device;
         following.spawn(async move {
             while let Some(Ok(item)) = device.next().await {
                 if matches!(item, WatchItem::Event { value: Some(_), .. }) {
@@ -159,7 +166,8 @@ async fn follow(
     let _ = ready.send(());
     let begun = tokio::task::spawn_blocking(move || begin.recv());
     let _ = begun.await;
-    let (ending, mut versions) = (Instant::now() + Duration::from_secs(args.seconds), 0);
+    let ending = Instant::now() + Duration::from_secs(args.seconds);
+    let mut versions = 0;
     while Instant::now() < ending {
         versions += 1;
         *written.lock().expect("nothing panics with it") = Instant::now();

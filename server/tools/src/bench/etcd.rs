@@ -66,7 +66,8 @@ impl Etcd<'_> {
 
     /// Opens a connection, and creates its keys.
     async fn open(&self, number: usize) -> Outcome<(usize, Client)> {
-        let (run, client) = (self.run, self.connect(number).await?);
+        let run = self.run;
+        let client = self.connect(number).await?;
         if matches!(run.args.load, Load::Put | Load::Get | Load::Mixed) {
             let keys: Vec<_> = (0..run.args.outstanding).map(|slot| run.slot(number, slot)).collect();
             try_join_all(keys.iter().map(|key| client.put(key, &run.data))).await?;
@@ -76,7 +77,9 @@ impl Etcd<'_> {
 
     /// Runs one thread: opens its connections and runs their loops.
     async fn work(&self, mut part: Part) -> Outcome<Tally> {
-        let (run, args, watched) = (self.run, self.run.args, self.run.watched());
+        let run = self.run;
+        let args = self.run.args;
+        let watched = self.run.watched();
         let tally = RefCell::new(Tally::new()?);
         let opening = stream::iter(part.connections(args)).map(|number| self.open(number));
         let clients: Vec<_> = opening.buffered(CONNECTS_AT_ONCE).try_collect().await?;

@@ -57,7 +57,8 @@ impl Native<'_> {
 
     /// Creates the znodes that all connections share.
     async fn prepare(&self) -> Outcome {
-        let (run, client) = (self.run, self.connect(0).await?);
+        let run = self.run;
+        let client = self.connect(0).await?;
         client.ensure_path(&run.root).await?;
         match run.args.load {
             Load::Create => {
@@ -73,7 +74,8 @@ impl Native<'_> {
 
     /// Deletes what the load created. A queue stays if a failure left items in it.
     async fn clean_up(&self) -> Outcome {
-        let (args, client) = (self.run.args, self.connect(0).await?);
+        let args = self.run.args;
+        let client = self.connect(0).await?;
         client.delete_tree(self.run.root.as_str()).await?;
         for number in 0..args.keys.min(args.clients) as usize {
             let key = self.key(number);
@@ -94,7 +96,8 @@ impl Native<'_> {
 
     /// Runs one thread: opens its connections and runs their loops.
     async fn work(&self, mut part: Part) -> Outcome<Tally> {
-        let (run, args) = (self.run, self.run.args);
+        let run = self.run;
+        let args = self.run.args;
         let tally = RefCell::new(Tally::new()?);
         let clients = if args.load == Load::Session { Vec::new() } else { self.open(&part).await? };
         if part.is_writer() {
@@ -126,7 +129,8 @@ impl Native<'_> {
 
     /// Opens the connections, and creates their znodes.
     async fn open(&self, part: &Part) -> Outcome<Clients> {
-        let (run, args) = (self.run, self.run.args);
+        let run = self.run;
+        let args = self.run.args;
         let opening = part.connections(args).map(|number| async move { Ok((number, self.connect(number).await?)) });
         let opened: Vec<_> = futures::stream::iter(opening).buffered(CONNECTS_AT_ONCE).collect().await;
         let clients = opened.into_iter().collect::<Outcome<Clients>>()?;
@@ -141,7 +145,9 @@ impl Native<'_> {
 
     /// Runs one loop. `client` is `None` for the load that opens sessions itself.
     async fn run_loop(&self, client: Option<&Client>, number: usize, slot: u32, tally: &RefCell<Tally>) {
-        let (run, path, key) = (self.run, self.run.slot(number, slot), self.key(number));
+        let run = self.run;
+        let path = self.run.slot(number, slot);
+        let key = self.key(number);
         let mut turn = 0u32;
         let mut started = Instant::now();
         while run.next() {

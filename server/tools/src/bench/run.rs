@@ -275,7 +275,8 @@ impl<'a> Run<'a> {
         mut watches: Vec<impl Stream<Item = usize> + Unpin>,
         tally: &RefCell<Tally>,
     ) {
-        let (watch_count, events_received) = (watches.len(), Cell::new(0));
+        let watch_count = watches.len();
+        let events_received = Cell::new(0);
         let listening: FuturesUnordered<_> = watches
             .iter_mut()
             .map(|watch| async {
@@ -376,7 +377,8 @@ mod tests {
 
     /// Returns the longest gap of a run of one second, in ms. Each thread has successes at these times.
     fn longest_gap(threads: &[&[u64]]) -> Outcome<u128> {
-        let (start, mut all) = (Instant::now(), Tally::new()?);
+        let start = Instant::now();
+        let mut all = Tally::new()?;
         for successes in threads {
             let mut part = Tally::new()?;
             successes.iter().for_each(|ms| part.succeeded(start, start + Duration::from_millis(*ms)));

@@ -253,7 +253,8 @@ impl<'a> LoadClient<'a> {
         };
         let opened = timeout(3 * REPLY_TIMEOUT, Connection::open(&run.hosts[host], &mut session));
         let connection = opened.await.unwrap_or_else(|timed_out| Err(timed_out.into())).map_err(named)?;
-        let (sent, slots) = (VecDeque::new(), Vec::new());
+        let sent = VecDeque::new();
+        let slots = Vec::new();
         Ok(Self {
             run,
             tally,

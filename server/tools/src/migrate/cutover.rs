@@ -194,7 +194,8 @@ async fn set_quotas(globals: &Globals, job: &Job, source: &mut Source, client: &
         };
         let home = format!("/zookeeper/quota{place}");
         client.ensure_path(&home).await?;
-        let (limits, stats) = (format!("{home}/zookeeper_limits"), format!("{home}/zookeeper_stats"));
+        let limits = format!("{home}/zookeeper_limits");
+        let stats = format!("{home}/zookeeper_stats");
         let steps = vec![
             step::create_if_absent(&limits, Bytes::new()),
             step::create_if_absent(stats, Bytes::new()),

@@ -161,7 +161,8 @@ impl Pass<'_> {
         let mut all = Findings::default();
         for some in paths.chunks(STATS) {
             let stats = self.source.stats(some).await?;
-            let (mut changed, mut deleted) = (BTreeSet::new(), Vec::new());
+            let mut changed = BTreeSet::new();
+            let mut deleted = Vec::new();
             for (path, stat) in some.iter().zip(&stats) {
                 if self.job.left_out(path) || self.job.place(path).is_none() {
                     continue;

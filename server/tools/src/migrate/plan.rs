@@ -28,7 +28,9 @@ pub(super) async fn run(globals: &Globals, args: &Args, job: &Job) -> Outcome {
     let begun = job.note.read(&client).await?;
     let other = if begun.is_some() { None } else { first_existing_path(&client, &job.note.at).await? };
     let bar = super::copy::bar(globals, "reading", source.count(&job.source.root).await?);
-    let (mut findings, mut ephemerals, mut largest) = (Findings::default(), Vec::new(), (0, String::new()));
+    let mut findings = Findings::default();
+    let mut ephemerals = Vec::new();
+    let mut largest = (0, String::new());
     let mut waiting = vec![job.source.root.clone()];
     while !waiting.is_empty() {
         let paths = waiting.split_off(waiting.len().saturating_sub(CHUNK));

@@ -173,7 +173,8 @@ impl Source {
     /// Errors: Unreachable; Denied if they can't be read.
     pub(super) async fn quotas(&mut self, job: &Job) -> Outcome<Vec<(String, Bytes)>> {
         const HOME: &str = "/zookeeper/quota";
-        let (mut quotas, mut folders) = (Vec::new(), vec![HOME.to_owned()]);
+        let mut quotas = Vec::new();
+        let mut folders = vec![HOME.to_owned()];
         while let Some(folder) = folders.pop() {
             let names =
                 match self.client.request_one(Request::GetChildren { path: folder.clone(), watch: false }).await? {
@@ -259,7 +260,8 @@ impl Znode {
             return Some(format!("its ACL has {} entries, the limit is {}", self.acl.len(), limits::ACL_MAX_ENTRIES));
         }
         self.acl.iter().find_map(|entry| {
-            let (scheme, id) = (entry.identity.scheme.as_str(), entry.identity.id.as_str());
+            let scheme = entry.identity.scheme.as_str();
+            let id = entry.identity.id.as_str();
             match scheme {
                 "world" if id == "anyone" => None,
                 "digest" | "ip" | "x509" if id.len() <= limits::ACL_ID_MAX_BYTES => None,

@@ -162,7 +162,8 @@ impl<'a> Writer<'a> {
             return Ok(());
         }
         self.bytes = 0;
-        let (steps, paths) = (std::mem::take(&mut self.steps), std::mem::take(&mut self.paths));
+        let steps = std::mem::take(&mut self.steps);
+        let paths = std::mem::take(&mut self.paths);
         self.fly(Write::Multi(steps), paths).await
     }
 

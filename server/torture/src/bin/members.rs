@@ -19,7 +19,8 @@ use tokio::{
 async fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [target, first, count] = &arguments[..] else { anyhow::bail!("usage: members TARGET FIRST COUNT") };
-    let (first, count): (u32, u32) = (first.parse()?, count.parse()?);
+    let first: u32 = first.parse()?;
+    let count: u32 = count.parse()?;
     let mut clients = Vec::new();
     for _ in 0..count {
         clients.push(Client::builder().never_reopen().connect(target).await?);

@@ -59,7 +59,8 @@ impl FromStr for Entry {
 /// Errors: the first write that breaks one of these rules.
 pub(crate) fn check_log(log: &[Entry], limit: u64) -> Result<()> {
     let mut owners: BTreeMap<u64, &str> = BTreeMap::new();
-    let (mut greatest, mut exclusive) = (0, 0);
+    let mut greatest = 0;
+    let mut exclusive = 0;
     for entry in log {
         let Entry { token, owner, .. } = entry;
         ensure!(*token >= exclusive, "`{entry}` came after a write under the later, exclusive token {exclusive}");

@@ -240,7 +240,8 @@ impl Worker {
         if self.chance(6) {
             return Ok(true);
         }
-        let (paths, token) = (guard.paths().to_vec(), guard.token().0);
+        let paths = guard.paths().to_vec();
+        let token = guard.token().0;
         let Outcome::Done(()) = outcome(guard.release().await)? else { return Ok(false) };
         if self.chance(3) {
             self.write_stale(&paths, token, hold).await?;

@@ -160,7 +160,8 @@ impl Load {
             let progress = Arc::new(Progress::default());
             for _ in 0..settings.clients {
                 id += 1;
-                let (progress, evidence) = (progress.clone(), evidence.clone());
+                let progress = progress.clone();
+                let evidence = evidence.clone();
                 let random = Random::new(settings.seed ^ (u64::from(id) << 8));
                 let worker = Worker { kind, id, client: client(id)?, random, progress, evidence, count: 0 };
                 load.tasks.spawn(worker.run());
@@ -172,7 +173,9 @@ impl Load {
             load.observers.push(progress.clone());
             progress
         };
-        let (semaphore, election, group) = (observer(), observer(), observer());
+        let semaphore = observer();
+        let election = observer();
+        let group = observer();
         load.tasks.spawn(observers::semaphore(client(id + 1)?, semaphore));
         load.tasks.spawn(observers::election(client(id + 2)?, election));
         load.tasks.spawn(observers::group(client(id + 3)?, group, load.belief.clone()));

@@ -108,7 +108,8 @@ fn failed_sync_is_final_and_what_the_page_cache_shows_is_made_durable() {
                 load.step(&wal);
                 let _ = flush(&wal).await;
             }
-            let (errors, syncs) = (load.errors.load(SeqCst), disk.syncs());
+            let errors = load.errors.load(SeqCst);
+            let syncs = disk.syncs();
             (0..10).for_each(|_| load.step(&wal));
             assert!(flush(&wal).await.is_err());
             assert!(load.errors.load(SeqCst) > errors, "calls after the failure hear of it");

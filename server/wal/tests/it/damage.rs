@@ -36,7 +36,8 @@ fn history(clean: bool) -> History {
         let (last, view) = loop {
             load.step(&wal);
             flush(&wal).await.unwrap();
-            let (mut batch, mut place) = (0, None);
+            let mut batch = 0;
+            let mut place = None;
             inspect(&disk.fork(0), &dir(), |seen| {
                 if seen.batch > batch {
                     (batch, place) = (seen.batch, Some((seen.file.to_owned(), seen.offset - 28, 0)));
@@ -114,7 +115,8 @@ fn within(places: &[(PathBuf, u64, u64)], path: &Path, byte: u64) -> bool {
 fn flipped_bit_anywhere_is_found_or_harmless() {
     for clean in [true, false] {
         let history = history(clean);
-        let (mut hits, mut misses) = (0, 0);
+        let mut hits = 0;
+        let mut misses = 0;
         for (path, len) in files(&history) {
             let last = (history.last.0 == path).then_some(history.last.1..history.last.2);
             for byte in 0..len {

@@ -110,7 +110,8 @@ fn truncated_entries_never_show_behind_others_of_the_same_index() {
 #[test]
 fn memory_stays_within_the_bound_while_a_log_grows_and_when_it_is_opened() {
     run(async {
-        let (disk, bound) = (SimDisk::new(1), 50 * ENTRY);
+        let disk = SimDisk::new(1);
+        let bound = 50 * ENTRY;
         let (wal, _) = open_holding(&disk, bound).unwrap();
         let mut bytes = 0;
         for first in (1..=3000).step_by(10) {
@@ -322,7 +323,8 @@ fn purge_that_recycles_segments_during_reads_gives_no_error() {
     let temp = tempfile::tempdir().unwrap();
     let small = Options { segment_bytes: 64 << 10, memory_bytes: 0, ..Options::default() };
     let (wal, _) = Wal::open(Arc::new(SystemDisk), temp.path(), small).unwrap();
-    let (ended, reads) = (AtomicBool::new(false), AtomicU64::new(0));
+    let ended = AtomicBool::new(false);
+    let reads = AtomicU64::new(0);
     let deadline = Instant::now() + DEADLINE;
     std::thread::scope(|scope| {
         scope.spawn(|| {

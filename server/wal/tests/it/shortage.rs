@@ -16,7 +16,8 @@ fn entry(index: u64) -> Entry {
 #[test]
 fn a_log_without_a_descriptor_for_its_next_file_waits_and_goes_on() {
     let temp = tempfile::tempdir().unwrap();
-    let (disk, dir) = (Arc::new(FaultyDisk::default()), temp.path().join("wal"));
+    let disk = Arc::new(FaultyDisk::default());
+    let dir = temp.path().join("wal");
     let options = Options { segment_bytes: 16 << 10, ..Options::default() };
     let (wal, _) = Wal::open(disk.clone(), &dir, options.clone()).unwrap();
     let (sender, done) = mpsc::channel();
@@ -58,12 +59,14 @@ fn a_log_without_a_descriptor_for_its_next_file_waits_and_goes_on() {
 #[test]
 fn a_log_that_waits_can_be_closed_and_has_acknowledged_nothing_that_is_missing() {
     let temp = tempfile::tempdir().unwrap();
-    let (disk, dir) = (Arc::new(FaultyDisk::default()), temp.path().join("wal"));
+    let disk = Arc::new(FaultyDisk::default());
+    let dir = temp.path().join("wal");
     let options = Options { segment_bytes: 16 << 10, ..Options::default() };
     let (wal, _) = Wal::open(disk.clone(), &dir, options.clone()).unwrap();
     disk.open_errno.store(28, SeqCst);
     let (sender, done) = mpsc::channel();
-    let (mut last, begun) = (0, Instant::now());
+    let mut last = 0;
+    let begun = Instant::now();
     while wal.waits_for().is_none() {
         assert!(begun.elapsed() < PATIENCE, "the log needs no further file");
         last += 1;

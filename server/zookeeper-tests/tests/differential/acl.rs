@@ -28,7 +28,8 @@ pub(crate) const SCRIPTS: &[Script] = &[
 
 /// Tests every permission alone, and none, with every operation.
 fn matrix(pair: &mut Pair) {
-    let (a, b) = (pair.open(), pair.open());
+    let a = pair.open();
+    let b = pair.open();
     pair.expect(a, &auth("digest", b"root:x"), 0);
     // Quorate drops undefined permission bits, and ZooKeeper keeps them.
     for perms in [0, 1, 2, 4, 8, 16, 31, 30, 29, 27, 23, 15] {
@@ -112,7 +113,8 @@ fn every_form(pair: &mut Pair) {
 }
 
 fn order_of_checks(pair: &mut Pair) {
-    let (a, b) = (pair.open(), pair.open());
+    let a = pair.open();
+    let b = pair.open();
     pair.expect(a, &auth("digest", b"root:x"), 0);
     let mine: &[(i32, &str, &str)] = &[(31, "auth", "")];
     pair.expect(a, &create_as(1, "/shut", Some(b""), mine, 0), 0);
@@ -166,7 +168,8 @@ fn auth_expands(pair: &mut Pair) {
 }
 
 fn digest(pair: &mut Pair) {
-    let (a, b) = (pair.open(), pair.open());
+    let a = pair.open();
+    let b = pair.open();
     pair.expect(a, &auth("digest", b"ann:secret"), 0);
     pair.expect(a, &create_as(1, "/private", Some(b"x"), &[(31, "auth", "")], 0), 0);
     pair.expect(b, &get_data("/private", false), -102);
@@ -212,7 +215,8 @@ fn ip(pair: &mut Pair) {
 }
 
 fn super_user(pair: &mut Pair) {
-    let (a, b) = (pair.open(), pair.open());
+    let a = pair.open();
+    let b = pair.open();
     pair.expect(a, &auth("digest", b"ann:secret"), 0);
     pair.expect(a, &create_as(1, "/anns", Some(b"x"), &[(31, "auth", "")], 0), 0);
     pair.expect(b, &auth("digest", b"super:secret"), 0);
@@ -255,7 +259,8 @@ fn sasl_is_off(pair: &mut Pair) {
 }
 
 fn masked(pair: &mut Pair) {
-    let (a, b) = (pair.open(), pair.open());
+    let a = pair.open();
+    let b = pair.open();
     pair.expect(a, &auth("digest", b"ann:secret"), 0);
     let entries: &[(i32, &str, &str)] =
         &[(31, "auth", ""), (1, "world", "anyone"), (4, "ip", "10.0.0.0/8"), (31, "digest", "bob:xyz")];
@@ -265,7 +270,8 @@ fn masked(pair: &mut Pair) {
 }
 
 fn root(pair: &mut Pair) {
-    let (a, b) = (pair.open(), pair.open());
+    let a = pair.open();
+    let b = pair.open();
     pair.expect(a, &get_acl("/"), 0);
     pair.expect(a, &set_acl("/", &[(1, "world", "anyone"), (16, "world", "anyone")], -1), 0);
     pair.expect(b, &create("/root-shut", b"", 0), -102);

@@ -89,7 +89,8 @@ fn last_seen_zxid(pair: &mut Pair) {
 }
 
 fn reattach(pair: &mut Pair) {
-    let (a, b) = (pair.open(), pair.open());
+    let a = pair.open();
+    let b = pair.open();
     pair.expect(a, &create("/stays", b"", 1), 0);
     let session = pair.session(a);
     pair.cut(a);

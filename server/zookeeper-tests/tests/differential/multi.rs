@@ -105,7 +105,8 @@ fn steps_see_each_other(pair: &mut Pair) {
 }
 
 fn failed_one_leaves_no_trace(pair: &mut Pair) {
-    let (a, b) = (pair.open(), pair.open());
+    let a = pair.open();
+    let b = pair.open();
     pair.expect(a, &create("/trace", b"", 0), 0);
     pair.expect(a, &create("/trace/old", b"", 0), 0);
     pair.expect(b, &get_children("/trace", true), 0);
@@ -136,7 +137,8 @@ fn sequential_names(pair: &mut Pair) {
 }
 
 fn ephemerals(pair: &mut Pair) {
-    let (a, b) = (pair.open(), pair.open());
+    let a = pair.open();
+    let b = pair.open();
     pair.expect(a, &create("/mephs", b"", 0), 0);
     pair.expect(a, &multi(&[create("/mephs/a", b"", 1), create2("/mephs/b", b"", 3)]), 0);
     pair.expect(b, &get_children2("/mephs", true), 0);
@@ -204,7 +206,8 @@ fn wrong_kinds(pair: &mut Pair) {
 }
 
 fn reads(pair: &mut Pair) {
-    let (a, b) = (pair.open(), pair.open());
+    let a = pair.open();
+    let b = pair.open();
     pair.expect(a, &create("/mreads", b"data", 0), 0);
     pair.expect(a, &create("/mreads/kid", b"", 0), 0);
     pair.expect(a, &create_as(1, "/mreads/shut", Some(b""), &[(2, "world", "anyone")], 0), 0);

@@ -110,7 +110,8 @@ fn reopen(pair: &mut Pair, dice: &mut SeededRandom, root: &str, conn: Conn) -> C
         pair.close_unordered(conn);
         return pair.open();
     }
-    let (session, seen) = (pair.session(conn), pair.seen(conn));
+    let session = pair.session(conn);
+    let seen = pair.seen(conn);
     pair.cut(conn);
     let conn = pair.connect(&Hello { session: Some(session), seen, ..Hello::default() });
     let paths: Vec<String> = (0..5).map(|_| path(dice, root)).collect();

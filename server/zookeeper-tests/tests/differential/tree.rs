@@ -229,7 +229,8 @@ fn sequential_suffix(pair: &mut Pair) {
 }
 
 fn ephemerals(pair: &mut Pair) {
-    let (a, b) = (pair.open(), pair.open());
+    let a = pair.open();
+    let b = pair.open();
     pair.expect(a, &create("/eph", b"", 0), 0);
     pair.expect(a, &create("/eph/a1", b"", 1), 0);
     pair.expect(a, &create("/eph/a-", b"", 3), 0);
@@ -271,7 +272,8 @@ fn ttl_values(pair: &mut Pair) {
 }
 
 fn container_is_swept(pair: &mut Pair) {
-    let (a, b) = (pair.open(), pair.open());
+    let a = pair.open();
+    let b = pair.open();
     pair.expect(a, &create("/swept", b"", 0), 0);
     pair.expect(a, &create_as(19, "/swept/box", Some(b"x"), OPEN, 4), 0);
     pair.expect(a, &create("/swept/box/child", b"", 0), 0);
@@ -284,7 +286,8 @@ fn container_is_swept(pair: &mut Pair) {
 }
 
 fn ttl_is_swept(pair: &mut Pair) {
-    let (a, b) = (pair.open(), pair.open());
+    let a = pair.open();
+    let b = pair.open();
     pair.expect(a, &create("/idle", b"", 0), 0);
     pair.expect(a, &create_ttl("/idle/n", b"", 5, 2_000), 0);
     pair.expect(b, &get_data("/idle/n", true), 0);

@@ -54,7 +54,8 @@ fn every_kind_by_every_change(pair: &mut Pair) {
         for target in ["parent", "node", "kid"] {
             let w = pair.open();
             let top = format!("/wk{way}{target}");
-            let (node, kid) = (format!("{top}/n"), format!("{top}/n/k"));
+            let node = format!("{top}/n");
+            let kid = format!("{top}/n/k");
             let watched = match target {
                 "parent" => &top,
                 "node" => &node,
@@ -100,7 +101,8 @@ fn before_the_own_reply(pair: &mut Pair) {
 }
 
 fn one_shot_is_told_once(pair: &mut Pair) {
-    let (a, w) = (pair.open(), pair.open());
+    let a = pair.open();
+    let w = pair.open();
     pair.expect(a, &create("/once", b"", 0), 0);
     pair.expect(w, &get_data("/once", true), 0);
     pair.expect(w, &exists("/once", true), 0);
@@ -117,7 +119,8 @@ fn one_shot_is_told_once(pair: &mut Pair) {
 }
 
 fn several_of_one_connection(pair: &mut Pair) {
-    let (a, w) = (pair.open(), pair.open());
+    let a = pair.open();
+    let w = pair.open();
     pair.expect(a, &create("/several", b"", 0), 0);
     for way in ways("/several") {
         pair.call(w, &way);
@@ -145,7 +148,8 @@ fn several_connections(pair: &mut Pair) {
 }
 
 fn multi_in_order(pair: &mut Pair) {
-    let (a, w) = (pair.open(), pair.open());
+    let a = pair.open();
+    let w = pair.open();
     pair.expect(a, &create("/mw", b"", 0), 0);
     pair.expect(a, &create("/mw/old", b"", 0), 0);
     pair.expect(w, &exists("/mw/new", true), -101);
@@ -167,7 +171,8 @@ fn multi_in_order(pair: &mut Pair) {
 }
 
 fn refused_changes_tell_nothing(pair: &mut Pair) {
-    let (a, w) = (pair.open(), pair.open());
+    let a = pair.open();
+    let w = pair.open();
     pair.expect(a, &create("/refused", b"", 0), 0);
     for way in ways("/refused") {
         pair.call(w, &way);
@@ -189,7 +194,9 @@ fn refused_changes_tell_nothing(pair: &mut Pair) {
 }
 
 fn session_end(pair: &mut Pair) {
-    let (a, w, own) = (pair.open(), pair.open(), pair.open());
+    let a = pair.open();
+    let w = pair.open();
+    let own = pair.open();
     pair.expect(a, &create("/ends", b"", 0), 0);
     pair.expect(own, &create("/ends/e", b"", 1), 0);
     pair.expect(w, &get_data("/ends/e", true), 0);
@@ -206,7 +213,8 @@ fn session_end(pair: &mut Pair) {
 }
 
 fn persistent(pair: &mut Pair) {
-    let (a, w) = (pair.open(), pair.open());
+    let a = pair.open();
+    let w = pair.open();
     pair.expect(w, &add_watch("/pers", 0), 0);
     for _ in 0..2 {
         pair.expect(a, &create("/pers", b"", 0), 0);
@@ -221,7 +229,9 @@ fn persistent(pair: &mut Pair) {
 }
 
 fn recursive(pair: &mut Pair) {
-    let (a, w, v) = (pair.open(), pair.open(), pair.open());
+    let a = pair.open();
+    let w = pair.open();
+    let v = pair.open();
     pair.expect(w, &add_watch("/recu", 1), 0);
     pair.expect(v, &add_watch("/", 1), 0);
     pair.expect(v, &add_watch("/recu/k", 1), 0);
@@ -357,7 +367,8 @@ fn set_watches_catches_up(pair: &mut Pair) {
 }
 
 fn set_watches_of_the_future(pair: &mut Pair) {
-    let (a, w) = (pair.open(), pair.open());
+    let a = pair.open();
+    let w = pair.open();
     pair.expect(a, &create("/future", b"", 0), 0);
     pair.expect(w, &set_watches([i64::MAX; 2], &["/future"], &["/future2"], &["/future"]), 0);
     pair.expect(a, &set_data("/future", None, -1), 0);
@@ -368,7 +379,8 @@ fn set_watches_of_the_future(pair: &mut Pair) {
 }
 
 fn set_watches2_registers(pair: &mut Pair) {
-    let (a, w) = (pair.open(), pair.open());
+    let a = pair.open();
+    let w = pair.open();
     pair.expect(a, &create("/again", b"", 0), 0);
     let seen = pair.seen(a);
     pair.expect(a, &set_data("/again", None, -1), 0);
@@ -387,7 +399,9 @@ fn set_watches2_registers(pair: &mut Pair) {
 }
 
 fn hidden_by_acl(pair: &mut Pair) {
-    let (a, w, v) = (pair.open(), pair.open(), pair.open());
+    let a = pair.open();
+    let w = pair.open();
+    let v = pair.open();
     pair.expect(a, &auth("digest", b"ann:secret"), 0);
     let mine: &[(i32, &str, &str)] = &[(31, "auth", "")];
     pair.expect(a, &create_as(1, "/hidden", Some(b""), mine, 0), 0);
@@ -418,7 +432,8 @@ fn hidden_by_acl(pair: &mut Pair) {
 }
 
 fn die_with_the_connection(pair: &mut Pair) {
-    let (a, w) = (pair.open(), pair.open());
+    let a = pair.open();
+    let w = pair.open();
     pair.expect(a, &create("/dies", b"", 0), 0);
     for way in ways("/dies") {
         pair.call(w, &way);
@@ -432,7 +447,8 @@ fn die_with_the_connection(pair: &mut Pair) {
 }
 
 fn odd_bool(pair: &mut Pair) {
-    let (a, w) = (pair.open(), pair.open());
+    let a = pair.open();
+    let w = pair.open();
     pair.expect(a, &create("/odd", b"", 0), 0);
     for byte in [2, 255] {
         let request = Request { shape: Shape::Stat, ..raw(3, Put::new().text("/odd").byte(byte)) };

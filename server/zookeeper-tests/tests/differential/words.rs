@@ -28,7 +28,8 @@ fn names_of_mntr(pair: &mut Pair) {
         text.lines().filter_map(|line| line.split_once('\t')).map(|(name, _)| name.to_owned()).collect()
     };
     let [left, right] = both(pair, "mntr");
-    let (left, right) = (names(&left), names(&right));
+    let left = names(&left);
+    let right = names(&right);
     for wanted in [
         "zk_version",
         "zk_server_state",

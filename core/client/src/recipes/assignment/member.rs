@@ -308,9 +308,11 @@ impl Membership {
 
     /// Confirms several orders, in as few calls as possible. Returns how many of them were still valid.
     pub async fn confirm_all(&self, orders: &[Order]) -> Result<usize> {
-        let (mut valid, mut waited_for) = (0, BTreeMap::<u16, Vec<&Order>>::new());
+        let mut valid = 0;
+        let mut waited_for = BTreeMap::<u16, Vec<&Order>>::new();
         {
-            let (table, work) = (self.table.now(), lock(&self.work));
+            let table = self.table.now();
+            let work = lock(&self.work);
             for order in orders {
                 let Some(id) = table.resource(&order.resource).map(|stored| stored.id) else { continue };
                 match work.last_orders.get(&(id, order.partition)).filter(|last| last.epoch == order.epoch.0) {

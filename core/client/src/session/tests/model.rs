@@ -518,7 +518,11 @@ impl World {
 
 #[test]
 fn whatever_happens_users_are_told_the_truth() {
-    let (mut done, mut unknown, mut safe, mut losses, mut resyncs) = (0, 0, 0, 0, 0);
+    let mut done = 0;
+    let mut unknown = 0;
+    let mut safe = 0;
+    let mut losses = 0;
+    let mut resyncs = 0;
     for seed in 0..100 {
         let mut world = World::new(seed);
         for _ in 0..1_500 {

@@ -48,7 +48,8 @@ fn callers_on_several_threads_get_their_own_results_while_others_leave() {
             let handle = &handle;
             scope.spawn(move || {
                 for number in (first..first + EACH).step_by(2) {
-                    let (left, mut key) = (call(handle, number), call(handle, number + 1));
+                    let left = call(handle, number);
+                    let mut key = call(handle, number + 1);
                     handle.abandon(left.expect("a key"));
                     assert_eq!(block_on(poll_fn(|context| handle.poll_result(&mut key, context))), Some(number + 1));
                 }
@@ -71,7 +72,8 @@ fn callers_on_several_threads_get_their_own_results_while_others_leave() {
 fn a_slot_is_not_used_again_before_both_sides_are_done_with_it() {
     let (handle, task) = ends();
     handle.abandon(call(&handle, 1).expect("a key"));
-    let (mut second, third) = (call(&handle, 2), call(&handle, 3));
+    let mut second = call(&handle, 2);
+    let third = call(&handle, 3);
     let waiters = waiters(&task);
     assert_eq!(waiters.iter().map(Waiter::has_left).collect::<Vec<_>>(), [true, false, false]);
     task.deliver(waiters.into_iter().zip(1..4));
@@ -83,7 +85,8 @@ fn a_slot_is_not_used_again_before_both_sides_are_done_with_it() {
 
 #[test]
 fn only_the_waker_of_the_last_poll_is_woken() {
-    let ((handle, task), counters) = (ends(), [Arc::<Counter>::default(), Arc::default()]);
+    let (handle, task) = ends();
+    let counters = [Arc::<Counter>::default(), Arc::default()];
     let [first, last] = counters.clone().map(Waker::from);
     let mut key = handle.call(&first, |key| (key, 1));
     assert_eq!(handle.poll_result(&mut key, &Context::from_waker(&last)), Poll::Pending);
@@ -93,7 +96,8 @@ fn only_the_waker_of_the_last_poll_is_woken() {
 
 #[test]
 fn calls_end_without_a_result_when_the_task_drops_them_or_ends() {
-    let ((handle, task), counter) = (ends(), Arc::<Counter>::default());
+    let (handle, task) = ends();
+    let counter = Arc::<Counter>::default();
     let waker = Waker::from(counter.clone());
     let mut dropped = handle.call(&waker, |key| (key, 1));
     drop(waiters(&task));

@@ -295,7 +295,8 @@ impl Fake {
         let mut line = Framed::new(stream, frame::Frames::<v1::ClientFrame>::default());
         let (frames, mut outbound) = mpsc::unbounded_channel();
         self.world().connections.push(frames.clone());
-        let (mut session, mut listening) = (0, true);
+        let mut session = 0;
+        let mut listening = true;
         loop {
             tokio::select! {
                 frame = outbound.recv() => {

@@ -31,7 +31,9 @@ struct Outline {
 
 /// All scenarios of a file.
 pub(crate) fn scenarios(text: &str) -> Vec<Scenario> {
-    let (mut feature_tags, mut tags, mut outlines) = (Vec::new(), Vec::new(), Vec::<Outline>::new());
+    let mut feature_tags = Vec::new();
+    let mut tags = Vec::new();
+    let mut outlines = Vec::<Outline>::new();
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (keyword, rest) = line.split_once([' ', ':']).unwrap_or((line, ""));
         match (keyword, outlines.last_mut()) {

@@ -79,7 +79,8 @@ impl RecipeState {
     }
 
     pub(crate) fn recompute_digest(&self) -> Digest {
-        let (keys, upload) = (self.keys.clone(), self.upload.clone());
+        let keys = self.keys.clone();
+        let upload = self.upload.clone();
         let mut fresh = Self { epoch: self.epoch, keys, upload, ..Self::default() };
         let mut sum = Digest::default();
         self.plugins.iter().for_each(|(id, plugin)| sum.add(Self::plugin_term(*id, plugin)));
@@ -97,8 +98,10 @@ impl RecipeState {
 
     /// Checks every index against the records.
     pub(crate) fn invariants(&self) -> Result<(), String> {
-        let (mut parked, mut deadlines, mut due, mut busy) =
-            (OrdMap::new(), OrdSet::new(), OrdSet::new(), OrdSet::new());
+        let mut parked = OrdMap::new();
+        let mut deadlines = OrdSet::new();
+        let mut due = OrdSet::new();
+        let mut busy = OrdSet::new();
         let mut migrating = OrdSet::new();
         let mut by_instance: OrdMap<Arc<str>, OrdSet<Zxid>> = OrdMap::new();
         for (key, ticket) in &self.tickets {

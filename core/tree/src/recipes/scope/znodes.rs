@@ -204,7 +204,8 @@ impl Scope {
         }
         let after = after.map(|name| path::join(&full, name));
         let start = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         if let Some(children) = self.tree.children(&full) {
             for path in children.range::<_, str>((start, Bound::Unbounded)).take(limit.min(LIST_MAX) as usize) {
                 let (found_item, size) = item(path, &self.tree);

@@ -47,7 +47,8 @@ impl State {
         applied: &mut Applied,
     ) -> Result<Done, Stop> {
         let (name, instance) = self.book.instance(name).expect("its caller has looked");
-        let (name, instance) = (Arc::clone(name), Arc::clone(instance));
+        let name = Arc::clone(name);
+        let instance = Arc::clone(instance);
         let id = instance.core.plugin.expect("an instance that runs has a component");
         turn.called |= matches!(export, Export::Call { .. });
         let is_hook = matches!(export, Export::SessionClosed { .. } | Export::CallLost(_) | Export::Timer { .. });

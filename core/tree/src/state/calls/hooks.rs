@@ -99,7 +99,8 @@ impl State {
         if !(migrates || instance.runs()) || !turn.may_run() {
             return false;
         }
-        let (name, has_hooks_for_old_component) = (Arc::clone(name), instance.has_hooks_for_old_component());
+        let name = Arc::clone(name);
+        let has_hooks_for_old_component = instance.has_hooks_for_old_component();
         if migrates && !has_hooks_for_old_component {
             self.step(&name, turn, applied);
             return true;

@@ -54,7 +54,8 @@ impl State {
             }
             RecipeCommand::Trust { keys } => {
                 if keys.len() > trust::KEYS_MAX {
-                    let (count, limit) = (keys.len(), trust::KEYS_MAX);
+                    let count = keys.len();
+                    let limit = trust::KEYS_MAX;
                     return Err(failed(Code::LimitExceeded, format!("{count} trusted keys, limit {limit}")));
                 }
                 self.book.set_keys(keys.iter().copied().collect());
@@ -177,8 +178,11 @@ impl State {
         applied: &mut Applied,
         change: impl FnOnce(&mut Self, &mut ApplyContext<'_>, &mut Applied) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let (tree, book, changes) = (self.tree.clone(), self.book.clone(), turn.changes.len());
-        let (completions, notices) = (applied.completions.len(), applied.notices.len());
+        let tree = self.tree.clone();
+        let book = self.book.clone();
+        let changes = turn.changes.len();
+        let completions = applied.completions.len();
+        let notices = applied.notices.len();
         let result = change(self, turn, applied);
         if result.is_err() {
             self.tree = tree;
@@ -225,7 +229,8 @@ impl State {
                 ),
             ));
         }
-        let (total, end) = (upload.total, offset.saturating_add(bytes.len() as u64));
+        let total = upload.total;
+        let end = offset.saturating_add(bytes.len() as u64);
         let have =
             self.book.upload().filter(|under_way| under_way.plugin == id).map(|upload| upload.bytes.len() as u64);
         // A repeated piece. It has the same bytes, since the whole component has one hash.
@@ -243,7 +248,8 @@ impl State {
         }
         let Some(upload) = self.book.upload_mut() else { return Err(Code::Conflict.into()) };
         upload.bytes.extend_from_slice(bytes);
-        let (have, total) = (upload.bytes.len() as u64, upload.total);
+        let have = upload.bytes.len() as u64;
+        let total = upload.total;
         if have < total {
             return Ok(());
         }
@@ -343,7 +349,8 @@ impl State {
             self.book.put_plugin(id, plugin);
         }
         let before = self.clone();
-        let (mut turn, mut applied) = (ApplyContext::new(recipes, 0), Applied::default());
+        let mut turn = ApplyContext::new(recipes, 0);
+        let mut applied = Applied::default();
         self.stop_migration(instance, &mut applied);
         let Some((_, found)) = self.book.instance(instance) else { return Ok(()) };
         let status = found.core.status;
@@ -372,7 +379,8 @@ impl State {
             return Ok(());
         }
         while found(self).is_some_and(|found| found.migrates()) {
-            let (mut turn, mut applied) = (ApplyContext::new(recipes, 0), Applied::default());
+            let mut turn = ApplyContext::new(recipes, 0);
+            let mut applied = Applied::default();
             self.run_one(instance, &mut turn, &mut applied);
         }
         let migration = found(self).and_then(|found| found.migration.clone());
@@ -396,7 +404,8 @@ impl State {
             ));
         }
         if self.book.instance_count() >= limits::INSTANCES_MAX || config.len() > limits::INSTANCE_CONFIG_MAX_BYTES {
-            let (count, size) = (limits::INSTANCES_MAX, limits::INSTANCE_CONFIG_MAX_BYTES);
+            let count = limits::INSTANCES_MAX;
+            let size = limits::INSTANCE_CONFIG_MAX_BYTES;
             return Err(failed(
                 Code::LimitExceeded,
                 format!("at most {count} instances, {size} bytes of configuration"),

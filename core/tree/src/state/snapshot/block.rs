@@ -99,7 +99,8 @@ impl<'a> BlockWriter<'a> {
 
     /// Writes several numbers with one copy, since most of them take only a byte or two.
     pub(super) fn numbers<const N: usize>(&mut self, values: [u64; N]) -> io::Result<()> {
-        let (mut bytes, mut len) = ([[0; NUMBER_MAX_BYTES]; N], 0);
+        let mut bytes = [[0; NUMBER_MAX_BYTES]; N];
+        let mut len = 0;
         let bytes = bytes.as_flattened_mut();
         for mut value in values {
             while value >= 0x80 {
@@ -220,7 +221,8 @@ impl<'a> BlockReader<'a> {
         }
         let mut head = [0; BLOCK_HEADER_BYTES];
         self.fill(&mut head)?;
-        let (raw_len, packed_len) = (u32_at(&head, 0) as usize, u32_at(&head, 4) as usize);
+        let raw_len = u32_at(&head, 0) as usize;
+        let packed_len = u32_at(&head, 4) as usize;
         if raw_len == 0 {
             self.trailer(head)?;
             return Ok(false);

@@ -314,12 +314,14 @@ pub(super) fn read(input: &mut BlockReader<'_>) -> Result<State, SnapshotError> 
 
 impl Reader<'_, '_> {
     fn meta(&mut self) -> Result<Meta, SnapshotError> {
-        let (last_zxid, zxid_base) = (Zxid(self.input.number()?), self.input.number()?);
+        let last_zxid = Zxid(self.input.number()?);
+        let zxid_base = self.input.number()?;
         if last_zxid.0 > ZXID_MAX || zxid_base > ZXID_MAX {
             return Err(wrong(format!("zxid {last_zxid} or base {zxid_base} is above {ZXID_MAX}")));
         }
         let feature_level = self.input.number32()?;
-        let (tick_ms, wall_ms) = (self.input.number()?, self.input.number()?);
+        let tick_ms = self.input.number()?;
+        let wall_ms = self.input.number()?;
         let cluster = match self.input.byte()? {
             0 => None,
             1 => Some(u128::from_le_bytes(self.array()?)),
@@ -353,10 +355,13 @@ impl Reader<'_, '_> {
 
     fn session(&mut self) -> Result<(SessionId, Session), SnapshotError> {
         let id = SessionId(self.input.number()?);
-        let (generation, timeout_ms) = (self.input.number32()?, self.input.number32()?);
-        let (node, acked) = (NodeId(self.input.number()?), self.input.number()?);
+        let generation = self.input.number32()?;
+        let timeout_ms = self.input.number32()?;
+        let node = NodeId(self.input.number()?);
+        let acked = self.input.number()?;
         let ticket = if self.input.version >= 2 { self.input.number()? } else { 0 };
-        let (nonce, secret_hash) = (u128::from_le_bytes(self.array()?), self.array()?);
+        let nonce = u128::from_le_bytes(self.array()?);
+        let secret_hash = self.array()?;
         let len = self.input.number()?;
         if len > limits::SESSION_WINDOW as u64 || acked > ZXID_MAX {
             return Err(wrong(format!("session {id} has {len} records after {acked}")));
@@ -395,7 +400,8 @@ impl Reader<'_, '_> {
     fn znodes(&mut self) -> Result<(), SnapshotError> {
         let mut open: Vec<Parent> = Vec::new();
         let mut path = String::new();
-        let (mut limited, mut loaded) = (Vec::new(), Loaded::default());
+        let mut limited = Vec::new();
+        let mut loaded = Loaded::default();
         let mut first = true;
         loop {
             let tag = self.input.number()?;
@@ -458,7 +464,8 @@ impl Reader<'_, '_> {
             1 => Kind::Ephemeral(SessionId(self.input.number()?)),
             2 => Kind::Container { since: self.input.number()? },
             3 => {
-                let (ms, since) = (self.input.number()?, self.input.number()?);
+                let ms = self.input.number()?;
+                let since = self.input.number()?;
                 if ms > limits::TTL_MAX_MS {
                     return Err(wrong(format!("{path:?} has a TTL of {ms} ms, limit {}", limits::TTL_MAX_MS)));
                 }
@@ -469,11 +476,14 @@ impl Reader<'_, '_> {
         let acl = self.acl()?;
         let input = &mut *self.input;
         let czxid = input.number()?;
-        let (mzxid, pzxid) = (czxid.wrapping_add(input.number()?), czxid.wrapping_add(input.number()?));
+        let mzxid = czxid.wrapping_add(input.number()?);
+        let pzxid = czxid.wrapping_add(input.number()?);
         let ctime = input.number()?;
         let mtime = ctime.wrapping_add(input.number()?);
-        let (version, aversion) = (input.number32()? as i32, input.number32()? as i32);
-        let (created, num_children) = (input.number32()?, input.number32()?);
+        let version = input.number32()? as i32;
+        let aversion = input.number32()? as i32;
+        let created = input.number32()?;
+        let num_children = input.number32()?;
         if matches!(kind, Kind::Ephemeral(_)) && num_children > 0 {
             return Err(wrong(format!("{path:?} is ephemeral and has children")));
         }
@@ -484,8 +494,11 @@ impl Reader<'_, '_> {
             }
             more => Some(input.take(more as usize - 1)?),
         };
-        let (data_hash, data) = (data_hash(data), data.map(Arc::from));
-        let (czxid, mzxid, pzxid) = (Zxid(czxid), Zxid(mzxid), Zxid(pzxid));
+        let data_hash = data_hash(data);
+        let data = data.map(Arc::from);
+        let czxid = Zxid(czxid);
+        let mzxid = Zxid(mzxid);
+        let pzxid = Zxid(pzxid);
         let node = Znode {
             path,
             data,
@@ -537,7 +550,8 @@ impl Reader<'_, '_> {
             return Err(wrong(format!("a history of {len} changes, limit {}", limits::HISTORY_MAX_CHANGES)));
         }
         for _ in 0..len {
-            let (zxid, index) = (Zxid(self.input.number()?), self.input.number32()?);
+            let zxid = Zxid(self.input.number()?);
+            let index = self.input.number32()?;
             let kind = match self.input.byte()? {
                 0 => EventKind::Created,
                 1 => EventKind::Deleted,
@@ -608,7 +622,8 @@ impl Reader<'_, '_> {
     fn book(&mut self) -> Result<RecipeState, SnapshotError> {
         let mut records = Restored { epoch: self.input.number32()?, ..Restored::default() };
         for _ in 0..self.input.number()? {
-            let (id, author) = (PluginId(self.array()?), self.array()?);
+            let id = PluginId(self.array()?);
+            let author = self.array()?;
             let descriptor = self.record("descriptor")?;
             let component: Arc<[u8]> = self.input.sized("component", limits::PLUGIN_MAX_BYTES)?.into();
             if <[u8; 32]>::from(Sha256::digest(&component)) != id.0 {
@@ -630,7 +645,8 @@ impl Reader<'_, '_> {
         for _ in 0..self.input.number()? {
             let name: Arc<str> = self.text("instance", limits::INSTANCE_NAME_MAX_BYTES)?.into();
             let facts = self.record("instance")?;
-            let (mut timers, mut pending) = (Vec::new(), Vec::new());
+            let mut timers = Vec::new();
+            let mut pending = Vec::new();
             for _ in 0..self.input.number()? {
                 timers.push(self.record("timer")?);
             }

@@ -45,7 +45,8 @@ impl Access {
     ///
     /// Errors: `AuthFailed` for a token that was revoked or has expired.
     fn rights(&self, logged: &Arc<[Identity]>, wall_ms: u64) -> Result<Rights, Code> {
-        let (mut identities, mut until_ms) = (Arc::clone(logged), u64::MAX);
+        let mut identities = Arc::clone(logged);
+        let mut until_ms = u64::MAX;
         if logged.iter().any(|who| who.scheme == TOKEN) {
             let mut named = Vec::with_capacity(logged.len());
             for who in logged.iter() {

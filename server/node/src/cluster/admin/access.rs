@@ -247,12 +247,14 @@ fn order_of(change: v1::change_access_request::Change) -> Result<(AccessOrder, S
             (AccessOrder::Require(required), format!("mode {mode}"))
         }
         Change::Grant(holder) => {
-            let (grants, to) = (grants_of(&holder.grants)?, identity_of(holder.identity)?);
+            let grants = grants_of(&holder.grants)?;
+            let to = identity_of(holder.identity)?;
             let text = format!("grant {} {}", quorate_common::audit::without_secret(&to), text_of(&grants));
             (AccessOrder::Grant { to, grants }, text)
         }
         Change::Revoke(holder) => {
-            let (grants, from) = (grants_of(&holder.grants)?, identity_of(holder.identity)?);
+            let grants = grants_of(&holder.grants)?;
+            let from = identity_of(holder.identity)?;
             let text = format!("revoke {} {}", quorate_common::audit::without_secret(&from), text_of(&grants));
             (AccessOrder::Revoke { from, grants }, text)
         }
@@ -377,7 +379,8 @@ impl v1::access_server::Access for AccessService {
             expires_ms: token.expires_ms.unwrap_or(0),
             note: token.note.clone(),
         });
-        let (holders, tokens) = (holders.collect(), tokens.collect());
+        let holders = holders.collect();
+        let tokens = tokens.collect();
         Ok(Response::new(v1::ListAccessReply { grants_required: access.is_required(), holders, tokens }))
     }
 
@@ -401,7 +404,8 @@ impl v1::access_server::Access for AccessService {
         let mut bytes = [0; SECRET_BYTES];
         self.context.seams().random.fill(&mut bytes);
         let secret = format!("qt_{}", URL_SAFE_NO_PAD.encode(bytes));
-        let (hash, grants) = (Sha256::digest(&secret).into(), grants_of(&grants).map_err(status)?);
+        let hash = Sha256::digest(&secret).into();
+        let grants = grants_of(&grants).map_err(status)?;
         let expires_ms = (valid_ms > 0).then(|| self.context.seams().clock.wall_ms().saturating_add(valid_ms));
         let text = format!("create token {token}");
         let order = AccessOrder::CreateToken { token, hash, grants, expires_ms, note };

@@ -30,7 +30,8 @@ const FILE: &str = "disk-test";
 /// Errors: the node's identity can't be read.
 pub(crate) async fn test(context: &Arc<NodeContext>) -> Result<v1::TestHostReply, RequestError> {
     let options = context.options();
-    let (disk, folder) = (context.seams().disk.clone(), options.data.clone());
+    let disk = context.seams().disk.clone();
+    let folder = options.data.clone();
     let measured = context
         .seams()
         .lanes

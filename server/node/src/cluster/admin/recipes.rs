@@ -122,7 +122,9 @@ pub(crate) async fn install(active: &Active, admitted: &Admitted, signature: &By
     let second = level >= FEATURE_LEVEL_SIGNED_RECIPES;
     for offset in (0..component.len()).step_by(PLUGIN_CHUNK_MAX_BYTES) {
         let end = component.len().min(offset + PLUGIN_CHUNK_MAX_BYTES);
-        let (plugin, author, descriptor) = (admitted.plugin, admitted.author, admitted.descriptor.clone());
+        let plugin = admitted.plugin;
+        let author = admitted.author;
+        let descriptor = admitted.descriptor.clone();
         let (offset, total, bytes) = (offset as u64, component.len() as u64, component.slice(offset..end));
         let piece = match signature.is_empty() || !second {
             true => RecipeCommand::PutPlugin { plugin, author, descriptor, offset, total, bytes },
@@ -274,7 +276,8 @@ pub async fn list(context: &NodeContext, name: &str) -> Result<v1::ListRecipesRe
         .filter(|(id, _)| used(id))
         .map(|(id, plugin)| plugin_message(id, plugin.author, plugin.component.len(), &plugin.descriptor))
         .collect();
-    let (zxid, epoch) = (view.zxid().0, view.engine_epoch());
+    let zxid = view.zxid().0;
+    let epoch = view.engine_epoch();
     let standard_pending = context.options().standard_recipes && epoch < EPOCH_FIRST;
     Ok(v1::ListRecipesReply { instances, plugins, zxid, epoch, standard_pending })
 }

@@ -330,7 +330,8 @@ impl v1::cluster_server::Cluster for ClientServices {
 
     async fn replace_member(&self, request: Request<v1::ReplaceMemberRequest>) -> Answer<v1::MemberReply> {
         let request = request.into_inner();
-        let (old, new) = (NodeId(request.old), NodeId(request.new));
+        let old = NodeId(request.old);
+        let new = NodeId(request.new);
         self.membership(
             crate::cluster::membership::members::MembershipChange::Replace { old, new },
             format!("node {old} by node {new}"),

@@ -59,7 +59,8 @@ fn judge(was_low: bool, free: u64, reserved: bool, needs: DiskNeeds, marks: Mark
 
 /// Checks the disk, and informs the modules of this node that depend on it.
 pub(crate) async fn watch(context: &NodeContext, active: &Active) {
-    let (disk, options) = (context.seams().disk.clone(), context.options());
+    let disk = context.seams().disk.clone();
+    let options = context.options();
     let was_low = active.disk_low.load(Ordering::Relaxed);
     let needs = active.handle.disk_needs();
     let marks = Marks { low: options.disk_low_bytes, reserve: options.disk_reserve_bytes };
@@ -100,7 +101,8 @@ async fn look(disk: &Arc<dyn Disk>, dir: &Path, was_low: bool, needs: DiskNeeds,
             disk.sync_dir(dir)?;
         }
         Reserve::Make => {
-            let (disk, dir) = (disk.clone(), dir.to_owned());
+            let disk = disk.clone();
+            let dir = dir.to_owned();
             // An incomplete file must be removed, because it would count as a whole reserve.
             let make = move || make_reserve(&*disk, &dir, marks.reserve).or_else(|_| disk.remove(&path));
             spawn_blocking(make).await.map_err(io::Error::other)??;

@@ -20,7 +20,8 @@ const READ_DEADLINE: Duration = Duration::from_secs(5);
 /// Returns the numbers; `None` if this node belongs to no cluster yet.
 pub async fn numbers(context: &NodeContext) -> Option<Numbers> {
     let active = context.active()?;
-    let (raft, leadership) = (active.handle.metrics(), *active.handle.leadership().borrow());
+    let raft = active.handle.metrics();
+    let leadership = *active.handle.leadership().borrow();
     let membership = active.handle.membership();
     let view = active.reader.view(Instant::now() + READ_DEADLINE).await.ok()?;
     let state = view.state_stats();

@@ -69,7 +69,8 @@ pub async fn run(context: Weak<NodeContext>) {
         let applied = active.handle.zxid().0;
         let statuses = ask_members(&active).await;
         let mut alarms = Vec::new();
-        let (leaders, conflict) = (leaders_zxid(&active, &statuses), active.handle.is_in_conflict());
+        let leaders = leaders_zxid(&active, &statuses);
+        let conflict = active.handle.is_in_conflict();
         let behind = leaders.filter(|leaders| *leaders < applied);
         rounds_ahead = if behind.is_some() { rounds_ahead + 1 } else { 0 };
         if let Some(leaders) = behind.filter(|_| conflict || rounds_ahead >= AHEAD_ROUNDS) {
@@ -221,7 +222,8 @@ async fn dump(context: &NodeContext, active: &Active, zxid: u64) {
     let Some(state) = read_state(&active.handle, Clone::clone).await else { return };
     let node = active.identity.node;
     let path = context.options().data.join(format!("dump-{zxid}.qs"));
-    let (disk, at) = (context.seams().disk.clone(), path.clone());
+    let disk = context.seams().disk.clone();
+    let at = path.clone();
     let written = spawn_blocking(move || raft::dump(&*disk, &at, &state)).await;
     match written.map_err(io::Error::other).and_then(|written| written) {
         Ok(()) => tracing::error!(target: LOG_TARGET, %node, zxid, path = %path.display(), "the state was dumped"),
@@ -280,7 +282,8 @@ async fn lead(context: &NodeContext, active: &Active, statuses: &MemberStatuses)
         propose(&active.handle, &active.stamper, leadership.term, &body);
     }
     if let Some(required) = grants_required(context, active, statuses).await {
-        let (order, by) = (AccessOrder::Require(required), [Identity::new("super", "")].into());
+        let order = AccessOrder::Require(required);
+        let by = [Identity::new("super", "")].into();
         let body = Body::Access { order, by, origin: Origin::default() };
         propose(&active.handle, &active.stamper, leadership.term, &body);
     }
@@ -325,7 +328,8 @@ async fn agreed(context: &NodeContext, active: &Active, statuses: &MemberStatuse
     if context.options().standard_recipes && epoch < EPOCH_FIRST {
         return None;
     }
-    let (now, own) = (epoch.max(EPOCH_FIRST), abilities(context.options()));
+    let now = epoch.max(EPOCH_FIRST);
+    let own = abilities(context.options());
     if own.epochs.1 <= now && own.trusted == trusted {
         return None;
     }

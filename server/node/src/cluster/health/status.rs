@@ -175,7 +175,8 @@ pub fn snapshot(
     context: &Arc<NodeContext>,
     active: &Arc<Active>,
 ) -> impl Stream<Item = Result<v1::SnapshotChunk, Status>> + Send + use<> {
-    let (context, active) = (context.clone(), active.clone());
+    let context = context.clone();
+    let active = active.clone();
     let mut written = Box::pin(async move { written(&context, &active).await });
     let (sender, receiver) = tokio::sync::mpsc::channel(2);
     // If the client disconnects, sending the next chunk fails and the task ends.
@@ -243,7 +244,8 @@ mod tests {
     #[test]
     fn the_fault_margin_is_that_of_the_weaker_group() {
         let group = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
-        let (four, five) = (group(&[1, 2, 3, 4]), group(&[1, 2, 3, 4, 5]));
+        let four = group(&[1, 2, 3, 4]);
+        let five = group(&[1, 2, 3, 4, 5]);
         assert_eq!(fault_margin(std::slice::from_ref(&five), |_| true), 2);
         assert_eq!(fault_margin(&[four.clone(), five.clone()], |_| true), 1);
         // Three of the five new voters are enough, but two of the old four are not.

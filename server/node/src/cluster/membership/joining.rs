@@ -69,7 +69,9 @@ pub async fn run(context: Weak<NodeContext>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // Whether this node has become the member that it was to be, and since when the other members do not know it.
-    let (mut belonged, mut unknown, mut rounds) = (false, None, 0_u32);
+    let mut belonged = false;
+    let mut unknown = None;
+    let mut rounds = 0_u32;
     loop {
         tick.tick().await;
         let Some(context) = context.upgrade() else { return };
@@ -88,7 +90,8 @@ pub async fn run(context: Weak<NodeContext>) {
             continue;
         }
         let since = *unknown.get_or_insert_with(Instant::now);
-        let (node, cluster) = (active.identity.node, active.identity.cluster);
+        let node = active.identity.node;
+        let cluster = active.identity.cluster;
         if belonged {
             context.leave(format!("node {node} is no member of cluster {cluster:032x} any more"));
         } else if since.elapsed() >= UNKNOWN_FOR {
@@ -292,7 +295,9 @@ mod tests {
             let ids: Vec<NodeId> = ids.iter().copied().map(NodeId).collect();
             Members { index, voters: ids.clone(), all: ids }
         };
-        let (node, old, new) = (NodeId(3), members(5, &[1, 2, 3]), members(9, &[1, 2]));
+        let node = NodeId(3);
+        let old = members(5, &[1, 2, 3]);
+        let new = members(9, &[1, 2]);
         assert!(majority_removed(node, 6, &[(NodeId(1), new.clone()), (NodeId(2), new.clone())]));
         assert!(
             !majority_removed(node, 6, &[(NodeId(1), new.clone()), (NodeId(2), old.clone())]),

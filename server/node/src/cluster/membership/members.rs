@@ -195,7 +195,8 @@ async fn lead_in_task(
     active: &Arc<Active>,
     request: LeaderRequest,
 ) -> Result<String, RequestError> {
-    let (of_task, active) = (context.clone(), active.clone());
+    let of_task = context.clone();
+    let active = active.clone();
     context.run_to_completion(async move { lead(&of_task, &active, request).await }).await
 }
 

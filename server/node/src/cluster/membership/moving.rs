@@ -76,7 +76,8 @@ pub async fn run(context: Weak<NodeContext>) {
 
 /// Compares this node's addresses with the membership, and reports them if they differ.
 async fn look(context: &Arc<NodeContext>, active: &Active) {
-    let (node, own) = (active.identity.node, context.address());
+    let node = active.identity.node;
+    let own = context.address();
     let recorded = recorded(active, node);
     if recorded.as_ref() == Some(&own) {
         context.set_notice(None);
@@ -105,7 +106,8 @@ async fn look(context: &Arc<NodeContext>, active: &Active) {
 ///
 /// Errors: other members cannot reach it there; then nothing is recorded.
 pub(crate) async fn correct(context: &Arc<NodeContext>, active: &Active) -> Result<(), RequestError> {
-    let (node, own) = (active.identity.node, context.address());
+    let node = active.identity.node;
+    let own = context.address();
     if recorded(active, node).as_ref() == Some(&own) {
         return Ok(());
     }
@@ -251,7 +253,8 @@ pub(crate) async fn record(active: &Active, node: NodeId, address: &Member) -> R
         return Ok(());
     }
     active.handle.add_learner(node, address.clone()).await.map_err(trouble)?;
-    let (old, new) = (differing_addresses(&before, address), differing_addresses(address, &before));
+    let old = differing_addresses(&before, address);
+    let new = differing_addresses(address, &before);
     tracing::info!(target: LOG_TARGET, member = %node, old, new, "a member has another address");
     Ok(())
 }

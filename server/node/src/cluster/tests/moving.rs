@@ -130,7 +130,8 @@ async fn a_copy_of_a_running_node_does_not_take_its_address() {
 fn copy(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).expect("lists") {
         let entry = entry.expect("lists");
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        let from = entry.path();
+        let to = to.join(entry.file_name());
         if from.is_dir() {
             fs::create_dir(&to).expect("a folder");
             copy(&from, &to);
@@ -246,8 +247,8 @@ async fn a_node_with_a_slow_disk_can_join() {
     let cluster = Cluster::start(1, 1).await;
     let disk = FaultyDisk::default();
     disk.sync_ms.store(500, Ordering::Relaxed);
-    let (options, stop) =
-        (NodeOptions { join: Vec::new(), ..cluster.options(1) }, Arc::new(tokio::sync::Notify::new()));
+    let options = NodeOptions { join: Vec::new(), ..cluster.options(1) };
+    let stop = Arc::new(tokio::sync::Notify::new());
     let stopped = stop.clone();
     let (sender, started) = tokio::sync::oneshot::channel();
     // One thread for the network, as in `quorate serve`: if it waited for the disk, the node would not answer.

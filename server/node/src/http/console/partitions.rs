@@ -67,7 +67,8 @@ pub(super) async fn group(
     Query(query): Query<InstanceQuery>,
 ) -> Answer {
     let assignment = query.group(&client::reader(&console.context, &visitor).await?, &group);
-    let (state, info) = (assignment.read_for_planning().await?, assignment.info().await?);
+    let state = assignment.read_for_planning().await?;
+    let info = assignment.info().await?;
     let resources = state.snapshot.resources.iter().map(|stored| {
         let Counts { partitions, owned, moving } = Counts::of(stored);
         let name = state.name_of(stored.id);

@@ -151,7 +151,8 @@ pub(super) async fn state(
         "semaphore" => {
             let semaphore = client.semaphore(&key).on(on);
             let permits = semaphore.state().await?;
-            let (holders, waiters) = (first(semaphore.holders().await?), first(semaphore.waiters().await?));
+            let holders = first(semaphore.holders().await?);
+            let waiters = first(semaphore.waiters().await?);
             json!({"limit": permits.limit, "used": permits.used, "holders": holders, "waiters": waiters})
         }
         "election" => {
@@ -161,8 +162,8 @@ pub(super) async fn state(
         "group" => json!({"members": first(client.group(&key).on(on).members().await?)}),
         "barrier" => json!({"state": client.barrier(&key).on(on).state().await?}),
         "counter" => {
-            let (number, value) =
-                (client.counter(&key).on(on).get().await?, client.shared_value(&key).on(on).get().await?);
+            let number = client.counter(&key).on(on).get().await?;
+            let value = client.shared_value(&key).on(on).get().await?;
             json!({"number": number.map(|number| number.to_string()), "value": value.value, "version": value.version.to_string()})
         }
         "queue" => {

@@ -117,7 +117,8 @@ pub(super) async fn close_session(State(console): State<Console>, visitor: Visit
     let _place = begin(&console)?;
     let CloseSession { session } = receive(&console, &visitor.headers, body).await?;
     let session = session.parse().map_err(|_| bad_request(format!("{session:?} is not the id of a session")))?;
-    let (session, call) = (SessionId(session), "/quorate.v1.Cluster/CloseSession");
+    let session = SessionId(session);
+    let call = "/quorate.v1.Cluster/CloseSession";
     let who = guard::check(&console.context, &visitor.caller, &visitor.headers, call).await?;
     let closed = service::close_session(&*console.context.require_active()?, session).await;
     let refused = closed.as_ref().err().map(|trouble| trouble.code);
@@ -158,7 +159,8 @@ struct Revive {
 pub(super) async fn revive(State(console): State<Console>, visitor: Visitor, body: Body) -> Answer {
     let _place = begin(&console)?;
     let Revive { instance, key, id } = receive(&console, &visitor.headers, body).await?;
-    let (queue, letter) = (key.clone(), id.clone());
+    let queue = key.clone();
+    let letter = id.clone();
     let revive = |client: Client| async move { client.queue(queue).on(&instance).revive(&letter).await };
     client::change(&console.context, &visitor, revive).await?;
     Ok(Json(json!({"key": key, "id": id})))

@@ -182,7 +182,8 @@ impl Sets {
     async fn refresh(&self, view: &View, credentials: u64) {
         let known: Vec<_> = self.sets.lock().iter().map(|(name, set)| (name.clone(), set.borrow().clone())).collect();
         for (name, before) in known {
-            let (since, judged) = (before.since, before.judged);
+            let since = before.since;
+            let judged = before.judged;
             let version = self.version(view, &name, before, credentials).await;
             if (since, judged) != (version.since, version.judged)
                 && let Some(set) = self.sets.lock().get(&name)
@@ -203,7 +204,8 @@ impl Sets {
         let Some(stat) = view.peek(&path) else {
             let is_known = before.since > Zxid(0) && !before.exists;
             let since = if is_known { before.since } else { view.zxid() };
-            let (document, judged) = (Some(EMPTY.clone()), (0, credentials));
+            let document = Some(EMPTY.clone());
+            let judged = (0, credentials);
             return Version { since, judged, document, is_present: true, acl: Acl::open().into(), exists: false };
         };
         let judged = (stat.aversion, credentials);
@@ -216,7 +218,8 @@ impl Sets {
             _ => Bytes::new(),
         };
         let parsed = self.lanes.blocking(move || Document::parse(&data)).await;
-        let (since, exists) = (stat.mzxid, true);
+        let since = stat.mzxid;
+        let exists = true;
         match parsed {
             Ok(document) => {
                 // If the bytes are the same, keep the old document, so that clients don't receive it again.

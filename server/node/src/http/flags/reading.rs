@@ -210,7 +210,8 @@ impl Client {
 
     /// Returns the name of the only set that the client may read.
     fn only_set(&self, view: &View) -> Result<String, RequestError> {
-        let (highest, subject) = (highest(), self.subject());
+        let highest = highest();
+        let subject = self.subject();
         let names = view.names(&highest, FLAGS_ROOT).map(|(names, _)| names);
         let may_read = |name: &&str| view.stat(&subject, &format!("{FLAGS_ROOT}/{name}")).is_ok();
         let found = names.into_iter().flatten().filter(|name| is_set_name(name)).filter(may_read);
@@ -239,7 +240,9 @@ fn expiry_ms(not_after: i64) -> u64 {
 
 fn log_refusal(sets: &Sets, identities: &[Identity], caller: &Caller, action: &str, path: &str, code: Code) {
     let event = if code == Code::NoAuth { audit::Event::Denied } else { audit::Event::AuthFailed };
-    let (address, refused, zxid) = (&*caller.address, Some(code), Zxid(0));
+    let address = &*caller.address;
+    let refused = Some(code);
+    let zxid = Zxid(0);
     sets.meters.audit.log(audit::Entry { event, identities, address, action, path, refused, zxid });
 }
 

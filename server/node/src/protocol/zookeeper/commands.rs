@@ -99,7 +99,8 @@ pub async fn answer(service: &ZooKeeperService, name: &str, permitted: bool) -> 
         "is_read_only" => json!({"read_only": false}),
         "last_snapshot" => json!({"zxid": format!("0x{:x}", service.services.handle.metrics().snapshot)}),
         "leader" => {
-            let (facts, members) = (service.facts().await, service.services.handle.membership().members);
+            let facts = service.facts().await;
+            let members = service.services.handle.membership().members;
             let leader = facts.leader.and_then(|id| members.into_iter().find(|seen| seen.id == id));
             json!({
                 "is_leader": matches!(facts.mode, "leader" | "standalone"),

@@ -239,7 +239,8 @@ impl<'a> Driver<'a> {
 
     /// Adds the numbers of this round to the connection's statistics.
     fn count(&mut self) {
-        let (line, queued) = (&self.counted.line, self.queue.len() as u64);
+        let line = &self.counted.line;
+        let queued = self.queue.len() as u64;
         line.received.fetch_add(self.received, Relaxed);
         // Every request has either got one answer, or is still waiting.
         let before = line.queued.swap(queued, Relaxed);

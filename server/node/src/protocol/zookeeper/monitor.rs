@@ -155,7 +155,8 @@ impl Drop for Counted<'_> {
 impl Traffic {
     /// Adds a connection.
     pub(super) fn enter(&self, line: Line) -> Counted<'_> {
-        let (number, line) = (self.next.fetch_add(1, Relaxed), Arc::new(line));
+        let number = self.next.fetch_add(1, Relaxed);
+        let line = Arc::new(line);
         self.lines.lock().insert(number, line.clone());
         Counted { traffic: self, number, line }
     }
@@ -213,7 +214,8 @@ impl ZooKeeperService {
         // If the node is stopping, the last view is used.
         let fresh = services.reads.reader().view(Instant::now() + STATE_DEADLINE).await;
         let view = fresh.unwrap_or_else(|_| arc_swap::Guard::into_inner(services.handle.newest_view()));
-        let (stats, leadership) = (view.state_stats(), *services.handle.leadership().borrow());
+        let stats = view.state_stats();
+        let leadership = *services.handle.leadership().borrow();
         let mode = match leadership.is_leader {
             _ if membership.members.len() < 2 => "standalone",
             true => "leader",
@@ -223,7 +225,8 @@ impl ZooKeeperService {
             false => "follower",
         };
         let followers = (mode == "leader").then(|| {
-            let (own, last) = (services.registry.node(), services.handle.metrics().last_log);
+            let own = services.registry.node();
+            let last = services.handle.metrics().last_log;
             let others: Vec<_> = membership.members.iter().filter(|seen| seen.id != own).collect();
             let synced = |voter: bool| {
                 let near =

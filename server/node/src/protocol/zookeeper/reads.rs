@@ -226,7 +226,8 @@ impl Reader<'_> {
 
     fn register(&self, path: &str, (mode, kind): (WatchMode, WatchKind)) -> Result<(), Unanswered> {
         let mut watches = self.services.watches.lock();
-        let (delivered, seen) = (watches.delivered_up_to(), self.view.zxid());
+        let delivered = watches.delivered_up_to();
+        let seen = self.view.zxid();
         if delivered > seen {
             return Err(Unanswered::Later(delivered));
         }
@@ -241,7 +242,8 @@ impl Reader<'_> {
         // Signed, like the client's value: below 0 is before every change.
         let since = request.relative_zxid;
         let mut watches = self.services.watches.lock();
-        let (delivered, seen) = (watches.delivered_up_to(), self.view.zxid());
+        let delivered = watches.delivered_up_to();
+        let seen = self.view.zxid();
         if delivered > seen {
             return Err(Unanswered::Later(delivered));
         }

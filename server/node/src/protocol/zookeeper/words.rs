@@ -86,7 +86,8 @@ pub(super) async fn answer(word: [u8; 4], service: &ZooKeeperService, caller: &C
         }
         "wchs" => {
             let watches = service.services.watches.lock();
-            let (connections, paths) = (watches.connections(), watches.paths());
+            let connections = watches.connections();
+            let paths = watches.paths();
             format!("{connections} connections watching {paths} paths\nTotal watches:{}\n", watches.count())
         }
         "wchc" => by_session(service).iter().fold(String::new(), |text, (session, paths)| {
@@ -106,7 +107,8 @@ fn is_customized(service: &ZooKeeperService) -> bool {
 
 /// Whether a client may see other clients, their sessions and paths. If grants are required, it needs one for that.
 fn may_see_clients(service: &ZooKeeperService, caller: &Caller) -> bool {
-    let (view, identities) = (service.services.handle.newest_view(), caller.identities().unwrap_or_default());
+    let view = service.services.handle.newest_view();
+    let identities = caller.identities().unwrap_or_default();
     !view.access().is_required() || view.access().allows(&identities, Permission::Sessions, "/")
 }
 
@@ -154,7 +156,8 @@ async fn server(service: &ZooKeeperService) -> String {
 
 /// Returns the values of `conf`, and of `/commands/configuration`.
 pub(super) async fn configuration(service: &ZooKeeperService) -> Vec<(&'static str, String)> {
-    let (about, settings) = (&service.about, &service.settings);
+    let about = &service.about;
+    let settings = &service.settings;
     let port = about.address.rsplit(':').next().unwrap_or_default();
     let data = if is_customized(service) { &about.data } else { "" };
     vec![

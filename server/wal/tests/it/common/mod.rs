@@ -153,7 +153,9 @@ impl Workload {
 
     fn done(&mut self) -> quorate_wal::Done {
         self.riding = (false, false);
-        let (acked, errors, at) = (self.acked.clone(), self.errors.clone(), self.history.len() - 1);
+        let acked = self.acked.clone();
+        let errors = self.errors.clone();
+        let at = self.history.len() - 1;
         Box::new(move |done| match done {
             Ok(()) => {
                 assert_eq!(errors.load(SeqCst), 0, "an Ok after an error");
@@ -219,7 +221,8 @@ impl Workload {
 
     /// Checks the content after a crash. The workload continues from there.
     pub fn check_after_crash(&mut self, wal: &Wal) {
-        let (found, acked) = (view(wal), self.acked.load(SeqCst));
+        let found = view(wal);
+        let acked = self.acked.load(SeqCst);
         let at = (acked..self.history.len()).rev().find(|at| self.history[*at].view == found);
         let Some(at) = at else {
             let earlier = (0..acked).rev().find(|at| self.history[*at].view == found);

@@ -52,7 +52,8 @@ pub(in crate::protocol::zookeeper) async fn run(service: &ZooKeeperService, mut 
     let opened = match open(service, &caller, &request).await {
         Ok(opened) => Some(opened),
         Err(trouble) => {
-            let (registry, code) = (&service.services.registry, trouble.code.name());
+            let registry = &service.services.registry;
+            let code = trouble.code.name();
             tracing::warn!(
                 target: LOG_TARGET,
                 node = %registry.node(),

@@ -133,7 +133,9 @@ impl<'a> Driver<'a> {
                 // has them.
                 Slot::Read { .. } if self.ending => return self.end(),
                 Slot::Read { xid, request, since } => {
-                    let (xid, since, request) = (*xid, *since, mem::replace(request, Request::Ping));
+                    let xid = *xid;
+                    let since = *since;
+                    let request = mem::replace(request, Request::Ping);
                     match self.try_read(view, xid, &request, Some(since)) {
                         true if self.ending => return,
                         true => {}

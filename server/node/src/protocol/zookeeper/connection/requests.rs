@@ -185,7 +185,8 @@ impl<'a> Driver<'a> {
             self.postponed = Some((header, frame));
             return;
         }
-        let (seq, proposer) = (self.submitted + 1, self.service.services.registry.proposer());
+        let seq = self.submitted + 1;
+        let proposer = self.service.services.registry.proposer();
         match self.connection.submit(proposer, seq, seq, self.answered, write) {
             Ok(()) => {
                 self.submitted = seq;
