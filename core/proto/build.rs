@@ -1,4 +1,5 @@
-//! Compiles the .proto files with protox, so that protoc isn't needed, and writes the descriptor set for reflection.
+//! Compiles the .proto files with protox, so that protoc isn't needed, and writes the descriptor
+//! set for reflection.
 
 use std::{env, fs, path::PathBuf};
 

@@ -33,7 +33,10 @@ impl Client {
 
     /// Connects in the background.
     #[napi(catch_unwind)]
-    pub fn connect_lazy(target: Option<String>, options: ConnectOptions) -> Either<Client, CallError> {
+    pub fn connect_lazy(
+        target: Option<String>,
+        options: ConnectOptions,
+    ) -> Either<Client, CallError> {
         match binding::Client::connect_lazy(target, options.into()) {
             Ok(client) => Either::A(Self(client)),
             Err(failure) => Either::B(failure.into()),
@@ -54,13 +57,25 @@ impl Client {
 
     /// Creates a znode.
     #[napi(catch_unwind)]
-    pub fn create(&self, queue: &ResultQueue, path: String, data: BufferSlice<'_>, options: CreateOptions) -> u32 {
+    pub fn create(
+        &self,
+        queue: &ResultQueue,
+        path: String,
+        data: BufferSlice<'_>,
+        options: CreateOptions,
+    ) -> u32 {
         queue.deliver(self.0.create(path, data.to_vec(), options.into()))
     }
 
     /// Replaces a znode's data.
     #[napi(catch_unwind)]
-    pub fn set(&self, queue: &ResultQueue, path: String, data: BufferSlice<'_>, version: Option<i32>) -> u32 {
+    pub fn set(
+        &self,
+        queue: &ResultQueue,
+        path: String,
+        data: BufferSlice<'_>,
+        version: Option<i32>,
+    ) -> u32 {
         queue.deliver(self.0.set(path, data.to_vec(), version))
     }
 
@@ -84,13 +99,25 @@ impl Client {
 
     /// Replaces an ACL.
     #[napi(catch_unwind)]
-    pub fn set_acl(&self, queue: &ResultQueue, path: String, acl: Vec<String>, version: Option<i32>) -> u32 {
+    pub fn set_acl(
+        &self,
+        queue: &ResultQueue,
+        path: String,
+        acl: Vec<String>,
+        version: Option<i32>,
+    ) -> u32 {
         queue.deliver(self.0.set_acl(path, acl, version))
     }
 
     /// Runs a transaction.
     #[napi(catch_unwind)]
-    pub fn txn(&self, queue: &ResultQueue, when: Vec<Step>, then: Vec<Step>, or_else: Vec<Step>) -> u32 {
+    pub fn txn(
+        &self,
+        queue: &ResultQueue,
+        when: Vec<Step>,
+        then: Vec<Step>,
+        or_else: Vec<Step>,
+    ) -> u32 {
         queue.deliver(self.0.txn(steps(when), steps(then), steps(or_else)))
     }
 
@@ -141,7 +168,13 @@ impl Client {
 
     /// Makes a request that belongs to a lease.
     #[napi(catch_unwind)]
-    pub fn lease_request(&self, queue: &ResultQueue, lease: &Lease, name: String, args: String) -> u32 {
+    pub fn lease_request(
+        &self,
+        queue: &ResultQueue,
+        lease: &Lease,
+        name: String,
+        args: String,
+    ) -> u32 {
         queue.deliver(self.0.lease_request(&lease.0, &name, &args))
     }
 
@@ -204,7 +237,9 @@ impl Client {
 }
 
 /// Converts a stream, or the error if there is none.
-pub(crate) fn json_stream(items: binding::Result<Batches<String>>) -> Either<JsonStream, CallError> {
+pub(crate) fn json_stream(
+    items: binding::Result<Batches<String>>,
+) -> Either<JsonStream, CallError> {
     match items {
         Ok(items) => Either::A(JsonStream(items)),
         Err(failure) => Either::B(failure.into()),

@@ -1,4 +1,5 @@
-//! Feature flags. Evaluation doesn't wait for the network: it returns JSON at once, or an error as a value.
+//! Feature flags. Evaluation doesn't wait for the network: it returns JSON at once, or an error as
+//! a value.
 
 use napi::bindgen_prelude::*;
 use napi_derive::napi;
@@ -21,7 +22,8 @@ pub struct FlagsOptions {
     pub defaults: Option<Uint8Array>,
 }
 
-/// The value of a flag, and the reason for it. The fields are those of `Evaluated` in `quorate-binding`.
+/// The value of a flag, and the reason for it. The fields are those of `Evaluated` in
+/// `quorate-binding`.
 #[napi(object, object_from_js = false)]
 pub struct Evaluated {
     /// The value as JSON. If it is missing, use the default of the call.
@@ -44,7 +46,16 @@ pub struct Evaluated {
 
 impl From<binding::Evaluated> for Evaluated {
     fn from(found: binding::Evaluated) -> Self {
-        let binding::Evaluated { value, variant, reason, error_code, error_message, source, age_ms, metadata } = found;
+        let binding::Evaluated {
+            value,
+            variant,
+            reason,
+            error_code,
+            error_message,
+            source,
+            age_ms,
+            metadata,
+        } = found;
         Self {
             value,
             variant,
@@ -118,8 +129,8 @@ impl Flags {
         answer(self.0.status())
     }
 
-    /// Waits until the values come from the cluster, and not from a cache or defaults. The result is `false` after the
-    /// timeout.
+    /// Waits until the values come from the cluster, and not from a cache or defaults. The result
+    /// is `false` after the timeout.
     #[napi(catch_unwind)]
     pub fn wait_until_live(&self, queue: &ResultQueue, timeout_ms: u32) -> u32 {
         queue.deliver(self.0.wait_until_live(timeout_ms.into()))
@@ -152,7 +163,12 @@ pub struct FlagSnapshot(binding::FlagSnapshot);
 impl FlagSnapshot {
     /// Evaluates a flag.
     #[napi(catch_unwind)]
-    pub fn evaluate(&self, name: String, kind: String, context: Option<String>) -> Either<Evaluated, CallError> {
+    pub fn evaluate(
+        &self,
+        name: String,
+        kind: String,
+        context: Option<String>,
+    ) -> Either<Evaluated, CallError> {
         answer(self.0.evaluate(&name, &kind, context.as_deref()))
     }
 

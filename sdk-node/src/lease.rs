@@ -148,7 +148,8 @@ impl Job {
     /// Returns the item to the queue as a failed attempt, with a reason in JSON.
     #[napi(catch_unwind)]
     pub fn nack(&self, queue: &ResultQueue, reason: String, delay_ms: Option<i64>) -> u32 {
-        queue.deliver(self.0.nack(&reason, delay_ms.map(|ms| u64::try_from(ms).unwrap_or_default())))
+        queue
+            .deliver(self.0.nack(&reason, delay_ms.map(|ms| u64::try_from(ms).unwrap_or_default())))
     }
 
     /// Acknowledges several items, and returns the ids of those that were lost.

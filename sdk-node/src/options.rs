@@ -1,4 +1,5 @@
-//! Options from JavaScript, already checked by `lib/`. If a field is missing, the client's default is used.
+//! Options from JavaScript, already checked by `lib/`. If a field is missing, the client's default
+//! is used.
 //!
 //! Not here: defaults and checks.
 
@@ -60,7 +61,8 @@ pub struct ConnectOptions {
     pub connect_timeout_ms: Option<i64>,
     /// Connects without a session, only for reads and watches.
     pub sessionless: Option<bool>,
-    /// Whether to open a new session after a loss; by default unless the old one had created ephemeral znodes.
+    /// Whether to open a new session after a loss; by default unless the old one had created
+    /// ephemeral znodes.
     pub reopen: Option<bool>,
     /// Credentials that prove identities.
     pub credentials: Option<Vec<Credential>>,
@@ -82,7 +84,12 @@ impl From<ConnectOptions> for binding::ConnectOptions {
             reopen: options.reopen == Some(true),
             never_reopen: options.reopen == Some(false),
             background: false,
-            credentials: options.credentials.unwrap_or_default().into_iter().map(credential).collect(),
+            credentials: options
+                .credentials
+                .unwrap_or_default()
+                .into_iter()
+                .map(credential)
+                .collect(),
             cluster: options.cluster.as_ref().map(bytes),
             tls: options.tls.map(|tls| binding::TlsOptions {
                 ca_file: tls.ca_file,

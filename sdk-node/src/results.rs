@@ -1,8 +1,9 @@
 //! [`ResultQueue`]: passes results to JavaScript's thread.
 //!
-//! Every call immediately returns a number. Its result is put into the queue of the environment (the main thread or a
-//! worker), which wakes JavaScript once for all available results. Until JavaScript takes the results, they don't refer
-//! to any of its objects, so an environment can end at any time.
+//! Every call immediately returns a number. Its result is put into the queue of the environment
+//! (the main thread or a worker), which wakes JavaScript once for all available results. Until
+//! JavaScript takes the results, they don't refer to any of its objects, so an environment can end
+//! at any time.
 //!
 //! Not here: promises, which `lib/calls.js` stores by these numbers.
 
@@ -48,7 +49,14 @@ struct Shared {
 fn cancelled() -> Failure {
     let code = "Cancelled".to_owned();
     let message = "the call was cancelled".to_owned();
-    Failure { code, retry: "unknown", subject: String::new(), step: None, detail: String::new(), message }
+    Failure {
+        code,
+        retry: "unknown",
+        subject: String::new(),
+        step: None,
+        detail: String::new(),
+        message,
+    }
 }
 
 impl Shared {
@@ -58,7 +66,8 @@ impl Shared {
 
     fn finish(&self, id: u32, result: std::result::Result<Box<dyn IntoJs>, Failure>) {
         let mut calls = self.lock();
-        // If a result arrives after the call was cancelled, it is dropped, which releases what was granted.
+        // If a result arrives after the call was cancelled, it is dropped, which releases what was
+        // granted.
         let (result, late) = match calls.cancellers.remove(&id) {
             Some(_) => (result, None),
             None => (Err(cancelled()), Some(result)),
@@ -83,12 +92,16 @@ impl ResultQueue {
     /// Creates a queue. `wake` is called when there are results.
     #[napi(constructor, catch_unwind)]
     pub fn new(wake: Function<'_, (), ()>) -> Result<Self> {
-        let wake = wake.build_threadsafe_function::<()>().callee_handled::<false>().weak::<true>().build()?;
+        let wake = wake
+            .build_threadsafe_function::<()>()
+            .callee_handled::<false>()
+            .weak::<true>()
+            .build()?;
         Ok(Self(Arc::new(Shared { calls: Mutex::default(), wake })))
     }
 
-    /// Takes all results: three elements for each, which are the call's number, whether it succeeded, and the value or
-    /// error.
+    /// Takes all results: three elements for each, which are the call's number, whether it
+    /// succeeded, and the value or error.
     #[napi(catch_unwind)]
     pub fn drain<'env>(&self, env: &'env Env) -> Result<Array<'env>> {
         let finished = std::mem::take(&mut self.0.lock().finished);
@@ -105,14 +118,16 @@ impl ResultQueue {
         Ok(results)
     }
 
-    /// Cancels a call. Its result is then the error `Cancelled`, unless JavaScript has already taken another one.
+    /// Cancels a call. Its result is then the error `Cancelled`, unless JavaScript has already
+    /// taken another one.
     #[napi(catch_unwind)]
     pub fn cancel(&self, id: u32) {
         let mut calls = self.0.lock();
         if let Some(canceller) = calls.cancellers.remove(&id) {
             drop(calls);
             canceller.cancel();
-        } else if let Some(finished) = calls.finished.iter_mut().find(|finished| finished.id == id) {
+        } else if let Some(finished) = calls.finished.iter_mut().find(|finished| finished.id == id)
+        {
             let late = std::mem::replace(&mut finished.result, Err(cancelled()));
             drop(calls);
             drop(late);

@@ -4,7 +4,9 @@
 
 use napi::bindgen_prelude::*;
 use napi_derive::napi;
-use quorate_binding::{self as binding, Batches, Client as BindingClient, Job as BindingJob, Lease as BindingLease};
+use quorate_binding::{
+    self as binding, Batches, Client as BindingClient, Job as BindingJob, Lease as BindingLease,
+};
 
 use crate::{
     client::{Client, JsonStream, Watch},

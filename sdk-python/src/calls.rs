@@ -16,8 +16,8 @@ use crate::{
     values::IntoPython,
 };
 
-/// A result that is converted to a Python object when Python takes it. If it is dropped before, that releases what was
-/// granted.
+/// A result that is converted to a Python object when Python takes it. If it is dropped before,
+/// that releases what was granted.
 pub(crate) type Outcome = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
 
 /// A `quorate_binding::Call` of any type.
@@ -37,7 +37,8 @@ impl<T: IntoPython> Operation for binding::Call<T> {
     }
 
     fn wait(self: Box<Self>, py: Python<'_>) -> PyResult<Py<PyAny>> {
-        // Only the main thread handles signals. Any other must leave the interpreter alone, which may be shutting down.
+        // Only the main thread handles signals. Any other must leave the interpreter alone, which
+        // may be shutting down.
         let handles_signals = is_main_thread(py).unwrap_or(true);
         let check_signals = || {
             let checked = handles_signals.then(|| Python::try_attach(|py| py.check_signals()));
@@ -72,7 +73,10 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Starts an operation. A panic during the start is converted to an exception.
-pub(crate) fn start<T: IntoPython>(py: Python<'_>, operation: impl FnOnce() -> binding::Call<T>) -> PyResult<Call> {
+pub(crate) fn start<T: IntoPython>(
+    py: Python<'_>,
+    operation: impl FnOnce() -> binding::Call<T>,
+) -> PyResult<Call> {
     match catch_unwind(AssertUnwindSafe(operation)) {
         Ok(call) => Ok(Call(ProcessBound::new(Mutex::new(State::Started(Box::new(call)))))),
         Err(panic) => Err(exception(py, panicked(&*panic))),
@@ -119,8 +123,9 @@ impl Call {
         self.take(py)?.wait(py)
     }
 
-    /// Cancels the operation. If the result has already arrived, it is dropped immediately, which releases what was
-    /// granted. Otherwise it could stay forever, because its event loop may not run again.
+    /// Cancels the operation. If the result has already arrived, it is dropped immediately, which
+    /// releases what was granted. Otherwise it could stay forever, because its event loop may not
+    /// run again.
     fn cancel(&self) {
         let Ok(state) = self.0.get() else { return };
         let state = std::mem::replace(&mut *lock(state), State::Finished);

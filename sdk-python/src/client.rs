@@ -44,8 +44,14 @@ impl Client {
     }
 
     #[staticmethod]
-    fn connect_lazy(py: Python<'_>, target: Option<String>, options: ConnectOptions) -> PyResult<Self> {
-        binding::Client::connect_lazy(target, options.into()).map(Self).map_err(|failure| exception(py, failure))
+    fn connect_lazy(
+        py: Python<'_>,
+        target: Option<String>,
+        options: ConnectOptions,
+    ) -> PyResult<Self> {
+        binding::Client::connect_lazy(target, options.into())
+            .map(Self)
+            .map_err(|failure| exception(py, failure))
     }
 
     fn get(&self, py: Python<'_>, path: String, local: bool) -> PyResult<Call> {
@@ -56,11 +62,23 @@ impl Client {
         start(py, || self.0.exists(path, local))
     }
 
-    fn create(&self, py: Python<'_>, path: String, data: Data, options: CreateOptions) -> PyResult<Call> {
+    fn create(
+        &self,
+        py: Python<'_>,
+        path: String,
+        data: Data,
+        options: CreateOptions,
+    ) -> PyResult<Call> {
         start(py, || self.0.create(path, data.0, create_options(options)))
     }
 
-    fn set(&self, py: Python<'_>, path: String, data: Data, version: Option<i32>) -> PyResult<Call> {
+    fn set(
+        &self,
+        py: Python<'_>,
+        path: String,
+        data: Data,
+        version: Option<i32>,
+    ) -> PyResult<Call> {
         start(py, || self.0.set(path, data.0, version))
     }
 
@@ -80,7 +98,8 @@ impl Client {
         with_data: bool,
         local: bool,
     ) -> PyResult<Call> {
-        let options = binding::ChildrenOptions { prefix, after, page_size, with_stat, with_data, local };
+        let options =
+            binding::ChildrenOptions { prefix, after, page_size, with_stat, with_data, local };
         start(py, || self.0.children(path, options))
     }
 
@@ -88,11 +107,23 @@ impl Client {
         start(py, || self.0.get_acl(path))
     }
 
-    fn set_acl(&self, py: Python<'_>, path: String, acl: Vec<String>, version: Option<i32>) -> PyResult<Call> {
+    fn set_acl(
+        &self,
+        py: Python<'_>,
+        path: String,
+        acl: Vec<String>,
+        version: Option<i32>,
+    ) -> PyResult<Call> {
         start(py, || self.0.set_acl(path, acl, version))
     }
 
-    fn txn(&self, py: Python<'_>, when: Vec<Step>, then: Vec<Step>, or_else: Vec<Step>) -> PyResult<Call> {
+    fn txn(
+        &self,
+        py: Python<'_>,
+        when: Vec<Step>,
+        then: Vec<Step>,
+        or_else: Vec<Step>,
+    ) -> PyResult<Call> {
         start(py, || self.0.txn(steps(when), steps(then), steps(or_else)))
     }
 
@@ -108,7 +139,14 @@ impl Client {
         with_values: bool,
         acl_changes: bool,
     ) -> PyResult<Call> {
-        let options = binding::WatchOptions { recursive, one_shot, since, since_index, with_values, acl_changes };
+        let options = binding::WatchOptions {
+            recursive,
+            one_shot,
+            since,
+            since_index,
+            with_values,
+            acl_changes,
+        };
         start(py, || self.0.watch(path, options))
     }
 
@@ -123,7 +161,14 @@ impl Client {
         start(py, || self.0.call(instance, method, args.0, timeout_ms))
     }
 
-    fn query(&self, py: Python<'_>, instance: &str, method: &str, args: Data, local: bool) -> PyResult<Call> {
+    fn query(
+        &self,
+        py: Python<'_>,
+        instance: &str,
+        method: &str,
+        args: Data,
+        local: bool,
+    ) -> PyResult<Call> {
         start(py, || self.0.query(instance, method, args.0, local))
     }
 
@@ -135,7 +180,13 @@ impl Client {
         start(py, || self.0.acquire(name, args))
     }
 
-    fn lease_request(&self, py: Python<'_>, lease: &Lease, name: &str, args: &str) -> PyResult<Call> {
+    fn lease_request(
+        &self,
+        py: Python<'_>,
+        lease: &Lease,
+        name: &str,
+        args: &str,
+    ) -> PyResult<Call> {
         start(py, || self.0.lease_request(&lease.0, name, args))
     }
 
@@ -159,7 +210,8 @@ impl Client {
         context: Option<String>,
         defaults: Option<Data>,
     ) -> PyResult<Flags> {
-        let options = binding::FlagsOptions { cache, context, defaults: defaults.map(|document| document.0) };
+        let options =
+            binding::FlagsOptions { cache, context, defaults: defaults.map(|document| document.0) };
         self.0.flags(set, options).map(Flags).map_err(|failure| exception(py, failure))
     }
 

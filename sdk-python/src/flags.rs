@@ -1,4 +1,5 @@
-//! Feature flags. Evaluation doesn't wait for the network. Only the first values from the cluster can be awaited.
+//! Feature flags. Evaluation doesn't wait for the network. Only the first values from the cluster
+//! can be awaited.
 
 use pyo3::prelude::*;
 use quorate_binding as binding;
@@ -9,9 +10,18 @@ use crate::{
     streams::Documents,
 };
 
-/// Value, variant, reason, error code, error message, source, age in ms, metadata. Value and metadata are JSON.
-type Evaluated =
-    (Option<String>, Option<String>, &'static str, Option<&'static str>, String, &'static str, Option<u64>, String);
+/// Value, variant, reason, error code, error message, source, age in ms, metadata. Value and
+/// metadata are JSON.
+type Evaluated = (
+    Option<String>,
+    Option<String>,
+    &'static str,
+    Option<&'static str>,
+    String,
+    &'static str,
+    Option<u64>,
+    String,
+);
 
 /// The flags of an app.
 #[pyclass(frozen, module = "quorate._native")]
@@ -54,9 +64,25 @@ pub(crate) struct FlagSnapshot(binding::FlagSnapshot);
 
 #[pymethods]
 impl FlagSnapshot {
-    fn evaluate(&self, py: Python<'_>, name: &str, kind: &str, context: Option<&str>) -> PyResult<Evaluated> {
-        let found = self.0.evaluate(name, kind, context).map_err(|failure| exception(py, failure))?;
-        let binding::Evaluated { value, variant, reason, error_code, error_message, source, age_ms, metadata } = found;
+    fn evaluate(
+        &self,
+        py: Python<'_>,
+        name: &str,
+        kind: &str,
+        context: Option<&str>,
+    ) -> PyResult<Evaluated> {
+        let found =
+            self.0.evaluate(name, kind, context).map_err(|failure| exception(py, failure))?;
+        let binding::Evaluated {
+            value,
+            variant,
+            reason,
+            error_code,
+            error_message,
+            source,
+            age_ms,
+            metadata,
+        } = found;
         Ok((value, variant, reason, error_code, error_message, source, age_ms, metadata))
     }
 

@@ -1,12 +1,12 @@
-//! The native part of the Python package `quorate`: it converts arguments, calls `quorate-binding`, and converts the
-//! results.
+//! The native part of the Python package `quorate`: it converts arguments, calls `quorate-binding`,
+//! and converts the results.
 //!
-//! Every method that needs the cluster returns a [`Call`](calls::Call) that was already started. The Python code either
-//! awaits it through the [`Mailbox`](mailbox::Mailbox) of its event loop, or blocks a thread until it is done. So the
-//! same methods work for asyncio and for threads.
+//! Every method that needs the cluster returns a [`Call`](calls::Call) that was already started.
+//! The Python code either awaits it through the [`Mailbox`](mailbox::Mailbox) of its event loop, or
+//! blocks a thread until it is done. So the same methods work for asyncio and for threads.
 //!
-//! Not here: named results, context managers and everything else that users see, which is written in Python; Windows,
-//! whose event loops can't watch a socket pair.
+//! Not here: named results, context managers and everything else that users see, which is written
+//! in Python; Windows, whose event loops can't watch a socket pair.
 
 use pyo3::prelude::*;
 

@@ -1,8 +1,8 @@
 //! [`Mailbox`]: receives the results for one event loop, and passes on several of them at a time.
 //!
-//! The runtime's thread never takes Python's global lock, and holds no Python objects. It writes a byte to a socket
-//! pair when the first result arrives, and the event loop reads the other end. Not here: the futures, which belong to
-//! the event loop.
+//! The runtime's thread never takes Python's global lock, and holds no Python objects. It writes a
+//! byte to a socket pair when the first result arrives, and the event loop reads the other end. Not
+//! here: the futures, which belong to the event loop.
 
 use std::{
     collections::HashSet,
@@ -46,7 +46,8 @@ impl Inbox {
     pub(crate) fn push(&self, id: u64, outcome: Outcome) {
         let mut arrivals = lock(&self.arrivals);
         if !arrivals.expected.remove(&id) {
-            // Dropped after the mutex was unlocked, because dropping a result may release a distributed lock.
+            // Dropped after the mutex was unlocked, because dropping a result may release a
+            // distributed lock.
             drop(arrivals);
             return;
         }

@@ -61,7 +61,11 @@ impl From<ConnectOptions> for binding::ConnectOptions {
             reopen: options.reopen == Some(true),
             never_reopen: options.reopen == Some(false),
             background: options.background,
-            credentials: options.credentials.into_iter().map(|(scheme, secret)| (scheme, secret.0)).collect(),
+            credentials: options
+                .credentials
+                .into_iter()
+                .map(|(scheme, secret)| (scheme, secret.0))
+                .collect(),
             cluster: options.cluster.map(|id| id.0),
             tls: options.tls.map(Into::into),
         }
@@ -71,7 +75,9 @@ impl From<ConnectOptions> for binding::ConnectOptions {
 /// Mode, time to live in ms, whether to append a number to the name, ACL.
 pub(crate) type CreateOptions = (String, u64, bool, Vec<String>);
 
-pub(crate) fn create_options((mode, ttl_ms, sequential, acl): CreateOptions) -> binding::CreateOptions {
+pub(crate) fn create_options(
+    (mode, ttl_ms, sequential, acl): CreateOptions,
+) -> binding::CreateOptions {
     binding::CreateOptions { mode, ttl_ms, sequential, acl }
 }
 

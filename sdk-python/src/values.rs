@@ -49,7 +49,10 @@ fn stat<'py>(py: Python<'py>, stat: &binding::Stat) -> PyResult<Bound<'py, PyTup
         .into_pyobject(py)
 }
 
-fn optional_stat<'py>(py: Python<'py>, value: Option<&binding::Stat>) -> PyResult<Option<Bound<'py, PyTuple>>> {
+fn optional_stat<'py>(
+    py: Python<'py>,
+    value: Option<&binding::Stat>,
+) -> PyResult<Option<Bound<'py, PyTuple>>> {
     value.map(|value| stat(py, value)).transpose()
 }
 
@@ -109,7 +112,8 @@ impl IntoPython for Vec<binding::Change> {
     fn into_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let change = |change: binding::Change| {
             let binding::Change { kind, path, zxid, index, data, stat } = change;
-            (kind, path, zxid, index, bytes(py, data), optional_stat(py, stat.as_ref())?).into_py_any(py)
+            (kind, path, zxid, index, bytes(py, data), optional_stat(py, stat.as_ref())?)
+                .into_py_any(py)
         };
         self.into_iter().map(change).collect::<PyResult<Vec<_>>>()?.into_py_any(py)
     }
@@ -129,7 +133,9 @@ impl<'py> FromPyObject<'_, 'py> for Data {
             return Ok(Self(bytes.to_vec()));
         }
         if object.cast::<PyMemoryView>().is_ok() {
-            return Ok(Self(object.call_method0("tobytes")?.cast::<PyBytes>()?.as_bytes().to_vec()));
+            return Ok(Self(
+                object.call_method0("tobytes")?.cast::<PyBytes>()?.as_bytes().to_vec(),
+            ));
         }
         let found = object.get_type().name()?;
         Err(PyTypeError::new_err(format!("data must be bytes, not {found}; text needs .encode()")))

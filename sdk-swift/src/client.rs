@@ -38,12 +38,22 @@ impl NativeClient {
     }
 
     /// Reads a znode.
-    pub async fn get(&self, path: String, local: bool, cancellation: Arc<Cancellation>) -> Result<Node> {
+    pub async fn get(
+        &self,
+        path: String,
+        local: bool,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<Node> {
         Ok(cancellable(&cancellation, self.0.get(path, local)).await?.into())
     }
 
     /// Returns the stat, if there is such a znode.
-    pub async fn exists(&self, path: String, local: bool, cancellation: Arc<Cancellation>) -> Result<Option<Stat>> {
+    pub async fn exists(
+        &self,
+        path: String,
+        local: bool,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<Option<Stat>> {
         cancellable(&cancellation, self.0.exists(path, local)).await
     }
 
@@ -70,7 +80,12 @@ impl NativeClient {
     }
 
     /// Deletes a znode.
-    pub async fn delete(&self, path: String, version: Option<i32>, cancellation: Arc<Cancellation>) -> Result<()> {
+    pub async fn delete(
+        &self,
+        path: String,
+        version: Option<i32>,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<()> {
         cancellable(&cancellation, self.0.delete(path, version)).await
     }
 
@@ -86,7 +101,11 @@ impl NativeClient {
     }
 
     /// Reads an ACL.
-    pub async fn get_acl(&self, path: String, cancellation: Arc<Cancellation>) -> Result<AclAndStat> {
+    pub async fn get_acl(
+        &self,
+        path: String,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<AclAndStat> {
         let (acl, stat) = cancellable(&cancellation, self.0.get_acl(path)).await?;
         Ok(AclAndStat { acl, stat })
     }
@@ -110,7 +129,8 @@ impl NativeClient {
         or_else: Vec<Step>,
         cancellation: Arc<Cancellation>,
     ) -> Result<TxnResult> {
-        let (succeeded, steps) = cancellable(&cancellation, self.0.txn(when, then, or_else)).await?;
+        let (succeeded, steps) =
+            cancellable(&cancellation, self.0.txn(when, then, or_else)).await?;
         Ok(TxnResult { succeeded, steps: steps.into_iter().map(Into::into).collect() })
     }
 
@@ -153,7 +173,12 @@ impl NativeClient {
     }
 
     /// Makes a request by its name, with JSON for arguments and result.
-    pub async fn request(&self, name: String, args: String, cancellation: Arc<Cancellation>) -> Result<String> {
+    pub async fn request(
+        &self,
+        name: String,
+        args: String,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<String> {
         cancellable(&cancellation, self.0.request(&name, &args)).await
     }
 
@@ -180,13 +205,21 @@ impl NativeClient {
     }
 
     /// Waits for items of a queue.
-    pub async fn take_jobs(&self, args: String, cancellation: Arc<Cancellation>) -> Result<Vec<Arc<NativeJob>>> {
+    pub async fn take_jobs(
+        &self,
+        args: String,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<Vec<Arc<NativeJob>>> {
         let jobs = cancellable(&cancellation, self.0.take_jobs(&args)).await?;
         Ok(jobs.into_iter().map(|job| Arc::new(NativeJob(job))).collect())
     }
 
     /// Reads a routing table, and keeps it up to date.
-    pub async fn table(&self, args: String, cancellation: Arc<Cancellation>) -> Result<Arc<NativeTable>> {
+    pub async fn table(
+        &self,
+        args: String,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<Arc<NativeTable>> {
         Ok(Arc::new(NativeTable(cancellable(&cancellation, self.0.table(&args)).await?)))
     }
 

@@ -52,7 +52,9 @@ impl NativeClient {
         context: Option<String>,
         defaults: Option<Vec<u8>>,
     ) -> Result<Arc<NativeFlags>> {
-        Ok(Arc::new(NativeFlags(self.0.flags(&set, binding::FlagsOptions { cache, context, defaults })?)))
+        Ok(Arc::new(NativeFlags(
+            self.0.flags(&set, binding::FlagsOptions { cache, context, defaults })?,
+        )))
     }
 
     /// Closes the connection until [`NativeClient::resume`].
@@ -87,9 +89,13 @@ impl NativeFlags {
         Ok(self.0.status()?)
     }
 
-    /// Waits until the values come from the cluster, and not from a cache or defaults. Returns `false` after the
-    /// timeout.
-    pub async fn wait_until_live(&self, timeout_ms: u64, cancellation: Arc<Cancellation>) -> Result<bool> {
+    /// Waits until the values come from the cluster, and not from a cache or defaults. Returns
+    /// `false` after the timeout.
+    pub async fn wait_until_live(
+        &self,
+        timeout_ms: u64,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<bool> {
         cancellable(&cancellation, self.0.wait_until_live(timeout_ms)).await
     }
 
@@ -111,7 +117,12 @@ pub struct NativeFlagSnapshot(binding::FlagSnapshot);
 #[uniffi::export]
 impl NativeFlagSnapshot {
     /// Evaluates a flag.
-    pub fn evaluate(&self, name: String, kind: String, context: Option<String>) -> Result<Evaluated> {
+    pub fn evaluate(
+        &self,
+        name: String,
+        kind: String,
+        context: Option<String>,
+    ) -> Result<Evaluated> {
         Ok(self.0.evaluate(&name, &kind, context.as_deref())?.into())
     }
 

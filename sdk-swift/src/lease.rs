@@ -124,7 +124,8 @@ impl NativeJob {
         uncancellable(self.0.ack()).await
     }
 
-    /// Returns the item to the queue as a failed attempt. The result is whether it has become a dead letter.
+    /// Returns the item to the queue as a failed attempt. The result is whether it has become a
+    /// dead letter.
     pub async fn nack(&self, reason: String, delay_ms: Option<u64>) -> Result<bool> {
         uncancellable(self.0.nack(&reason, delay_ms)).await
     }

@@ -1,8 +1,9 @@
-//! The native part of the Swift package: it converts arguments, calls `quorate-binding`, and converts the results.
+//! The native part of the Swift package: it converts arguments, calls `quorate-binding`, and
+//! converts the results.
 //!
-//! uniffi generates Swift code for everything that is exported here (`cargo xtask swift`). Swift's executors poll the
-//! futures, but the work runs on the binding's own thread, so a future here only waits for a result. Swift can't drop a
-//! future to cancel it, so each call has a [`Cancellation`].
+//! uniffi generates Swift code for everything that is exported here (`cargo xtask swift`). Swift's
+//! executors poll the futures, but the work runs on the binding's own thread, so a future here only
+//! waits for a result. Swift can't drop a future to cancel it, so each call has a [`Cancellation`].
 //!
 //! Not here: coordination; the API that users see (`Sources/Quorate`); callbacks into Swift.
 
@@ -48,7 +49,8 @@ impl Cancellation {
     /// Cancels the call. This has no effect after the call has finished.
     pub fn cancel(&self) {
         let mut progress = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Progress::Running(canceller) = std::mem::replace(&mut *progress, Progress::Cancelled) {
+        if let Progress::Running(canceller) = std::mem::replace(&mut *progress, Progress::Cancelled)
+        {
             canceller.cancel();
         }
     }
@@ -67,7 +69,8 @@ impl Cancellation {
 /// Waits for a call that can be cancelled.
 async fn cancellable<T: Send + 'static>(cancellation: &Cancellation, call: Call<T>) -> Result<T> {
     let (sender, receiver) = oneshot::channel();
-    // Sending only fails if this future was dropped. Then the result is dropped, too, which releases what it holds.
+    // Sending only fails if this future was dropped. Then the result is dropped, too, which
+    // releases what it holds.
     cancellation.attach(call.on_done(move |result| drop(sender.send(result))));
     Ok(receiver.await.expect("every call has a result")?)
 }

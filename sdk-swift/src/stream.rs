@@ -1,4 +1,5 @@
-//! [`NativeChanges`] and [`NativeItems`]: streams that Swift reads in batches. An empty batch ends a stream.
+//! [`NativeChanges`] and [`NativeItems`]: streams that Swift reads in batches. An empty batch ends
+//! a stream.
 
 use std::sync::Arc;
 
@@ -13,7 +14,11 @@ pub struct NativeChanges(pub(crate) Batches<binding::Change>);
 #[uniffi::export]
 impl NativeChanges {
     /// Waits for a change, and returns it with others that are already available.
-    pub async fn next_batch(&self, max: u32, cancellation: Arc<Cancellation>) -> Result<Vec<Change>> {
+    pub async fn next_batch(
+        &self,
+        max: u32,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<Vec<Change>> {
         let changes = cancellable(&cancellation, self.0.next_batch(max as usize)).await?;
         Ok(changes.into_iter().map(Change::from).collect())
     }
@@ -26,7 +31,11 @@ pub struct NativeItems(pub(crate) Batches<String>);
 #[uniffi::export]
 impl NativeItems {
     /// Waits for an item, and returns it with others that are already available.
-    pub async fn next_batch(&self, max: u32, cancellation: Arc<Cancellation>) -> Result<Vec<String>> {
+    pub async fn next_batch(
+        &self,
+        max: u32,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<Vec<String>> {
         cancellable(&cancellation, self.0.next_batch(max as usize)).await
     }
 }

@@ -1,9 +1,12 @@
 //! The records that are exchanged with Swift.
 //!
-//! If uniffi supports all types of a record's fields, the binding's own record is used (`remote`). The others are
-//! defined again here, with owned strings. Not here: the Swift types for users, which are written by hand.
+//! If uniffi supports all types of a record's fields, the binding's own record is used (`remote`).
+//! The others are defined again here, with owned strings. Not here: the Swift types for users,
+//! which are written by hand.
 
-use quorate_binding::{self as binding, ChildrenOptions, CreateOptions, Stat, Step, TlsOptions, WatchOptions};
+use quorate_binding::{
+    self as binding, ChildrenOptions, CreateOptions, Stat, Step, TlsOptions, WatchOptions,
+};
 
 #[uniffi::remote(Record)]
 pub struct Stat {
@@ -90,7 +93,8 @@ pub struct ConnectOptions {
     pub connect_timeout_ms: Option<u64>,
     /// Connects without a session, only for reads and watches.
     pub sessionless: bool,
-    /// Whether to open a new session after a loss; by default unless the old one had created ephemeral znodes.
+    /// Whether to open a new session after a loss; by default unless the old one had created
+    /// ephemeral znodes.
     pub reopen: Option<bool>,
     /// Credentials that prove identities.
     pub credentials: Vec<Credential>,
@@ -111,7 +115,11 @@ impl From<ConnectOptions> for binding::ConnectOptions {
             reopen: options.reopen == Some(true),
             never_reopen: options.reopen == Some(false),
             background: false,
-            credentials: options.credentials.into_iter().map(|entry| (entry.scheme, entry.secret)).collect(),
+            credentials: options
+                .credentials
+                .into_iter()
+                .map(|entry| (entry.scheme, entry.secret))
+                .collect(),
             cluster: options.cluster,
             tls: options.tls,
         }

@@ -1,10 +1,11 @@
 //! The program `quorate`: the list of its commands, and those that run a node or work on its files.
 //!
-//! The node is `quorate_node`, consensus is `quorate_raft`, and most commands are in `quorate_cli` (ARCHITECTURE.md).
-//! This crate exports their modules under the paths that they had in 0.1.0.
+//! The node is `quorate_node`, consensus is `quorate_raft`, and most commands are in `quorate_cli`
+//! (ARCHITECTURE.md). This crate exports their modules under the paths that they had in 0.1.0.
 
 #![forbid(unsafe_code)]
-// The types of nested futures are deep, and how deep the compiler recurses into them depends on what it has cached.
+// The types of nested futures are deep, and how deep the compiler recurses into them depends on
+// what it has cached.
 #![recursion_limit = "256"]
 
 pub mod cli;
@@ -14,7 +15,9 @@ mod released_paths_test;
 pub mod replay;
 pub mod zoo_cfg;
 
-pub use quorate_common::{access, audit, auth, error, json, listener, meters, partial, printable, tls, traces};
+pub use quorate_common::{
+    access, audit, auth, error, json, listener, meters, partial, printable, tls, traces,
+};
 #[cfg(feature = "testing")]
 pub use quorate_node::testing;
 pub use quorate_node::{

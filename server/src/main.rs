@@ -5,8 +5,8 @@ use std::{env, ffi::OsString, io::Write, process::ExitCode};
 use clap::FromArgMatches;
 use quorate_server::cli::{self, Cli, exit::Failure, help, output::Format};
 
-/// Commands are allocated by the network threads and freed by the state machine's thread. The C library's allocator
-/// takes a fifth of a busy server's time for that, this one a third of it.
+/// Commands are allocated by the network threads and freed by the state machine's thread. The C
+/// library's allocator takes a fifth of a busy server's time for that, this one a third of it.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -35,10 +35,13 @@ fn report(failure: &Failure, format: Format) -> ExitCode {
     failure.exit.into()
 }
 
-/// Whether an invalid command line asks for JSON. It can't be parsed, so its arguments are searched.
+/// Whether an invalid command line asks for JSON. It can't be parsed, so its arguments are
+/// searched.
 fn wants_json(arguments: impl Iterator<Item = OsString>) -> bool {
     let arguments: Vec<OsString> = arguments.take_while(|argument| argument != "--").collect();
     let joined = ["-ojson", "-o=json", "--output=json"];
     arguments.iter().any(|argument| joined.iter().any(|known| argument == known))
-        || arguments.windows(2).any(|pair| (pair[0] == "-o" || pair[0] == "--output") && pair[1] == "json")
+        || arguments
+            .windows(2)
+            .any(|pair| (pair[0] == "-o" || pair[0] == "--output") && pair[1] == "json")
 }

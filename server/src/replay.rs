@@ -1,17 +1,20 @@
-//! Replays: runs a recording twice, once as the cluster ran it, and once with another component for one instance. The
-//! result names the first entry for which clients would see something else.
+//! Replays: runs a recording twice, once as the cluster ran it, and once with another component for
+//! one instance. The result names the first entry for which clients would see something else.
 //!
-//! Both runs use the real state machine and engine. What is compared is what clients can see of each entry: answers,
-//! answers of parked calls, notices, events. Of failures only the code is compared, since their text is for people.
-//! Znodes, timers and fuel may differ. The instance has the other component from the start of the recording, or from
-//! its creation, and keeps it whatever the recording activates later. The first run must reach the digest that the
-//! cluster had: if this build does not reproduce the recording, the comparison proves nothing.
+//! Both runs use the real state machine and engine. What is compared is what clients can see of
+//! each entry: answers, answers of parked calls, notices, events. Of failures only the code is
+//! compared, since their text is for people. Znodes, timers and fuel may differ. The instance has
+//! the other component from the start of the recording, or from its creation, and keeps it whatever
+//! the recording activates later. The first run must reach the digest that the cluster had: if this
+//! build does not reproduce the recording, the comparison proves nothing.
 //!
-//! A migration that the cluster ran over several entries is finished at once in the other run. The outputs of both runs
-//! during the migration are compared when the cluster has finished it; which calls had to wait is ignored.
+//! A migration that the cluster ran over several entries is finished at once in the other run. The
+//! outputs of both runs during the migration are compared when the cluster has finished it; which
+//! calls had to wait is ignored.
 //!
-//! Not here: entries that only the other component would have caused. The log decides when timers, deadlines and hooks
-//! run, so a timer that the other component sets for an earlier time runs with the next such entry.
+//! Not here: entries that only the other component would have caused. The log decides when timers,
+//! deadlines and hooks run, so a timer that the other component sets for an earlier time runs with
+//! the next such entry.
 
 use std::path::Path;
 
@@ -61,8 +64,8 @@ pub struct Report {
 pub struct Divergence {
     /// Zxid of the entry.
     pub zxid: Zxid,
-    /// Kind of the entry: `call`, `cancel`, `write`, `wake`, `activate`, ...; `upgrade` is the change to the other
-    /// component before the first entry.
+    /// Kind of the entry: `call`, `cancel`, `write`, `wake`, `activate`, ...; `upgrade` is the
+    /// change to the other component before the first entry.
     pub what: &'static str,
     /// The session that sent the command, if there is one.
     pub session: Option<SessionId>,
@@ -143,25 +146,41 @@ pub fn facts(file: &Path) -> Result<Facts, OfflineError> {
     Ok(Facts { head: *reader.head(), from: state.last_zxid() })
 }
 
-/// Replays a recording with `component`. `instance` is by default the instance with the component's name.
+/// Replays a recording with `component`. `instance` is by default the instance with the component's
+/// name.
 ///
-/// Errors: as [`facts`]; `Unusable` for a component that a node would refuse and for an instance that the recording
-/// does not have; `Damaged` if this build does not reproduce the recording.
-pub fn replay(file: &Path, component: &[u8], instance: Option<&str>) -> Result<Report, OfflineError> {
+/// Errors: as [`facts`]; `Unusable` for a component that a node would refuse and for an instance
+/// that the recording does not have; `Damaged` if this build does not reproduce the recording.
+pub fn replay(
+    file: &Path,
+    component: &[u8],
+    instance: Option<&str>,
+) -> Result<Report, OfflineError> {
     let host = engine::host().map_err(OfflineError::Unusable)?;
-    let admitted =
-        host.admit(component).map_err(|why| OfflineError::Unusable(format!("a node would refuse it: {why}")))?;
+    let admitted = host
+        .admit(component)
+        .map_err(|why| OfflineError::Unusable(format!("a node would refuse it: {why}")))?;
     with(file, &admitted, instance.unwrap_or(&admitted.descriptor.name), &host)
 }
 
-fn with(file: &Path, admitted: &Admitted, instance: &str, recipes: &dyn Recipes) -> Result<Report, OfflineError> {
+fn with(
+    file: &Path,
+    admitted: &Admitted,
+    instance: &str,
+    recipes: &dyn Recipes,
+) -> Result<Report, OfflineError> {
     // The thread has the same stack size as apply, because recipes may use that much.
     std::thread::scope(|scope| {
         let worker = std::thread::Builder::new().name("replay".into()).stack_size(STACK_BYTES);
         let worker = worker.spawn_scoped(scope, || run(file, admitted, instance, recipes));
-        let worker = worker.map_err(|error| OfflineError::Damaged(format!("no thread for the replay: {error}")))?;
-        let panicked =
-            |_| Err(OfflineError::Damaged(format!("{}: an entry cannot be applied; see above", file.display())));
+        let worker = worker
+            .map_err(|error| OfflineError::Damaged(format!("no thread for the replay: {error}")))?;
+        let panicked = |_| {
+            Err(OfflineError::Damaged(format!(
+                "{}: an entry cannot be applied; see above",
+                file.display()
+            )))
+        };
         worker.join().unwrap_or_else(panicked)
     })
 }
@@ -169,7 +188,9 @@ fn with(file: &Path, admitted: &Admitted, instance: &str, recipes: &dyn Recipes)
 fn refused(file: &Path, error: RecordingError) -> OfflineError {
     let text = format!("{}: {error}", file.display());
     match error {
-        RecordingError::Io(_) | RecordingError::Magic | RecordingError::Version(_) => OfflineError::Unusable(text),
+        RecordingError::Io(_) | RecordingError::Magic | RecordingError::Version(_) => {
+            OfflineError::Unusable(text)
+        }
         _ => OfflineError::Damaged(text),
     }
 }
@@ -179,12 +200,20 @@ fn begin(file: &Path) -> Result<(Reader<impl std::io::Read + use<>>, State), Off
     let (reader, state) = Reader::begin(opened).map_err(|error| refused(file, error))?;
     let head = reader.head();
     if head.snapshot_bytes > 0 && state.cluster() != Some(head.cluster) {
-        return Err(OfflineError::Damaged(format!("{}: its snapshot is of another cluster", file.display())));
+        return Err(OfflineError::Damaged(format!(
+            "{}: its snapshot is of another cluster",
+            file.display()
+        )));
     }
     Ok((reader, state))
 }
 
-fn run(file: &Path, admitted: &Admitted, instance: &str, recipes: &dyn Recipes) -> Result<Report, OfflineError> {
+fn run(
+    file: &Path,
+    admitted: &Admitted,
+    instance: &str,
+    recipes: &dyn Recipes,
+) -> Result<Report, OfflineError> {
     let (mut reader, mut state) = begin(file)?;
     let damaged = |text: String| OfflineError::Damaged(format!("{}: {text}", file.display()));
     let facts = Facts { head: *reader.head(), from: state.last_zxid() };
@@ -205,11 +234,19 @@ fn run(file: &Path, admitted: &Admitted, instance: &str, recipes: &dyn Recipes) 
             }
             continue;
         }
-        let command = decoder.decode(&entry.command).map_err(|error| damaged(format!("entry {zxid}: {error}")))?;
+        let command = decoder
+            .decode(&entry.command)
+            .map_err(|error| damaged(format!("entry {zxid}: {error}")))?;
         let applied = state.apply(zxid, entry.term, &command, recipes);
         if trial.divergence.is_none() {
             calls += u64::from(is_call(&command, instance, &applied));
-            trial.compare(entry.term, &command, &applied, state.instance(instance).as_ref(), recipes);
+            trial.compare(
+                entry.term,
+                &command,
+                &applied,
+                state.instance(instance).as_ref(),
+                recipes,
+            );
         }
         known = known || has(&state, instance);
     }
@@ -233,7 +270,14 @@ fn run(file: &Path, admitted: &Admitted, instance: &str, recipes: &dyn Recipes) 
     }
     let recorded = state.instance(instance).and_then(|instance| instance.facts.plugin);
     let divergence = trial.divergence;
-    Ok(Report { facts, instance: instance.into(), recorded, against: admitted.plugin, calls, divergence })
+    Ok(Report {
+        facts,
+        instance: instance.into(),
+        recorded,
+        against: admitted.plugin,
+        calls,
+        divergence,
+    })
 }
 
 fn has(state: &State, instance: &str) -> bool {
@@ -251,8 +295,8 @@ struct Trial<'a> {
     instance: &'a str,
     plugin: PluginId,
     divergence: Option<Divergence>,
-    /// Outputs of both runs that are not compared yet, while the instance migrates in the recording or has calls
-    /// waiting from the migration.
+    /// Outputs of both runs that are not compared yet, while the instance migrates in the recording
+    /// or has calls waiting from the migration.
     meantime: Option<(Vec<VisibleOutput>, Vec<VisibleOutput>)>,
 }
 
@@ -277,7 +321,8 @@ impl<'a> Trial<'a> {
         self.state.skip(zxid);
     }
 
-    /// Applies an entry and compares its outputs. `recorded`: the instance after the entry in the recorded run.
+    /// Applies an entry and compares its outputs. `recorded`: the instance after the entry in the
+    /// recorded run.
     fn compare(
         &mut self,
         term: u64,
@@ -288,13 +333,18 @@ impl<'a> Trial<'a> {
     ) {
         let zxid = applied.zxid;
         let activates = match &command.body {
-            Body::Recipe { order: RecipeCommand::Activate { instance, config, new, .. }, origin }
-                if instance == self.instance =>
-            {
+            Body::Recipe {
+                order: RecipeCommand::Activate { instance, config, new, .. },
+                origin,
+            } if instance == self.instance => {
                 let instance = instance.clone();
                 let config = config.clone();
-                let order = RecipeCommand::Activate { instance, plugin: self.plugin, config, new: *new };
-                Some(Command { stamp: command.stamp, body: Body::Recipe { order, origin: *origin } })
+                let order =
+                    RecipeCommand::Activate { instance, plugin: self.plugin, config, new: *new };
+                Some(Command {
+                    stamp: command.stamp,
+                    body: Body::Recipe { order, origin: *origin },
+                })
             }
             _ => None,
         };
@@ -339,7 +389,8 @@ impl<'a> Trial<'a> {
             return;
         }
         let (what, session, call) = describe_entry(command);
-        self.divergence = Some(Divergence { zxid, what, session, call, recorded: missing, against: new });
+        self.divergence =
+            Some(Divergence { zxid, what, session, call, recorded: missing, against: new });
     }
 }
 
@@ -353,17 +404,22 @@ fn visible_outputs(applied: &Applied) -> Vec<VisibleOutput> {
             Verdict::Answered { result: Ok(Reply::Called(answer)), .. } => {
                 VisibleOutput::Answer { session, seq, answer: answer.clone() }
             }
-            Verdict::Answered { result: Ok(Reply::Cancelled { answer: Some((_, answer)) }), .. } => {
-                VisibleOutput::Answer { session, seq, answer: answer.clone() }
+            Verdict::Answered {
+                result: Ok(Reply::Cancelled { answer: Some((_, answer)) }),
+                ..
+            } => VisibleOutput::Answer { session, seq, answer: answer.clone() },
+            Verdict::Answered { result: Ok(Reply::Parked), .. } => {
+                VisibleOutput::Parked { session, seq }
             }
-            Verdict::Answered { result: Ok(Reply::Parked), .. } => VisibleOutput::Parked { session, seq },
             Verdict::Answered { result: Ok(reply), .. } => {
                 VisibleOutput::Written { session, seq, text: format!("{reply:?}") }
             }
             Verdict::Answered { result: Err(refusal), .. } => {
                 VisibleOutput::Written { session, seq, text: refusal.to_string() }
             }
-            Verdict::Ignored(code) => VisibleOutput::Written { session, seq, text: code.to_string() },
+            Verdict::Ignored(code) => {
+                VisibleOutput::Written { session, seq, text: code.to_string() }
+            }
         });
     }
     let completions = applied.completions.iter();
@@ -373,9 +429,10 @@ fn visible_outputs(applied: &Applied) -> Vec<VisibleOutput> {
         answer: answer.clone(),
     }));
     let notices = applied.notices.iter();
-    all.extend(
-        notices.map(|(session, notice)| VisibleOutput::Notice { session: *session, payload: notice.payload.clone() }),
-    );
+    all.extend(notices.map(|(session, notice)| VisibleOutput::Notice {
+        session: *session,
+        payload: notice.payload.clone(),
+    }));
     let emitted = applied.changes.iter().filter(|change| change.kind == EventKind::Emitted);
     all.extend(emitted.map(|change| VisibleOutput::Event {
         path: change.path.to_string(),
@@ -402,7 +459,10 @@ fn remove_answered_parks(all: &mut Vec<VisibleOutput>) {
 /// Returns the outputs in `all` that are missing in `others`. Duplicates are counted.
 fn without(all: &[VisibleOutput], others: &[VisibleOutput]) -> Vec<VisibleOutput> {
     let mut others: Vec<VisibleOutput> = others.iter().map(VisibleOutput::without_text).collect();
-    let new = |output: &&VisibleOutput| match others.iter().position(|other| *other == output.without_text()) {
+    let new = |output: &&VisibleOutput| match others
+        .iter()
+        .position(|other| *other == output.without_text())
+    {
         Some(at) => {
             others.swap_remove(at);
             false
@@ -416,7 +476,9 @@ fn without(all: &[VisibleOutput], others: &[VisibleOutput]) -> Vec<VisibleOutput
 fn order_of(outputs: &[VisibleOutput]) -> Vec<&VisibleOutput> {
     let mut session_outputs: Vec<&VisibleOutput> = outputs
         .iter()
-        .filter(|output| matches!(output, VisibleOutput::Notice { .. } | VisibleOutput::Event { .. }))
+        .filter(|output| {
+            matches!(output, VisibleOutput::Notice { .. } | VisibleOutput::Event { .. })
+        })
         .collect();
     session_outputs.sort_by_key(|output| match output {
         VisibleOutput::Notice { session, .. } => *session,
@@ -439,7 +501,11 @@ fn describe_entry(command: &Command) -> (&'static str, Option<SessionId>, Option
         Body::Write { caller, write } => {
             let what = match write {
                 Write::Call(call) => {
-                    return ("call", Some(caller.session), Some((call.method.clone(), call.args.clone())));
+                    return (
+                        "call",
+                        Some(caller.session),
+                        Some((call.method.clone(), call.args.clone())),
+                    );
                 }
                 Write::Cancel { .. } => "cancel",
                 Write::CloseSession => "close",
@@ -471,7 +537,9 @@ mod tests {
     use bytes::BytesMut;
     use quorate_model::{Call, Code};
     use quorate_plugin_host::Host;
-    use quorate_tree::{Caller, Digest, FEATURE_LEVEL_SIGNED_RECIPES, Origin, Stamp, command::OpenSession, snapshot};
+    use quorate_tree::{
+        Caller, Digest, FEATURE_LEVEL_SIGNED_RECIPES, Origin, Stamp, command::OpenSession, snapshot,
+    };
     use tempfile::TempDir;
 
     use super::*;
@@ -492,7 +560,9 @@ mod tests {
     impl Cluster {
         fn new() -> Self {
             let host = engine::host().expect("this machine runs components");
-            let basic = host.admit(include_bytes!("../../plugins/host/tests/guests/basic.wasm")).expect("admitted");
+            let basic = host
+                .admit(include_bytes!("../../plugins/host/tests/guests/basic.wasm"))
+                .expect("admitted");
             let mut cluster = Self {
                 dir: tempfile::tempdir().expect("a folder"),
                 host,
@@ -507,8 +577,20 @@ mod tests {
             let Admitted { plugin, author, component, descriptor } = cluster.basic.clone();
             let total = component.len() as u64;
             let bytes = Bytes::copy_from_slice(&component);
-            cluster.order(RecipeCommand::PutPlugin { plugin, author, descriptor, offset: 0, total, bytes });
-            cluster.order(RecipeCommand::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: true });
+            cluster.order(RecipeCommand::PutPlugin {
+                plugin,
+                author,
+                descriptor,
+                offset: 0,
+                total,
+                bytes,
+            });
+            cluster.order(RecipeCommand::Activate {
+                instance: "it".into(),
+                plugin,
+                config: Bytes::new(),
+                new: true,
+            });
             cluster
         }
 
@@ -522,7 +604,8 @@ mod tests {
             let zxid = Zxid(self.index);
             std::thread::scope(|scope| {
                 let apply = || state.apply(zxid, 1, &command, host);
-                let worker = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, apply);
+                let worker =
+                    std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, apply);
                 worker.expect("a thread").join().expect("it applies")
             })
         }
@@ -534,23 +617,35 @@ mod tests {
 
         fn open(&mut self) -> SessionId {
             let nonce = self.index.into();
-            let open = OpenSession { nonce, secret_hash: [1; 32], timeout_ms: 10_000, origin: Origin::default() };
+            let open = OpenSession {
+                nonce,
+                secret_hash: [1; 32],
+                timeout_ms: 10_000,
+                origin: Origin::default(),
+            };
             self.apply(Body::Open(open));
             SessionId(self.index)
         }
 
         fn call(&mut self, session: SessionId, method: &str, args: &'static [u8]) -> Applied {
             let seq = self.state.session(session).map_or(1, |session| session.last_seq + 1);
-            let caller = Caller { session, generation: 1, seq, acked: seq - 1, identities: Arc::default() };
+            let caller =
+                Caller { session, generation: 1, seq, acked: seq - 1, identities: Arc::default() };
             let args = Bytes::from_static(args);
-            let write = Write::Call(Call { instance: "it".into(), method: method.into(), args, ..Call::default() });
+            let write = Write::Call(Call {
+                instance: "it".into(),
+                method: method.into(),
+                args,
+                ..Call::default()
+            });
             self.apply(Body::Write { caller, write })
         }
 
         /// Starts the recording with a snapshot of the current state.
         fn snapshot(&mut self) {
             self.snapshot.clear();
-            snapshot::write(&self.state, b"", &mut self.snapshot, &mut |_| {}).expect("memory takes it");
+            snapshot::write(&self.state, b"", &mut self.snapshot, &mut |_| {})
+                .expect("memory takes it");
             self.entries.clear();
             self.first = self.index + 1;
         }
@@ -573,10 +668,12 @@ mod tests {
         }
 
         fn replay(&self, against: &Admitted) -> Report {
-            with(&self.record(self.state.digest()), against, "it", &self.host).expect("a sound recording")
+            with(&self.record(self.state.digest()), against, "it", &self.host)
+                .expect("a sound recording")
         }
 
-        /// Parks a call and has another session answer it. Returns both sessions and the zxid of the answering entry.
+        /// Parks a call and has another session answer it. Returns both sessions and the zxid of
+        /// the answering entry.
         fn serve(&mut self) -> (SessionId, SessionId, Zxid) {
             let waiter = self.open();
             let server = self.open();
@@ -587,9 +684,12 @@ mod tests {
         }
     }
 
-    /// Returns the same component under another id, with a changed descriptor. The id is a new one each time: the tests
-    /// share an engine, which finds compiled components by their ids.
-    fn other(basic: &Admitted, change: impl FnOnce(&mut quorate_tree::recipe::Descriptor)) -> Admitted {
+    /// Returns the same component under another id, with a changed descriptor. The id is a new one
+    /// each time: the tests share an engine, which finds compiled components by their ids.
+    fn other(
+        basic: &Admitted,
+        change: impl FnOnce(&mut quorate_tree::recipe::Descriptor),
+    ) -> Admitted {
         static COUNT: AtomicU8 = AtomicU8::new(0);
         let mut other = Admitted { plugin: PluginId([9; 32]), ..basic.clone() };
         other.plugin.0[0] = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -609,7 +709,10 @@ mod tests {
             for against in [cluster.basic.clone(), other(&cluster.basic, |_| {})] {
                 let report = cluster.replay(&against);
                 assert_eq!((report.calls, report.divergence), (2, None), "{from_snapshot}");
-                assert_eq!((report.recorded, report.against), (Some(cluster.basic.plugin), against.plugin));
+                assert_eq!(
+                    (report.recorded, report.against),
+                    (Some(cluster.basic.plugin), against.plugin)
+                );
             }
         }
     }
@@ -619,15 +722,22 @@ mod tests {
         let mut cluster = Cluster::new();
         cluster.snapshot();
         let (waiter, server, served) = cluster.serve();
-        let without_free =
-            other(&cluster.basic, |descriptor| descriptor.methods.retain(|method| method.name != "free"));
+        let without_free = other(&cluster.basic, |descriptor| {
+            descriptor.methods.retain(|method| method.name != "free")
+        });
         let divergence = cluster.replay(&without_free).divergence.expect("it has no such method");
-        assert_eq!((divergence.zxid, divergence.what, divergence.session), (served, "call", Some(server)));
+        assert_eq!(
+            (divergence.zxid, divergence.what, divergence.session),
+            (served, "call", Some(server))
+        );
         assert_eq!(divergence.call, Some(("free".into(), Bytes::from_static(b"{\"n\":1}"))));
         let answer = |session, answer| VisibleOutput::Answer { session, seq: 1, answer };
         assert_eq!(
             divergence.recorded,
-            [answer(server, Ok(Bytes::from_static(b"1"))), answer(waiter, Ok(Bytes::from_static(b"{\"n\":1}")))]
+            [
+                answer(server, Ok(Bytes::from_static(b"1"))),
+                answer(waiter, Ok(Bytes::from_static(b"{\"n\":1}")))
+            ]
         );
         let text = Code::UnknownMethod.to_string();
         assert_eq!(divergence.against, [VisibleOutput::Written { session: server, seq: 1, text }]);
@@ -636,43 +746,64 @@ mod tests {
     #[test]
     fn a_refused_migration_is_a_divergence() {
         let mut cluster = Cluster::new();
-        let newer =
-            other(&cluster.basic, |descriptor| (descriptor.state_version, descriptor.min_state_version) = (9, 9));
+        let newer = other(&cluster.basic, |descriptor| {
+            (descriptor.state_version, descriptor.min_state_version) = (9, 9)
+        });
         cluster.serve();
         // The instance is created with the new component, so there is nothing to migrate.
         assert_eq!(cluster.replay(&newer).divergence, None);
         cluster.snapshot();
         let (_, _, last) = cluster.serve();
-        let divergence = cluster.replay(&newer).divergence.expect("a version that it cannot migrate");
+        let divergence =
+            cluster.replay(&newer).divergence.expect("a version that it cannot migrate");
         assert_eq!(divergence.what, "upgrade");
         assert!(divergence.zxid < last);
-        let [VisibleOutput::Activated(Err(failure))] = &divergence.against[..] else { panic!("{divergence:?}") };
+        let [VisibleOutput::Activated(Err(failure))] = &divergence.against[..] else {
+            panic!("{divergence:?}")
+        };
         assert_eq!(failure.code, Code::Conflict);
     }
 
     #[test]
     fn a_migration_over_several_entries_differs_by_what_it_does_alone() {
         let mut cluster = Cluster::new();
-        cluster.apply(Body::SetFeature { level: FEATURE_LEVEL_SIGNED_RECIPES, origin: Origin::default() });
+        cluster.apply(Body::SetFeature {
+            level: FEATURE_LEVEL_SIGNED_RECIPES,
+            origin: Origin::default(),
+        });
         let moving = include_bytes!("../../plugins/host/tests/guests/moving.wasm");
         let moving = cluster.host.admit(moving).expect("admitted");
         let Admitted { plugin, author, component, descriptor } = moving.clone();
         let total = component.len() as u64;
         let bytes = Bytes::copy_from_slice(&component);
-        cluster.order(RecipeCommand::PutPlugin { plugin, author, descriptor, offset: 0, total, bytes });
+        cluster.order(RecipeCommand::PutPlugin {
+            plugin,
+            author,
+            descriptor,
+            offset: 0,
+            total,
+            bytes,
+        });
         let session = cluster.open();
         let before = cluster.state.clone();
-        let activate = RecipeCommand::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: false };
+        let activate = RecipeCommand::Activate {
+            instance: "it".into(),
+            plugin,
+            config: Bytes::new(),
+            new: false,
+        };
         cluster.order(activate.clone());
         cluster.call(session, "echo", b"meanwhile");
-        let migrates =
-            |cluster: &Cluster| cluster.state.instance("it").expect("there").facts.status == Status::Migrating;
+        let migrates = |cluster: &Cluster| {
+            cluster.state.instance("it").expect("there").facts.status == Status::Migrating
+        };
         assert!(migrates(&cluster));
         while cluster.state.next_wake() == Some(0) {
             cluster.apply(Body::Wake);
         }
         cluster.call(session, "echo", b"afterwards");
-        let without_echo = other(&moving, |descriptor| descriptor.methods.retain(|method| method.name != "echo"));
+        let without_echo =
+            other(&moving, |descriptor| descriptor.methods.retain(|method| method.name != "echo"));
         assert_eq!(cluster.replay(&moving).divergence, None);
         assert_eq!(
             cluster.replay(&cluster.basic.clone()).divergence,
@@ -692,7 +823,8 @@ mod tests {
         }
         assert_eq!(cluster.replay(&moving).divergence, None);
         cluster.call(session, "echo", b"afterwards");
-        let divergence = cluster.replay(&without_echo).divergence.expect("it answers the later one not");
+        let divergence =
+            cluster.replay(&without_echo).divergence.expect("it answers the later one not");
         assert_eq!((divergence.what, divergence.zxid), ("call", cluster.state.last_zxid()));
     }
 
@@ -706,18 +838,32 @@ mod tests {
         cluster.order(RecipeCommand::Deactivate { instance: "it".into() });
         cluster.call(session, "echo", b"inactive");
         let plugin = cluster.basic.plugin;
-        cluster.order(RecipeCommand::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: false });
+        cluster.order(RecipeCommand::Activate {
+            instance: "it".into(),
+            plugin,
+            config: Bytes::new(),
+            new: false,
+        });
         cluster.call(session, "echo", b"active");
         let same = other(&cluster.basic, |_| {});
         assert_eq!(cluster.replay(&same).divergence, None);
         // An inactive instance migrates when it is activated.
         cluster.order(RecipeCommand::Deactivate { instance: "it".into() });
         cluster.snapshot();
-        cluster.order(RecipeCommand::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: false });
+        cluster.order(RecipeCommand::Activate {
+            instance: "it".into(),
+            plugin,
+            config: Bytes::new(),
+            new: false,
+        });
         let called = cluster.call(session, "echo", b"again").zxid;
-        let without_echo =
-            other(&cluster.basic, |descriptor| descriptor.methods.retain(|method| method.name != "echo"));
-        assert_eq!(cluster.replay(&without_echo).divergence.map(|divergence| divergence.zxid), Some(called));
+        let without_echo = other(&cluster.basic, |descriptor| {
+            descriptor.methods.retain(|method| method.name != "echo")
+        });
+        assert_eq!(
+            cluster.replay(&without_echo).divergence.map(|divergence| divergence.zxid),
+            Some(called)
+        );
     }
 
     #[test]
@@ -728,8 +874,12 @@ mod tests {
         let refused = with(&file, &cluster.basic, "it", &cluster.host).expect_err("another digest");
         assert!(refused.to_string().contains("this build calculates digest"), "{refused}");
         let file = cluster.record(cluster.state.digest());
-        let refused = with(&file, &cluster.basic, "nothing", &cluster.host).expect_err("no such instance");
-        assert!(refused.to_string().contains("no instance nothing; name one with --instance: it"), "{refused}");
+        let refused =
+            with(&file, &cluster.basic, "nothing", &cluster.host).expect_err("no such instance");
+        assert!(
+            refused.to_string().contains("no instance nothing; name one with --instance: it"),
+            "{refused}"
+        );
         assert!(replay(&file, b"hello", None).is_err(), "no component");
         assert!(matches!(facts(&file.with_extension("gone")), Err(OfflineError::Unusable(_))));
     }

@@ -1,13 +1,13 @@
 //! [`read`]: converts ZooKeeper's `zoo.cfg` into Quorate's settings.
 //!
-//! Every line of the file is accounted for. It becomes a setting, or a note says why it does not: Quorate always
-//! behaves that way, does it in another way, or doesn't have it, or the key is unknown. A line that restricts who may
-//! connect, and that Quorate cannot honour, is an error and never only a note. The format is that of Java's properties
-//! files as far as ZooKeeper's manual uses it: `key=value`, `#` and `!` begin comments, a backslash at the end
-//! continues a line.
+//! Every line of the file is accounted for. It becomes a setting, or a note says why it does not:
+//! Quorate always behaves that way, does it in another way, or doesn't have it, or the key is
+//! unknown. A line that restricts who may connect, and that Quorate cannot honour, is an error and
+//! never only a note. The format is that of Java's properties files as far as ZooKeeper's manual
+//! uses it: `key=value`, `#` and `!` begin comments, a backslash at the end continues a line.
 //!
-//! Not here: reading files other than `myid` and the dynamic part (the caller passes a function for that), and writing
-//! `zoo.cfg`.
+//! Not here: reading files other than `myid` and the dynamic part (the caller passes a function for
+//! that), and writing `zoo.cfg`.
 
 use std::{io, net::IpAddr, path::Path};
 
@@ -35,7 +35,8 @@ enum Fate {
     Refused(&'static str),
 }
 
-/// Keys that are handled one by one. Keys that are evaluated together (ports, servers) are in [`read`].
+/// Keys that are handled one by one. Keys that are evaluated together (ports, servers) are in
+/// [`read`].
 const KEY_HANDLING: &[(&str, Fate)] = &[
     ("minSessionTimeout", Fate::Same("zookeeper.min_session_timeout_ms")),
     ("maxSessionTimeout", Fate::Same("zookeeper.max_session_timeout_ms")),
@@ -47,22 +48,36 @@ const KEY_HANDLING: &[(&str, Fate)] = &[
     ("snapCount", Fate::Same("raft.snapshot_entries")),
     ("dataLogDir", Fate::NotNeeded("the log lies in the data directory, next to the snapshots")),
     ("initLimit", Fate::NotNeeded("a follower may take as long as it needs to catch up")),
-    ("syncLimit", Fate::NotNeeded("raft.heartbeat_ms and raft.election_min_ms decide when a silent node is given up")),
+    (
+        "syncLimit",
+        Fate::NotNeeded(
+            "raft.heartbeat_ms and raft.election_min_ms decide when a silent node is given up",
+        ),
+    ),
     ("electionAlg", Fate::NotNeeded("there is one way to elect a leader")),
     ("electionPortBindRetry", Fate::NotNeeded("elections have no port of their own")),
     ("cnxTimeout", Fate::NotNeeded("peers are dialled again until they answer")),
     ("connectToLearnerMasterLimit", Fate::NotNeeded("peers are dialled again until they answer")),
     ("leaderServes", Fate::NotNeeded("every node serves clients")),
     ("standaloneEnabled", Fate::NotNeeded("one server in the list is a cluster of one")),
-    ("quorumListenOnAllIPs", Fate::NotNeeded("set listen.peer to 0.0.0.0:PORT and listen.advertise_peer to the host")),
+    (
+        "quorumListenOnAllIPs",
+        Fate::NotNeeded("set listen.peer to 0.0.0.0:PORT and listen.advertise_peer to the host"),
+    ),
     ("preAllocSize", Fate::NotNeeded("log segments are preallocated")),
     ("snapSizeLimitInKb", Fate::NotNeeded("raft.log_bytes bounds the log between snapshots")),
-    ("forceSync", Fate::NotNeeded("every acknowledgement is synced; there is no option against it")),
+    (
+        "forceSync",
+        Fate::NotNeeded("every acknowledgement is synced; there is no option against it"),
+    ),
     ("fsync.warningthresholdms", Fate::NotNeeded("slow syncs are in /metrics")),
     ("autopurge.snapRetainCount", Fate::NotNeeded("snapshots and logs are purged by themselves")),
     ("autopurge.purgeInterval", Fate::NotNeeded("snapshots and logs are purged by themselves")),
     ("extendedTypesEnabled", Fate::NotNeeded("container and TTL znodes are always there")),
-    ("globalOutstandingLimit", Fate::NotNeeded("limits.outstanding_bytes bounds what is unanswered, in bytes")),
+    (
+        "globalOutstandingLimit",
+        Fate::NotNeeded("limits.outstanding_bytes bounds what is unanswered, in bytes"),
+    ),
     ("clientPortListenBacklog", Fate::NotNeeded("the system's own backlog is used")),
     ("clientCnxnFactory", Fate::NotNeeded("there is one network layer, with TLS")),
     ("serverCnxnFactory", Fate::NotNeeded("there is one network layer, with TLS")),
@@ -75,34 +90,63 @@ const KEY_HANDLING: &[(&str, Fate)] = &[
     ("admin.idleTimeout", Fate::NotNeeded("idle HTTP connections are closed by themselves")),
     ("syncEnabled", Fate::NotNeeded("learners keep logs and snapshots too")),
     ("localSessionsEnabled", Fate::NotNeeded("every session is known to the whole cluster")),
-    ("localSessionsUpgradingEnabled", Fate::NotNeeded("every session is known to the whole cluster")),
+    (
+        "localSessionsUpgradingEnabled",
+        Fate::NotNeeded("every session is known to the whole cluster"),
+    ),
     ("enforceQuota", Fate::NotNeeded("hard limits of quotas are always enforced")),
-    ("znode.container.checkIntervalMs", Fate::NotNeeded("the leader looks for empty containers by itself")),
-    ("znode.container.maxPerMinute", Fate::NotNeeded("the leader looks for empty containers by itself")),
+    (
+        "znode.container.checkIntervalMs",
+        Fate::NotNeeded("the leader looks for empty containers by itself"),
+    ),
+    (
+        "znode.container.maxPerMinute",
+        Fate::NotNeeded("the leader looks for empty containers by itself"),
+    ),
     ("tcpKeepAlive", Fate::NotNeeded("silent connections are noticed by their pings")),
-    ("DigestAuthenticationProvider.digestAlg", Fate::Refused("digest identities are SHA-1 as clients expect")),
+    (
+        "DigestAuthenticationProvider.digestAlg",
+        Fate::Refused("digest identities are SHA-1 as clients expect"),
+    ),
     ("skipACL", Fate::Refused("ACLs are always enforced")),
-    ("sessionRequireClientSASLAuth", Fate::Refused("SASL is not offered; use TLS with client certificates (x509)")),
-    ("enforce.auth.enabled", Fate::Refused("it is not offered; use TLS with client certificates (x509)")),
+    (
+        "sessionRequireClientSASLAuth",
+        Fate::Refused("SASL is not offered; use TLS with client certificates (x509)"),
+    ),
+    (
+        "enforce.auth.enabled",
+        Fate::Refused("it is not offered; use TLS with client certificates (x509)"),
+    ),
     ("quorum.auth.enableSasl", Fate::Refused("SASL is not offered; use TLS between nodes")),
     ("quorum.auth.learnerRequireSasl", Fate::Refused("SASL is not offered; use TLS between nodes")),
     ("quorum.auth.serverRequireSasl", Fate::Refused("SASL is not offered; use TLS between nodes")),
     (
         "readonlymode.enabled",
-        Fate::NotNeeded("there is no read-only mode: without a quorum no client gets in; see docs/zookeeper.md"),
+        Fate::NotNeeded(
+            "there is no read-only mode: without a quorum no client gets in; see docs/zookeeper.md",
+        ),
     ),
 ];
 
 /// Prefixes of keys that are handled alike.
 const FAMILIES: &[(&str, &str)] = &[
-    ("ssl.quorum.", "keystores are Java's; make PEM files with `quorate cert` and set the [tls] keys for peers"),
-    ("ssl.", "keystores are Java's; make PEM files with `quorate cert` and set the [tls] keys for clients"),
+    (
+        "ssl.quorum.",
+        "keystores are Java's; make PEM files with `quorate cert` and set the [tls] keys for peers",
+    ),
+    (
+        "ssl.",
+        "keystores are Java's; make PEM files with `quorate cert` and set the [tls] keys for clients",
+    ),
     ("sslQuorum", "TLS between nodes is set by the [tls] keys for peers"),
     ("portUnification", "see docs/zookeeper.md for TLS and plain clients side by side"),
     ("authProvider.", "providers are built in: world, auth, digest, ip, x509"),
     ("group.", "quorums are plain majorities; there are no groups"),
     ("weight.", "quorums are plain majorities; there are no weights"),
-    ("connectionMax", "connections are limited by limits.connections and zookeeper.max_client_cnxns"),
+    (
+        "connectionMax",
+        "connections are limited by limits.connections and zookeeper.max_client_cnxns",
+    ),
     ("connectionTokenFillTime", "connections are limited by zookeeper.max_client_cnxns"),
     ("request_throttle", "requests are limited by limits.outstanding_bytes"),
     ("multiAddress.", "a node has one peer address; names are resolved at each connect"),
@@ -110,15 +154,22 @@ const FAMILIES: &[(&str, &str)] = &[
     ("zookeeper.", "a Java system property; nothing here reads it"),
 ];
 
-/// Reads the text of a `zoo.cfg`. `file` reads another file that it names: `myid`, the dynamic part.
+/// Reads the text of a `zoo.cfg`. `file` reads another file that it names: `myid`, the dynamic
+/// part.
 ///
-/// Errors: a line that is not `key=value`, a bad `server.N`, several servers without a matching `myid`, and
-/// restrictions on who may connect that Quorate cannot honour.
-pub fn read(name: &str, text: &str, file: &dyn Fn(&Path) -> io::Result<String>) -> Result<Reading, ZooCfgError> {
+/// Errors: a line that is not `key=value`, a bad `server.N`, several servers without a matching
+/// `myid`, and restrictions on who may connect that Quorate cannot honour.
+pub fn read(
+    name: &str,
+    text: &str,
+    file: &dyn Fn(&Path) -> io::Result<String>,
+) -> Result<Reading, ZooCfgError> {
     let mut lines = properties(name, text)?;
     if let Some((place, path)) = remove_key(&mut lines, "dynamicConfigFile") {
         let dynamic = file(Path::new(&path)).map_err(|error| {
-            ZooCfgError(format!("{place}: {path} cannot be read: {error}; correct dynamicConfigFile"))
+            ZooCfgError(format!(
+                "{place}: {path} cannot be read: {error}; correct dynamicConfigFile"
+            ))
         })?;
         lines.extend(properties(&path, &dynamic)?);
     }
@@ -133,8 +184,9 @@ pub fn read(name: &str, text: &str, file: &dyn Fn(&Path) -> io::Result<String>) 
     }
     let servers = servers(&mut lines)?;
     let own = own(&servers, data.as_ref().map(|(_, dir)| dir.as_str()), name, file)?;
-    let every_address =
-        |host: &str| host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
+    let every_address = |host: &str| {
+        host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
+    };
     let notes = servers.iter().filter(|server| every_address(&server.host)).map(|server| {
         format!(
             "{}: server.{} is at {}, where no other server reaches it: write its host name there, and the same list in the \
@@ -145,7 +197,8 @@ pub fn read(name: &str, text: &str, file: &dyn Fn(&Path) -> io::Result<String>) 
     let notes: Vec<String> = notes.collect();
     if !servers.is_empty() {
         let place = &servers[0].place;
-        let join: Vec<String> = servers.iter().map(|server| format!("{}:{}", server.host, server.peer_port)).collect();
+        let join: Vec<String> =
+            servers.iter().map(|server| format!("{}:{}", server.host, server.peer_port)).collect();
         set("cluster.join", join.join(","), place, "server.N");
     }
     if let Some(own) = own {
@@ -173,8 +226,9 @@ pub fn read(name: &str, text: &str, file: &dyn Fn(&Path) -> io::Result<String>) 
     }
     if let Some((place, tick)) = remove_key(&mut lines, "tickTime") {
         // In ZooKeeper, the bounds of a session's timeout depend on the tick if they are not set.
-        let tick: u64 =
-            tick.parse().map_err(|_| ZooCfgError(format!("{place}: tickTime={tick} is no number of ms")))?;
+        let tick: u64 = tick
+            .parse()
+            .map_err(|_| ZooCfgError(format!("{place}: tickTime={tick} is no number of ms")))?;
         for (old, ours, ticks) in [
             ("minSessionTimeout", "zookeeper.min_session_timeout_ms", 2),
             ("maxSessionTimeout", "zookeeper.max_session_timeout_ms", 20),
@@ -192,7 +246,12 @@ pub fn read(name: &str, text: &str, file: &dyn Fn(&Path) -> io::Result<String>) 
 }
 
 /// Handles a line that does not depend on others.
-fn account(reading: &mut Reading, place: &str, key: &str, value: String) -> Result<(), ZooCfgError> {
+fn account(
+    reading: &mut Reading,
+    place: &str,
+    key: &str,
+    value: String,
+) -> Result<(), ZooCfgError> {
     if key.starts_with("secureClientPort") {
         reading.notes.push(format!(
             "{place}: {key} is not taken over: listen.zookeeper takes TLS once [tls] has a certificate for clients"
@@ -203,17 +262,22 @@ fn account(reading: &mut Reading, place: &str, key: &str, value: String) -> Resu
     match fate {
         Some(Fate::Same(ours)) => {
             // In ZooKeeper, these values mean the default.
-            if (key == "maxCnxns" && value == "0") || (key.ends_with("SessionTimeout") && value == "-1") {
+            if (key == "maxCnxns" && value == "0")
+                || (key.ends_with("SessionTimeout") && value == "-1")
+            {
                 return Ok(());
             }
             // Java reads hexadecimal numbers where it reads system properties.
-            let value = match value.strip_prefix("0x").map(|digits| u64::from_str_radix(digits, 16)) {
+            let value = match value.strip_prefix("0x").map(|digits| u64::from_str_radix(digits, 16))
+            {
                 Some(Ok(number)) => number.to_string(),
                 _ => value,
             };
             reading.settings.push((ours, value, format!("{place} {key}")));
         }
-        Some(Fate::NotNeeded(reason)) => reading.notes.push(format!("{place}: {key} is not needed: {reason}")),
+        Some(Fate::NotNeeded(reason)) => {
+            reading.notes.push(format!("{place}: {key} is not needed: {reason}"))
+        }
         Some(Fate::Refused(reason)) => {
             let off = matches!(value.as_str(), "false" | "no" | "SHA1" | "SHA-1" | "");
             if !off {
@@ -223,8 +287,12 @@ fn account(reading: &mut Reading, place: &str, key: &str, value: String) -> Resu
             }
         }
         None => match FAMILIES.iter().find(|(beginning, _)| key.starts_with(beginning)) {
-            Some((_, reason)) => reading.notes.push(format!("{place}: {key} is not taken over: {reason}")),
-            None => reading.notes.push(format!("{place}: {key} is not known; nothing here reads it")),
+            Some((_, reason)) => {
+                reading.notes.push(format!("{place}: {key} is not taken over: {reason}"))
+            }
+            None => {
+                reading.notes.push(format!("{place}: {key} is not known; nothing here reads it"))
+            }
         },
     }
     Ok(())
@@ -257,10 +325,13 @@ fn servers(lines: &mut Vec<(String, String, String)>) -> Result<Vec<Server>, Zoo
     Ok(found)
 }
 
-/// Parses `host:2888:3888[:participant|observer][;[client address:]client port]`, also with `[ipv6]`.
+/// Parses `host:2888:3888[:participant|observer][;[client address:]client port]`, also with
+/// `[ipv6]`.
 fn server(place: String, key: &str, id: &str, value: &str) -> Result<Server, ZooCfgError> {
     let wrong = |what: &str| {
-        ZooCfgError(format!("{place}: {key}={value}: {what}; expected host:port:port[:role][;[address:]port]"))
+        ZooCfgError(format!(
+            "{place}: {key}={value}: {what}; expected host:port:port[:role][;[address:]port]"
+        ))
     };
     let id: u64 = id.parse().map_err(|_| wrong("the number after `server.` is none"))?;
     let (peer, client) = match value.split_once(';') {
@@ -268,18 +339,29 @@ fn server(place: String, key: &str, id: &str, value: &str) -> Result<Server, Zoo
         None => (value, None),
     };
     if peer.contains('|') {
-        return Err(wrong("several addresses of one server are not taken: a node has one peer address"));
+        return Err(wrong(
+            "several addresses of one server are not taken: a node has one peer address",
+        ));
     }
     let (host, ports) = match peer.strip_prefix('[').and_then(|rest| rest.split_once("]:")) {
         Some((host, ports)) => (format!("[{host}]"), ports),
-        None => peer.split_once(':').map(|(host, ports)| (host.to_owned(), ports)).ok_or_else(|| wrong("no port"))?,
+        None => peer
+            .split_once(':')
+            .map(|(host, ports)| (host.to_owned(), ports))
+            .ok_or_else(|| wrong("no port"))?,
     };
     if host.is_empty() {
         return Err(wrong("no host"));
     }
     let mut parts = ports.split(':');
-    let peer_port = parts.next().and_then(|port| port.parse().ok()).ok_or_else(|| wrong("the peer port is no port"))?;
-    parts.next().and_then(|port| port.parse::<u16>().ok()).ok_or_else(|| wrong("the election port is no port"))?;
+    let peer_port = parts
+        .next()
+        .and_then(|port| port.parse().ok())
+        .ok_or_else(|| wrong("the peer port is no port"))?;
+    parts
+        .next()
+        .and_then(|port| port.parse::<u16>().ok())
+        .ok_or_else(|| wrong("the election port is no port"))?;
     match parts.next() {
         None | Some("participant") => {}
         Some("observer") => {
@@ -291,7 +373,8 @@ fn server(place: String, key: &str, id: &str, value: &str) -> Result<Server, Zoo
         Some(_) => return Err(wrong("the role is neither participant nor observer")),
     }
     let client = client.map(|client| {
-        let address = if client.contains(':') { client.to_owned() } else { format!("0.0.0.0:{client}") };
+        let address =
+            if client.contains(':') { client.to_owned() } else { format!("0.0.0.0:{client}") };
         let port = address.rsplit(':').next().and_then(|port| port.parse::<u16>().ok());
         port.map(|_| address).ok_or_else(|| wrong("the client port is no port"))
     });
@@ -310,7 +393,9 @@ fn own<'a>(
         return Ok(None);
     }
     let Some(data) = data else {
-        return Err(ZooCfgError(format!("{name}: there are servers and no dataDir, so that myid cannot be found")));
+        return Err(ZooCfgError(format!(
+            "{name}: there are servers and no dataDir, so that myid cannot be found"
+        )));
     };
     let path = Path::new(data).join("myid");
     let file_name = path.display();
@@ -319,14 +404,16 @@ fn own<'a>(
             "{file_name} cannot be read: {error}; write the number of this server there, as for ZooKeeper"
         ))
     })?;
-    let id: u64 = text
-        .trim()
-        .parse()
-        .map_err(|_| ZooCfgError(format!("{file_name}: {:?} is no number; write that of this server", text.trim())))?;
+    let id: u64 = text.trim().parse().map_err(|_| {
+        ZooCfgError(format!(
+            "{file_name}: {:?} is no number; write that of this server",
+            text.trim()
+        ))
+    })?;
     let found = servers.iter().find(|server| server.id == id);
-    found
-        .map(Some)
-        .ok_or_else(|| ZooCfgError(format!("{file_name} says {id}, and {name} has no server.{id}; correct either")))
+    found.map(Some).ok_or_else(|| {
+        ZooCfgError(format!("{file_name} says {id}, and {name} has no server.{id}; correct either"))
+    })
 }
 
 /// Removes all lines with a key. Returns the place and value of the last one.
@@ -356,12 +443,13 @@ fn properties(name: &str, text: &str) -> Result<Vec<(String, String, String)>, Z
             line += lines.next().map_or("", |(_, more)| more.trim());
         }
         let place = format!("{name}:{}", at + 1);
-        let (key, value) = line
-            .split_once('=')
-            .ok_or_else(|| ZooCfgError(format!("{place}: {line:?} is no key=value; correct or remove the line")))?;
+        let (key, value) = line.split_once('=').ok_or_else(|| {
+            ZooCfgError(format!("{place}: {line:?} is no key=value; correct or remove the line"))
+        })?;
         // This format has no quotes: a value that has them was copied from a shell script.
         let value = value.trim();
-        let value = value.strip_prefix('"').and_then(|value| value.strip_suffix('"')).unwrap_or(value);
+        let value =
+            value.strip_prefix('"').and_then(|value| value.strip_suffix('"')).unwrap_or(value);
         found.push((place, key.trim().to_owned(), value.to_owned()));
     }
     Ok(found)

@@ -41,7 +41,12 @@ fn an_ensemble_becomes_a_cluster() {
     assert_eq!(setting(&reading, "zookeeper.max_session_timeout_ms"), Some("40000"));
     assert_eq!(setting(&reading, "zookeeper.max_client_cnxns"), Some("100"));
     assert_eq!(setting(&reading, "zookeeper.words"), Some("ruok,mntr"));
-    let origin = &reading.settings.iter().find(|(key, ..)| *key == "zookeeper.min_session_timeout_ms").expect("set").2;
+    let origin = &reading
+        .settings
+        .iter()
+        .find(|(key, ..)| *key == "zookeeper.min_session_timeout_ms")
+        .expect("set")
+        .2;
     assert_eq!(origin, "zoo.cfg:2 tickTime");
     assert_eq!(
         reading.notes,
@@ -68,11 +73,14 @@ fn every_mapped_key_is_one_of_ours() {
 #[test]
 fn the_dynamic_part_is_read_with_its_client_ports() {
     let file = |path: &Path| match path.to_str() {
-        Some("/etc/zoo.cfg.dynamic") => Ok("server.1=127.0.0.1:2888:3888;127.0.0.1:2190\n".to_owned()),
+        Some("/etc/zoo.cfg.dynamic") => {
+            Ok("server.1=127.0.0.1:2888:3888;127.0.0.1:2190\n".to_owned())
+        }
         Some("/d/myid") => Ok("1".to_owned()),
         _ => no_file(path),
     };
-    let reading = read("z", "dataDir=/d\ndynamicConfigFile=/etc/zoo.cfg.dynamic\n", &file).expect("good");
+    let reading =
+        read("z", "dataDir=/d\ndynamicConfigFile=/etc/zoo.cfg.dynamic\n", &file).expect("good");
     assert_eq!(setting(&reading, "listen.zookeeper"), Some("127.0.0.1:2190"));
     assert_eq!(setting(&reading, "cluster.join"), Some("127.0.0.1:2888"));
 }
@@ -96,7 +104,10 @@ fn an_address_that_nobody_reaches_is_noted_and_quotes_are_ignored() {
     let reading = read("z", text, &with_id("1")).expect("good");
     assert_eq!(setting(&reading, "cluster.join"), Some("0.0.0.0:2888,zk2:2888"));
     let [note] = &reading.notes[..] else { panic!("{:?}", reading.notes) };
-    assert!(note.starts_with("z:2: server.1 is at 0.0.0.0") && note.contains("host name"), "{note}");
+    assert!(
+        note.starts_with("z:2: server.1 is at 0.0.0.0") && note.contains("host name"),
+        "{note}"
+    );
 }
 
 #[test]
@@ -104,7 +115,9 @@ fn reconfig_is_taken_over() {
     for value in ["true", "false"] {
         let reading = read("z", &format!("reconfigEnabled={value}\n"), &no_file).expect("good");
         assert_eq!(setting(&reading, "zookeeper.reconfig_enabled"), Some(value));
-        let config = quorate_node::config::Layers { zoo: reading.settings, ..Default::default() }.load().expect("good");
+        let config = quorate_node::config::Layers { zoo: reading.settings, ..Default::default() }
+            .load()
+            .expect("good");
         assert_eq!(config.zookeeper.reconfig_enabled, value == "true");
     }
 }
@@ -117,9 +130,19 @@ fn mistakes_say_where_and_what_to_do() {
     assert!(error("dataDir=/d\nserver.1=h:1:2:observer").contains("member add"));
     assert!(error("dataDir=/d\nserver.1=h:1:2|g:1:2").contains("one peer address"));
     assert!(error("server.1=h:1:2").contains("no dataDir"));
-    assert_eq!(error("dataDir=/d\nserver.2=h:1:2"), "/d/myid says 1, and z has no server.1; correct either");
+    assert_eq!(
+        error("dataDir=/d\nserver.2=h:1:2"),
+        "/d/myid says 1, and z has no server.1; correct either"
+    );
     assert!(error("dataDir=/d\nserver.1=h:1:2\nserver.1=g:1:2").contains("twice"));
-    assert_eq!(error("skipACL=yes"), "z:1: skipACL=yes cannot be honoured: ACLs are always enforced; remove the line");
-    let lost = read("z", "dataDir=/d\nserver.1=h:1:2\n", &no_file).expect_err("no myid").to_string();
-    assert!(lost.starts_with("/d/myid cannot be read") && lost.contains("number of this server"), "{lost}");
+    assert_eq!(
+        error("skipACL=yes"),
+        "z:1: skipACL=yes cannot be honoured: ACLs are always enforced; remove the line"
+    );
+    let lost =
+        read("z", "dataDir=/d\nserver.1=h:1:2\n", &no_file).expect_err("no myid").to_string();
+    assert!(
+        lost.starts_with("/d/myid cannot be read") && lost.contains("number of this server"),
+        "{lost}"
+    );
 }

@@ -1,7 +1,9 @@
-//! The generated parts of the documentation: commands, configuration keys, metrics and alerts, as the program has them.
+//! The generated parts of the documentation: commands, configuration keys, metrics and alerts, as
+//! the program has them.
 //!
-//! `cargo xtask fix` runs this test with `QUORATE_WRITE_DOCS=1`, which writes the pages; without it the test compares them.
-//! It also checks that the page of errors has every code. Not here: the texts, which stand beside the code.
+//! `cargo xtask fix` runs this test with `QUORATE_WRITE_DOCS=1`, which writes the pages; without it
+//! the test compares them. It also checks that the page of errors has every code. Not here: the
+//! texts, which stand beside the code.
 
 use std::{fs, path::PathBuf};
 
@@ -38,10 +40,9 @@ fn compare(page: &str, generated: &str) {
 
 /// Text for a paragraph or a table cell. What stands in backticks is left alone.
 fn markdown(text: &str) -> String {
-    let parts = text
-        .split('`')
-        .enumerate()
-        .map(|(at, part)| if at % 2 == 1 { part.into() } else { part.replace('<', "\\<").replace('*', "\\*") });
+    let parts = text.split('`').enumerate().map(|(at, part)| {
+        if at % 2 == 1 { part.into() } else { part.replace('<', "\\<").replace('*', "\\*") }
+    });
     parts.collect::<Vec<String>>().join("`").replace('|', "\\|").replace('\n', " ")
 }
 
@@ -49,7 +50,8 @@ fn markdown(text: &str) -> String {
 fn paragraphs(text: &str) -> String {
     let mut out = String::new();
     for paragraph in text.split("\n\n") {
-        let (text, example) = paragraph.split_once("Example: ").map_or((paragraph, None), |(a, b)| (a, Some(b)));
+        let (text, example) =
+            paragraph.split_once("Example: ").map_or((paragraph, None), |(a, b)| (a, Some(b)));
         if !text.trim().is_empty() {
             out += &format!("{}\n\n", markdown(text.trim()));
         }
@@ -64,15 +66,26 @@ fn paragraphs(text: &str) -> String {
 fn typed(argument: &Arg) -> String {
     let names = argument.get_value_names().unwrap_or_default();
     let names: Vec<String> = names.iter().map(|name| format!("<{name}>")).collect();
-    let value =
-        if names.is_empty() { format!("<{}>", argument.get_id().as_str().to_uppercase()) } else { names.join(" ") };
+    let value = if names.is_empty() {
+        format!("<{}>", argument.get_id().as_str().to_uppercase())
+    } else {
+        names.join(" ")
+    };
     let Some(long) = argument.get_long() else { return value };
     let short = argument.get_short().map(|short| format!("-{short}, ")).unwrap_or_default();
-    if argument.get_action().takes_values() { format!("{short}--{long} {value}") } else { format!("{short}--{long}") }
+    if argument.get_action().takes_values() {
+        format!("{short}--{long} {value}")
+    } else {
+        format!("{short}--{long}")
+    }
 }
 
 fn argument_row(argument: &Arg) -> String {
-    let help = argument.get_long_help().or(argument.get_help()).map(ToString::to_string).unwrap_or_default();
+    let help = argument
+        .get_long_help()
+        .or(argument.get_help())
+        .map(ToString::to_string)
+        .unwrap_or_default();
     let takes_value = argument.get_action().takes_values();
     let mut text = markdown(help.trim());
     if !text.ends_with('.') {
@@ -80,9 +93,11 @@ fn argument_row(argument: &Arg) -> String {
     }
     let values = argument.get_possible_values();
     if takes_value && !values.is_empty() {
-        let values = values.iter().filter(|value| !value.is_hide_set()).map(|value| match value.get_help() {
-            Some(help) => format!("`{}` ({})", value.get_name(), markdown(&help.to_string())),
-            None => format!("`{}`", value.get_name()),
+        let values = values.iter().filter(|value| !value.is_hide_set()).map(|value| {
+            match value.get_help() {
+                Some(help) => format!("`{}` ({})", value.get_name(), markdown(&help.to_string())),
+                None => format!("`{}`", value.get_name()),
+            }
         });
         text += &format!(" Values: {}.", values.collect::<Vec<_>>().join(", "));
     }
@@ -100,21 +115,32 @@ fn argument_row(argument: &Arg) -> String {
 /// A command with its arguments, then the commands below it.
 fn describe(command: &Command, name: &str, out: &mut String) {
     *out += &format!("### quorate {name}\n\n");
-    let about = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
+    let about = command
+        .get_long_about()
+        .or(command.get_about())
+        .map(ToString::to_string)
+        .unwrap_or_default();
     *out += &paragraphs(&about);
     let after = command.get_after_long_help().or(command.get_after_help());
     *out += &paragraphs(&after.map(ToString::to_string).unwrap_or_default());
     let is_help = |argument: &Arg| {
         let action = argument.get_action();
-        matches!(action, ArgAction::Help | ArgAction::HelpShort | ArgAction::HelpLong | ArgAction::Version)
+        matches!(
+            action,
+            ArgAction::Help | ArgAction::HelpShort | ArgAction::HelpLong | ArgAction::Version
+        )
     };
-    let is_listed = |argument: &&Arg| !argument.is_hide_set() && !argument.is_global_set() && !is_help(argument);
+    let is_listed = |argument: &&Arg| {
+        !argument.is_hide_set() && !argument.is_global_set() && !is_help(argument)
+    };
     let arguments = command.get_arguments().filter(is_listed);
     let rows: String = arguments.map(argument_row).collect();
     if !rows.is_empty() {
         *out += &format!("| argument | meaning |\n|---|---|\n{rows}\n");
     }
-    for below in command.get_subcommands().filter(|below| !below.is_hide_set() && below.get_name() != "help") {
+    for below in
+        command.get_subcommands().filter(|below| !below.is_hide_set() && below.get_name() != "help")
+    {
         describe(below, &format!("{name} {}", below.get_name()), out);
     }
 }
@@ -123,7 +149,9 @@ fn describe(command: &Command, name: &str, out: &mut String) {
 fn the_command_reference_is_that_of_the_program() {
     let command = help::command();
     let mut text = String::from("## Flags of every command\n\n| flag | meaning |\n|---|---|\n");
-    text.extend(command.get_arguments().filter(|argument| argument.is_global_set()).map(argument_row));
+    text.extend(
+        command.get_arguments().filter(|argument| argument.is_global_set()).map(argument_row),
+    );
     text.push('\n');
     for (title, names) in help::GROUPS {
         text += &format!("## {title}\n\n");
@@ -143,8 +171,12 @@ fn range(unit: &str, min: u64, max: u64) -> String {
     };
     let bytes = |number: u64| {
         let units = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
-        let exact_unit = units.iter().find(|(size, _)| number >= *size && number.is_multiple_of(*size));
-        exact_unit.map_or_else(|| thousands(number), |(size, unit)| format!("{} {unit}", thousands(number / size)))
+        let exact_unit =
+            units.iter().find(|(size, _)| number >= *size && number.is_multiple_of(*size));
+        exact_unit.map_or_else(
+            || thousands(number),
+            |(size, unit)| format!("{} {unit}", thousands(number / size)),
+        )
     };
     if unit == "bytes" {
         format!("{} to {}", bytes(min), bytes(max))
@@ -163,12 +195,16 @@ fn the_configuration_reference_is_that_of_the_program() {
             section = here;
             text += &format!("\n## {section}\n\n| key | default | meaning |\n|---|---|---|\n");
         }
-        let default = if key.default.is_empty() { String::new() } else { format!("`{}`", key.default) };
+        let default =
+            if key.default.is_empty() { String::new() } else { format!("`{}`", key.default) };
         let range = match key.kind {
             Kind::Number { unit, min, max } => format!(" ({})", range(unit, min, max)),
             Kind::OneOf(choices) => {
-                let choices: Vec<_> =
-                    choices.iter().filter(|choice| !choice.is_empty()).map(|choice| format!("`{choice}`")).collect();
+                let choices: Vec<_> = choices
+                    .iter()
+                    .filter(|choice| !choice.is_empty())
+                    .map(|choice| format!("`{choice}`"))
+                    .collect();
                 format!(" ({})", choices.join(" or "))
             }
             _ => String::new(),
@@ -195,7 +231,8 @@ fn the_table_of_alerts_is_that_of_the_program() {
     for Alert { name, severity, expression, lasts, action, .. } in ALERTS {
         let lasts = if *lasts == "0s" { String::new() } else { format!(" for {lasts}") };
         let expression = expression.replace('|', "\\|");
-        table += &format!("| {name} ({severity}) | `{expression}`{lasts} | {}. |\n", markdown(action));
+        table +=
+            &format!("| {name} ({severity}) | `{expression}`{lasts} | {}. |\n", markdown(action));
     }
     compare("monitoring.md", &table);
 }
@@ -204,6 +241,7 @@ fn the_table_of_alerts_is_that_of_the_program() {
 fn every_error_code_is_explained() {
     let page = fs::read_to_string(docs("errors.md")).expect("the page exists");
     let row = |code: &Code| format!("| `{}` | {} |", code.name(), code.number());
-    let missing: Vec<String> = Code::ALL.iter().map(row).filter(|row| !page.contains(row)).collect();
+    let missing: Vec<String> =
+        Code::ALL.iter().map(row).filter(|row| !page.contains(row)).collect();
     assert!(missing.is_empty(), "docs/errors.md lacks these rows:\n{}", missing.join("\n"));
 }

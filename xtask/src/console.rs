@@ -1,8 +1,9 @@
 //! The web console in a real browser: `server/console-tests`, with Debian's Chromium.
 //!
-//! Chromium and all that it needs are unpacked into `target/tools` and run with `chroot`, so that nothing is installed on
-//! the machine. Playwright drives it; its version is fixed in `server/console-tests/package-lock.json`. The linter and
-//! the type checker are those of the Node SDK.
+//! Chromium and all that it needs are unpacked into `target/tools` and run with `chroot`, so that
+//! nothing is installed on the machine. Playwright drives it; its version is fixed in
+//! `server/console-tests/package-lock.json`. The linter and the type checker are those of the Node
+//! SDK.
 //!
 //! Not here: the routes, which are tested in Rust (`server/tests/cluster/console.rs`).
 
@@ -23,7 +24,8 @@ const CHROMIUM: &str = "chromium-1";
 /// Without fonts there would be no text.
 const PACKAGES: &[&str] = &["chromium", "fonts-dejavu-core"];
 
-/// Starts Chromium. The mounts belong to its process alone. Profiles in `/tmp` are those of this machine.
+/// Starts Chromium. The mounts belong to its process alone. Profiles in `/tmp` are those of this
+/// machine.
 const START: &str = r#"#!/bin/sh
 exec unshare --mount --propagation private sh -euc '
 for folder in dev proc sys tmp; do mount --rbind "/$folder" "$0/$folder"; done
@@ -56,7 +58,10 @@ fn install_chromium() -> Result<PathBuf> {
     let home = step::target().join("tools").join(CHROMIUM);
     let script = home.join("start.sh");
     if !debian::is_installed(&home) && !debian::can_run() {
-        step::require(step::has("chromium"), "Chromium is missing, and installing it needs Debian's apt and root")?;
+        step::require(
+            step::has("chromium"),
+            "Chromium is missing, and installing it needs Debian's apt and root",
+        )?;
         return Ok("chromium".into());
     }
     debian::install(&home, "Chromium", |root| {
@@ -72,7 +77,9 @@ fn full_path(program: &Path) -> Result<PathBuf> {
         return Ok(program.to_owned());
     }
     let folders = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&folders).map(|folder| folder.join(program)).find(|path| path.is_file());
+    let found = std::env::split_paths(&folders)
+        .map(|folder| folder.join(program))
+        .find(|path| path.is_file());
     found.with_context(|| format!("{} is not on the search path", program.display()))
 }
 
@@ -84,7 +91,8 @@ pub(crate) fn verify(report: &mut Report) -> Result<()> {
 
     let chromium = install_chromium()?;
     let built = sdk::build()?;
-    let mut tests = node::command("node", &package(), &["--test", "--test-reporter=spec", "console.test.mjs"]);
+    let mut tests =
+        node::command("node", &package(), &["--test", "--test-reporter=spec", "console.test.mjs"]);
     tests.env("QUORATE_BIN", built.join("quorate")).env("QUORATE_CHROMIUM", full_path(&chromium)?);
     run_tests("console", tests, report)
 }

@@ -1,11 +1,12 @@
 //! `cargo xtask dist`: makes everything that users can install, in `target/dist`.
 //!
-//! All packages of the server contain the same binary. It is built once, and its symbols go into a file of their own.
-//! Cargo uses the same folder for the profile `dist`; packages are the files whose names have a version.
-//! At the end come an SBOM and the checksums of all files. One file here for each format.
+//! All packages of the server contain the same binary. It is built once, and its symbols go into a
+//! file of their own. Cargo uses the same folder for the profile `dist`; packages are the files
+//! whose names have a version. At the end come an SBOM and the checksums of all files. One file
+//! here for each format.
 //!
-//! Not here: the packages of the SDKs (`sdk.rs`), uploading, and packages for other platforms than this one
-//! (.github/workflows/release.yml runs this command on each of them).
+//! Not here: the packages of the SDKs (`sdk.rs`), uploading, and packages for other platforms than
+//! this one (.github/workflows/release.yml runs this command on each of them).
 
 use std::{
     env::consts,
@@ -35,7 +36,8 @@ use contents::Contents;
 /// The version of all packages.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-const SUMMARY: &str = "Distributed locks, leader election, queues and configuration: the server and its command line";
+const SUMMARY: &str =
+    "Distributed locks, leader election, queues and configuration: the server and its command line";
 const HOME: &str = "https://github.com/quorate/quorate";
 
 /// Arguments of `cargo xtask dist`.
@@ -48,7 +50,8 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum What {
-    /// The server with its command line: archive, Debian package, wheel, npm package, container image, Helm chart.
+    /// The server with its command line: archive, Debian package, wheel, npm package, container
+    /// image, Helm chart.
     Server {
         /// Package this binary instead of building one.
         #[arg(long, value_name = "FILE")]
@@ -91,7 +94,9 @@ impl Processor {
         Ok(match consts::ARCH {
             "x86_64" => Self { debian: "amd64", go: "amd64", node: "x64" },
             "aarch64" => Self { debian: "arm64", go: "arm64", node: "arm64" },
-            other => bail!("there are no packages for {other}; build from source (docs/installation.md)"),
+            other => {
+                bail!("there are no packages for {other}; build from source (docs/installation.md)")
+            }
         })
     }
 }
@@ -103,7 +108,8 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     fs::create_dir_all(&folder)?;
     match &args.what {
         None => {
-            // Packages of an earlier version would match the patterns in the docs, such as `quorate_*.deb`.
+            // Packages of an earlier version would match the patterns in the docs, such as
+            // `quorate_*.deb`.
             for (name, _) in packages_in(&folder)? {
                 fs::remove_file(folder.join(name))?;
             }
@@ -141,7 +147,8 @@ pub(crate) fn server(built: &Path, folder: &Path, effort: Effort) -> Result<()> 
     let symbols = folder.join(format!("quorate-{VERSION}-{}-{}.debug", consts::OS, consts::ARCH));
     let binary = binary::split(built, &work, &symbols, effort)?;
     let contents = contents::collect(&binary, &work)?;
-    let release = Release { binary, contents, effort, folder: folder.to_path_buf(), work: work.clone() };
+    let release =
+        Release { binary, contents, effort, folder: folder.to_path_buf(), work: work.clone() };
     archive::make(&release)?;
     deb::make(&release).context("the Debian package can't be made")?;
     wheel::make(&release)?;
@@ -155,16 +162,20 @@ pub(crate) fn server(built: &Path, folder: &Path, effort: Effort) -> Result<()> 
 /// Checks that the packages are built without the features that only tests may have.
 pub(crate) fn check_features() -> Result<()> {
     for package in ["quorate-server", "sdk-python", "sdk-node", "sdk-swift"] {
-        let mut tree = step::cargo_command(&["tree", "--locked", "--package", package, "--edges", "normal"]);
+        let mut tree =
+            step::cargo_command(&["tree", "--locked", "--package", package, "--edges", "normal"]);
         tree.args(["--prefix", "none", "--format", "{p} {f}"]);
         if let Some(line) = with_test_feature(&String::from_utf8(step::read(tree)?)?) {
-            bail!("{package} would be packaged with a feature for tests: {line}; turn it on in dev-dependencies only");
+            bail!(
+                "{package} would be packaged with a feature for tests: {line}; turn it on in dev-dependencies only"
+            );
         }
     }
     Ok(())
 }
 
-/// Finds a crate of this project with a feature for tests, in lines such as `quorate-tree v0.2.0 (/path) a,b`.
+/// Finds a crate of this project with a feature for tests, in lines such as
+/// `quorate-tree v0.2.0 (/path) a,b`.
 fn with_test_feature(tree: &str) -> Option<&str> {
     tree.lines().filter(|line| line.starts_with("quorate")).find(|line| {
         let features = line.rsplit(' ').next().unwrap_or_default();
@@ -175,7 +186,8 @@ fn with_test_feature(tree: &str) -> Option<&str> {
 /// The name of the list of checksums.
 pub(crate) const CHECKSUMS: &str = "SHA256SUMS";
 
-/// Writes the checksums of all packages in the folder. `sha256sum --check SHA256SUMS` compares them.
+/// Writes the checksums of all packages in the folder. `sha256sum --check SHA256SUMS` compares
+/// them.
 pub(crate) fn write_checksums(folder: &Path) -> Result<()> {
     let mut sums = String::new();
     for (name, _) in packages_in(folder)? {
@@ -186,7 +198,8 @@ pub(crate) fn write_checksums(folder: &Path) -> Result<()> {
 
 /// Whether a file is a package of any version, and not one of cargo's.
 fn is_package(name: &str) -> bool {
-    let has_version = name.as_bytes().windows(3).any(|at| matches!(at, [b'0'..=b'9', b'.', b'0'..=b'9']));
+    let has_version =
+        name.as_bytes().windows(3).any(|at| matches!(at, [b'0'..=b'9', b'.', b'0'..=b'9']));
     name.starts_with("quorate") && has_version
 }
 
@@ -213,8 +226,8 @@ fn source(path: &str) -> Result<Rc<[u8]>> {
     Ok(fs::read(step::root().join(path)).with_context(|| path.to_owned())?.into())
 }
 
-/// Returns the time that files in packages have, in seconds since 1970: that of the last commit. So the same sources
-/// give the same packages.
+/// Returns the time that files in packages have, in seconds since 1970: that of the last commit. So
+/// the same sources give the same packages.
 fn timestamp() -> u64 {
     let given = std::env::var("SOURCE_DATE_EPOCH").ok().and_then(|text| text.parse().ok());
     let committed = || {
@@ -222,7 +235,8 @@ fn timestamp() -> u64 {
         log.args(["log", "-1", "--format=%ct"]).current_dir(step::root());
         String::from_utf8(step::read(log).ok()?).ok()?.trim().parse().ok()
     };
-    // Without git, as in an unpacked archive of the sources: the first day of 1980, the oldest that ZIP files can have.
+    // Without git, as in an unpacked archive of the sources: the first day of 1980, the oldest that
+    // ZIP files can have.
     given.or_else(committed).unwrap_or(315_532_800)
 }
 
@@ -239,10 +253,21 @@ mod tests {
 
     #[test]
     fn the_files_of_cargo_are_no_packages() {
-        for name in ["quorate_0.1.0_amd64.deb", "quorate-0.2.0.tgz", "quorate_server-0.2.0-py3-none-any.whl"] {
+        for name in [
+            "quorate_0.1.0_amd64.deb",
+            "quorate-0.2.0.tgz",
+            "quorate_server-0.2.0-py3-none-any.whl",
+        ] {
             assert!(is_package(name), "{name}");
         }
-        for name in ["quorate", "quorate.d", "quorate-recipe-build", "libquorate_swift.a", ".cargo-lock", CHECKSUMS] {
+        for name in [
+            "quorate",
+            "quorate.d",
+            "quorate-recipe-build",
+            "libquorate_swift.a",
+            ".cargo-lock",
+            CHECKSUMS,
+        ] {
             assert!(!is_package(name), "{name}");
         }
     }
@@ -251,7 +276,9 @@ mod tests {
     fn features_for_tests_are_found() {
         let clean = "quorate-server v0.2.0 (/testing) \nother v1.0.0 testing\n";
         assert_eq!(with_test_feature(clean), None);
-        for line in ["quorate-tree v0.2.0 (/a) generate,mutants", "quorate-server v0.2.0 (/a) testing"] {
+        for line in
+            ["quorate-tree v0.2.0 (/a) generate,mutants", "quorate-server v0.2.0 (/a) testing"]
+        {
             assert_eq!(with_test_feature(&format!("{clean}{line}\n")), Some(line));
         }
     }

@@ -1,9 +1,10 @@
 //! `cargo xtask`: the repository's own commands, one file each.
 //!
-//! There are commands to run before a commit (`fix`, `verify`), the command for fresh machines and CI (`test`), the one
-//! that builds the committed components (`plugins`), the one that makes the packages (`dist`), and long runs that are
-//! started by hand (`torture`, `sim`, `gaps`, `peers`, `compare`, `sdk-bench`, `planner-bench`, `member-bench`). Every
-//! command works in any folder of the repository.
+//! There are commands to run before a commit (`fix`, `verify`), the command for fresh machines and
+//! CI (`test`), the one that builds the committed components (`plugins`), the one that makes the
+//! packages (`dist`), and long runs that are started by hand (`torture`, `sim`, `gaps`, `peers`,
+//! `compare`, `sdk-bench`, `planner-bench`, `member-bench`). Every command works in any folder of
+//! the repository.
 //!
 //! Not here: anything for users of Quorate, who have the `quorate` binary.
 
@@ -52,12 +53,13 @@ enum Command {
     Advisories,
     /// Formats, applies clippy's suggestions, and regenerates tables in the docs.
     Fix,
-    /// Checks which modules import each other, forbidden names, the comments at the top of files, line lengths, and
-    /// links in the docs.
+    /// Checks which modules import each other, forbidden names, the comments at the top of files,
+    /// line lengths, and links in the docs.
     Tidy,
     /// Builds the committed recipe components from their sources, or compares them byte by byte.
     Plugins(plugins::Args),
-    /// Builds the native part of the Swift SDK and writes its Swift sources, for `swift build --package-path sdk-swift`.
+    /// Builds the native part of the Swift SDK and writes its Swift sources, for
+    /// `swift build --package-path sdk-swift`.
     Swift,
     /// Builds packages that install without Rust, in `target/dist`.
     Dist(dist::Args),
@@ -65,19 +67,23 @@ enum Command {
     Torture(runs::Torture),
     /// Runs the simulation of whole clusters with random seeds.
     Sim(runs::Sim),
-    /// Measures how long a cluster is unavailable when its leader is killed or silent, how long a node needs to
-    /// restart, the memory for a million znodes, and how steady the write throughput is while they are created and
-    /// afterwards.
+    /// Measures how long a cluster is unavailable when its leader is killed or silent, how long a
+    /// node needs to restart, the memory for a million znodes, and how steady the write throughput
+    /// is while they are created and afterwards.
     Gaps(runs::Gaps),
-    /// Measures an assignment with a thousand members that join at the same time, and a tenth of which is killed.
+    /// Measures an assignment with a thousand members that join at the same time, and a tenth of
+    /// which is killed.
     MemberBench(runs::Members),
-    /// Compares Quorate with ZooKeeper and etcd under the same loads in alternating rounds, and prints the tables.
+    /// Compares Quorate with ZooKeeper and etcd under the same loads in alternating rounds, and
+    /// prints the tables.
     Peers(peers::Args),
-    /// Compares two builds or settings of Quorate under the same loads at the same time, and prints the table.
+    /// Compares two builds or settings of Quorate under the same loads at the same time, and prints
+    /// the table.
     Compare(peers::compare::Args),
     /// Compares the SDKs with the Rust client, kazoo and the packages etcd3, and prints the tables.
     SdkBench(sdk::bench::Args),
-    /// Compares the partition planner with the assignor of Kafka's group coordinator, and prints the tables.
+    /// Compares the partition planner with the assignor of Kafka's group coordinator, and prints
+    /// the tables.
     PlannerBench(planner_bench::Args),
 }
 

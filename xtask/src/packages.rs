@@ -1,11 +1,12 @@
-//! The step `packages` of `cargo xtask verify`: makes the packages of the server from the binary of the tests, installs
-//! each of them in a clean place, and uses it there.
+//! The step `packages` of `cargo xtask verify`: makes the packages of the server from the binary of
+//! the tests, installs each of them in a clean place, and uses it there.
 //!
-//! Debian's package and the container image run with `chroot`, in copies of a small Debian system and of the image's own
-//! files. Mounts belong to the process that needs them, so none is left. Servers listen on free ports of 127.0.0.1.
+//! Debian's package and the container image run with `chroot`, in copies of a small Debian system
+//! and of the image's own files. Mounts belong to the process that needs them, so none is left.
+//! Servers listen on free ports of 127.0.0.1.
 //!
-//! Not here: making the packages (`dist.rs`), and systemd and Docker themselves, which run in no test: the service is
-//! started like its unit says.
+//! Not here: making the packages (`dist.rs`), and systemd and Docker themselves, which run in no
+//! test: the service is started like its unit says.
 
 mod chart;
 mod debian_package;
@@ -36,7 +37,10 @@ pub(crate) use running::free_ports;
 
 /// Installs the system in which the tests run.
 pub(crate) fn install_tools() -> Result<()> {
-    step::require(debian::can_run(), "the packages are made and tested on Debian or Ubuntu, as root")?;
+    step::require(
+        debian::can_run(),
+        "the packages are made and tested on Debian or Ubuntu, as root",
+    )?;
     base::install()?;
     monitoring::install()?;
     chart::install().map(drop)
@@ -51,11 +55,16 @@ pub(crate) fn verify(report: &mut Report) -> Result<()> {
     if place.work.exists() {
         fs::remove_dir_all(&place.work)?;
     }
-    timed("all packages are made", || dist::server(&built.join("quorate"), &place.dist(), Effort::Fast))?;
+    timed("all packages are made", || {
+        dist::server(&built.join("quorate"), &place.dist(), Effort::Fast)
+    })?;
     timed("the checksums are right", || {
         // One small file is enough to know that other programs understand the list.
         let folder = place.folder("checksums")?;
-        fs::copy(place.package("quorate-helm-", ".tgz")?, folder.join(format!("quorate-helm-{}.tgz", dist::VERSION)))?;
+        fs::copy(
+            place.package("quorate-helm-", ".tgz")?,
+            folder.join(format!("quorate-helm-{}.tgz", dist::VERSION)),
+        )?;
         dist::write_checksums(&folder)?;
         let mut check = Command::new("sha256sum");
         check.args(["--check", "--strict", dist::CHECKSUMS]).current_dir(folder);
@@ -127,7 +136,8 @@ fn quiet(mut command: Command) -> Result<String> {
     Ok(text)
 }
 
-/// Copies a folder with everything in it. The copy takes no space where the file system can share it.
+/// Copies a folder with everything in it. The copy takes no space where the file system can share
+/// it.
 fn copy(from: &Path, to: &Path) -> Result<()> {
     let mut copy = Command::new("cp");
     copy.args(["--archive", "--reflink=auto"]).arg(from).arg(to);

@@ -1,10 +1,11 @@
 //! `cargo xtask peers`: compares Quorate with ZooKeeper and etcd, in one run with the same loads.
 //!
-//! Three nodes of each run on loopback, and are warmed up first. Each load runs on all clusters within seconds, round
-//! after round, and the order alternates, because the speed of a shared machine changes from minute to minute. The
-//! processes of ZooKeeper and etcd are stopped while another system is measured. Those of Quorate finish their
-//! snapshots first, and then need about a hundredth of a processor. The client is always `quorate bench`. The complete
-//! results of all runs are written as JSON lines, with the limits of the machine before and after each.
+//! Three nodes of each run on loopback, and are warmed up first. Each load runs on all clusters
+//! within seconds, round after round, and the order alternates, because the speed of a shared
+//! machine changes from minute to minute. The processes of ZooKeeper and etcd are stopped while
+//! another system is measured. Those of Quorate finish their snapshots first, and then need about a
+//! hundredth of a processor. The client is always `quorate bench`. The complete results of all runs
+//! are written as JSON lines, with the limits of the machine before and after each.
 //!
 //! Not here: a quiet machine. The measured limits show how quiet it was.
 
@@ -39,8 +40,8 @@ pub(crate) struct Args {
     /// Duration of each measurement, in seconds.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=6))]
     seconds: u32,
-    /// Duration of writing and of reading before the first round, in seconds. A JVM that has just started has
-    /// half its speed.
+    /// Duration of writing and of reading before the first round, in seconds. A JVM that has just
+    /// started has half its speed.
     #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..=600))]
     warm_up: u32,
     /// Number of sessions to hold on one node, with ten watches each; 0 skips this part.
@@ -75,7 +76,8 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     step::precompile(&args.binary.clone().map_or_else(step::shipped, Ok)?, &program)?;
     let results = home.join("results.jsonl");
     let comparison = Comparison { args, program, home, results: fs::File::create(&results)? };
-    let (degraded, whole): (Vec<Part>, _) = args.parts.iter().partition(|part| **part == Part::Degraded);
+    let (degraded, whole): (Vec<Part>, _) =
+        args.parts.iter().partition(|part| **part == Part::Degraded);
     let mut tables = comparison.compare(&whole)? + &comparison.compare(&degraded)?;
     if args.parts.contains(&Part::Failover) {
         tables += &comparison.failover()?;
@@ -102,15 +104,19 @@ impl Comparison<'_> {
     fn start(&self, system: System, nodes: u16) -> Result<Cluster> {
         let data = self.home.join(format!("data-{system:?}").to_lowercase());
         let base = self.args.base_port;
-        let addresses =
-            |first| (1..=nodes).map(|node| format!("127.0.0.1:{}", base + first + node)).collect::<Vec<_>>();
+        let addresses = |first| {
+            (1..=nodes).map(|node| format!("127.0.0.1:{}", base + first + node)).collect::<Vec<_>>()
+        };
         match system {
             System::ZooKeeper => Cluster::zookeeper(&self.program, &data, nodes, base),
             System::Etcd => Cluster::etcd(&self.program, &data, &addresses(30), &addresses(40)),
             System::Quorate => Cluster::quorate(&self.program, &data, nodes, &[]),
-            System::Baseline => {
-                Cluster::quorate(self.args.baseline.as_ref().context("no baseline")?, &data, nodes, &[])
-            }
+            System::Baseline => Cluster::quorate(
+                self.args.baseline.as_ref().context("no baseline")?,
+                &data,
+                nodes,
+                &[],
+            ),
         }
     }
 
@@ -124,7 +130,8 @@ impl Comparison<'_> {
 
     /// Runs a load once, and stores its report.
     fn measure(&self, cluster: &Cluster, side: Side, flags: &str) -> Result<Value> {
-        let report = cluster.bench(side.protocol(), &format!("{flags} --seconds {} --keep", self.args.seconds))?;
+        let report = cluster
+            .bench(side.protocol(), &format!("{flags} --seconds {} --keep", self.args.seconds))?;
         self.store(side, cluster.nodes.len(), flags, &report)?;
         if side.system() >= System::Quorate {
             cluster.wait_until_idle()?;
@@ -133,14 +140,20 @@ impl Comparison<'_> {
     }
 
     fn store(&self, side: Side, nodes: usize, flags: &str, report: &Value) -> Result<()> {
-        println!("{flags}: {side:?}: {} per second, {} failed", report["ops_per_second"], report["failed"]);
-        let line = json!({"side": format!("{side:?}"), "nodes": nodes, "flags": flags, "result": report});
+        println!(
+            "{flags}: {side:?}: {} per second, {} failed",
+            report["ops_per_second"], report["failed"]
+        );
+        let line =
+            json!({"side": format!("{side:?}"), "nodes": nodes, "flags": flags, "result": report});
         Ok(writeln!(&self.results, "{line}")?)
     }
 
     /// Returns the sides that run a load in any of these parts.
     fn sides(&self, load: &Load, parts: &[Part]) -> BTreeSet<Side> {
-        let parts = parts.iter().filter(|part| load.name.contains(&self.args.only) && load.target(**part).is_some());
+        let parts = parts
+            .iter()
+            .filter(|part| load.name.contains(&self.args.only) && load.target(**part).is_some());
         parts.flat_map(|part| part.sides()).copied().filter(|side| self.has(*side)).collect()
     }
 
@@ -148,12 +161,17 @@ impl Comparison<'_> {
     fn compare(&self, parts: &[Part]) -> Result<String> {
         let all_sides = LOADS.iter().flat_map(|load| self.sides(load, parts));
         let mut clusters = BTreeMap::new();
-        for (system, side) in all_sides.map(|side| (side.system(), side)).collect::<BTreeMap<_, _>>() {
+        for (system, side) in
+            all_sides.map(|side| (side.system(), side)).collect::<BTreeMap<_, _>>()
+        {
             let mut cluster = self.start(system, 3)?;
             // Only a JVM gets faster with time.
             let seconds = if system == System::ZooKeeper { self.args.warm_up } else { 1 };
             for load in ["put", "get"] {
-                cluster.bench(side.protocol(), &format!("{load} --outstanding 16 --seconds {seconds} --keep"))?;
+                cluster.bench(
+                    side.protocol(),
+                    &format!("{load} --outstanding 16 --seconds {seconds} --keep"),
+                )?;
             }
             if parts.contains(&Part::Degraded) {
                 cluster.kill_follower()?;
@@ -175,28 +193,35 @@ impl Comparison<'_> {
             }
         }
         let table = |part: &Part| match part {
-            Part::Client | Part::Locks => tables::comparison(*part, &reports) + &tables::cpu_times(*part, &reports),
+            Part::Client | Part::Locks => {
+                tables::comparison(*part, &reports) + &tables::cpu_times(*part, &reports)
+            }
             _ => tables::comparison(*part, &reports),
         };
         Ok(parts.iter().map(table).collect())
     }
 
-    /// Measures the longest time without an acknowledged write while the leader is killed, on a new cluster each time.
+    /// Measures the longest time without an acknowledged write while the leader is killed, on a new
+    /// cluster each time.
     fn failover(&self) -> Result<String> {
-        let mut sides: Vec<Side> = Part::Failover.sides().iter().copied().filter(|side| self.has(*side)).collect();
+        let mut sides: Vec<Side> =
+            Part::Failover.sides().iter().copied().filter(|side| self.has(*side)).collect();
         let mut gaps: BTreeMap<Side, Vec<f64>> = BTreeMap::new();
         for _ in 0..self.args.rounds {
             for &side in &sides {
-                // etcd answers a write that was forwarded to the killed leader only after its own timeout of seconds.
+                // etcd answers a write that was forwarded to the killed leader only after its own
+                // timeout of seconds.
                 let timeout = if side == Side::Etcd { "200ms" } else { "60s" };
                 let flags = format!("put --clients 1 --seconds 7 --keep --timeout {timeout}");
                 let cluster = self.start(side.system(), 3)?;
                 if side.system() >= System::Quorate {
                     cluster.wait_until_idle()?;
                 }
-                let report = cluster.bench_failover(side.protocol(), &flags, Duration::from_secs(4))?;
+                let report =
+                    cluster.bench_failover(side.protocol(), &flags, Duration::from_secs(4))?;
                 self.store(side, 3, &flags, &report)?;
-                let gap_us = report["longest_gap_us"].as_f64().context("this binary reports no gaps")?;
+                let gap_us =
+                    report["longest_gap_us"].as_f64().context("this binary reports no gaps")?;
                 gaps.entry(side).or_default().push(gap_us / 1e3);
             }
             sides.reverse();
@@ -204,8 +229,8 @@ impl Comparison<'_> {
         Ok(tables::gaps(&gaps))
     }
 
-    /// Measures the CPU time of a node for calls of recipes and for plain writes under the same load, and for its first
-    /// start.
+    /// Measures the CPU time of a node for calls of recipes and for plain writes under the same
+    /// load, and for its first start.
     fn recipes(&self) -> Result<String> {
         // The name, the arguments, and the number of calls in one operation.
         const CALLS: [(&str, &str, f64); 5] = [
@@ -215,7 +240,8 @@ impl Comparison<'_> {
             ("write 64x16, us", "put --outstanding 16", 1.0),
             ("call of a counter 64x16, us", "call --keys 64 --outstanding 16", 1.0),
         ];
-        let mut sides: Vec<Side> = [Side::Native, Side::Baseline].into_iter().filter(|side| self.has(*side)).collect();
+        let mut sides: Vec<Side> =
+            [Side::Native, Side::Baseline].into_iter().filter(|side| self.has(*side)).collect();
         let mut figures: BTreeMap<_, Vec<f64>> = BTreeMap::new();
         for _ in 0..self.args.rounds {
             for &side in &sides {
@@ -229,10 +255,13 @@ impl Comparison<'_> {
             }
             sides.reverse();
         }
-        let rows = figures
-            .into_iter()
-            .map(|((name, side), all)| format!("| {name} | {} | {:.2} |\n", side.name(), median(all)));
-        Ok(format!("\n| CPU time of one node | side | |\n|---|---|--:|\n{}", rows.collect::<String>()))
+        let rows = figures.into_iter().map(|((name, side), all)| {
+            format!("| {name} | {} | {:.2} |\n", side.name(), median(all))
+        });
+        Ok(format!(
+            "\n| CPU time of one node | side | |\n|---|---|--:|\n{}",
+            rows.collect::<String>()
+        ))
     }
 
     /// Measures many sessions and watches on one node.
@@ -246,8 +275,11 @@ impl Comparison<'_> {
         for side in [Side::ZooKeeper, Side::Port].into_iter().filter(|side| self.has(*side)) {
             let cluster = self.start(side.system(), 1)?;
             let before = rss(cluster.nodes[0].pid)? / 1_000_000;
-            let report = self.measure(&cluster, side, &format!("hold --clients {sessions} --watches 10"))?;
-            let after = report["processes"][0]["rss_bytes"].as_u64().context("no memory in the report")? / 1_000_000;
+            let report =
+                self.measure(&cluster, side, &format!("hold --clients {sessions} --watches 10"))?;
+            let after =
+                report["processes"][0]["rss_bytes"].as_u64().context("no memory in the report")?
+                    / 1_000_000;
             let name = side.name();
             let failed = &report["failed"];
             let seconds = &report["seconds"];
@@ -263,15 +295,20 @@ fn rss(pid: u32) -> Result<u64> {
     Ok(line.split_whitespace().next().context("no number")?.parse::<u64>()? * 1024)
 }
 
-/// The step `etcd` of `cargo xtask verify`: each load of `quorate bench` completes on a real etcd, and others are refused.
+/// The step `etcd` of `cargo xtask verify`: each load of `quorate bench` completes on a real etcd,
+/// and others are refused.
 pub(crate) fn verify() -> Result<()> {
     crate::etcd::install()?;
     let program = sdk::build()?.join("quorate");
     let [address, peer] = free_ports()?;
     let cluster = Cluster::etcd(&program, &step::target().join("etcd-test"), &[address], &[peer])?;
     for load in ["put", "get", "get --local", "create", "mixed", "watch", "lock", "lock --keys 3"] {
-        let report = cluster.bench("etcd", &format!("{load} --clients 3 --outstanding 2 --count 90"))?;
-        ensure!(report["ops"].as_u64() >= Some(90) && report["failed"] == 0, "`quorate bench {load}`: {report}");
+        let report =
+            cluster.bench("etcd", &format!("{load} --clients 3 --outstanding 2 --count 90"))?;
+        ensure!(
+            report["ops"].as_u64() >= Some(90) && report["failed"] == 0,
+            "`quorate bench {load}`: {report}"
+        );
     }
     ensure!(cluster.bench("etcd", "queue").is_err(), "etcd has no queues, but the load ran");
     Ok(())

@@ -1,11 +1,13 @@
-//! `cargo xtask planner-bench`: the partition planner beside the assignor of Kafka's group coordinator.
+//! `cargo xtask planner-bench`: the partition planner beside the assignor of Kafka's group
+//! coordinator.
 //!
-//! Both get the same groups and events, and each plan is repeated until it is fast before it is measured. The programs
-//! run one after the other, in alternating order, and the tables have the medians of the rounds.
+//! Both get the same groups and events, and each plan is repeated until it is fast before it is
+//! measured. The programs run one after the other, in alternating order, and the tables have the
+//! medians of the rounds.
 //!
-//! Kafka assigns partitions without replicas, weights, zones or limits, so only that can be compared. A second table
-//! has the planner's times for three replicas in three zones. The measurements themselves are in `core/planner`:
-//! `examples/measure.rs` and `benches/kafka`.
+//! Kafka assigns partitions without replicas, weights, zones or limits, so only that can be
+//! compared. A second table has the planner's times for three replicas in three zones. The
+//! measurements themselves are in `core/planner`: `examples/measure.rs` and `benches/kafka`.
 
 use std::{
     collections::BTreeMap,
@@ -18,8 +20,10 @@ use anyhow::{Context, Result, ensure};
 
 use crate::step;
 
-/// Topics, partitions of each, and members. The largest group is the one for which Kafka's developers published a time.
-const GROUPS: [[&str; 3]; 3] = [["1", "10000", "200"], ["100", "100", "200"], ["100", "2500", "5000"]];
+/// Topics, partitions of each, and members. The largest group is the one for which Kafka's
+/// developers published a time.
+const GROUPS: [[&str; 3]; 3] =
+    [["1", "10000", "200"], ["100", "100", "200"], ["100", "2500", "5000"]];
 
 /// The measured events: the names in the programs' output, and those in the tables.
 const EVENTS: [(&str, &str); 4] = [
@@ -74,13 +78,22 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 }
 
 fn build() -> Result<PathBuf> {
-    let arguments = ["build", "--locked", "--profile", "dist", "--package", "quorate-planner", "--example", "measure"];
+    let arguments = [
+        "build",
+        "--locked",
+        "--profile",
+        "dist",
+        "--package",
+        "quorate-planner",
+        "--example",
+        "measure",
+    ];
     step::run(step::cargo_command(&arguments))?;
     Ok(step::target().join("dist/examples/measure"))
 }
 
-/// Installs Kafka's libraries in `target/tools` unless they are there, compiles the measurement, and returns the class
-/// path.
+/// Installs Kafka's libraries in `target/tools` unless they are there, compiles the measurement,
+/// and returns the class path.
 fn install_kafka() -> Result<String> {
     ensure!(
         step::has("mvn") && step::has("javac"),
@@ -102,7 +115,8 @@ fn install_kafka() -> Result<String> {
         maven.args(["--batch-mode", "--quiet", "--file"]).arg(source.join("pom.xml"));
         maven.args(["dependency:copy-dependencies", "-DincludeScope=runtime"]);
         maven.arg(format!("-DoutputDirectory={}", jars.display()));
-        step::run(maven).context("can't install Kafka's libraries; Maven needs its repository once")?;
+        step::run(maven)
+            .context("can't install Kafka's libraries; Maven needs its repository once")?;
         fs::write(&installed, wanted)?;
     }
     let all = jars.join("*").display().to_string();
@@ -116,7 +130,11 @@ fn install_kafka() -> Result<String> {
 fn measure(mut program: Command, results: &mut Results) -> Result<()> {
     let name = Path::new(program.get_program()).display().to_string();
     let output = program.output().with_context(|| format!("can't start {name}"))?;
-    ensure!(output.status.success(), "{name} failed: {}", String::from_utf8_lossy(&output.stderr).trim());
+    ensure!(
+        output.status.success(),
+        "{name} failed: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
     for line in String::from_utf8(output.stdout)?.lines() {
         println!("{line}");
         let (name, measured) = parse(line).with_context(|| format!("{name} printed {line:?}"))?;
@@ -137,7 +155,8 @@ fn parse(line: &str) -> Option<(String, Measured)> {
 
 fn tables(ours: &Results, theirs: &Results, replicated: &Results) -> Result<String> {
     let median = |results: &Results, name: &str| {
-        let mut all = results.get(name).cloned().with_context(|| format!("no result for {name}"))?;
+        let mut all =
+            results.get(name).cloned().with_context(|| format!("no result for {name}"))?;
         all.sort();
         Ok::<_, anyhow::Error>(all[all.len() / 2])
     };
@@ -167,7 +186,10 @@ fn tables(ours: &Results, theirs: &Results, replicated: &Results) -> Result<Stri
         let weight = median(replicated, &format!("weight {event}"))?;
         let count_time = milliseconds(count);
         let weight_time = milliseconds(weight);
-        text += &format!("| {title} | {count_time} | {} | {weight_time} | {} |\n", count.moves, weight.moves);
+        text += &format!(
+            "| {title} | {count_time} | {} | {weight_time} | {} |\n",
+            count.moves, weight.moves
+        );
     }
     Ok(text)
 }
@@ -182,7 +204,8 @@ mod tests {
 
     #[test]
     fn lines_of_both_programs_are_read() {
-        let (name, measured) = parse("100 2500 5000 first 10494 250000 1").expect("the line is right");
+        let (name, measured) =
+            parse("100 2500 5000 first 10494 250000 1").expect("the line is right");
         assert_eq!(name, "100 2500 5000 first");
         assert_eq!(measured, Measured { microseconds: 10_494, moves: 250_000, difference: 1 });
         assert_eq!(milliseconds(measured), "10.49 ms");

@@ -1,14 +1,16 @@
-//! `cargo xtask plugins`: builds the committed recipe components from their sources. With `--check`, compares them.
+//! `cargo xtask plugins`: builds the committed recipe components from their sources. With
+//! `--check`, compares them.
 //!
-//! The compilers are those of Debian stable (rustc 1.85 with its wasm32 library, lld, clang 19). They are unpacked into
-//! `target/tools` and run with their own loader, so that the result is the same on every machine with any toolchain.
-//! This needs no root rights, no container, and no network after the first time. The sources are copied into one folder
-//! with the same layout everywhere, and paths are remapped. Guests depend on nothing but `quorate-guest`, which has no
+//! The compilers are those of Debian stable (rustc 1.85 with its wasm32 library, lld, clang 19).
+//! They are unpacked into `target/tools` and run with their own loader, so that the result is the
+//! same on every machine with any toolchain. This needs no root rights, no container, and no
+//! network after the first time. The sources are copied into one folder with the same layout
+//! everywhere, and paths are remapped. Guests depend on nothing but `quorate-guest`, which has no
 //! dependencies.
 //!
-//! Promises: `--check` fails if a single byte differs, and names the file. Not here: identical bytes from another
-//! toolchain. `--rustup` builds with the developer's own toolchain, to try something where Debian's isn't available,
-//! and doesn't change the committed files.
+//! Promises: `--check` fails if a single byte differs, and names the file. Not here: identical
+//! bytes from another toolchain. `--rustup` builds with the developer's own toolchain, to try
+//! something where Debian's isn't available, and doesn't change the committed files.
 
 use std::{
     collections::BTreeSet,
@@ -25,7 +27,8 @@ use crate::{debian, step};
 /// Raise the number when the packages change, so that they are installed again.
 const HOME: &str = "wasm-1";
 
-/// The compilers and the libraries that they load. Debian's dependencies also name gcc, which nothing here runs.
+/// The compilers and the libraries that they load. Debian's dependencies also name gcc, which
+/// nothing here runs.
 const PACKAGES: [&str; 53] = [
     "cargo",
     "clang-19",
@@ -83,7 +86,8 @@ const PACKAGES: [&str; 53] = [
 ];
 
 /// Packages whose versions influence the bytes of the components.
-const COMPILERS: [&str; 5] = ["rustc_", "libstd-rust-dev-wasm32_", "lld-19_", "clang-19_", "cargo_"];
+const COMPILERS: [&str; 5] =
+    ["rustc_", "libstd-rust-dev-wasm32_", "lld-19_", "clang-19_", "cargo_"];
 
 /// Guests in Rust: package and folder. The component is in that folder, with the folder's name.
 const RUST: [(&str, &str); 10] = [
@@ -99,11 +103,17 @@ const RUST: [(&str, &str); 10] = [
     ("quorate-recipe-broken-lock", "plugins/sim/broken-lock"),
 ];
 
-/// Guests that copy much data. The instructions for bulk memory save most of that fuel, but make small copies slower.
-const BULK: [&str; 4] =
-    ["quorate-recipe-assignment", "quorate-recipe-counter", "quorate-recipe-group", "quorate-recipe-queue"];
+/// Guests that copy much data. The instructions for bulk memory save most of that fuel, but make
+/// small copies slower.
+const BULK: [&str; 4] = [
+    "quorate-recipe-assignment",
+    "quorate-recipe-counter",
+    "quorate-recipe-group",
+    "quorate-recipe-queue",
+];
 
-const BULK_MEMORY: &str = r#"target.wasm32-unknown-unknown.rustflags=["-C","target-feature=+bulk-memory"]"#;
+const BULK_MEMORY: &str =
+    r#"target.wasm32-unknown-unknown.rustflags=["-C","target-feature=+bulk-memory"]"#;
 
 /// Libraries of the recipes.
 const LIBRARIES: [&str; 2] = ["plugins/guest", "core/planner"];
@@ -120,8 +130,8 @@ pub(crate) struct Args {
     /// Compare with the committed components instead of writing them.
     #[arg(long, conflicts_with = "rustup")]
     check: bool,
-    /// Build with the rustup toolchain and the clang of this machine. The bytes differ from the committed ones, so the
-    /// components stay in the target directory.
+    /// Build with the rustup toolchain and the clang of this machine. The bytes differ from the
+    /// committed ones, so the components stay in the target directory.
     #[arg(long)]
     rustup: bool,
 }
@@ -150,7 +160,10 @@ pub(crate) fn verify() -> Result<()> {
 /// Installs the compilers, unless they are installed already.
 pub(crate) fn install() -> Result<()> {
     let can_have = home().join("packages.txt").is_file() || step::has("apt-get");
-    step::require(can_have, "Debian's compilers are installed with apt, which this machine doesn't have")?;
+    step::require(
+        can_have,
+        "Debian's compilers are installed with apt, which this machine doesn't have",
+    )?;
     Toolchain::of_debian().map(drop)
 }
 
@@ -176,7 +189,11 @@ fn check(files: &BuiltFiles) -> Result<()> {
         match fs::read(step::root().join(file)) {
             Ok(committed) if committed == *bytes => continue,
             Ok(committed) => {
-                println!("{file} differs: {} bytes are committed, {} came of the sources", committed.len(), bytes.len())
+                println!(
+                    "{file} differs: {} bytes are committed, {} came of the sources",
+                    committed.len(),
+                    bytes.len()
+                )
             }
             Err(_) => println!("{file} is not committed"),
         }
@@ -229,7 +246,10 @@ impl Toolchain {
         if !Path::new(&libdir).is_dir() {
             bail!("the target is missing here: `rustup target add wasm32-unknown-unknown`");
         }
-        Ok(Toolchain { path: std::env::var("PATH").unwrap_or_default(), versions: "# of a developer\n".into() })
+        Ok(Toolchain {
+            path: std::env::var("PATH").unwrap_or_default(),
+            versions: "# of a developer\n".into(),
+        })
     }
 
     /// Returns Debian's toolchain. Installs it if necessary.
@@ -245,7 +265,8 @@ impl Toolchain {
         for line in fs::read_to_string(&list)?.lines() {
             let package = line.split_whitespace().nth(1).unwrap_or_default();
             if COMPILERS.iter().any(|name| package.starts_with(name)) {
-                // Removes the architecture of the package, which has no influence on the output of the compiler.
+                // Removes the architecture of the package, which has no influence on the output of
+                // the compiler.
                 let package = package.rsplit_once('_').map_or(package, |(package, _)| package);
                 writeln!(versions, "# {package}")?;
             }
@@ -268,8 +289,8 @@ fn install_packages(home: &Path, root: &Path, list: &Path) -> Result<()> {
         fs::remove_dir_all(home)?;
     }
     fs::create_dir_all(root)?;
-    let packages =
-        debian::unpack(home, root, &PACKAGES).context("cannot fetch Debian's compilers; apt needs its mirror once")?;
+    let packages = debian::unpack(home, root, &PACKAGES)
+        .context("cannot fetch Debian's compilers; apt needs its mirror once")?;
     // Removes other targets, which are the largest part of the unpacked files.
     for target in ["wasm32-wasip1", "wasm32-wasip2"] {
         let other = root.join("usr/lib/rustlib").join(target);
@@ -281,12 +302,17 @@ fn install_packages(home: &Path, root: &Path, list: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Writes scripts that start Debian's programs with Debian's own loader and libraries, independent of this system's.
+/// Writes scripts that start Debian's programs with Debian's own loader and libraries, independent
+/// of this system's.
 fn wrap(root: &Path, bin: &Path) -> Result<()> {
     fs::create_dir_all(bin)?;
     let triple = format!("{}-linux-gnu", std::env::consts::ARCH);
     let usr = root.join("usr");
-    let libraries = format!("{}:{}", usr.join("lib").join(triple).display(), usr.join("lib/llvm-19/lib").display());
+    let libraries = format!(
+        "{}:{}",
+        usr.join("lib").join(triple).display(),
+        usr.join("lib/llvm-19/lib").display()
+    );
     let stage = stage();
     let programs = [
         ("cargo", "bin/cargo", String::new()),
@@ -294,7 +320,11 @@ fn wrap(root: &Path, bin: &Path) -> Result<()> {
         (
             "rustc",
             "bin/rustc",
-            format!("--sysroot '{}' --remap-path-prefix '{}=/quorate'", usr.display(), stage.display()),
+            format!(
+                "--sysroot '{}' --remap-path-prefix '{}=/quorate'",
+                usr.display(),
+                stage.display()
+            ),
         ),
         ("wasm-ld", "lib/llvm-19/bin/lld", String::new()),
         (
@@ -329,7 +359,8 @@ fn folders() -> impl Iterator<Item = &'static str> {
     LIBRARIES.into_iter().chain(RUST.iter().map(|(_, folder)| *folder))
 }
 
-/// Returns the manifest of a separate workspace for the guests, because that of the repository needs a newer compiler.
+/// Returns the manifest of a separate workspace for the guests, because that of the repository
+/// needs a newer compiler.
 fn workspace() -> String {
     let folders: Vec<String> = folders().map(|folder| format!("\"{folder}\"")).collect();
     let members = folders.join(", ");
@@ -379,7 +410,9 @@ fn build(toolchain: &Toolchain) -> Result<BuiltFiles> {
         let mut command = Command::new(program);
         command.current_dir(&stage).env_clear().env("PATH", &toolchain.path);
         // A separate cargo home, so that settings of this machine's user can't influence the bytes.
-        command.env("CARGO_HOME", step::target().join("plugins").join("cargo")).env("CARGO_TARGET_DIR", &target);
+        command
+            .env("CARGO_HOME", step::target().join("plugins").join("cargo"))
+            .env("CARGO_TARGET_DIR", &target);
         command
     };
     let mut cargo = run("cargo");
@@ -398,7 +431,12 @@ fn build(toolchain: &Toolchain) -> Result<BuiltFiles> {
         cargo = Command::new("cargo");
         cargo.current_dir(&stage).env("PATH", &toolchain.path);
     }
-    cargo.env("CARGO_TARGET_DIR", &target_with_bulk).args(["build", "--release", "--offline", "--quiet"]);
+    cargo.env("CARGO_TARGET_DIR", &target_with_bulk).args([
+        "build",
+        "--release",
+        "--offline",
+        "--quiet",
+    ]);
     cargo.args(["--config", BULK_MEMORY]);
     for package in BULK {
         cargo.args(["--package", package]);
@@ -431,7 +469,8 @@ fn build(toolchain: &Toolchain) -> Result<BuiltFiles> {
         clang.args(["-Wall", "-Wextra", "-Werror", "-c"]).arg(&source).arg("-o").arg(&object);
         step::run(clang)?;
         let mut link = run("wasm-ld");
-        link.args(["-flavor", "wasm", "--no-entry", "--strip-all", "-zstack-size=65536"]).arg(&object);
+        link.args(["-flavor", "wasm", "--no-entry", "--strip-all", "-zstack-size=65536"])
+            .arg(&object);
         link.arg("-o").arg(cores.join(format!("{}.wasm", short(folder))));
         step::run(link)?;
         fs::remove_file(object)?;
@@ -445,10 +484,23 @@ fn encode(cores: &Path, toolchain: &Toolchain) -> Result<BuiltFiles> {
     if out.exists() {
         fs::remove_dir_all(&out)?;
     }
-    // With the features of the whole workspace, so that the tests don't compile its dependencies again.
-    step::run(step::cargo_command(&["build", "--locked", "--quiet", "--workspace", "--bin", "quorate-recipe-build"]))?;
+    // With the features of the whole workspace, so that the tests don't compile its dependencies
+    // again.
+    step::run(step::cargo_command(&[
+        "build",
+        "--locked",
+        "--quiet",
+        "--workspace",
+        "--bin",
+        "quorate-recipe-build",
+    ]))?;
     let mut encoder = Command::new(step::target().join("debug/quorate-recipe-build"));
-    let output = encoder.arg(cores).arg(&out).stderr(Stdio::inherit()).output().context("cannot start the encoder")?;
+    let output = encoder
+        .arg(cores)
+        .arg(&out)
+        .stderr(Stdio::inherit())
+        .output()
+        .context("cannot start the encoder")?;
     if !output.status.success() {
         bail!("the modules do not become components");
     }
@@ -457,7 +509,8 @@ fn encode(cores: &Path, toolchain: &Toolchain) -> Result<BuiltFiles> {
     let mut files = BuiltFiles::new();
     let mut sums = toolchain.versions.clone();
     for line in String::from_utf8(output.stdout)?.lines() {
-        let (sum, file) = line.split_once("  ").context("the encoder printed a line that is not a checksum")?;
+        let (sum, file) =
+            line.split_once("  ").context("the encoder printed a line that is not a checksum")?;
         let name = file.trim_end_matches(".wasm");
         let folder = folder_of(name).with_context(|| format!("no folder is named {name}"))?;
         files.push((format!("{folder}/{file}"), fs::read(out.join(file))?));
@@ -489,7 +542,8 @@ fn copy(folder: &str, stage: &Path, copied: &mut BTreeSet<PathBuf>) -> Result<()
     Ok(())
 }
 
-/// Writes a file, unless it has these contents already. Otherwise cargo would compile it again because of its new time.
+/// Writes a file, unless it has these contents already. Otherwise cargo would compile it again
+/// because of its new time.
 fn place(path: &Path, bytes: &[u8], copied: &mut BTreeSet<PathBuf>) -> Result<()> {
     copied.insert(path.to_owned());
     if fs::read(path).is_ok_and(|old| old == bytes) {
@@ -505,7 +559,9 @@ fn sweep(folder: &Path, copied: &BTreeSet<PathBuf>) -> Result<()> {
         let path = entry?.path();
         if path.is_dir() {
             sweep(&path, copied)?;
-        } else if !copied.contains(&path) && path.file_name().is_some_and(|name| name != "Cargo.lock") {
+        } else if !copied.contains(&path)
+            && path.file_name().is_some_and(|name| name != "Cargo.lock")
+        {
             fs::remove_file(path)?;
         }
     }

@@ -1,10 +1,12 @@
 //! Lets a checkout reuse what another one has built in the same target directory.
 //!
-//! Cargo compiles a crate again when a file is newer than the last build, and in a new clone all files are new. In the
-//! directory of `.ci/run`, where nothing else builds, files with the content of the last run get their time of that run
-//! back, so that only changes are compiled. In any other directory, all crates of another checkout are compiled again.
+//! Cargo compiles a crate again when a file is newer than the last build, and in a new clone all
+//! files are new. In the directory of `.ci/run`, where nothing else builds, files with the content
+//! of the last run get their time of that run back, so that only changes are compiled. In any other
+//! directory, all crates of another checkout are compiled again.
 //!
-//! Not here: the dependencies. Cargo reuses them in any case, because their files have the same paths.
+//! Not here: the dependencies. Cargo reuses them in any case, because their files have the same
+//! paths.
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +24,8 @@ use crate::{step, tidy};
 /// Set by `.ci/run` if only it builds in the target directory.
 const ONLY_CI_BUILDS: &str = "QUORATE_TARGET_OF_CI";
 
-/// Tests look for their files below this path. It is compiled in, and cargo doesn't notice when it changes.
+/// Tests look for their files below this path. It is compiled in, and cargo doesn't notice when it
+/// changes.
 const COMPILED_IN: &str = "CARGO_MANIFEST_DIR";
 
 /// The state of a checkout at its last run: its path, and the hash and time of each file.
@@ -51,19 +54,34 @@ impl Checkout {
     }
 }
 
-/// Sets the times of all source files for the target directory, if another checkout has used it last.
+/// Sets the times of all source files for the target directory, if another checkout has used it
+/// last.
 pub(crate) fn set_file_times() -> Result<()> {
     let root = step::root();
     let target = step::target();
     fs::create_dir_all(&target)?;
     let only_ci = std::env::var_os(ONLY_CI_BUILDS).is_some();
-    set_times(&root, &tidy::files(&root)?, &target.join("checkout.json"), only_ci, SystemTime::now())
+    set_times(
+        &root,
+        &tidy::files(&root)?,
+        &target.join("checkout.json"),
+        only_ci,
+        SystemTime::now(),
+    )
 }
 
-fn set_times(root: &Path, files: &[String], note: &Path, only_ci: bool, now: SystemTime) -> Result<()> {
-    let last = fs::read_to_string(note).ok().and_then(|text| Checkout::parse(&text)).unwrap_or_default();
+fn set_times(
+    root: &Path,
+    files: &[String],
+    note: &Path,
+    only_ci: bool,
+    now: SystemTime,
+) -> Result<()> {
+    let last =
+        fs::read_to_string(note).ok().and_then(|text| Checkout::parse(&text)).unwrap_or_default();
     let here = root.display().to_string();
-    // Without a note, `cargo run` may have built this checkout here, and that build must stay valid.
+    // Without a note, `cargo run` may have built this checkout here, and that build must stay
+    // valid.
     if last.root.is_empty() && !only_ci {
         return Ok(fs::write(note, Checkout { root: here, ..last }.to_json())?);
     }
@@ -79,12 +97,15 @@ fn set_times(root: &Path, files: &[String], note: &Path, only_ci: bool, now: Sys
         let mut hasher = DefaultHasher::new();
         content.hash(&mut hasher);
         let hash = hasher.finish();
-        let has_path =
-            file.ends_with(".rs") && content.windows(COMPILED_IN.len()).any(|at| at == COMPILED_IN.as_bytes());
-        let kept = last.files.get(file).filter(|(old, _)| only_ci && *old == hash && !(moved && has_path));
+        let has_path = file.ends_with(".rs")
+            && content.windows(COMPILED_IN.len()).any(|at| at == COMPILED_IN.as_bytes());
+        let kept =
+            last.files.get(file).filter(|(old, _)| only_ci && *old == hash && !(moved && has_path));
         let time = kept.map_or(now, |(_, time)| *time);
         let opened = fs::File::options().append(true).open(root.join(file));
-        opened.and_then(|opened| opened.set_modified(SystemTime::UNIX_EPOCH + time)).with_context(|| file.clone())?;
+        opened
+            .and_then(|opened| opened.set_modified(SystemTime::UNIX_EPOCH + time))
+            .with_context(|| file.clone())?;
         current.files.insert(file.clone(), (hash, time));
     }
     Ok(fs::write(note, current.to_json())?)
@@ -106,9 +127,15 @@ mod tests {
                 fs::write(root.join(file), text).expect("writable");
             }
             set_times(&root, &files, &home.join("note"), only_ci, at(now)).expect("writable");
-            files.each_ref().map(|file| fs::metadata(root.join(file)).and_then(|file| file.modified()).expect("there"))
+            files.each_ref().map(|file| {
+                fs::metadata(root.join(file)).and_then(|file| file.modified()).expect("there")
+            })
         };
-        assert_ne!(clone("fresh", "b", false, 500)[0], at(500), "the build of `cargo run` is reused");
+        assert_ne!(
+            clone("fresh", "b", false, 500)[0],
+            at(500),
+            "the build of `cargo run` is reused"
+        );
         assert_eq!(clone("first", "b", true, 1_000), [at(1_000); 3]);
         assert_eq!(clone("second", "c", true, 2_000), [at(1_000), at(2_000), at(2_000)]);
         assert_eq!(clone("second", "b", true, 3_000), [at(1_000), at(3_000), at(2_000)]);

@@ -1,7 +1,8 @@
 //! Runs other programs. Each command is printed, and if it fails, the error names it.
 //!
-//! Everything runs in the repository's root with the locked dependencies and the default target directory, so that all
-//! commands share one build. Not here: the commands themselves (`verify.rs`, `fix.rs`).
+//! Everything runs in the repository's root with the locked dependencies and the default target
+//! directory, so that all commands share one build. Not here: the commands themselves (`verify.rs`,
+//! `fix.rs`).
 
 use std::{
     ffi::{OsStr, OsString},
@@ -14,15 +15,18 @@ use anyhow::{Context, Result, bail};
 
 /// The repository's root.
 pub(crate) fn root() -> PathBuf {
-    // Cargo sets the variable for `cargo run`. The compiled-in value is for a binary that was started by hand.
-    let manifest = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
+    // Cargo sets the variable for `cargo run`. The compiled-in value is for a binary that was
+    // started by hand.
+    let manifest =
+        std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
     let manifest = PathBuf::from(manifest);
     manifest.parent().map_or_else(|| manifest.clone(), Path::to_path_buf)
 }
 
 /// The target directory, which cargo's own variable can change.
 pub(crate) fn target() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), |dir| root().join(dir))
+    std::env::var_os("CARGO_TARGET_DIR")
+        .map_or_else(|| root().join("target"), |dir| root().join(dir))
 }
 
 /// The cargo that has started this program.
@@ -35,7 +39,8 @@ pub(crate) fn in_ci() -> bool {
     std::env::var("CI").is_ok_and(|value| value == "true" || value == "1")
 }
 
-/// The error of a check that needs something that this machine lacks. The check is skipped, except in CI.
+/// The error of a check that needs something that this machine lacks. The check is skipped, except
+/// in CI.
 #[derive(Debug)]
 pub(crate) struct Missing(String);
 
@@ -58,7 +63,8 @@ pub(crate) fn require(is_present: bool, why: &str) -> Result<()> {
     if is_present { Ok(()) } else { Err(Missing::new(why).into()) }
 }
 
-/// Makes the nodes of a test share their compiled recipes in the target directory, instead of the user's cache.
+/// Makes the nodes of a test share their compiled recipes in the target directory, instead of the
+/// user's cache.
 pub(crate) fn use_test_cache(command: &mut Command) {
     command.env("QUORATE_CACHE_DIR", target().join("test-cache"));
 }
@@ -70,14 +76,15 @@ pub(crate) fn cargo_command(args: &[&str]) -> Command {
     command
 }
 
-/// Returns a command for cargo, or for a program that starts it. It doesn't inherit the variables that `cargo run` has
-/// set for this program, because they would make build scripts run again.
+/// Returns a command for cargo, or for a program that starts it. It doesn't inherit the variables
+/// that `cargo run` has set for this program, because they would make build scripts run again.
 pub(crate) fn cargo_tool(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root());
     for (name, _) in std::env::vars_os() {
-        let ours =
-            name.to_str().is_some_and(|name| name.starts_with("CARGO_MANIFEST_") || name.starts_with("CARGO_PKG_"));
+        let ours = name.to_str().is_some_and(|name| {
+            name.starts_with("CARGO_MANIFEST_") || name.starts_with("CARGO_PKG_")
+        });
         if ours {
             command.env_remove(name);
         }
@@ -87,7 +94,16 @@ pub(crate) fn cargo_tool(program: impl AsRef<OsStr>) -> Command {
 
 /// Builds the server as it is packaged, and returns its path.
 pub(crate) fn shipped() -> Result<PathBuf> {
-    run(cargo_command(&["build", "--locked", "--profile", "dist", "--package", "quorate-server", "--bin", "quorate"]))?;
+    run(cargo_command(&[
+        "build",
+        "--locked",
+        "--profile",
+        "dist",
+        "--package",
+        "quorate-server",
+        "--bin",
+        "quorate",
+    ]))?;
     Ok(target().join("dist/quorate"))
 }
 
@@ -103,7 +119,8 @@ pub(crate) fn precompile(server: &Path, copy: &Path) -> Result<()> {
 
 /// Whether this machine has a program.
 pub(crate) fn has(tool: &str) -> bool {
-    let found = Command::new(tool).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
+    let found =
+        Command::new(tool).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
     found.is_ok_and(|status| status.success())
 }
 
@@ -131,7 +148,10 @@ pub(crate) fn show(command: &Command) -> String {
 /// Runs a command and returns what it prints to standard output.
 pub(crate) fn read(mut command: Command) -> Result<Vec<u8>> {
     let shown = show(&command);
-    let output = command.stderr(Stdio::inherit()).output().with_context(|| format!("cannot start `{shown}`"))?;
+    let output = command
+        .stderr(Stdio::inherit())
+        .output()
+        .with_context(|| format!("cannot start `{shown}`"))?;
     if !output.status.success() {
         bail!("`{shown}` failed: {}", output.status);
     }

@@ -1,9 +1,9 @@
-//! Installs strace, with which the tests make the disks of real nodes fail. It is this machine's own, or Debian's in
-//! `target/tools`.
+//! Installs strace, with which the tests make the disks of real nodes fail. It is this machine's
+//! own, or Debian's in `target/tools`.
 //!
-//! Debian's strace runs with its own loader. So it works on a system with other libraries, and the traced programs
-//! don't inherit those of strace. Not here: the permission to trace, which only the machine can give, and the tests
-//! themselves (server/torture).
+//! Debian's strace runs with its own loader. So it works on a system with other libraries, and the
+//! traced programs don't inherit those of strace. Not here: the permission to trace, which only the
+//! machine can give, and the tests themselves (server/torture).
 
 use std::{fs, process::Command};
 
@@ -11,8 +11,8 @@ use anyhow::{Context, Result};
 
 use crate::{debian, step};
 
-/// The folder in which the tests look for strace (server/torture/src/strace.rs). Raise the number when the packages
-/// change, so that they are installed again.
+/// The folder in which the tests look for strace (server/torture/src/strace.rs). Raise the number
+/// when the packages change, so that they are installed again.
 const HOME: &str = "strace-1";
 
 /// strace and the libraries that it loads.
@@ -25,19 +25,29 @@ pub(crate) fn install() -> Result<()> {
     if list.is_file() || step::has("strace") {
         return Ok(());
     }
-    step::require(step::has("apt-get"), "strace is missing, and so is apt, which would install it")?;
+    step::require(
+        step::has("apt-get"),
+        "strace is missing, and so is apt, which would install it",
+    )?;
     println!("strace is not here: bringing it into {}", home.display());
     if home.exists() {
         fs::remove_dir_all(&home)?;
     }
     let root = home.join("root");
     fs::create_dir_all(&root)?;
-    let packages =
-        debian::unpack(&home, &root, &PACKAGES).context("cannot fetch Debian's strace; apt needs its mirror once")?;
+    let packages = debian::unpack(&home, &root, &PACKAGES)
+        .context("cannot fetch Debian's strace; apt needs its mirror once")?;
     let libraries = root.join("usr/lib").join(format!("{}-linux-gnu", std::env::consts::ARCH));
     let bin = home.join("bin");
     fs::create_dir_all(&bin)?;
-    debian::script(&root, &bin.join("strace"), &libraries.display().to_string(), "strace", "bin/strace", "")?;
+    debian::script(
+        &root,
+        &bin.join("strace"),
+        &libraries.display().to_string(),
+        "strace",
+        "bin/strace",
+        "",
+    )?;
     fs::write(list, packages)?;
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! `cargo xtask test`: the test command of the README. It chooses steps of `verify`, which install what they need.
+//! `cargo xtask test`: the test command of the README. It chooses steps of `verify`, which install
+//! what they need.
 //!
 //! It needs a Rust toolchain with rustfmt, and with clippy for `--all` (rustup's default profile).
 

@@ -1,9 +1,10 @@
-//! `cargo xtask tidy`: checks the repository's rules: imports, forbidden names, comments at the top of files, `unwrap`,
-//! line lengths, and links.
+//! `cargo xtask tidy`: checks the repository's rules: imports, forbidden names, comments at the top
+//! of files, `unwrap`, line lengths, and links.
 //!
-//! The rules are tables (`tidy/rules.rs`). The source code is read by a small lexer (`tidy/source.rs`), the docs by
-//! `tidy/links.rs`. Every error names the file, the line and what to do instead. It checks all files that git tracks or
-//! would track. The tests at the end of each file use sources in memory.
+//! The rules are tables (`tidy/rules.rs`). The source code is read by a small lexer
+//! (`tidy/source.rs`), the docs by `tidy/links.rs`. Every error names the file, the line and what
+//! to do instead. It checks all files that git tracks or would track. The tests at the end of each
+//! file use sources in memory.
 
 mod links;
 mod modules;
@@ -22,7 +23,8 @@ use serde_json::Value;
 
 use crate::{limits, step};
 
-/// Maximum length of a comment line. Comments are written for 120 columns, like code, but a long word may exceed that.
+/// Maximum length of a comment line. Comments are written for 120 columns, like code, but a long
+/// word may exceed that.
 const COMMENT_COLUMNS: usize = 124;
 
 /// Checks the repository.
@@ -46,7 +48,11 @@ pub(crate) fn run() -> Result<()> {
             let read = |path: &str| {
                 let path = root.join(path);
                 // Images aren't text, and no names are looked up in them.
-                let text = || std::fs::read(&path).ok().map(|bytes| String::from_utf8(bytes).unwrap_or_default());
+                let text = || {
+                    std::fs::read(&path)
+                        .ok()
+                        .map(|bytes| String::from_utf8(bytes).unwrap_or_default())
+                };
                 if path.is_dir() { Some(String::new()) } else { text() }
             };
             links::check(file, &text, &read, &mut complaints);
@@ -55,7 +61,9 @@ pub(crate) fn run() -> Result<()> {
     for (at, exception) in EXCEPTIONS.iter().enumerate() {
         if !used.contains(&at) && files.iter().any(|file| file == exception.file) {
             let rules::Exception { file, name, why } = exception;
-            complaints.push(format!("xtask/src/tidy/rules.rs: no code needs `{name}` in {file} any more ({why})"));
+            complaints.push(format!(
+                "xtask/src/tidy/rules.rs: no code needs `{name}` in {file} any more ({why})"
+            ));
         }
     }
     let mut metadata = step::cargo_command(&["metadata", "--format-version", "1", "--locked"]);
@@ -94,10 +102,12 @@ const LINES_MAX: usize = 800;
 /// Returns an error for a source file that is too long.
 fn check_length(file: &str, text: &str) -> Option<String> {
     let lines = text.lines().count();
-    (lines > LINES_MAX).then(|| format!("{file}: {lines} lines, limit {LINES_MAX}: split it by what it does"))
+    (lines > LINES_MAX)
+        .then(|| format!("{file}: {lines} lines, limit {LINES_MAX}: split it by what it does"))
 }
 
-/// Returns everything that is wrong with a Rust file. Adds the exceptions that the file needs to `used`.
+/// Returns everything that is wrong with a Rust file. Adds the exceptions that the file needs to
+/// `used`.
 fn check_source(file: &str, text: &str, used: &mut BTreeSet<usize>) -> Vec<String> {
     let mut out = Vec::new();
     let mut complain = |line: usize, what: String| out.push(format!("{file}:{line}: {what}"));
@@ -113,7 +123,10 @@ fn check_source(file: &str, text: &str, used: &mut BTreeSet<usize>) -> Vec<Strin
             complain(at + 1, format!("a comment of {columns} columns, limit 120"));
         }
         if line.contains(concat!("FIX", "ME")) || line.contains(concat!("TO", "DO:")) {
-            complain(at + 1, "unfinished work: finish it, or open an issue and write its number".into());
+            complain(
+                at + 1,
+                "unfinished work: finish it, or open an issue and write its number".into(),
+            );
         }
     }
     let all = source::strip(text);
@@ -127,7 +140,8 @@ fn check_source(file: &str, text: &str, used: &mut BTreeSet<usize>) -> Vec<Strin
         if line.contains(".unwrap()") {
             complain(
                 at + 1,
-                "`unwrap` outside tests: use `expect(\"why it cannot fail\")`, or return the error".into(),
+                "`unwrap` outside tests: use `expect(\"why it cannot fail\")`, or return the error"
+                    .into(),
             );
         }
     }
@@ -141,7 +155,8 @@ fn check_source(file: &str, text: &str, used: &mut BTreeSet<usize>) -> Vec<Strin
     let all_paths = source::paths(&all);
     let paths = source::paths(&code);
     let applies = |ban: &&rules::Ban| {
-        ban.below.iter().any(|below| file.starts_with(below)) && !ban.but.iter().any(|but| file.starts_with(but))
+        ban.below.iter().any(|below| file.starts_with(below))
+            && !ban.but.iter().any(|but| file.starts_with(but))
     };
     for ban in BANS.iter().filter(applies) {
         let (code, paths) = if ban.tests { (&all, &all_paths) } else { (&code, &paths) };
@@ -160,7 +175,8 @@ fn check_source(file: &str, text: &str, used: &mut BTreeSet<usize>) -> Vec<Strin
     out
 }
 
-/// The crates whose events have the module names of 0.1.0, which operators have in their filters and alerts.
+/// The crates whose events have the module names of 0.1.0, which operators have in their filters
+/// and alerts.
 const LOGGING_CRATES: [&str; 3] = ["server/common/src/", "server/node/src/", "server/raft/src/"];
 
 /// Checks that every event of these crates names its module itself.
@@ -173,24 +189,38 @@ fn check_log_targets(file: &str, code: &str, complain: &mut dyn FnMut(usize, Str
         for (at, _) in code.match_indices(start) {
             if !code[at + start.len()..].trim_start().starts_with("target: LOG_TARGET") {
                 let line = 1 + code[..at].matches('\n').count();
-                complain(line, "begin the event with `target: LOG_TARGET`, a name below `quorate_server`".into());
+                complain(
+                    line,
+                    "begin the event with `target: LOG_TARGET`, a name below `quorate_server`"
+                        .into(),
+                );
             }
         }
     }
 }
 
-/// Checks that a file in a layer uses no higher one, and nothing that the crate exports again at its top.
+/// Checks that a file in a layer uses no higher one, and nothing that the crate exports again at
+/// its top.
 fn check_layers(file: &str, paths: &[(usize, String)], complain: &mut dyn FnMut(usize, String)) {
     for (place, layers) in LAYERS {
         // A layer is a folder, with or without a file of the same name beside it.
-        let own =
-            file.strip_prefix(place).map(|inside| inside.split('/').next().unwrap_or(inside).trim_end_matches(".rs"));
-        let Some(own) = own.and_then(|own| layers.iter().position(|layer| *layer == own)) else { continue };
+        let own = file
+            .strip_prefix(place)
+            .map(|inside| inside.split('/').next().unwrap_or(inside).trim_end_matches(".rs"));
+        let Some(own) = own.and_then(|own| layers.iter().position(|layer| *layer == own)) else {
+            continue;
+        };
         let lower = &layers[..=own];
         for (line, path) in paths {
             let Some(path) = path.strip_prefix("crate::") else { continue };
             if !lower.iter().any(|layer| within(path, layer)) {
-                complain(*line, format!("`crate::{path}` is not in this layer or a lower one: {}", lower.join(", ")));
+                complain(
+                    *line,
+                    format!(
+                        "`crate::{path}` is not in this layer or a lower one: {}",
+                        lower.join(", ")
+                    ),
+                );
             }
         }
     }
@@ -203,8 +233,9 @@ fn within(path: &str, beginning: &str) -> bool {
 
 fn has_word(line: &str, word: &str) -> bool {
     let is_part = |c: char| c.is_alphanumeric() || c == '_';
-    line.match_indices(word)
-        .any(|(at, _)| !line[..at].ends_with(is_part) && !line[at + word.len()..].starts_with(is_part))
+    line.match_indices(word).any(|(at, _)| {
+        !line[..at].ends_with(is_part) && !line[at + word.len()..].starts_with(is_part)
+    })
 }
 
 /// Returns what is wrong with the dependencies between crates, from the output of `cargo metadata`.
@@ -212,17 +243,32 @@ fn check_crates(metadata: &Value) -> Vec<String> {
     let empty = Vec::new();
     let list = |value: &'_ Value| value.as_array().cloned().unwrap_or_default();
     let packages = metadata["packages"].as_array().unwrap_or(&empty);
-    let members: BTreeSet<&str> =
-        metadata["workspace_members"].as_array().unwrap_or(&empty).iter().filter_map(Value::as_str).collect();
+    let members: BTreeSet<&str> = metadata["workspace_members"]
+        .as_array()
+        .unwrap_or(&empty)
+        .iter()
+        .filter_map(Value::as_str)
+        .collect();
     let names: BTreeMap<&str, &str> =
         packages.iter().filter_map(|p| Some((p["id"].as_str()?, p["name"].as_str()?))).collect();
     let ours: BTreeSet<&str> = members.iter().filter_map(|id| names.get(id).copied()).collect();
     let mut edges: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for node in list(&metadata["resolve"]["nodes"]) {
-        let normal =
-            |dep: &&Value| dep["dep_kinds"].as_array().is_some_and(|kinds| kinds.iter().any(|k| k["kind"].is_null()));
-        let to = node["deps"].as_array().unwrap_or(&empty).iter().filter(normal).filter_map(|dep| dep["pkg"].as_str());
-        edges.insert(node["id"].as_str().unwrap_or_default().to_owned(), to.map(str::to_owned).collect());
+        let normal = |dep: &&Value| {
+            dep["dep_kinds"]
+                .as_array()
+                .is_some_and(|kinds| kinds.iter().any(|k| k["kind"].is_null()))
+        };
+        let to = node["deps"]
+            .as_array()
+            .unwrap_or(&empty)
+            .iter()
+            .filter(normal)
+            .filter_map(|dep| dep["pkg"].as_str());
+        edges.insert(
+            node["id"].as_str().unwrap_or_default().to_owned(),
+            to.map(str::to_owned).collect(),
+        );
     }
     let mut out = Vec::new();
     for id in members {
@@ -239,15 +285,25 @@ fn check_crates(metadata: &Value) -> Vec<String> {
                 row.external.is_none_or(|only| only.contains(&to))
             };
             if !allowed {
-                out.push(format!("{name} may not depend on {to}: see \"Dependencies\" in ARCHITECTURE.md"));
+                out.push(format!(
+                    "{name} may not depend on {to}: see \"Dependencies\" in ARCHITECTURE.md"
+                ));
             }
         }
         let mut reached = BTreeSet::new();
         let mut queue = vec![id.to_owned()];
         while let Some(next) = queue.pop() {
-            queue.extend(edges.get(&next).into_iter().flatten().filter(|to| reached.insert((*to).clone())).cloned());
+            queue.extend(
+                edges
+                    .get(&next)
+                    .into_iter()
+                    .flatten()
+                    .filter(|to| reached.insert((*to).clone()))
+                    .cloned(),
+            );
         }
-        let reached: BTreeSet<&str> = reached.iter().filter_map(|id| names.get(id.as_str()).copied()).collect();
+        let reached: BTreeSet<&str> =
+            reached.iter().filter_map(|id| names.get(id.as_str()).copied()).collect();
         for never in row.never.iter().filter(|never| reached.contains(*never)) {
             out.push(format!("{name} must not depend on {never}, not even indirectly"));
         }
@@ -268,7 +324,10 @@ mod tests {
         let text = format!("use a::b;\n// {}\n// {}\n", "ä".repeat(121), "ä".repeat(122));
         let got = complaints("core/model/src/x.rs", &text);
         assert_eq!(got.len(), 2, "{got:?}");
-        assert!(got[0].starts_with("core/model/src/x.rs:1: the file has no comment at its top"), "{got:?}");
+        assert!(
+            got[0].starts_with("core/model/src/x.rs:1: the file has no comment at its top"),
+            "{got:?}"
+        );
         assert_eq!(got[1], "core/model/src/x.rs:3: a comment of 125 columns, limit 120");
     }
 
@@ -281,8 +340,7 @@ mod tests {
 
     #[test]
     fn unwrap_is_for_tests_only() {
-        let text =
-            "//! Head.\nfn f() {\n    a.unwrap(); // b.unwrap()\n}\n#[cfg(test)]\nmod tests {\n    c.unwrap();\n}\n";
+        let text = "//! Head.\nfn f() {\n    a.unwrap(); // b.unwrap()\n}\n#[cfg(test)]\nmod tests {\n    c.unwrap();\n}\n";
         let got = complaints("core/model/src/x.rs", text);
         assert_eq!(got.len(), 1, "{got:?}");
         assert!(got[0].starts_with("core/model/src/x.rs:3: `unwrap`"), "{got:?}");
@@ -294,7 +352,8 @@ mod tests {
         let text = "//! Head. openraft in words is fine.\nuse openraft::Raft;\n";
         let got = complaints("server/node/src/replication/read.rs", text);
         assert!(
-            got.iter().any(|c| c.starts_with("server/node/src/replication/read.rs:2: `openraft` is banned here")),
+            got.iter().any(|c| c
+                .starts_with("server/node/src/replication/read.rs:2: `openraft` is banned here")),
             "{got:?}"
         );
         assert!(complaints("server/raft/src/lib.rs", text).is_empty());
@@ -305,7 +364,10 @@ mod tests {
         let text = "//! Head.\nuse std::{collections::{BTreeMap, HashMap}, time::SystemTime};\nfn f(x: f64) {}\n";
         let got = complaints("core/tree/src/x.rs", text);
         for name in ["std::collections::HashMap", "std::time::SystemTime", "f64"] {
-            assert!(got.iter().any(|c| c.contains(&format!("`{name}` is banned"))), "{name}: {got:?}");
+            assert!(
+                got.iter().any(|c| c.contains(&format!("`{name}` is banned"))),
+                "{name}: {got:?}"
+            );
         }
         assert!(complaints("core/client/src/x.rs", text).is_empty());
     }
@@ -316,23 +378,33 @@ mod tests {
                     fn f(x: crate::protocol::native::N, y: quorate_raft::Handle) {}\n";
         let got = complaints("server/node/src/session/x.rs", text);
         assert_eq!(got.len(), 2, "{got:?}");
-        assert!(got[0].contains("4: server/node/src/session/ may not import `crate::protocol::native::N`"), "{got:?}");
+        assert!(
+            got[0].contains(
+                "4: server/node/src/session/ may not import `crate::protocol::native::N`"
+            ),
+            "{got:?}"
+        );
         assert!(got[1].contains("may not name `quorate_raft`"), "{got:?}");
         assert!(complaints("server/node/src/node.rs", text).is_empty());
 
         let relative = "//! Head.\nuse super::protocol::N;\nuse super::super::a;\n";
         let hidden = complaints("server/node/src/session/mod.rs", relative);
         assert_eq!(hidden.len(), 3, "{hidden:?}");
-        assert!(complaints("server/node/src/strange.rs", "//! Head.\nuse a::b;\n")[0].contains("is in no row"));
+        assert!(
+            complaints("server/node/src/strange.rs", "//! Head.\nuse a::b;\n")[0]
+                .contains("is in no row")
+        );
     }
 
     #[test]
     fn events_of_the_node_name_their_module() {
-        let text =
-            "//! Head.\nfn f() {\n    tracing::warn!(\n        target: LOG_TARGET, a);\n    tracing::info!(b);\n}\n";
+        let text = "//! Head.\nfn f() {\n    tracing::warn!(\n        target: LOG_TARGET, a);\n    tracing::info!(b);\n}\n";
         let got = complaints("server/raft/src/x.rs", text);
         assert_eq!(got.len(), 1, "{got:?}");
-        assert!(got[0].starts_with("server/raft/src/x.rs:5: begin the event with `target"), "{got:?}");
+        assert!(
+            got[0].starts_with("server/raft/src/x.rs:5: begin the event with `target"),
+            "{got:?}"
+        );
         assert!(complaints("core/client/src/x.rs", text).is_empty());
     }
 
@@ -342,7 +414,12 @@ mod tests {
                     #[cfg(test)]\nmod tests {\n    use crate::state::State;\n}\n";
         let got = complaints("core/tree/src/znodes/x.rs", text);
         assert_eq!(got.len(), 2, "{got:?}");
-        assert!(got[0].contains("`crate::state::State` is not in this layer or a lower one: types, znodes"), "{got:?}");
+        assert!(
+            got[0].contains(
+                "`crate::state::State` is not in this layer or a lower one: types, znodes"
+            ),
+            "{got:?}"
+        );
         assert!(complaints("core/tree/src/lib.rs", text).is_empty());
     }
 

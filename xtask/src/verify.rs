@@ -1,7 +1,9 @@
-//! `cargo xtask verify`: runs checks by name. Each step installs what it needs into the target directory.
+//! `cargo xtask verify`: runs checks by name. Each step installs what it needs into the target
+//! directory.
 //!
-//! The steps of `cargo xtask test` come first, and the first failure ends the run. In CI, all steps run, so that one
-//! run shows all errors. A step that needs something that this machine lacks is skipped; in CI it fails.
+//! The steps of `cargo xtask test` come first, and the first failure ends the run. In CI, all steps
+//! run, so that one run shows all errors. A step that needs something that this machine lacks is
+//! skipped; in CI it fails.
 //!
 //! Not here: the summary (`verify/report.rs`), fixing errors (`fix.rs`).
 
@@ -23,7 +25,8 @@ use crate::{
 /// A check and its name.
 pub(crate) type Step = (&'static str, fn(&mut Report) -> Result<()>);
 
-/// The steps of `cargo xtask test`. They need neither root nor Debian's packages, and they share one build.
+/// The steps of `cargo xtask test`. They need neither root nor Debian's packages, and they share
+/// one build.
 pub(crate) const PLAIN: [Step; 5] = [
     ("fmt", |_| step::run(cargo_command(&["fmt", "--all", "--check"]))),
     ("tidy", |_| tidy::run()),
@@ -48,14 +51,15 @@ pub(crate) const REMAINING: [Step; 12] = [
     ("docs", |_| docs()),
 ];
 
-/// Names a file that keeps the results, so that the summary of a later command includes them. `.ci/run` sets it.
+/// Names a file that keeps the results, so that the summary of a later command includes them.
+/// `.ci/run` sets it.
 const RESULTS_FILE: &str = "QUORATE_TEST_RESULTS";
 
 /// Arguments of `cargo xtask verify`.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Args {
-    /// Run only these steps: fmt, tidy, tests, python, node, deny, clippy, plugins, zookeeper, disks, desktop, console,
-    /// swift, packages, etcd, mutants, docs.
+    /// Run only these steps: fmt, tidy, tests, python, node, deny, clippy, plugins, zookeeper,
+    /// disks, desktop, console, swift, packages, etcd, mutants, docs.
     steps: Vec<String>,
 }
 
@@ -72,7 +76,9 @@ impl fmt::Display for StepsFailed {
 /// Runs the steps that were named, or all of them.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let mut steps = [&PLAIN[..], &REMAINING].concat();
-    if let Some(unknown) = args.steps.iter().find(|step| !steps.iter().any(|(name, _)| name == step)) {
+    if let Some(unknown) =
+        args.steps.iter().find(|step| !steps.iter().any(|(name, _)| name == step))
+    {
         bail!("no step `{unknown}`; there are: {}", names(&steps));
     }
 
@@ -114,7 +120,8 @@ fn run_each(steps: &[Step], report: &mut Report, in_ci: bool) -> Vec<&'static st
         let before = report.total();
         let result = check(report);
 
-        // A step with tests is counted by them. It counts itself if it has none, or failed for another reason.
+        // A step with tests is counted by them. It counts itself if it has none, or failed for
+        // another reason.
         let after = report.total();
         let verdict = match result {
             Ok(()) => {
@@ -142,7 +149,16 @@ fn run_each(steps: &[Step], report: &mut Report, in_ci: bool) -> Vec<&'static st
 }
 
 fn clippy() -> Result<()> {
-    let clippy = ["clippy", "--locked", "--workspace", "--all-targets", "--quiet", "--", "--deny", "warnings"];
+    let clippy = [
+        "clippy",
+        "--locked",
+        "--workspace",
+        "--all-targets",
+        "--quiet",
+        "--",
+        "--deny",
+        "warnings",
+    ];
     step::run(cargo_command(&clippy))
 }
 
@@ -152,8 +168,8 @@ fn docs() -> Result<()> {
     step::run(doc)
 }
 
-/// Compares all dependencies with the security advisories of RustSec. The database is downloaded, so this isn't one of
-/// the steps.
+/// Compares all dependencies with the security advisories of RustSec. The database is downloaded,
+/// so this isn't one of the steps.
 pub(crate) fn advisories() -> Result<()> {
     deny(&["advisories"]).context("the advisories are at https://github.com/RustSec/advisory-db")
 }
@@ -183,7 +199,10 @@ mod tests {
         assert_eq!(run_each(&STEPS, &mut report, false), ["bad"]);
 
         let summary = report.to_string();
-        assert!(summary.contains("the step lacking: can't install: there is no Swift"), "{summary}");
+        assert!(
+            summary.contains("the step lacking: can't install: there is no Swift"),
+            "{summary}"
+        );
         assert!(summary.ends_with("\n1 passed, 1 failed, 2 skipped\n"), "{summary}");
     }
 

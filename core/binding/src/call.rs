@@ -19,8 +19,8 @@ use crate::{
 /// How often [`Call::wait`] checks whether to continue waiting.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// An operation that has started already, so that operations take place in the order in which a thread started them.
-/// Dropping it cancels it.
+/// An operation that has started already, so that operations take place in the order in which a
+/// thread started them. Dropping it cancels it.
 #[must_use = "dropping it cancels the operation"]
 pub struct Call<T>(BoxFuture<'static, Result<T>>);
 
@@ -51,8 +51,8 @@ impl<T: Send + 'static> Call<T> {
 
     /// Passes the result to `done` on the runtime's thread. `done` must not block.
     ///
-    /// After [`Canceller::cancel`] the result is `Cancelled`. If the cluster had granted something by then, that is
-    /// released.
+    /// After [`Canceller::cancel`] the result is `Cancelled`. If the cluster had granted something
+    /// by then, that is released.
     pub fn on_done(self, done: impl FnOnce(Result<T>) + Send + 'static) -> Canceller {
         let (sender, cancelled) = oneshot::channel();
         runtime().spawn(async move {
@@ -66,9 +66,12 @@ impl<T: Send + 'static> Call<T> {
         Canceller(Arc::new(Mutex::new(Some(sender))))
     }
 
-    /// Blocks this thread until there is a result. `check` runs every 50 ms; its error cancels the operation and is
-    /// returned.
-    pub fn wait<E>(self, mut check: impl FnMut() -> std::result::Result<(), E>) -> std::result::Result<Result<T>, E> {
+    /// Blocks this thread until there is a result. `check` runs every 50 ms; its error cancels the
+    /// operation and is returned.
+    pub fn wait<E>(
+        self,
+        mut check: impl FnMut() -> std::result::Result<(), E>,
+    ) -> std::result::Result<Result<T>, E> {
         let (sender, receiver) = mpsc::sync_channel(1);
         // Sending fails only where this function has returned already.
         let canceller = self.on_done(move |result| drop(sender.send(result)));
@@ -108,7 +111,8 @@ mod tests {
     #[test]
     fn a_panic_becomes_an_error() {
         let call = Call::<()>::start(async { panic!("a bug") });
-        let failure = call.wait(|| Ok::<(), ()>(())).expect("not interrupted").expect_err("it panicked");
+        let failure =
+            call.wait(|| Ok::<(), ()>(())).expect("not interrupted").expect_err("it panicked");
         assert_eq!((failure.code.as_str(), failure.retry), ("InternalError", "unknown"));
         assert!(failure.message.contains("a bug"), "{}", failure.message);
     }

@@ -7,7 +7,9 @@ use quorate_client::{Client as CoreClient, ReadCall, State};
 
 use crate::{
     call::Call,
-    options::{ChildrenOptions, ConnectOptions, CreateOptions, WatchOptions, acl_from_lines, acl_to_lines},
+    options::{
+        ChildrenOptions, ConnectOptions, CreateOptions, WatchOptions, acl_from_lines, acl_to_lines,
+    },
     process::{ProcessBound, runtime},
     stream::Batches,
     values::{Change, Failure, Node, Result, Stat, Step, StepResult},
@@ -56,10 +58,11 @@ impl Client {
         }
     }
 
-    /// Connects, and waits for the session unless `background` is set. Without `target` the environment and the command
-    /// line's contexts name the cluster.
+    /// Connects, and waits for the session unless `background` is set. Without `target` the
+    /// environment and the command line's contexts name the cluster.
     ///
-    /// Errors: `BadArguments`; `ConnectionLoss` with the address and the reason if no node could be reached.
+    /// Errors: `BadArguments`; `ConnectionLoss` with the address and the reason if no node could be
+    /// reached.
     pub fn connect(target: Option<String>, options: ConnectOptions) -> Call<Self> {
         if options.background {
             return Call::finished(Self::connect_lazy(target, options));
@@ -175,14 +178,23 @@ impl Client {
     /// Replaces the ACL, if its version is the given one.
     pub fn set_acl(&self, path: String, acl: Vec<String>, version: Option<i32>) -> Call<Stat> {
         self.start(|core| {
-            let set = core.set_acl(path, acl_from_lines(&acl)?).version(version.unwrap_or(-1)).into_future();
+            let set = core
+                .set_acl(path, acl_from_lines(&acl)?)
+                .version(version.unwrap_or(-1))
+                .into_future();
             Ok(async move { Ok(set.await?.into()) })
         })
     }
 
-    /// Runs a transaction: the steps of `then` if all comparisons hold, otherwise those of `or_else`. Returns whether they
-    /// held, and a result for each step. If a step fails, none is applied.
-    pub fn txn(&self, when: Vec<Step>, then: Vec<Step>, or_else: Vec<Step>) -> Call<(bool, Vec<StepResult>)> {
+    /// Runs a transaction: the steps of `then` if all comparisons hold, otherwise those of
+    /// `or_else`. Returns whether they held, and a result for each step. If a step fails, none is
+    /// applied.
+    pub fn txn(
+        &self,
+        when: Vec<Step>,
+        then: Vec<Step>,
+        or_else: Vec<Step>,
+    ) -> Call<(bool, Vec<StepResult>)> {
         self.start(|core| {
             let mut txn = core.txn();
             for compare in when {
@@ -207,15 +219,22 @@ impl Client {
         self.start(|core| {
             let watch = options.apply_to(core.watch(&path))?.into_future();
             Ok(async move {
-                let changes = watch.await?.map(|item| item.map(Change::from).map_err(Failure::from));
+                let changes =
+                    watch.await?.map(|item| item.map(Change::from).map_err(Failure::from));
                 Ok(Batches::new(changes))
             })
         })
     }
 
-    /// Calls a method of any recipe. Returns its answer and the zxid. Cancelling also cancels a call that waits in the
-    /// cluster.
-    pub fn call(&self, instance: &str, method: &str, args: Vec<u8>, timeout_ms: Option<u64>) -> Call<(Vec<u8>, u64)> {
+    /// Calls a method of any recipe. Returns its answer and the zxid. Cancelling also cancels a
+    /// call that waits in the cluster.
+    pub fn call(
+        &self,
+        instance: &str,
+        method: &str,
+        args: Vec<u8>,
+        timeout_ms: Option<u64>,
+    ) -> Call<(Vec<u8>, u64)> {
         self.start(|core| {
             let mut call = core.call(instance, method, args);
             if let Some(ms) = timeout_ms {
@@ -228,8 +247,15 @@ impl Client {
         })
     }
 
-    /// Runs a read-only method of any recipe. Returns its answer and the zxid of the state that it read.
-    pub fn query(&self, instance: &str, method: &str, args: Vec<u8>, local: bool) -> Call<(Vec<u8>, u64)> {
+    /// Runs a read-only method of any recipe. Returns its answer and the zxid of the state that it
+    /// read.
+    pub fn query(
+        &self,
+        instance: &str,
+        method: &str,
+        args: Vec<u8>,
+        local: bool,
+    ) -> Call<(Vec<u8>, u64)> {
         self.start(|core| {
             let query = core.query(instance, method, args);
             let query = if local { query.local() } else { query }.into_future();
@@ -240,8 +266,8 @@ impl Client {
         })
     }
 
-    /// Returns a client with the same session, whose requests belong to a distributed trace. `parent` is W3C's header
-    /// `traceparent` of the calling span.
+    /// Returns a client with the same session, whose requests belong to a distributed trace.
+    /// `parent` is W3C's header `traceparent` of the calling span.
     ///
     /// Errors: `BadArguments` for another format.
     pub fn traced(&self, parent: &str) -> Result<Self> {
@@ -275,7 +301,8 @@ impl Client {
         }
     }
 
-    /// `Connecting`, `Connected`, `Suspended`, `Lost` or `Closed`; `Forked` in a child of the process that connected.
+    /// `Connecting`, `Connected`, `Suspended`, `Lost` or `Closed`; `Forked` in a child of the
+    /// process that connected.
     pub fn state(&self) -> &'static str {
         self.connection().map_or("Forked", |core| state_name(core.state()))
     }
@@ -307,20 +334,28 @@ pub(crate) fn state_name(state: State) -> &'static str {
 }
 
 #[cfg(feature = "environment")]
-fn resolved(target: Option<String>, mut options: ConnectOptions) -> Result<(String, ConnectOptions)> {
+fn resolved(
+    target: Option<String>,
+    mut options: ConnectOptions,
+) -> Result<(String, ConnectOptions)> {
     use quorate_client::environment;
     if options.credentials.is_empty() {
         let from_environment = environment::credentials()?;
-        options.credentials = from_environment.into_iter().map(|(scheme, secret)| (scheme, secret.into())).collect();
+        options.credentials =
+            from_environment.into_iter().map(|(scheme, secret)| (scheme, secret.into())).collect();
     }
     if target.is_some() && options.context.is_some() {
-        return Err(Failure::argument("context", "a connection string was given too; use one of them"));
+        return Err(Failure::argument(
+            "context",
+            "a connection string was given too; use one of them",
+        ));
     }
     Ok((environment::target(target.as_deref(), options.context.as_deref())?, options))
 }
 
 #[cfg(not(feature = "environment"))]
 fn resolved(target: Option<String>, options: ConnectOptions) -> Result<(String, ConnectOptions)> {
-    let target = target.ok_or_else(|| Failure::argument("target", "a connection string is needed"))?;
+    let target =
+        target.ok_or_else(|| Failure::argument("target", "a connection string is needed"))?;
     Ok((target, options))
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use futures::StreamExt;
-use quorate_client::flags::{Context, Flags as CoreFlags, Kind, Resolution, Snapshot as CoreSnapshot};
+use quorate_client::flags::{
+    Context, Flags as CoreFlags, Kind, Resolution, Snapshot as CoreSnapshot,
+};
 use serde_json::{Value, json};
 
 use crate::{
@@ -113,8 +115,7 @@ impl Flags {
         let status = self.0.get()?.status();
         let version = status.version.map(|version| version.0.to_string());
         let age = status.age.map(milliseconds);
-        let status_json =
-            json!({"source": status.source.name(), "age_ms": age, "version": version, "problem": status.problem});
+        let status_json = json!({"source": status.source.name(), "age_ms": age, "version": version, "problem": status.problem});
         Ok(status_json.to_string())
     }
 
@@ -124,7 +125,9 @@ impl Flags {
             Err(failure) => Call::finished(Err(failure)),
             Ok(flags) => {
                 let flags = flags.clone();
-                Call::start(async move { Ok(flags.wait_until_live(Duration::from_millis(timeout_ms)).await) })
+                Call::start(async move {
+                    Ok(flags.wait_until_live(Duration::from_millis(timeout_ms)).await)
+                })
             }
         }
     }
@@ -149,12 +152,14 @@ impl Flags {
 pub struct FlagSnapshot(ProcessBound<CoreSnapshot>);
 
 impl FlagSnapshot {
-    /// The value of a flag. `kind`: `boolean`, `string`, `integer`, `float`, `object` or `any`; `context`: a JSON object
-    /// that adds to the context of the flags.
+    /// The value of a flag. `kind`: `boolean`, `string`, `integer`, `float`, `object` or `any`;
+    /// `context`: a JSON object that adds to the context of the flags.
     ///
-    /// Errors: `BadArguments` for an unknown kind, and for a context that isn't a JSON object; `Forked`.
+    /// Errors: `BadArguments` for an unknown kind, and for a context that isn't a JSON object;
+    /// `Forked`.
     pub fn evaluate(&self, name: &str, kind: &str, more: Option<&str>) -> Result<Evaluated> {
-        let kind: Kind = kind.parse().map_err(|message: String| Failure::argument("kind", &message))?;
+        let kind: Kind =
+            kind.parse().map_err(|message: String| Failure::argument("kind", &message))?;
         let more = more.map(context).transpose()?;
         Ok(self.0.get()?.resolve(name, kind, more.as_ref()).into())
     }

@@ -1,7 +1,8 @@
 //! [`Job`]: an item of a queue that this session works on. Several owners may share one, and it is settled once.
 //!
-//! An SDK runs a block for a job in three steps: [`Job::keep_alive`] before it, [`Job::lost`] beside it, and
-//! [`Job::finish`] after it. Not here: how a block is cancelled, which each language does in its own way.
+//! An SDK runs a block for a job in three steps: [`Job::keep_alive`] before it, [`Job::lost`]
+//! beside it, and [`Job::finish`] after it. Not here: how a block is cancelled, which each language
+//! does in its own way.
 
 use std::{sync::Arc, time::Duration};
 
@@ -115,7 +116,8 @@ impl Job {
         })
     }
 
-    /// Leaves it in flight until it is settled or lost, even if this object is dropped; as [`Lease::retain`].
+    /// Leaves it in flight until it is settled or lost, even if this object is dropped; as
+    /// [`Lease::retain`].
     ///
     /// [`Lease::retain`]: crate::Lease::retain
     pub fn retain(&self) {
@@ -123,8 +125,8 @@ impl Job {
         drop(self.lost().on_done(move |_| drop(state)));
     }
 
-    /// Extends it in the background from now on, until it is settled or lost. If it is lost already, this returns the
-    /// reason, and its block must not begin.
+    /// Extends it in the background from now on, until it is settled or lost. If it is lost
+    /// already, this returns the reason, and its block must not begin.
     pub fn keep_alive(&self) -> Option<String> {
         let loss = self.with_job(|job| {
             job.keep_alive();
@@ -152,7 +154,8 @@ impl Job {
         })
     }
 
-    /// Acknowledges the jobs that aren't settled yet, with few calls. Returns the ids of those whose time was over.
+    /// Acknowledges the jobs that aren't settled yet, with few calls. Returns the ids of those
+    /// whose time was over.
     pub fn ack_all<'a>(jobs: impl IntoIterator<Item = &'a Self>) -> Call<Vec<String>> {
         let states: Result<Vec<_>> = jobs.into_iter().map(|job| job.state().cloned()).collect();
         Call::start(async move {
@@ -164,8 +167,8 @@ impl Job {
         })
     }
 
-    /// Returns the item to the queue as a failed attempt, with a reason in JSON. Without a delay the queue's retry delay
-    /// applies. Returns whether it is a dead letter now.
+    /// Returns the item to the queue as a failed attempt, with a reason in JSON. Without a delay
+    /// the queue's retry delay applies. Returns whether it is a dead letter now.
     pub fn nack(&self, reason: &str, delay_ms: impl Into<Option<u64>>) -> Call<bool> {
         let state = self.state().cloned();
         let reason = Payload::json(reason);
@@ -181,15 +184,19 @@ impl Job {
         })
     }
 
-    /// Settles it after its block, unless the block has done that. `outcome` is `done`, `cancelled`, or `failed` for
-    /// `reason`, which is plain text. Returns why it was lost, if it was. Cancelling the call doesn't stop it.
+    /// Settles it after its block, unless the block has done that. `outcome` is `done`,
+    /// `cancelled`, or `failed` for `reason`, which is plain text. Returns why it was lost, if it
+    /// was. Cancelling the call doesn't stop it.
     pub fn finish(&self, outcome: &str, reason: String) -> Call<Option<String>> {
         let state = self.state().cloned();
         let outcome = match outcome {
             "done" => Ok(Outcome::Done),
             "failed" => Ok(Outcome::Failed(reason)),
             "cancelled" => Ok(Outcome::Cancelled),
-            other => Err(Failure::argument("outcome", &format!("{other:?} is not done, failed or cancelled"))),
+            other => Err(Failure::argument(
+                "outcome",
+                &format!("{other:?} is not done, failed or cancelled"),
+            )),
         };
 
         let call = Call::start(async move {
@@ -197,7 +204,9 @@ impl Job {
             let Some(job) = state?.take().await else { return Ok(None) };
             match job.finish(outcome).await {
                 Ok(()) => Ok(None),
-                Err(error) if error.code() == Code::StaleFence => Ok(Some(error.detail().to_owned())),
+                Err(error) if error.code() == Code::StaleFence => {
+                    Ok(Some(error.detail().to_owned()))
+                }
                 Err(error) if error.code() == Code::SessionExpired => Ok(Some(error.to_string())),
                 Err(error) => Err(error.into()),
             }

@@ -57,7 +57,15 @@ impl Lease {
         let holder = guard.holder().to_owned();
         let grant = RwLock::new(Some(grant));
         let released = watch::Sender::new(false);
-        Self(ProcessBound::new(Arc::new(LeaseState { grant, token, paths, holder, session, rejoined, released })))
+        Self(ProcessBound::new(Arc::new(LeaseState {
+            grant,
+            token,
+            paths,
+            holder,
+            session,
+            rejoined,
+            released,
+        })))
     }
 
     fn state(&self) -> Result<&Arc<LeaseState>> {
@@ -69,7 +77,8 @@ impl Lease {
         self.state().map_or(0, |state| state.token)
     }
 
-    /// The znode of the grant, for the step `guard` of a transaction. With several keys that of the first.
+    /// The znode of the grant, for the step `guard` of a transaction. With several keys that of the
+    /// first.
     pub fn path(&self) -> String {
         self.paths().into_iter().next().unwrap_or_default()
     }
@@ -89,7 +98,8 @@ impl Lease {
         self.state().map_or(0, |state| state.session)
     }
 
-    /// For a member of a group: whether it was a member before and came back within its grace period.
+    /// For a member of a group: whether it was a member before and came back within its grace
+    /// period.
     pub fn rejoined(&self) -> bool {
         self.state().is_ok_and(|state| state.rejoined)
     }
@@ -99,7 +109,8 @@ impl Lease {
         self.state().ok()?.grant.try_read().ok()?.as_ref().map(|grant| read(grant.guard()))
     }
 
-    /// Whether it is still held. This asks the clock, so it is right even before the loss was reported.
+    /// Whether it is still held. This asks the clock, so it is right even before the loss was
+    /// reported.
     pub fn is_held(&self) -> bool {
         self.with_guard(|guard| !guard.is_lost()).unwrap_or(false)
     }
@@ -124,8 +135,9 @@ impl Lease {
         })
     }
 
-    /// Holds it, and its session, until it is released or lost, even if this object is dropped. Call it when the
-    /// application gets the lease: until then, dropping must release it, because its caller may have been cancelled.
+    /// Holds it, and its session, until it is released or lost, even if this object is dropped.
+    /// Call it when the application gets the lease: until then, dropping must release it, because
+    /// its caller may have been cancelled.
     pub fn retain(&self) {
         let Ok(state) = self.state().cloned() else { return };
         drop(self.lost().on_done(move |_| drop(state)));
@@ -134,7 +146,9 @@ impl Lease {
     /// Runs a request that needs the guard.
     pub(crate) fn request(
         &self,
-        request: impl for<'a> FnOnce(&'a Guard) -> Borrowed<'a, quorate_client::Result<()>> + Send + 'static,
+        request: impl for<'a> FnOnce(&'a Guard) -> Borrowed<'a, quorate_client::Result<()>>
+        + Send
+        + 'static,
     ) -> Call<String> {
         let state = self.state().cloned();
         Call::start(async move {
@@ -148,11 +162,14 @@ impl Lease {
         })
     }
 
-    /// Runs a request of a member of an assignment. Returns JSON; `released` says what happens after the release.
+    /// Runs a request of a member of an assignment. Returns JSON; `released` says what happens
+    /// after the release.
     pub(crate) fn member_request(
         &self,
         released: fn() -> Result<String>,
-        request: impl for<'a> FnOnce(&'a Membership) -> Borrowed<'a, quorate_client::Result<String>> + Send + 'static,
+        request: impl for<'a> FnOnce(&'a Membership) -> Borrowed<'a, quorate_client::Result<String>>
+        + Send
+        + 'static,
     ) -> Call<String> {
         let state = self.state().cloned();
         Call::start(async move {
@@ -163,17 +180,21 @@ impl Lease {
         })
     }
 
-    /// Returns the orders of a member of an assignment as JSON. The stream ends when the lease is released. If it is
-    /// lost, the stream ends with the error `LeaseLost`.
+    /// Returns the orders of a member of an assignment as JSON. The stream ends when the lease is
+    /// released. If it is lost, the stream ends with the error `LeaseLost`.
     ///
-    /// Call this once: orders that a stream has read ahead are lost with it. The lease can be lost while orders are
-    /// buffered, so check [`Lease::is_held`] before you pass one to the application.
+    /// Call this once: orders that a stream has read ahead are lost with it. The lease can be lost
+    /// while orders are buffered, so check [`Lease::is_held`] before you pass one to the
+    /// application.
     pub fn orders(&self) -> Result<Batches<String>> {
         let state = self.state()?.clone();
         let (sender, orders) = mpsc::channel(ORDERS_AHEAD);
-        // A task reads them, because a stream that waits for its reader would keep the lease from being released.
+        // A task reads them, because a stream that waits for its reader would keep the lease from
+        // being released.
         runtime().spawn(async move { state.send_orders(sender).await });
-        Ok(Batches::new(stream::unfold(orders, |mut orders| async move { Some((orders.recv().await?, orders)) })))
+        Ok(Batches::new(stream::unfold(orders, |mut orders| async move {
+            Some((orders.recv().await?, orders))
+        })))
     }
 
     /// Releases it and waits until the cluster has done so. The second time this does nothing.
@@ -191,7 +212,8 @@ impl Lease {
         })
     }
 
-    /// Leaves it with the session: it is released when the session ends, and not when this object is dropped.
+    /// Leaves it with the session: it is released when the session ends, and not when this object
+    /// is dropped.
     pub fn keep(&self) -> Call<()> {
         let state = self.state().cloned();
         Call::start(async move {
@@ -218,7 +240,9 @@ impl Grant {
     fn member(&self) -> Result<&Membership> {
         match self {
             Self::Member(member) => Ok(member),
-            Self::Guard(_) => Err(Failure::argument("lease", "isn't the membership of an assignment")),
+            Self::Guard(_) => {
+                Err(Failure::argument("lease", "isn't the membership of an assignment"))
+            }
         }
     }
 }
@@ -232,9 +256,10 @@ impl LeaseState {
             let Some(grant) = grant.as_ref() else { return };
             while let Ok(place) = sender.reserve().await {
                 let order = match grant.member() {
-                    Ok(member) => {
-                        member.next().await.map_err(|error| Failure::lost(grant.guard().path(), error.detail()))
-                    }
+                    Ok(member) => member
+                        .next()
+                        .await
+                        .map_err(|error| Failure::lost(grant.guard().path(), error.detail())),
                     Err(failure) => Err(failure),
                 };
                 match order {

@@ -1,19 +1,23 @@
-//! The part that the Python, Node and Swift SDKs share: plain values, cancellation, streams in batches.
+//! The part that the Python, Node and Swift SDKs share: plain values, cancellation, streams in
+//! batches.
 //!
-//! The Rust client has builders, futures that start when they are polled, and guards that are consumed. Other languages
-//! can't express these. This crate offers the same features with calls that start at once, records with public fields,
-//! and handles that several owners may share. An SDK converts arguments, makes a call, and converts the result.
+//! The Rust client has builders, futures that start when they are polled, and guards that are
+//! consumed. Other languages can't express these. This crate offers the same features with calls
+//! that start at once, records with public fields, and handles that several owners may share. An
+//! SDK converts arguments, makes a call, and converts the result.
 //!
-//! - [`Client`] has a typed method for each operation on znodes, because these are frequent and carry bytes.
-//! - [`Client::request`], [`Client::acquire`], [`Client::take_jobs`] and [`Client::observe`] reach everything else by
-//!   name, with JSON for arguments and results. [`REQUESTS`], [`LEASES`], [`LEASE_REQUESTS`] and [`STREAMS`] list the
-//!   names; each SDK tests that its users can reach all of them. A new recipe needs no change in the native parts of
-//!   the SDKs.
+//! - [`Client`] has a typed method for each operation on znodes, because these are frequent and
+//!   carry bytes.
+//! - [`Client::request`], [`Client::acquire`], [`Client::take_jobs`] and [`Client::observe`] reach
+//!   everything else by name, with JSON for arguments and results. [`REQUESTS`], [`LEASES`],
+//!   [`LEASE_REQUESTS`] and [`STREAMS`] list the names; each SDK tests that its users can reach all
+//!   of them. A new recipe needs no change in the native parts of the SDKs.
 //! - [`Flags`] are the feature flags and settings of an app, also without a network.
-//! - [`Table`] answers at once who owns a partition, and [`Lease::orders`] returns what a member has to do with its
-//!   own.
+//! - [`Table`] answers at once who owns a partition, and [`Lease::orders`] returns what a member
+//!   has to do with its own.
 //!
-//! Not here: coordination, which is the client's work; everything that one language does differently from the others.
+//! Not here: coordination, which is the client's work; everything that one language does
+//! differently from the others.
 
 #![forbid(unsafe_code)]
 

@@ -51,7 +51,12 @@ impl TlsOptions {
         tls = match (self.cert_pem, self.key_pem) {
             (Some(cert), Some(key)) => tls.identity_pem(cert, key),
             (None, None) => tls,
-            _ => return Err(Failure::argument("tls", "cert_pem and key_pem belong together, and one is missing")),
+            _ => {
+                return Err(Failure::argument(
+                    "tls",
+                    "cert_pem and key_pem belong together, and one is missing",
+                ));
+            }
         };
         Ok(match self.server_name {
             Some(name) => tls.server_name(&name),
@@ -73,7 +78,8 @@ pub struct ConnectOptions {
     pub connect_timeout_ms: Option<u64>,
     /// Connects without a session, for reads and watches only.
     pub sessionless: bool,
-    /// Opens a new session after each loss. By default that happens unless the old one had created ephemeral znodes.
+    /// Opens a new session after each loss. By default that happens unless the old one had created
+    /// ephemeral znodes.
     pub reopen: bool,
     /// Opens no new session without a request.
     pub never_reopen: bool,
@@ -94,7 +100,10 @@ impl ConnectOptions {
             // The cluster would silently grant the nearest timeout that it allows.
             if !SESSION_TIMEOUT_MS.contains(&ms) {
                 let seconds = Duration::from_millis(ms).as_secs_f64();
-                return Err(Failure::argument("session timeout", &format!("is 1 s to 5 min, not {seconds} s")));
+                return Err(Failure::argument(
+                    "session timeout",
+                    &format!("is 1 s to 5 min, not {seconds} s"),
+                ));
             }
             builder = builder.timeout(Duration::from_millis(ms));
         }
@@ -118,7 +127,8 @@ impl ConnectOptions {
             builder = builder.credential(&scheme, secret);
         }
         if let Some(id) = self.cluster {
-            let id = id.try_into().map_err(|_| Failure::argument("cluster", "an id has 16 bytes"))?;
+            let id =
+                id.try_into().map_err(|_| Failure::argument("cluster", "an id has 16 bytes"))?;
             builder = builder.cluster(id);
         }
         if let Some(tls) = self.tls {
@@ -150,7 +160,10 @@ impl CreateOptions {
             "ttl" => CreateMode::Ttl(self.ttl_ms),
             other => {
                 let expected = "expected persistent, ephemeral, container or ttl";
-                return Err(Failure::argument("mode", &format!("{other:?} is unknown; {expected}")));
+                return Err(Failure::argument(
+                    "mode",
+                    &format!("{other:?} is unknown; {expected}"),
+                ));
             }
         })
     }
@@ -164,13 +177,18 @@ pub(crate) fn acl_from_lines(lines: &[String]) -> Result<Vec<Acl>> {
         (!scheme.is_empty()).then(|| Acl { permissions, identity: Identity::new(scheme, id) })
     };
     let refused = |line: &String| {
-        Failure::argument("acl", &format!("{line:?} is not scheme:id:cdrwa, for example world:anyone:r"))
+        Failure::argument(
+            "acl",
+            &format!("{line:?} is not scheme:id:cdrwa, for example world:anyone:r"),
+        )
     };
     lines.iter().map(|line| entry(line).ok_or_else(|| refused(line))).collect()
 }
 
 pub(crate) fn acl_to_lines(acl: &[Acl]) -> Vec<String> {
-    let line = |entry: &Acl| format!("{}:{}:{}", entry.identity.scheme, entry.identity.id, entry.permissions);
+    let line = |entry: &Acl| {
+        format!("{}:{}:{}", entry.identity.scheme, entry.identity.id, entry.permissions)
+    };
     acl.iter().map(line).collect()
 }
 
@@ -218,7 +236,10 @@ impl WatchOptions {
             "data" => watch.one_shot(),
             "children" => watch.one_shot_children(),
             other => {
-                return Err(Failure::argument("one_shot", &format!("{other:?} is unknown; expected data or children")));
+                return Err(Failure::argument(
+                    "one_shot",
+                    &format!("{other:?} is unknown; expected data or children"),
+                ));
             }
         };
         if let Some(zxid) = self.since {
@@ -237,22 +258,33 @@ mod tests {
 
     #[test]
     fn an_acl_reads_as_it_is_written() {
-        let lines = ["world:anyone:r", "digest:ann:h=:cdrwa", "x509:CN=a,O=b:cd"].map(str::to_owned);
+        let lines =
+            ["world:anyone:r", "digest:ann:h=:cdrwa", "x509:CN=a,O=b:cd"].map(str::to_owned);
         assert_eq!(acl_to_lines(&acl_from_lines(&lines).expect("well-formed")), lines);
         for wrong in ["", "world", "world:anyone", "world:anyone:x", ":a:r"] {
             let failure = acl_from_lines(&[wrong.to_owned()]).expect_err(wrong);
-            assert_eq!((failure.code.as_str(), failure.subject.as_str()), ("BadArguments", "acl"), "{wrong}");
+            assert_eq!(
+                (failure.code.as_str(), failure.subject.as_str()),
+                ("BadArguments", "acl"),
+                "{wrong}"
+            );
         }
     }
 
     #[test]
     fn a_session_timeout_that_no_cluster_grants_is_refused() {
-        let with = |timeout_ms| ConnectOptions { timeout_ms: Some(timeout_ms), ..ConnectOptions::default() };
+        let with = |timeout_ms| ConnectOptions {
+            timeout_ms: Some(timeout_ms),
+            ..ConnectOptions::default()
+        };
         for good in [1_000, 300_000] {
             assert!(with(good).into_builder().is_ok(), "{good}");
         }
         for (bad, named) in [(0, "not 0 s"), (999, "not 0.999 s"), (10_000_000, "not 10000 s")] {
-            assert!(with(bad).into_builder().err().expect("out of range").message.contains(named), "{bad}");
+            assert!(
+                with(bad).into_builder().err().expect("out of range").message.contains(named),
+                "{bad}"
+            );
         }
     }
 

@@ -1,7 +1,8 @@
 //! What belongs to one process: [`runtime`] and [`ProcessBound`].
 //!
-//! A forked child has a copy of its parent's memory and none of its threads. New clients work there, because the runtime
-//! is made again. Clients of the parent are refused, because two processes must never use one session.
+//! A forked child has a copy of its parent's memory and none of its threads. New clients work
+//! there, because the runtime is made again. Clients of the parent are refused, because two
+//! processes must never use one session.
 
 use std::{future::pending, sync::OnceLock};
 
@@ -18,15 +19,22 @@ struct ProcessRuntime {
 
 impl ProcessRuntime {
     fn start(pid: u32) -> Self {
-        let runtime = Builder::new_current_thread().enable_all().build().expect("the operating system has a poller");
+        let runtime = Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .expect("the operating system has a poller");
         let handle = runtime.handle().clone();
         let run = move || runtime.block_on(pending::<()>());
-        std::thread::Builder::new().name("quorate".into()).spawn(run).expect("the operating system gives a thread");
+        std::thread::Builder::new()
+            .name("quorate".into())
+            .spawn(run)
+            .expect("the operating system gives a thread");
         Self { pid, handle, child: OnceLock::new() }
     }
 }
 
-/// The tokio runtime of this process. It has one thread, named `quorate`, which starts with the first call.
+/// The tokio runtime of this process. It has one thread, named `quorate`, which starts with the
+/// first call.
 pub fn runtime() -> &'static Handle {
     static FIRST: OnceLock<ProcessRuntime> = OnceLock::new();
     let pid = std::process::id();
@@ -39,8 +47,8 @@ pub fn runtime() -> &'static Handle {
 
 /// A value that only the process which made it may use or drop.
 ///
-/// Dropping it in a forked child does nothing: its mutexes may have been locked at the fork, and its tasks run in the
-/// parent.
+/// Dropping it in a forked child does nothing: its mutexes may have been locked at the fork, and
+/// its tasks run in the parent.
 pub struct ProcessBound<T> {
     value: Option<T>,
     pid: u32,

@@ -1,8 +1,8 @@
 //! Requests by name: recipes, administration and rare operations on znodes.
 //!
-//! Arguments are one JSON object. Times are in ms and their names end in `_ms`. Results are JSON: ids, zxids and
-//! fencing tokens are text, because many languages lose digits of large numbers. Data, metadata and reasons are any
-//! JSON.
+//! Arguments are one JSON object. Times are in ms and their names end in `_ms`. Results are JSON:
+//! ids, zxids and fencing tokens are text, because many languages lose digits of large numbers.
+//! Data, metadata and reasons are any JSON.
 //!
 //! Not here: the administrative requests (`admin.rs`), which need the feature `admin`.
 
@@ -13,8 +13,8 @@ use quorate_client::{
     Client as CoreClient, QuotaLimits,
     model::Zxid,
     recipes::{
-        JsonText, Payload, assignment::Order, barrier::Barrier, counter, election::Election, group, lock::Lock, queue,
-        semaphore::Semaphore,
+        JsonText, Payload, assignment::Order, barrier::Barrier, counter, election::Election, group,
+        lock::Lock, queue, semaphore::Semaphore,
     },
 };
 use serde::Serialize;
@@ -301,7 +301,8 @@ mod access {
     pub(super) const ACCESS_REQUESTS: &[(&str, Handler)] = &[];
 }
 
-/// The names that [`Client::request`] takes: those of recipes and znodes, then those of the administration.
+/// The names that [`Client::request`] takes: those of recipes and znodes, then those of the
+/// administration.
 pub const REQUESTS: [&[&str]; 4] =
     [RECIPE_NAMES, assignment::ASSIGNMENT_NAMES, admin::ADMIN_NAMES, access::ACCESS_NAMES];
 
@@ -327,7 +328,10 @@ fn missing(name: &'static str) -> impl FnOnce() -> Failure {
 }
 
 fn unknown(name: &str, expected: &[&str]) -> Failure {
-    Failure::argument("name", &format!("{name:?} is unknown; expected one of {}", expected.join(", ")))
+    Failure::argument(
+        "name",
+        &format!("{name:?} is unknown; expected one of {}", expected.join(", ")),
+    )
 }
 
 impl Client {
@@ -336,16 +340,18 @@ impl Client {
         self.start(|core| {
             let own = RECIPE_REQUESTS.iter().chain(assignment::ASSIGNMENT_REQUESTS);
             let mut all = own.chain(admin::ADMIN_REQUESTS).chain(access::ACCESS_REQUESTS);
-            let (_, handler) =
-                all.find(|(known, _)| *known == name).ok_or_else(|| unknown(name, &REQUESTS.concat()))?;
+            let (_, handler) = all
+                .find(|(known, _)| *known == name)
+                .ok_or_else(|| unknown(name, &REQUESTS.concat()))?;
             let core = core.clone();
             let args = Args::read(args)?;
             Ok(async move { handler(&core, &args).await })
         })
     }
 
-    /// Waits for a lease by its name in [`LEASES`]. With `"try": true` it doesn't wait, and returns `None` if the lease is
-    /// taken. A barrier is entered with `parties`; its lease is released when all parties leave.
+    /// Waits for a lease by its name in [`LEASES`]. With `"try": true` it doesn't wait, and returns
+    /// `None` if the lease is taken. A barrier is entered with `parties`; its lease is released
+    /// when all parties leave.
     pub fn acquire(&self, name: &str, args: &str) -> Call<Option<Lease>> {
         self.start(|core| {
             if !LEASES.contains(&name) {
@@ -369,17 +375,23 @@ impl Client {
                     let semaphore = semaphore(core, &args)?;
                     let time = args.duration("lease_ms")?;
                     let time = time.ok_or_else(missing("lease_ms"))?;
-                    lease.request(move |guard| async move { semaphore.renew(guard, time).await }.boxed())
+                    lease.request(move |guard| {
+                        async move { semaphore.renew(guard, time).await }.boxed()
+                    })
                 }
                 "election.proclaim" => {
                     let election = election(core, &args)?;
                     let data = args.required_payload("data")?;
-                    lease.request(move |guard| async move { election.proclaim(guard, data).await }.boxed())
+                    lease.request(move |guard| {
+                        async move { election.proclaim(guard, data).await }.boxed()
+                    })
                 }
                 "election.hand_over" => {
                     let election = election(core, &args)?;
                     let to = args.text("to")?;
-                    lease.request(move |guard| async move { election.hand_over(guard, &to).await.map(drop) }.boxed())
+                    lease.request(move |guard| {
+                        async move { election.hand_over(guard, &to).await.map(drop) }.boxed()
+                    })
                 }
                 "assignment.confirm" => {
                     let orders: Option<Vec<Order>> =
@@ -389,7 +401,10 @@ impl Client {
                     lease.member_request(
                         || Ok("false".into()),
                         move |member| {
-                            async move { Ok(to_json(&(member.confirm_all(&orders).await? == orders.len()))) }.boxed()
+                            async move {
+                                Ok(to_json(&(member.confirm_all(&orders).await? == orders.len())))
+                            }
+                            .boxed()
                         },
                     )
                 }
@@ -401,7 +416,8 @@ impl Client {
                         || Err(Failure::released()),
                         move |member| {
                             async move {
-                                let (path, token) = member.fence(&resource, partition, epoch).await?;
+                                let (path, token) =
+                                    member.fence(&resource, partition, epoch).await?;
                                 Ok(to_json(&json!({"path": path, "token": token.0.to_string()})))
                             }
                             .boxed()
@@ -433,13 +449,15 @@ impl Client {
             let max = args.optional_number("max")?.unwrap_or(1) as usize;
             let wait = !args.flag("try")?;
             Ok(async move {
-                let jobs = if wait { queue.take_batch(max).await? } else { queue.try_take(max).await? };
+                let jobs =
+                    if wait { queue.take_batch(max).await? } else { queue.try_take(max).await? };
                 Ok(jobs.into_iter().map(Job::new).collect())
             })
         })
     }
 
-    /// Follows a stream by its name in [`STREAMS`]. The first item is the current state, and each item is JSON.
+    /// Follows a stream by its name in [`STREAMS`]. The first item is the current state, and each
+    /// item is JSON.
     ///
     /// Errors: `BadArguments`.
     pub fn observe(&self, name: &str, args: &str) -> Result<Batches<String>> {
@@ -488,11 +506,15 @@ fn batches<T: Send + 'static, J: Serialize + 'static>(
     stream: impl Stream<Item = quorate_client::Result<T>> + Send + 'static,
     to_value: fn(&T) -> J,
 ) -> Batches<String> {
-    Batches::new(stream.map(move |item| item.map(|item| to_json(&to_value(&item))).map_err(Failure::from)))
+    Batches::new(
+        stream.map(move |item| item.map(|item| to_json(&to_value(&item))).map_err(Failure::from)),
+    )
 }
 
 /// What recipes have sent to this session.
-fn notices(core: &CoreClient) -> impl Stream<Item = quorate_client::Result<Value>> + Send + 'static + use<> {
+fn notices(
+    core: &CoreClient,
+) -> impl Stream<Item = quorate_client::Result<Value>> + Send + 'static + use<> {
     futures::stream::unfold(core.notices(), |mut notices| async move {
         let notice = notices.next().await?;
         let payload = notice.payload.map(|payload| Payload::bytes(payload).to_value());
@@ -507,7 +529,8 @@ mod tests {
 
     #[test]
     fn names_are_unique() {
-        for names in [REQUESTS.concat(), LEASES.to_vec(), LEASE_REQUESTS.to_vec(), STREAMS.to_vec()] {
+        for names in [REQUESTS.concat(), LEASES.to_vec(), LEASE_REQUESTS.to_vec(), STREAMS.to_vec()]
+        {
             let mut unique = names.clone();
             unique.sort_unstable();
             unique.dedup();

@@ -35,8 +35,8 @@ impl<T: Send + 'static> Batches<T> {
         Self(ProcessBound::new(Arc::new(Inner { source, stopped: watch::Sender::new(false) })))
     }
 
-    /// Waits for an item, and returns it with those that follow at once, `max` at most. An empty batch ends the stream.
-    /// Cancelling the call loses no item.
+    /// Waits for an item, and returns it with those that follow at once, `max` at most. An empty
+    /// batch ends the stream. Cancelling the call loses no item.
     pub fn next_batch(&self, max: usize) -> Call<Vec<T>> {
         let inner = match self.0.get() {
             Ok(inner) => inner.clone(),

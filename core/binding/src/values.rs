@@ -5,7 +5,10 @@ use std::any::Any;
 use bytes::Bytes;
 use quorate_client::{
     Error, WatchItem,
-    model::{ChildEntry, Code, Compare, EventKind, Retry, Stat as ModelStat, Step as ModelStep, StepReply, Zxid},
+    model::{
+        ChildEntry, Code, Compare, EventKind, Retry, Stat as ModelStat, Step as ModelStep,
+        StepReply, Zxid,
+    },
     step,
 };
 
@@ -16,8 +19,8 @@ use crate::options::{CreateOptions, acl_from_lines};
 pub struct Failure {
     /// A name from [`error_codes`]: stable, and the same in every language.
     pub code: String,
-    /// `safe`: it was certainly not applied, and may be repeated. `unknown`: it may have been applied. `never`: it was not
-    /// applied, and repeating it changes nothing.
+    /// `safe`: it was certainly not applied, and may be repeated. `unknown`: it may have been
+    /// applied. `never`: it was not applied, and repeating it changes nothing.
     pub retry: &'static str,
     /// The path, host or argument that the error is about; may be empty.
     pub subject: String,
@@ -88,7 +91,8 @@ const SDK_CODES: [ErrorCode; 3] = [
     },
 ];
 
-/// Every error code, sorted as the client lists them. The SDKs make their error classes from this table.
+/// Every error code, sorted as the client lists them. The SDKs make their error classes from this
+/// table.
 pub fn error_codes() -> Vec<ErrorCode> {
     let entry = |code: &Code| ErrorCode {
         name: code.name(),
@@ -101,9 +105,20 @@ pub fn error_codes() -> Vec<ErrorCode> {
 
 impl Failure {
     fn sdk(name: &str, detail: String) -> Self {
-        let code = error_codes().into_iter().find(|code| code.name == name).expect("the table has every code");
-        let message = if detail.is_empty() { code.text.into() } else { format!("{}: {detail}", code.text) };
-        Self { code: name.into(), retry: code.retry, subject: String::new(), step: None, detail, message }
+        let code = error_codes()
+            .into_iter()
+            .find(|code| code.name == name)
+            .expect("the table has every code");
+        let message =
+            if detail.is_empty() { code.text.into() } else { format!("{}: {detail}", code.text) };
+        Self {
+            code: name.into(),
+            retry: code.retry,
+            subject: String::new(),
+            step: None,
+            detail,
+            message,
+        }
     }
 
     pub(crate) fn cancelled() -> Self {
@@ -116,7 +131,10 @@ impl Failure {
 
     pub(crate) fn panicked(panic: &(dyn Any + Send)) -> Self {
         let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-        Self::sdk("InternalError", text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default())
+        Self::sdk(
+            "InternalError",
+            text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default(),
+        )
     }
 
     /// A lease was lost, for this reason.
@@ -199,15 +217,19 @@ pub struct Node {
 
 impl From<ChildEntry> for Node {
     fn from(entry: ChildEntry) -> Self {
-        Self { path: entry.name, data: entry.data, stat: entry.stat.map(Into::into).unwrap_or_default() }
+        Self {
+            path: entry.name,
+            data: entry.data,
+            stat: entry.stat.map(Into::into).unwrap_or_default(),
+        }
     }
 }
 
 /// One change that a watch reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// `Created`, `Deleted`, `DataChanged`, `ChildrenChanged`, `AclChanged`, `Emitted` (by a recipe), or `Resync`: changes
-    /// up to `zxid` may have been missed, so read again.
+    /// `Created`, `Deleted`, `DataChanged`, `ChildrenChanged`, `AclChanged`, `Emitted` (by a
+    /// recipe), or `Resync`: changes up to `zxid` may have been missed, so read again.
     pub kind: &'static str,
     /// The znode; empty for `Resync`.
     pub path: String,
@@ -246,8 +268,8 @@ impl From<WatchItem> for Change {
 
 /// A comparison or a step of a transaction.
 ///
-/// Comparisons: `exists`, `absent`, `version`, `mzxid`, `czxid`, `data`, `num_children`. Steps: `create`,
-/// `create_if_absent`, `set`, `delete`, `check`, `check_absent`, `guard`.
+/// Comparisons: `exists`, `absent`, `version`, `mzxid`, `czxid`, `data`, `num_children`. Steps:
+/// `create`, `create_if_absent`, `set`, `delete`, `check`, `check_absent`, `guard`.
 #[derive(Clone, Debug, Default)]
 pub struct Step {
     /// Which comparison or step.
@@ -264,7 +286,9 @@ pub struct Step {
 
 impl Step {
     fn version(&self) -> Result<i32> {
-        let version = |number| i32::try_from(number).map_err(|_| Failure::argument("version", "is at most 2147483647"));
+        let version = |number| {
+            i32::try_from(number).map_err(|_| Failure::argument("version", "is at most 2147483647"))
+        };
         self.number.map_or(Ok(-1), version)
     }
 
@@ -284,7 +308,9 @@ impl Step {
                     _ => step::create_if_absent(path, data),
                 };
                 match (step, create) {
-                    (ModelStep::Create(step), Some(options)) => ModelStep::Create(options.apply_to(step)?),
+                    (ModelStep::Create(step), Some(options)) => {
+                        ModelStep::Create(options.apply_to(step)?)
+                    }
                     (ModelStep::CreateIfAbsent(step), Some(options)) => {
                         ModelStep::CreateIfAbsent(options.apply_to(step)?)
                     }
@@ -296,7 +322,12 @@ impl Step {
             "check" => ModelStep::Check { path, version: version? },
             "check_absent" => ModelStep::CheckAbsent { path },
             "guard" => ModelStep::Guard { path, token: Zxid(token?) },
-            _ => return Err(Failure::argument("step", &format!("{kind:?} is not a step of a transaction"))),
+            _ => {
+                return Err(Failure::argument(
+                    "step",
+                    &format!("{kind:?} is not a step of a transaction"),
+                ));
+            }
         })
     }
 
@@ -313,9 +344,17 @@ impl Step {
             "data" => Compare::Data(path, data.unwrap_or_default().into()),
             "num_children" => {
                 let number = u32::try_from(number?);
-                Compare::NumChildren(path, number.map_err(|_| Failure::argument("num_children", "is too large"))?)
+                Compare::NumChildren(
+                    path,
+                    number.map_err(|_| Failure::argument("num_children", "is too large"))?,
+                )
             }
-            _ => return Err(Failure::argument("comparison", &format!("{kind:?} is not a comparison"))),
+            _ => {
+                return Err(Failure::argument(
+                    "comparison",
+                    &format!("{kind:?} is not a comparison"),
+                ));
+            }
         })
     }
 }
@@ -346,7 +385,10 @@ impl From<StepReply> for StepResult {
 }
 
 impl CreateOptions {
-    fn apply_to(&self, mut create: quorate_client::model::Create) -> Result<quorate_client::model::Create> {
+    fn apply_to(
+        &self,
+        mut create: quorate_client::model::Create,
+    ) -> Result<quorate_client::model::Create> {
         (create.mode, create.sequential) = (self.mode()?, self.sequential);
         if !self.acl.is_empty() {
             create.acl = acl_from_lines(&self.acl)?;

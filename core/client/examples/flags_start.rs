@@ -44,6 +44,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::remove_dir_all(cache)?;
     times.sort_unstable();
     let (median, _) = times.get(times.len() / 2).ok_or("the flags didn't arrive")?;
-    println!("{} bytes, median of {STARTS} starts until the first value: {median:?}", document.len());
+    println!(
+        "{} bytes, median of {STARTS} starts until the first value: {median:?}",
+        document.len()
+    );
     Ok(())
 }

@@ -1,15 +1,18 @@
 //! [`Client`]: a handle to one session, with one method per operation.
 //!
-//! Handles are cheap to clone and share one session, which ends when the last one is dropped. Methods return calls
-//! (`calls.rs`) that do nothing until they are awaited. Dropping a call that is under way never breaks the session: a
-//! write that was not sent yet is withdrawn; one that was sent may still happen, and its result is ignored.
+//! Handles are cheap to clone and share one session, which ends when the last one is dropped.
+//! Methods return calls (`calls.rs`) that do nothing until they are awaited. Dropping a call that
+//! is under way never breaks the session: a write that was not sent yet is withdrawn; one that was
+//! sent may still happen, and its result is ignored.
 //!
-//! After [`State::Lost`] the client opens a new session. What the old one held (locks, leadership, jobs) stays lost, and
-//! its guards report that. An ephemeral znode has no guard, so a client whose session had created one stays lost: its
-//! calls fail with `SessionExpired` until [`Client::reopen`]. [`Builder::reopen`] and [`Builder::never_reopen`] replace
-//! this rule. Watches, observers, routing tables and flags continue in any case.
+//! After [`State::Lost`] the client opens a new session. What the old one held (locks, leadership,
+//! jobs) stays lost, and its guards report that. An ephemeral znode has no guard, so a client whose
+//! session had created one stays lost: its calls fail with `SessionExpired` until
+//! [`Client::reopen`]. [`Builder::reopen`] and [`Builder::never_reopen`] replace this rule.
+//! Watches, observers, routing tables and flags continue in any case.
 //!
-//! Not here: retries of writes whose outcome is unknown. The session repeats them safely as long as it is open.
+//! Not here: retries of writes whose outcome is unknown. The session repeats them safely as long as
+//! it is open.
 
 #[cfg(feature = "admin")]
 pub mod admin;
@@ -72,8 +75,8 @@ pub enum Consistency {
     /// A state with everything that was acknowledged to any client before the read was sent.
     #[default]
     Linearizable,
-    /// The node's own state: never older than what this client has seen, but perhaps older than what other clients have
-    /// seen. Faster, and possible without a leader.
+    /// The node's own state: never older than what this client has seen, but perhaps older than
+    /// what other clients have seen. Faster, and possible without a leader.
     Local,
 }
 
@@ -109,22 +112,24 @@ impl Default for Builder {
             connector: Arc::new(Tcp),
             clock: Arc::new(BootClock),
             entropy: Box::new(|bytes| {
-                getrandom::fill(bytes).expect("the operating system has random bytes once it runs programs");
+                getrandom::fill(bytes)
+                    .expect("the operating system has random bytes once it runs programs");
             }),
         }
     }
 }
 
 impl Builder {
-    /// The requested session timeout: 1 s to 5 min, 10 s by default; the cluster decides. Overrides that of the
-    /// connection string.
+    /// The requested session timeout: 1 s to 5 min, 10 s by default; the cluster decides. Overrides
+    /// that of the connection string.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout_ms = Some(timeout.as_millis().try_into().unwrap_or(u32::MAX));
         self
     }
 
-    /// How long a call may take if it sets no timeout of its own: 30 s by default. Every timeout starts when the
-    /// client's task receives the call, which is at once unless the runtime is blocked.
+    /// How long a call may take if it sets no timeout of its own: 30 s by default. Every timeout
+    /// starts when the client's task receives the call, which is at once unless the runtime is
+    /// blocked.
     pub fn operation_timeout(mut self, timeout: Duration) -> Self {
         self.operation_timeout = timeout;
         self
@@ -136,8 +141,8 @@ impl Builder {
         self
     }
 
-    /// Lets [`Builder::connect`] fail as soon as every host was tried once and none answered. By default it keeps
-    /// trying, for programs that start before the cluster does.
+    /// Lets [`Builder::connect`] fail as soon as every host was tried once and none answered. By
+    /// default it keeps trying, for programs that start before the cluster does.
     pub fn fail_fast(mut self) -> Self {
         self.fail_fast = true;
         self
@@ -148,8 +153,8 @@ impl Builder {
         self.credential("digest", format!("{user}:{password}"))
     }
 
-    /// Adds the identity `token:...`: the secret that `quorate token create` shows. It is sent to other machines with
-    /// TLS only.
+    /// Adds the identity `token:...`: the secret that `quorate token create` shows. It is sent to
+    /// other machines with TLS only.
     pub fn token(self, secret: &str) -> Self {
         self.credential(TOKEN, secret.to_owned())
     }
@@ -166,21 +171,22 @@ impl Builder {
         self
     }
 
-    /// Reads and watches only: no session is opened, nothing is kept for this client in the cluster, and it is never
-    /// [`State::Lost`]. For phones and dashboards.
+    /// Reads and watches only: no session is opened, nothing is kept for this client in the
+    /// cluster, and it is never [`State::Lost`]. For phones and dashboards.
     pub fn sessionless(mut self) -> Self {
         self.sessionless = true;
         self
     }
 
-    /// Opens a new session after each loss, even if the old one had created ephemeral znodes. For programs that follow
-    /// [`Client::states`], and create them again.
+    /// Opens a new session after each loss, even if the old one had created ephemeral znodes. For
+    /// programs that follow [`Client::states`], and create them again.
     pub fn reopen(mut self) -> Self {
         self.reopen = Reopen::Always;
         self
     }
 
-    /// Stays [`State::Lost`] after a loss, so that calls fail with `SessionExpired` until [`Client::reopen`].
+    /// Stays [`State::Lost`] after a loss, so that calls fail with `SessionExpired` until
+    /// [`Client::reopen`].
     pub fn never_reopen(mut self) -> Self {
         self.reopen = Reopen::Never;
         self
@@ -212,9 +218,9 @@ impl Builder {
 
     /// Connects and waits until the session is open.
     ///
-    /// Errors: `BadArguments` for a bad connection string, and for certificates that cannot be used; why the cluster
-    /// refuses this client (`AuthFailed`, `WrongCluster`, `NotInitialized`); `ConnectionLoss` with the last failure
-    /// when the time is over.
+    /// Errors: `BadArguments` for a bad connection string, and for certificates that cannot be
+    /// used; why the cluster refuses this client (`AuthFailed`, `WrongCluster`, `NotInitialized`);
+    /// `ConnectionLoss` with the last failure when the time is over.
     pub async fn connect(self, target: &str) -> Result<Client> {
         let timeout = self.connect_timeout.unwrap_or(self.operation_timeout);
         let fail_fast = self.fail_fast;
@@ -235,13 +241,16 @@ impl Builder {
             return Ok(client);
         }
         let (trouble, end_reason) = lock(&shared.trouble).clone();
-        Err(end_reason.unwrap_or_else(|| Error::not_done(Code::ConnectionLoss, hosts::without_token(target), trouble)))
+        Err(end_reason.unwrap_or_else(|| {
+            Error::not_done(Code::ConnectionLoss, hosts::without_token(target), trouble)
+        }))
     }
 
-    /// Connects in the background: calls wait until the session is open. Must be called within a tokio runtime.
+    /// Connects in the background: calls wait until the session is open. Must be called within a
+    /// tokio runtime.
     ///
-    /// Errors: `BadArguments` for a bad connection string, for certificates that cannot be used, and for a token that
-    /// would be sent to another machine without TLS.
+    /// Errors: `BadArguments` for a bad connection string, for certificates that cannot be used,
+    /// and for a token that would be sent to another machine without TLS.
     pub fn connect_lazy(mut self, target: &str) -> Result<Client> {
         let token = hosts::token_of(target).map(str::to_owned);
         let mut target = Target::parse(target)?;
@@ -275,7 +284,10 @@ impl Builder {
         let (mailbox, task_end) = mailbox::ends();
         let shared = Arc::new(Shared {
             status: watch::Sender::new(SessionStatus { state: State::Connecting, losses: 0 }),
-            reader_status: watch::Sender::new(SessionStatus { state: State::Connecting, losses: 0 }),
+            reader_status: watch::Sender::new(SessionStatus {
+                state: State::Connecting,
+                losses: 0,
+            }),
             last_zxid: AtomicU64::new(0),
             session: AtomicU64::new(0),
             cluster: Mutex::default(),
@@ -362,43 +374,55 @@ impl Client {
         Builder::default()
     }
 
-    /// Returns a handle to the same session whose requests belong to a distributed trace: `parent` is W3C's header
-    /// `traceparent` of the calling span. Nodes with `traces.endpoint` record a span for each of these requests.
+    /// Returns a handle to the same session whose requests belong to a distributed trace: `parent`
+    /// is W3C's header `traceparent` of the calling span. Nodes with `traces.endpoint` record a
+    /// span for each of these requests.
     ///
     /// Errors: `BadArguments` for another format.
     pub fn traced(&self, parent: &str) -> Result<Self> {
         Ok(Self { trace: Some(parent.parse()?), ..self.clone() })
     }
 
-    /// Returns a handle for the reads that belong to a watch. They are answered even while the client stays lost.
+    /// Returns a handle for the reads that belong to a watch. They are answered even while the
+    /// client stays lost.
     pub(crate) fn for_watch(&self) -> Self {
         Self { scope: Scope::Watch, ..self.clone() }
     }
 
-    /// The current state. It is [`State::Lost`] from the exact ms of the deadline, whatever else the program is busy
-    /// with. After a pause, check this before you rely on a lock.
+    /// The current state. It is [`State::Lost`] from the exact ms of the deadline, whatever else
+    /// the program is busy with. After a pause, check this before you rely on a lock.
     pub fn state(&self) -> State {
         let status = *self.inner.shared.status.borrow();
         let live = matches!(status.state, State::Connected | State::Suspended);
-        if live && self.inner.shared.clock.now_ms() >= self.inner.shared.deadline.load(Ordering::Acquire) {
+        if live
+            && self.inner.shared.clock.now_ms()
+                >= self.inner.shared.deadline.load(Ordering::Acquire)
+        {
             return State::Lost;
         }
         status.state
     }
 
-    /// Returns the current state and each later one. A slow reader gets only the newest state, but never misses a loss.
+    /// Returns the current state and each later one. A slow reader gets only the newest state, but
+    /// never misses a loss.
     pub fn states(&self) -> States {
         let receiver = self.inner.shared.status.subscribe();
         let losses = receiver.borrow().losses;
         States { changes: WatchStream::new(receiver), losses, next: None }
     }
 
-    /// As [`Client::states`], for readers that need no session: `Connected` whenever their reads can be answered.
+    /// As [`Client::states`], for readers that need no session: `Connected` whenever their reads
+    /// can be answered.
     pub(crate) fn reader_states(&self) -> States {
-        States { changes: WatchStream::new(self.inner.shared.reader_status.subscribe()), losses: 0, next: None }
+        States {
+            changes: WatchStream::new(self.inner.shared.reader_status.subscribe()),
+            losses: 0,
+            next: None,
+        }
     }
 
-    /// Returns the error that all calls get because the client is closed or stays lost, if that is so.
+    /// Returns the error that all calls get because the client is closed or stays lost, if that is
+    /// so.
     pub(crate) fn end_reason(&self) -> Option<Error> {
         lock(&self.inner.shared.trouble).1.clone()
     }
@@ -413,7 +437,8 @@ impl Client {
         Duration::from_millis(self.inner.shared.timeout_ms.load(Ordering::Acquire))
     }
 
-    /// How long the session certainly stays open if no further ping is acknowledged; `None` without a session.
+    /// How long the session certainly stays open if no further ping is acknowledged; `None` without
+    /// a session.
     pub fn time_left(&self) -> Option<Duration> {
         let deadline = self.inner.shared.deadline.load(Ordering::Acquire);
         let left = deadline.saturating_sub(self.inner.shared.clock.now_ms());
@@ -430,8 +455,9 @@ impl Client {
         *lock(&self.inner.shared.cluster)
     }
 
-    /// Closes the connection until [`Client::resume`], for an app in the background. Calls wait meanwhile, and watches
-    /// report afterwards what they missed. A session ends if the pause is longer than its timeout.
+    /// Closes the connection until [`Client::resume`], for an app in the background. Calls wait
+    /// meanwhile, and watches report afterwards what they missed. A session ends if the pause is
+    /// longer than its timeout.
     pub fn pause(&self) {
         // A closed client has no connection.
         let _ = self.send(Command::Pause);
@@ -447,8 +473,8 @@ impl Client {
         lock(&self.inner.shared.trouble).0.clone()
     }
 
-    /// Opens a new session after [`State::Lost`], unless the client does that by itself, and waits for it. What the old
-    /// one held is gone. Does nothing while the session is open.
+    /// Opens a new session after [`State::Lost`], unless the client does that by itself, and waits
+    /// for it. What the old one held is gone. Does nothing while the session is open.
     ///
     /// Errors: `ClientClosed`; `ConnectionLoss` when the operation timeout is over.
     pub async fn reopen(&self) -> Result<()> {
@@ -456,16 +482,19 @@ impl Client {
         self.send(Command::Reopen)?;
         // The loss itself may not have been reported yet, so only later states count.
         let settled = status.wait_for(|now| matches!(now.state, State::Connected | State::Closed));
-        match tokio::time::timeout(self.inner.operation_timeout, settled).await.map(|now| now.map(|now| now.state)) {
+        match tokio::time::timeout(self.inner.operation_timeout, settled)
+            .await
+            .map(|now| now.map(|now| now.state))
+        {
             Ok(Ok(State::Connected)) => Ok(()),
             Ok(_) => Err(Error::never(Code::ClientClosed, "", "")),
             Err(_) => Err(Error::not_done(Code::ConnectionLoss, "", self.last_trouble())),
         }
     }
 
-    /// Ends the session after all earlier calls, so that its ephemeral znodes are deleted now and not at its timeout.
-    /// Watches end, and later calls are refused. Without a connection it waits at most 5 s; then the cluster ends the
-    /// session by its timeout.
+    /// Ends the session after all earlier calls, so that its ephemeral znodes are deleted now and
+    /// not at its timeout. Watches end, and later calls are refused. Without a connection it waits
+    /// at most 5 s; then the cluster ends the session by its timeout.
     pub async fn close(&self) {
         let mut done = Awaited::new(self.clone());
         if done.start_close(self.inner.operation_timeout.min(Duration::from_secs(5))).is_ok() {
@@ -481,7 +510,8 @@ impl Client {
 
     /// Sends any write; the namespace applies. The typed methods do the same.
     ///
-    /// Errors: see [`Error::retry`]. An invalid path or a write beyond the limits is refused here, before it is sent.
+    /// Errors: see [`Error::retry`]. An invalid path or a write beyond the limits is refused here,
+    /// before it is sent.
     pub async fn submit_write(&self, write: Write) -> Result<(Reply, Zxid)> {
         WriteCall::new(self, write, |reply, zxid| Some((reply, zxid))).await
     }
@@ -489,8 +519,14 @@ impl Client {
     /// Sends any read; the namespace applies. The typed methods do the same.
     ///
     /// Errors: as [`Client::submit_write`]; a read that failed never changed anything.
-    pub async fn submit_read(&self, read: Read, consistency: Consistency) -> Result<(Answer, Zxid)> {
-        ReadCall::new(self, read, |answer, zxid| Some((answer, zxid))).consistency(consistency).await
+    pub async fn submit_read(
+        &self,
+        read: Read,
+        consistency: Consistency,
+    ) -> Result<(Answer, Zxid)> {
+        ReadCall::new(self, read, |answer, zxid| Some((answer, zxid)))
+            .consistency(consistency)
+            .await
     }
 
     /// Passes a command that has no result to the client's task.
@@ -521,9 +557,10 @@ impl Client {
             | Write::DeleteTree { path, .. } => self.check_path(path, false),
             Write::Multi(_) | Write::Txn { .. } | Write::Call(_) => Ok(()),
             Write::CloseSession => Err(Error::argument("", "a session is ended by close()")),
-            Write::Cancel { .. } | Write::Acknowledge(_) => {
-                Err(Error::argument("", "the session itself withdraws and acknowledges calls; see call()"))
-            }
+            Write::Cancel { .. } | Write::Acknowledge(_) => Err(Error::argument(
+                "",
+                "the session itself withdraws and acknowledges calls; see call()",
+            )),
         }
     }
 
@@ -562,7 +599,9 @@ impl Stream for States {
         if let Some(state) = self.next.take() {
             return Poll::Ready(Some(state));
         }
-        let Poll::Ready(change) = Pin::new(&mut self.changes).poll_next(context) else { return Poll::Pending };
+        let Poll::Ready(change) = Pin::new(&mut self.changes).poll_next(context) else {
+            return Poll::Pending;
+        };
         Poll::Ready(change.map(|now| {
             if now.losses > self.losses && now.state != State::Lost {
                 self.next = Some(now.state);

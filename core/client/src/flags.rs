@@ -1,4 +1,5 @@
-//! Feature flags and settings of an app: compiled defaults, then the cache on disk, then live values.
+//! Feature flags and settings of an app: compiled defaults, then the cache on disk, then live
+//! values.
 //!
 //! ```no_run
 //! use quorate_client::{Client, flags::Context};
@@ -15,9 +16,10 @@
 //! # }
 //! ```
 //!
-//! A flag set is the data of the znode `/flags/<set>`, in flagd's format. The client watches it and reads it only when
-//! it has changed. Evaluation never fails: if a flag is missing, invalid or of another type, the default in the call is
-//! used, and [`Flags::problems`] says why, once per version of the document.
+//! A flag set is the data of the znode `/flags/<set>`, in flagd's format. The client watches it and
+//! reads it only when it has changed. Evaluation never fails: if a flag is missing, invalid or of
+//! another type, the default in the call is used, and [`Flags::problems`] says why, once per
+//! version of the document.
 //!
 //! Not here: publishing documents, which `quorate flags` does; evaluation itself (`core/flags`).
 
@@ -60,7 +62,10 @@ const EVENTS_MAX: usize = 64;
 /// Errors: `BadArguments` for a name that no set can have.
 pub fn flag_set_path(set: &str) -> Result<String> {
     if !is_set_name(set) {
-        return Err(Error::argument(set, format!("is no name of a flag set; expected {SET_NAME_RULE}")));
+        return Err(Error::argument(
+            set,
+            format!("is no name of a flag set; expected {SET_NAME_RULE}"),
+        ));
     }
     Ok(format!("{FLAGS_ROOT}/{set}"))
 }
@@ -70,8 +75,8 @@ pub fn flag_set_path(set: &str) -> Result<String> {
 pub struct FlagStatus {
     /// Where the values come from.
     pub source: Source,
-    /// How old the values may be: zero while the cluster reports every change. `None` without values from the cluster, and
-    /// where this device's clock went back.
+    /// How old the values may be: zero while the cluster reports every change. `None` without
+    /// values from the cluster, and where this device's clock went back.
     pub age: Option<Duration>,
     /// The version of the document: the zxid of its last change.
     pub version: Option<Zxid>,
@@ -92,7 +97,13 @@ pub struct Opening {
 impl Client {
     /// The feature flags and settings in the set `/flags/<set>`.
     pub fn flags(&self, set: &str) -> Opening {
-        Opening { client: self.for_watch(), set: set.into(), cache: None, context: Context::default(), defaults: None }
+        Opening {
+            client: self.for_watch(),
+            set: set.into(),
+            cache: None,
+            context: Context::default(),
+            defaults: None,
+        }
     }
 }
 
@@ -109,31 +120,36 @@ impl Opening {
         self
     }
 
-    /// A document that is part of the app. It is used until there is any other, and for flags that the cluster doesn't
-    /// have yet.
+    /// A document that is part of the app. It is used until there is any other, and for flags that
+    /// the cluster doesn't have yet.
     pub fn defaults(mut self, document: impl Into<Vec<u8>>) -> Self {
         self.defaults = Some(document.into());
         self
     }
 
-    /// Returns at once, with the cached values if there are some. Must be called within a tokio runtime.
+    /// Returns at once, with the cached values if there are some. Must be called within a tokio
+    /// runtime.
     ///
-    /// Errors: `BadArguments` for a name that no set can have, and for defaults that are no flag document. A cache that
-    /// can't be used is reported by [`Flags::problems`].
+    /// Errors: `BadArguments` for a name that no set can have, and for defaults that are no flag
+    /// document. A cache that can't be used is reported by [`Flags::problems`].
     pub fn open(self) -> Result<Flags> {
         let path = flag_set_path(&self.set)?;
         let defaults = match &self.defaults {
             None => None,
             Some(document) => {
                 let defaults = FlagSet::parse(document);
-                Some(Arc::new(defaults.map_err(|problem| Error::argument("defaults", problem.to_string()))?))
+                Some(Arc::new(
+                    defaults.map_err(|problem| Error::argument("defaults", problem.to_string()))?,
+                ))
             }
         };
         let now = self.client.inner.shared.clock.now_ms();
         let mut values = Values { defaults, context: Arc::new(self.context), ..Values::default() };
         let mut problem = String::new();
         let mut cached_document = None;
-        let cache = self.cache.map(|folder| cache::Cache::new(folder, &self.set, &path, &self.client.inner.cache_key));
+        let cache = self.cache.map(|folder| {
+            cache::Cache::new(folder, &self.set, &path, &self.client.inner.cache_key)
+        });
         if let Some(cache) = &cache {
             match cache.read() {
                 Ok(None) => {}
@@ -141,13 +157,20 @@ impl Opening {
                     let cluster = cached.cluster;
                     let version = cached.version;
                     let document = cached.document;
-                    cached_document = Some(follow::CachedDocument { cluster, version, document, written_at: None });
+                    cached_document = Some(follow::CachedDocument {
+                        cluster,
+                        version,
+                        document,
+                        written_at: None,
+                    });
                     values.set = Some(Arc::new(cached.set));
                     values.source = Source::Cache;
                     values.version = Some((cluster, version));
                     values.confirmed = cached.age.map(|age| Confirmed::At(now, age));
                     if cached.age.is_none() {
-                        problem = "the age of the cached flags is unknown: this device's clock went back".into();
+                        problem =
+                            "the age of the cached flags is unknown: this device's clock went back"
+                                .into();
                     }
                 }
                 Err(why) => problem = why,
@@ -163,7 +186,8 @@ impl Opening {
             problems: broadcast::Sender::new(EVENTS_MAX),
             first_problem: Mutex::new(Some(problem).filter(|problem| !problem.is_empty())),
         });
-        let task = tokio::spawn(follow::follow(shared.clone(), cache, cached_document)).abort_handle();
+        let task =
+            tokio::spawn(follow::follow(shared.clone(), cache, cached_document)).abort_handle();
         Ok(Flags { shared, _task: Arc::new(Task(task)) })
     }
 }
@@ -260,7 +284,8 @@ pub struct Flags {
 }
 
 impl Flags {
-    /// All values as they are now: they stay the same for as long as it is kept, so that one screen is consistent.
+    /// All values as they are now: they stay the same for as long as it is kept, so that one screen
+    /// is consistent.
     pub fn snapshot(&self) -> Snapshot {
         self.shared.snapshot()
     }
@@ -302,11 +327,17 @@ impl Flags {
         let values = self.shared.values.borrow().clone();
         let age = Snapshot::new(self.shared.clone(), values.clone()).age();
         let mut problem = lock(&self.shared.problem).clone();
-        let is_connected = self.shared.client.inner.shared.reader_status.borrow().state == State::Connected;
+        let is_connected =
+            self.shared.client.inner.shared.reader_status.borrow().state == State::Connected;
         if problem.is_empty() && !is_connected {
             problem = format!("not connected; {}", self.shared.client.last_trouble());
         }
-        FlagStatus { source: values.source, age, version: values.version.map(|(_, version)| version), problem }
+        FlagStatus {
+            source: values.source,
+            age,
+            version: values.version.map(|(_, version)| version),
+            problem,
+        }
     }
 
     /// Waits until the values come from the cluster. `false`: not within this time.
@@ -316,8 +347,8 @@ impl Flags {
         matches!(tokio::time::timeout(timeout, live).await, Ok(Ok(_)))
     }
 
-    /// The names of flags that are new, gone, or may have another value, after each change from now on. It ends when the
-    /// client is closed.
+    /// The names of flags that are new, gone, or may have another value, after each change from now
+    /// on. It ends when the client is closed.
     pub fn changes(&self) -> impl Stream<Item = Vec<String>> + Send + 'static + use<> {
         let changes = BroadcastStream::new(self.shared.changes.subscribe());
         // The stream must not keep the subscription going.
@@ -330,24 +361,26 @@ impl Flags {
         until_closed(changes, self.shared.client.states())
     }
 
-    /// Returns `true` when live values no longer follow the cluster, and `false` when they do again. It ends when the
-    /// client is closed.
+    /// Returns `true` when live values no longer follow the cluster, and `false` when they do
+    /// again. It ends when the client is closed.
     pub fn staleness(&self) -> impl Stream<Item = bool> + Send + 'static + use<> {
         let mut was_stale = false;
         let changes = WatchStream::new(self.shared.values.subscribe()).filter_map(move |values| {
-            let is_stale = values.source == Source::Live && values.confirmed != Some(Confirmed::Now);
+            let is_stale =
+                values.source == Source::Live && values.confirmed != Some(Confirmed::Now);
             (std::mem::replace(&mut was_stale, is_stale) != is_stale).then_some(is_stale)
         });
         until_closed(changes, self.shared.client.states())
     }
 
-    /// What is wrong from now on, in sentences for people. The app continues with the values that it has. A problem
-    /// that was there when the flags were opened comes first.
+    /// What is wrong from now on, in sentences for people. The app continues with the values that
+    /// it has. A problem that was there when the flags were opened comes first.
     pub fn problems(&self) -> impl Stream<Item = String> + Send + 'static + use<> {
         let problems = BroadcastStream::new(self.shared.problems.subscribe());
         let first = lock(&self.shared.first_problem).take();
         // The reader was too slow: what is still wrong is in the status.
-        tokio_stream::iter(first).chain(until_closed(problems.filter_map(Result::ok), self.shared.client.states()))
+        tokio_stream::iter(first)
+            .chain(until_closed(problems.filter_map(Result::ok), self.shared.client.states()))
     }
 }
 
@@ -360,6 +393,9 @@ fn until_closed<T>(stream: impl Stream<Item = T>, mut states: States) -> impl St
 
 impl std::fmt::Debug for Flags {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Flags").field("path", &self.shared.path).field("status", &self.status()).finish()
+        f.debug_struct("Flags")
+            .field("path", &self.shared.path)
+            .field("status", &self.status())
+            .finish()
     }
 }

@@ -18,33 +18,37 @@
 //!
 //! # Guarantees
 //!
-//! - **A write happens at most once**, and its result is returned once it is known, whatever happens to connections and
-//!   nodes in between: it has a number within its session and is repeated under it. The outcome is
-//!   [`Retry::Unknown`](model::Retry) only if the session ends first, or the call's own timeout. A call that fails with
-//!   [`Retry::Safe`](model::Retry) certainly did not happen.
-//! - **The writes of one client are applied in the order of the calls**, wherever it is connected, and a read shows
-//!   every write that was called before it. A read that is not answered yet may also show a write that was called after
-//!   it. Await the read first if that matters.
-//! - **Reads are linearizable** by default. With `.local()` they may be older, but never older than what this client
-//!   has seen.
-//! - **A watch reports every change once, in order**, over reconnects, or returns [`WatchItem::Resync`]. An event
-//!   arrives before any result that shows its change.
-//! - **[`State::Lost`] comes before the cluster ends the session**, if necessary by this machine's own clock. After it,
-//!   don't rely on a lock that was held.
-//! - **A client outlives an outage.** It opens a new session, unless the old one had created ephemeral znodes (see
-//!   [`Builder::reopen`]). Watches, observers, routing tables and flags continue in any case.
+//! - **A write happens at most once**, and its result is returned once it is known, whatever
+//!   happens to connections and nodes in between: it has a number within its session and is
+//!   repeated under it. The outcome is [`Retry::Unknown`](model::Retry) only if the session ends
+//!   first, or the call's own timeout. A call that fails with [`Retry::Safe`](model::Retry)
+//!   certainly did not happen.
+//! - **The writes of one client are applied in the order of the calls**, wherever it is connected,
+//!   and a read shows every write that was called before it. A read that is not answered yet may
+//!   also show a write that was called after it. Await the read first if that matters.
+//! - **Reads are linearizable** by default. With `.local()` they may be older, but never older than
+//!   what this client has seen.
+//! - **A watch reports every change once, in order**, over reconnects, or returns
+//!   [`WatchItem::Resync`]. An event arrives before any result that shows its change.
+//! - **[`State::Lost`] comes before the cluster ends the session**, if necessary by this machine's
+//!   own clock. After it, don't rely on a lock that was held.
+//! - **A client outlives an outage.** It opens a new session, unless the old one had created
+//!   ephemeral znodes (see [`Builder::reopen`]). Watches, observers, routing tables and flags
+//!   continue in any case.
 //!
 //! # Where to start
 //!
-//! [`Client`] has a method per operation. [`Client::builder`] sets timeouts, credentials and other options. [`Watch`]
-//! is a stream of changes. [`Error`] says what can be done about a failure. `admin::Admin` administers the cluster.
+//! [`Client`] has a method per operation. [`Client::builder`] sets timeouts, credentials and other
+//! options. [`Watch`] is a stream of changes. [`Error`] says what can be done about a failure.
+//! `admin::Admin` administers the cluster.
 //!
-//! Inside there are layers. Each uses only itself and the ones before it, and `cargo xtask tidy` checks that: `types`
-//! (errors, addresses, TLS), `session` (decides everything and does no I/O), `transport` (does the I/O), `client` (the
-//! API), `recipes` and `flags`.
+//! Inside there are layers. Each uses only itself and the ones before it, and `cargo xtask tidy`
+//! checks that: `types` (errors, addresses, TLS), `session` (decides everything and does no I/O),
+//! `transport` (does the I/O), `client` (the API), `recipes` and `flags`.
 //!
-//! Features: `admin` adds the administration and the gRPC client that only it needs; `environment` adds connecting by
-//! environment variables and by the contexts of the command line. Both are on by default.
+//! Features: `admin` adds the administration and the gRPC client that only it needs; `environment`
+//! adds connecting by environment variables and by the contexts of the command line. Both are on by
+//! default.
 //!
 //! # Examples
 //!
@@ -96,12 +100,13 @@
 //! # }
 //! ```
 //!
-//! Connections are encrypted if the connection string has the form `quorates://h1,h2?ca=ca.crt` (see [`tls`]), or by
-//! [`Builder::tls`].
+//! Connections are encrypted if the connection string has the form `quorates://h1,h2?ca=ca.crt`
+//! (see [`tls`]), or by [`Builder::tls`].
 //!
 //! Feature flags and settings that follow the cluster and work offline are in [`flags`].
 //!
-//! Locks, elections, queues and other recipes are in [`recipes`]. [`Client::call`] calls any other recipe.
+//! Locks, elections, queues and other recipes are in [`recipes`]. [`Client::call`] calls any other
+//! recipe.
 //!
 //! Not here: what recipes do, which is the cluster's, and the server.
 

@@ -1,8 +1,9 @@
 //! [`Machine`]: the session machine that this client ships, for simulators that play the network and the cluster.
 //!
-//! It does what a [`Client`](crate::Client) does below its futures: connects, opens a session, numbers writes, sends
-//! them again after a lost connection, waits for parked calls, cancels them. Time is in ms of the caller's own clock;
-//! randomness comes from a seed. The same seed and input give the same frames.
+//! It does what a [`Client`](crate::Client) does below its futures: connects, opens a session,
+//! numbers writes, sends them again after a lost connection, waits for parked calls, cancels them.
+//! Time is in ms of the caller's own clock; randomness comes from a seed. The same seed and input
+//! give the same frames.
 //!
 //! Feature `machine`; this API is not stable. Not here: watches, reads, sockets, TLS.
 
@@ -58,8 +59,9 @@ pub enum Report {
 pub struct Machine(Session<Caller>);
 
 impl Machine {
-    /// Creates a machine that connects to one of `hosts` (at least one) and opens a session of `timeout_ms`. After a
-    /// loss it opens a new one. `seed` decides the order of hosts, the waits, and the session's nonce and secret.
+    /// Creates a machine that connects to one of `hosts` (at least one) and opens a session of
+    /// `timeout_ms`. After a loss it opens a new one. `seed` decides the order of hosts, the waits,
+    /// and the session's nonce and secret.
     pub fn new(hosts: Vec<String>, timeout_ms: u32, seed: u64, now: u64) -> Self {
         let mut draws = Jitter::new(!seed);
         let entropy = Box::new(move |bytes: &mut [u8]| bytes.fill_with(|| draws.below(256) as u8));
@@ -73,12 +75,14 @@ impl Machine {
         Self(Session::new(config, Hosts::new(hosts, seed), entropy, now))
     }
 
-    /// Makes a call that must be answered until `deadline`. `number` must not be 0, and must be new.
+    /// Makes a call that must be answered until `deadline`. `number` must not be 0, and must be
+    /// new.
     pub fn call(&mut self, number: u64, call: RecipeCall, deadline: u64) {
         self.0.submit_call(Write::Call(call), Caller(number), deadline, number);
     }
 
-    /// Cancels a call. It still gets a result: that it was cancelled, or its answer if that was faster.
+    /// Cancels a call. It still gets a result: that it was cancelled, or its answer if that was
+    /// faster.
     pub fn withdraw(&mut self, number: u64) {
         self.0.withdraw(number);
     }

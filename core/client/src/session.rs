@@ -1,22 +1,27 @@
 //! [`Session`]: the client's side of a session as a state machine without I/O: no sockets, no clock, no tasks.
 //!
-//! Its owner reports what happened (a call was made, a frame came, the connection broke, time passed). The machine
-//! returns what to do: an [`Action`] for the connection, a frame to send, [`Output`]s for callers, and the time at
-//! which it must be woken. Time is in ms of any clock that doesn't stop; randomness is passed in.
+//! Its owner reports what happened (a call was made, a frame came, the connection broke, time
+//! passed). The machine returns what to do: an [`Action`] for the connection, a frame to send,
+//! [`Output`]s for callers, and the time at which it must be woken. Time is in ms of any clock that
+//! doesn't stop; randomness is passed in.
 //!
 //! Guarantees, each with a test of its name in `session/tests.rs`:
 //!
-//! - Writes are numbered 1, 2, 3 ... in the order of the calls, without a gap, at most [`SESSION_WINDOW`] of them
-//!   unanswered. After a lost connection each is sent again under its number, so it happens at most once.
-//! - A write whose number may have been used is kept until it is answered, even if no caller waits for it.
-//! - [`State::Lost`] comes at the session's deadline by this machine's clock: the send time of the last acknowledged
-//!   ping + timeout. That is before the cluster ends the session (rules.md 13).
-//! - A watch continues after a reconnect from the last change that it reported, and reports no change twice.
+//! - Writes are numbered 1, 2, 3 ... in the order of the calls, without a gap, at most
+//!   [`SESSION_WINDOW`] of them unanswered. After a lost connection each is sent again under its
+//!   number, so it happens at most once.
+//! - A write whose number may have been used is kept until it is answered, even if no caller waits
+//!   for it.
+//! - [`State::Lost`] comes at the session's deadline by this machine's clock: the send time of the
+//!   last acknowledged ping + timeout. That is before the cluster ends the session (rules.md 13).
+//! - A watch continues after a reconnect from the last change that it reported, and reports no
+//!   change twice.
 //! - A change of state is reported before any result that belongs to the new state.
-//! - A parked call is answered once, by the cluster's answer or by the result of cancelling it; each answer is
-//!   acknowledged.
+//! - A parked call is answered once, by the cluster's answer or by the result of cancelling it;
+//!   each answer is acknowledged.
 //!
-//! This file coordinates the others: frames in, frames out, and time. Not here: sockets, clocks and tasks.
+//! This file coordinates the others: frames in, frames out, and time. Not here: sockets, clocks and
+//! tasks.
 
 use std::collections::VecDeque;
 
@@ -48,11 +53,13 @@ use parked::ParkedCalls;
 pub(crate) use request::Request;
 pub use types::State;
 pub(crate) use types::{
-    Action, Call, Config, Done, Entropy, Output, Position, Reopen, WatchRequest, WatchUpdate, mismatch,
+    Action, Call, Config, Done, Entropy, Output, Position, Reopen, WatchRequest, WatchUpdate,
+    mismatch,
 };
 use watches::Watches;
 
-/// Number of unacknowledged answers at which an acknowledgement is sent without a call that carries it.
+/// Number of unacknowledged answers at which an acknowledgement is sent without a call that carries
+/// it.
 const ACKS_WAITING: usize = 64;
 
 /// The state machine of one session.
@@ -64,7 +71,8 @@ pub(crate) struct Session<C> {
     end_reason: Option<Error>,
     closing: bool,
     is_paused: bool,
-    /// Whether the program has created an ephemeral znode in this session. Those of recipes don't count.
+    /// Whether the program has created an ephemeral znode in this session. Those of recipes don't
+    /// count.
     has_ephemerals: bool,
     /// Whether the client stays lost, and connects without a session for its watches.
     reads_while_lost: bool,
@@ -80,7 +88,12 @@ pub(crate) struct Session<C> {
 
 impl<C: Call> Session<C> {
     pub(crate) fn new(config: Config, hosts: Hosts, entropy: Entropy, now: u64) -> Self {
-        let connection = Connection { hosts, link: Link::Waiting { until: now }, trouble: String::new(), last_ping: 0 };
+        let connection = Connection {
+            hosts,
+            link: Link::Waiting { until: now },
+            trouble: String::new(),
+            last_ping: 0,
+        };
         let mut session = Self {
             config,
             entropy,
@@ -141,7 +154,8 @@ impl<C: Call> Session<C> {
         &self.connection.trouble
     }
 
-    /// Ends the session, after all earlier calls; `call` gets its result when it has ended, or at `deadline`.
+    /// Ends the session, after all earlier calls; `call` gets its result when it has ended, or at
+    /// `deadline`.
     pub(crate) fn close(&mut self, call: impl Into<Option<C>>, deadline: u64) {
         let call = call.into();
         if self.end_reason.is_some() {
@@ -162,7 +176,8 @@ impl<C: Call> Session<C> {
         }
     }
 
-    /// Closes the connection, and opens none until [`Session::resume`], even if the session is lost meanwhile.
+    /// Closes the connection, and opens none until [`Session::resume`], even if the session is lost
+    /// meanwhile.
     pub(crate) fn pause(&mut self) {
         self.is_paused = true;
         self.disconnect();
@@ -191,7 +206,8 @@ impl<C: Call> Session<C> {
         }
     }
 
-    /// Processes a frame from the node. Returns the results of `get` and `set` that come before all outputs.
+    /// Processes a frame from the node. Returns the results of `get` and `set` that come before all
+    /// outputs.
     pub(crate) fn receive_frame(
         &mut self,
         now: u64,
@@ -219,8 +235,8 @@ impl<C: Call> Session<C> {
             for reply in frame.replies {
                 self.reply(now, reply.xid, reply.zxid, reply.try_into());
             }
-            // One that cannot be decoded stays unacknowledged. It is sent again after the next attach, perhaps by
-            // another node.
+            // One that cannot be decoded stays unacknowledged. It is sent again after the next
+            // attach, perhaps by another node.
             for completed in frame.completions.into_iter().flat_map(convert::decode_completion) {
                 self.complete(completed);
             }
@@ -233,7 +249,10 @@ impl<C: Call> Session<C> {
         {
             self.goodbye(now, goodbye);
         }
-        callers.into_iter().zip(first_replies).map(|(call, Answered { zxid, body, .. })| (call, Done { zxid, body }))
+        callers
+            .into_iter()
+            .zip(first_replies)
+            .map(|(call, Answered { zxid, body, .. })| (call, Done { zxid, body }))
     }
 
     pub(crate) fn action(&mut self) -> Option<Action> {
@@ -253,7 +272,9 @@ impl<C: Call> Session<C> {
                     || !self.watches.unwatch.is_empty()
                     || !self.watches.orders.is_empty()
                     || !self.calls.resend.is_empty()
-                    || self.parked.arrived.len() >= ACKS_WAITING && !self.parked.acking && !self.closing
+                    || self.parked.arrived.len() >= ACKS_WAITING
+                        && !self.parked.acking
+                        && !self.closing
                     || self.calls.queue.front().is_some_and(|next| self.may_send(next))
             }
             _ => false,
@@ -265,7 +286,8 @@ impl<C: Call> Session<C> {
     pub(crate) fn frame(&mut self, now: u64) -> Option<v1::ClientFrame> {
         let mut bytes = BytesMut::new();
         self.encode_frame(now, &mut bytes);
-        (!bytes.is_empty()).then(|| v1::ClientFrame::decode(bytes).expect("it was encoded just now"))
+        (!bytes.is_empty())
+            .then(|| v1::ClientFrame::decode(bytes).expect("it was encoded just now"))
     }
 
     /// Appends the message of the next frame, if there is one.
@@ -291,7 +313,11 @@ impl<C: Call> Session<C> {
             && (now >= up.next_ping || self.parked.arrived.len() >= ACKS_WAITING)
         {
             self.parked.acking = true;
-            self.calls.queue.push_back(pending(Write::Acknowledge(Acks::default()), None, u64::MAX));
+            self.calls.queue.push_back(pending(
+                Write::Acknowledge(Acks::default()),
+                None,
+                u64::MAX,
+            ));
         }
         if now >= up.next_ping {
             self.connection.last_ping += 1;
@@ -316,7 +342,9 @@ impl<C: Call> Session<C> {
     pub(crate) fn wake_at(&self, now: u64) -> u64 {
         let link = match &self.connection.link {
             Link::Off => u64::MAX,
-            Link::Waiting { until } | Link::Dialing { until } | Link::Greeting { until, .. } => *until,
+            Link::Waiting { until } | Link::Dialing { until } | Link::Greeting { until, .. } => {
+                *until
+            }
             // A ping that is due waits for room on the connection, not for time.
             Link::Up(up) if now >= up.next_ping => self.silent_at(up),
             Link::Up(up) => up.next_ping.min(self.silent_at(up)),
@@ -329,12 +357,17 @@ impl<C: Call> Session<C> {
     /// Handles everything that is due by now.
     pub(crate) fn tick(&mut self, now: u64) {
         if self.deadline().is_some_and(|deadline| now >= deadline) {
-            let detail = format!("no ping was acknowledged for {} ms{}", self.timeout_ms(), self.trouble_suffix());
+            let detail = format!(
+                "no ping was acknowledged for {} ms{}",
+                self.timeout_ms(),
+                self.trouble_suffix()
+            );
             self.handle_loss(now, Error::never(Code::SessionExpired, "", detail));
         }
         match &self.connection.link {
             Link::Waiting { until } if now >= *until => {
-                self.connection.link = Link::Dialing { until: now.saturating_add(self.dial_limit_ms()) };
+                self.connection.link =
+                    Link::Dialing { until: now.saturating_add(self.dial_limit_ms()) };
                 self.actions.push_back(Action::Connect(self.connection.hosts.current().to_owned()));
             }
             Link::Dialing { until } | Link::Greeting { until, .. } if now >= *until => {

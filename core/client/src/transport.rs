@@ -1,14 +1,18 @@
-//! The I/O of a session: one task per client, one connection at a time, over a pluggable [`Connect`]. It speaks plain
-//! frames (`quorate_proto::frame`). The administrative services use gRPC (`transport/grpc.rs`).
+//! The I/O of a session: one task per client, one connection at a time, over a pluggable
+//! [`Connect`]. It speaks plain frames (`quorate_proto::frame`). The administrative services use
+//! gRPC (`transport/grpc.rs`).
 //!
-//! Calls reach the task through its mailbox (`transport/mailbox.rs`) and are combined into one frame per wake-up, so
-//! batches grow with the load and no call waits for a batch to fill. A call needs no task and no timer. The task ends
-//! when the client is closed and its last handle is dropped. Dropping the last handle closes the session if possible.
+//! Calls reach the task through its mailbox (`transport/mailbox.rs`) and are combined into one
+//! frame per wake-up, so batches grow with the load and no call waits for a batch to fill. A call
+//! needs no task and no timer. The task ends when the client is closed and its last handle is
+//! dropped. Dropping the last handle closes the session if possible.
 //!
-//! [`Connect`], [`Clock`] and the entropy of `Builder::entropy` are the only access to the outside, so that a
-//! simulation can run the client as it ships. Sleeping is tokio's, which a simulation pauses.
+//! [`Connect`], [`Clock`] and the entropy of `Builder::entropy` are the only access to the outside,
+//! so that a simulation can run the client as it ships. Sleeping is tokio's, which a simulation
+//! pauses.
 //!
-//! Not here: decisions. The session (`session.rs`) decides when to connect, what to send and what a reply means.
+//! Not here: decisions. The session (`session.rs`) decides when to connect, what to send and what a
+//! reply means.
 
 use std::{
     collections::HashMap,
@@ -63,8 +67,8 @@ pub use grpc::{Node, dial, dial_within};
 
 pub use crate::types::connect::{Connect, Io};
 
-/// No further frame is built while this many bytes wait for the connection, so that waiting calls can still be
-/// combined.
+/// No further frame is built while this many bytes wait for the connection, so that waiting calls
+/// can still be combined.
 const OUTPUT_HIGH_BYTES: usize = 64 * 1024;
 
 /// How often a host may accept a connection and stay silent before it counts as unreachable.
@@ -82,7 +86,9 @@ impl Connect for Tcp {
         Box::pin(async move {
             #[cfg(unix)]
             if let Some(path) = host.strip_prefix(UNIX) {
-                return Ok(Box::new(Socket(tokio::net::UnixStream::connect(path).await?)) as Box<dyn Io>);
+                return Ok(
+                    Box::new(Socket(tokio::net::UnixStream::connect(path).await?)) as Box<dyn Io>
+                );
             }
             let stream = Resolver::system().connect(host).await?;
             stream.set_nodelay(true)?;
@@ -110,8 +116,8 @@ pub(crate) enum Scope {
     Watch,
 }
 
-/// A request of a handle to the task. A timeout begins when the task takes the command, so that the clock is read only
-/// once for many calls.
+/// A request of a handle to the task. A timeout begins when the task takes the command, so that the
+/// clock is read only once for many calls.
 pub(crate) enum Command {
     /// `handle`: cancels a recipe's call later; 0 for everything else.
     Submit {
@@ -150,8 +156,8 @@ impl Call for Waiter<'_> {
     }
 }
 
-/// The state, and how often a session was lost so far, so that no reader misses a loss that was soon followed by a new
-/// session.
+/// The state, and how often a session was lost so far, so that no reader misses a loss that was
+/// soon followed by a new session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SessionStatus {
     pub(crate) state: State,
@@ -176,7 +182,8 @@ pub(crate) struct Shared {
     /// Why the last connection failed, and the error that all calls get now, if there is one.
     pub(crate) trouble: Mutex<(String, Option<Error>)>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// Whether every host was tried and none answered: not reachable, or the connection was closed at once.
+    /// Whether every host was tried and none answered: not reachable, or the connection was closed
+    /// at once.
     pub(crate) unreachable: watch::Sender<bool>,
 }
 
@@ -203,7 +210,8 @@ enum Wire {
 }
 
 impl Wire {
-    /// Continues the I/O that is under way. `full`: there is more to send than the output buffer had room for.
+    /// Continues the I/O that is under way. `full`: there is more to send than the output buffer
+    /// had room for.
     fn poll(&mut self, cx: &mut Context<'_>, full: bool) -> Poll<Wake> {
         match self {
             Self::None => Poll::Pending,
@@ -216,8 +224,11 @@ impl Wire {
                     return Poll::Ready(Wake::Writable);
                 }
                 match (line.poll_next_unpin(cx), flushed) {
-                    // The last frame of the node is more useful than the error that it receives nothing any more.
-                    (Poll::Pending, Poll::Ready(Err(error))) => Poll::Ready(Wake::Frame(Some(Err(error)))),
+                    // The last frame of the node is more useful than the error that it receives
+                    // nothing any more.
+                    (Poll::Pending, Poll::Ready(Err(error))) => {
+                        Poll::Ready(Wake::Frame(Some(Err(error))))
+                    }
                     (frame, _) => frame.map(Wake::Frame),
                 }
             }
@@ -226,7 +237,11 @@ impl Wire {
 }
 
 /// Writes all of `output`. `Framed` would use vectored writes, which cost the system more.
-fn poll_send(io: &mut Box<dyn Io>, output: &mut BytesMut, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+fn poll_send(
+    io: &mut Box<dyn Io>,
+    output: &mut BytesMut,
+    cx: &mut Context<'_>,
+) -> Poll<io::Result<()>> {
     while !output.is_empty() {
         match ready!(Pin::new(&mut *io).poll_write(cx, output))? {
             0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
@@ -248,7 +263,8 @@ enum Wake {
 
 impl Driver {
     pub(crate) async fn run(self) {
-        let Self { config, entropy, shared, mailbox, connector, namespace, hosts, host_count } = self;
+        let Self { config, entropy, shared, mailbox, connector, namespace, hosts, host_count } =
+            self;
         let mut session = Session::new(config, hosts, entropy, shared.clock.now_ms());
         let mut wire = Wire::default();
         let mut watches: HashMap<u64, Arc<Queue>> = HashMap::new();
@@ -271,7 +287,8 @@ impl Driver {
                     }
                     Action::Disconnect => {
                         if let Wire::Up(_) = wire {
-                            // The cluster may be electing a leader, so this counts less than no connection.
+                            // The cluster may be electing a leader, so this counts less than no
+                            // connection.
                             (attempts, silent) = (0, silent + 1);
                         }
                         Wire::None
@@ -279,8 +296,12 @@ impl Driver {
                 };
             }
             publish(&mut session, &shared, &namespace, &mut watches);
-            if (attempts >= host_count || silent >= SILENT_MAX * host_count) && matches!(wire, Wire::None) {
-                shared.unreachable.send_if_modified(|unreachable| !std::mem::replace(unreachable, true));
+            if (attempts >= host_count || silent >= SILENT_MAX * host_count)
+                && matches!(wire, Wire::None)
+            {
+                shared
+                    .unreachable
+                    .send_if_modified(|unreachable| !std::mem::replace(unreachable, true));
             }
             if !handles_left && session.state() == State::Closed {
                 return;
@@ -293,7 +314,9 @@ impl Driver {
                     if full {
                         break;
                     }
-                    if !frame::put_with(line.write_buffer_mut(), |out| session.encode_frame(now, out)) {
+                    if !frame::put_with(line.write_buffer_mut(), |out| {
+                        session.encode_frame(now, out)
+                    }) {
                         break;
                     }
                 }
@@ -301,7 +324,9 @@ impl Driver {
             let wake_at = session.wake_at(now);
             if wake_at < armed {
                 armed = wake_at;
-                timer.as_mut().reset(Instant::now() + Duration::from_millis(wake_at.saturating_sub(now)));
+                timer
+                    .as_mut()
+                    .reset(Instant::now() + Duration::from_millis(wake_at.saturating_sub(now)));
             }
             let wake = tokio::select! {
                 taken = poll_fn(|cx| mailbox.poll_commands(cx, &mut batch)), if handles_left => {
@@ -357,7 +382,9 @@ fn perform<'a>(
     watches: &mut HashMap<u64, Arc<Queue>>,
 ) {
     match command {
-        Command::Submit { request, key, scope: Scope::Only(wanted), .. } if session.id() != Some(wanted) => {
+        Command::Submit { request, key, scope: Scope::Only(wanted), .. }
+            if session.id() != Some(wanted) =>
+        {
             let error = Error::never(Code::SessionExpired, request.about(), "");
             mailbox.waiter(key).send(Err(error));
         }
@@ -365,7 +392,12 @@ fn perform<'a>(
             session.submit_for_watch(request, mailbox.waiter(key), now.saturating_add(timeout_ms));
         }
         Command::Submit { request, key, timeout_ms, handle, .. } => {
-            session.submit_call(request, mailbox.waiter(key), now.saturating_add(timeout_ms), handle);
+            session.submit_call(
+                request,
+                mailbox.waiter(key),
+                now.saturating_add(timeout_ms),
+                handle,
+            );
         }
         Command::Withdraw(handle) => session.withdraw(handle),
         Command::Watch { id, request, queue } => {
@@ -381,7 +413,9 @@ fn perform<'a>(
                 session.resume_watch(id, queue.resume());
             }
         }
-        Command::Close { key, timeout_ms } => session.close(Some(mailbox.waiter(key)), now.saturating_add(timeout_ms)),
+        Command::Close { key, timeout_ms } => {
+            session.close(Some(mailbox.waiter(key)), now.saturating_add(timeout_ms))
+        }
         Command::Reopen => session.reopen(now),
         Command::ConnectForReaders => session.connect_for_readers(),
         Command::Pause => session.pause(),
@@ -389,7 +423,8 @@ fn perform<'a>(
     }
 }
 
-/// Stores the numbers that handles read. Call it before passing on a result, so that they are at least as new.
+/// Stores the numbers that handles read. Call it before passing on a result, so that they are at
+/// least as new.
 fn update_shared(session: &Session<Waiter<'_>>, shared: &Shared) {
     shared.last_zxid.store(session.last_zxid().0, Ordering::Release);
     shared.session.store(session.id().map_or(0, |id| id.0), Ordering::Release);
@@ -397,7 +432,8 @@ fn update_shared(session: &Session<Waiter<'_>>, shared: &Shared) {
     shared.deadline.store(session.deadline().unwrap_or(u64::MAX), Ordering::Release);
 }
 
-/// Passes on everything that the session has for its callers: a change of state before the results that follow it.
+/// Passes on everything that the session has for its callers: a change of state before the results
+/// that follow it.
 fn publish(
     session: &mut Session<Waiter<'_>>,
     shared: &Shared,

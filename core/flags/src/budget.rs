@@ -1,10 +1,12 @@
 //! The limits of an evaluation, and the meter that enforces them while a rule runs.
 //!
-//! A *step* is one operator, one value that an operator gets, or 16 bytes of text. *Bytes* are those of the texts and
-//! lists that a rule builds. Both are counted from the rule and the context alone, so that a flag has the same result
-//! on every machine. They are charged before the work is done.
+//! A *step* is one operator, one value that an operator gets, or 16 bytes of text. *Bytes* are
+//! those of the texts and lists that a rule builds. Both are counted from the rule and the context
+//! alone, so that a flag has the same result on every machine. They are charged before the work is
+//! done.
 //!
-//! Not here: where in a rule the meter is called (`metering.rs`), and the size of the rule itself (`references.rs`).
+//! Not here: where in a rule the meter is called (`metering.rs`), and the size of the rule itself
+//! (`references.rs`).
 
 use std::{cell::Cell, fmt};
 
@@ -55,12 +57,22 @@ impl Budget {
         self.steps_left = self.steps_left.saturating_sub(steps);
     }
 
-    /// Runs one evaluation with the meter on. `lookup_steps` is the cost of looking up one attribute.
+    /// Runs one evaluation with the meter on. `lookup_steps` is the cost of looking up one
+    /// attribute.
     ///
     /// Errors: the limit that it reached.
-    pub(crate) fn meter<T>(&mut self, lookup_steps: u64, evaluate: impl FnOnce() -> T) -> Result<T, Limit> {
+    pub(crate) fn meter<T>(
+        &mut self,
+        lookup_steps: u64,
+        evaluate: impl FnOnce() -> T,
+    ) -> Result<T, Limit> {
         let allowed = self.steps_left.min(EVALUATION_MAX_STEPS);
-        METER.set(Meter { steps_left: allowed, bytes_left: EVALUATION_MAX_BYTES, lookup_steps, reached: None });
+        METER.set(Meter {
+            steps_left: allowed,
+            bytes_left: EVALUATION_MAX_BYTES,
+            lookup_steps,
+            reached: None,
+        });
 
         let result = evaluate();
 
@@ -87,9 +99,15 @@ impl fmt::Display for Limit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let next = "simplify the rule, or pass a smaller context";
         match self {
-            Self::Steps => write!(f, "it takes too many steps, limit {EVALUATION_MAX_STEPS}; {next}"),
-            Self::Bytes => write!(f, "it builds too much data, limit {EVALUATION_MAX_BYTES} bytes; {next}"),
-            Self::Depth => write!(f, "a value is nested too deep, limit {VALUE_MAX_DEPTH} levels; {next}"),
+            Self::Steps => {
+                write!(f, "it takes too many steps, limit {EVALUATION_MAX_STEPS}; {next}")
+            }
+            Self::Bytes => {
+                write!(f, "it builds too much data, limit {EVALUATION_MAX_BYTES} bytes; {next}")
+            }
+            Self::Depth => {
+                write!(f, "a value is nested too deep, limit {VALUE_MAX_DEPTH} levels; {next}")
+            }
             Self::AnswerSteps => write!(
                 f,
                 "the flags of this request take too many steps, limit {ANSWER_MAX_STEPS}; ask for this flag alone"
@@ -140,8 +158,8 @@ pub(crate) fn charge(cost: Cost) -> Result<(), Error> {
     Ok(())
 }
 
-/// Charges for reading all of a value once, and returns the steps. A list can contain another one many times without
-/// using memory, so this stops counting at the limit.
+/// Charges for reading all of a value once, and returns the steps. A list can contain another one
+/// many times without using memory, so this stops counting at the limit.
 ///
 /// Errors: a limit is reached.
 pub(crate) fn charge_read(value: &DataValue<'_>) -> Result<u64, Error> {
@@ -187,7 +205,9 @@ fn count_steps(value: &DataValue<'_>, depth: usize, steps_left: &mut u64) -> Res
     *steps_left = steps_left.checked_sub(steps).ok_or(Limit::Steps)?;
 
     match value {
-        DataValue::Array(items) => items.iter().try_for_each(|item| count_steps(item, depth + 1, steps_left)),
+        DataValue::Array(items) => {
+            items.iter().try_for_each(|item| count_steps(item, depth + 1, steps_left))
+        }
         DataValue::Object(members) => members.iter().try_for_each(|(name, member)| {
             count_steps(&DataValue::String(name), depth, steps_left)?;
             count_steps(member, depth + 1, steps_left)
@@ -209,7 +229,11 @@ fn copied_bytes(value: &DataValue<'_>) -> u64 {
         DataValue::Number(number) => number_bytes(number.as_f64()),
         DataValue::Array(items) => VALUE_BYTES + items.iter().map(copied_bytes).sum::<u64>(),
         DataValue::Object(members) => {
-            VALUE_BYTES + members.iter().map(|(name, member)| quoted(name) + copied_bytes(member)).sum::<u64>()
+            VALUE_BYTES
+                + members
+                    .iter()
+                    .map(|(name, member)| quoted(name) + copied_bytes(member))
+                    .sum::<u64>()
         }
         _ => VALUE_BYTES,
     }

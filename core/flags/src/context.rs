@@ -28,14 +28,17 @@ impl Size {
     fn of(value: &OwnedDataValue) -> Self {
         match value {
             OwnedDataValue::String(text) => Self { steps: text_steps(text), names: 0 },
-            OwnedDataValue::Array(items) => items.iter().map(Self::of).fold(Self { steps: 1, names: 0 }, Self::beside),
+            OwnedDataValue::Array(items) => {
+                items.iter().map(Self::of).fold(Self { steps: 1, names: 0 }, Self::beside)
+            }
             OwnedDataValue::Object(members) => Self::of_members(members),
             _ => Self { steps: 1, names: 0 },
         }
     }
 
     fn of_members(members: &[(String, OwnedDataValue)]) -> Self {
-        let values = members.iter().map(|(_, value)| Self::of(value)).fold(Self::default(), Self::beside);
+        let values =
+            members.iter().map(|(_, value)| Self::of(value)).fold(Self::default(), Self::beside);
         let name_steps: u64 = members.iter().map(|(name, _)| text_steps(name)).sum();
 
         Self { steps: values.steps + name_steps, names: values.names + members.len() as u64 }
@@ -62,7 +65,10 @@ impl Context {
     /// This context with the attributes of another one, which replace those of the same name.
     #[must_use]
     pub fn with(&self, other: &Self) -> Self {
-        let unchanged = self.fields.iter().filter(|(name, _)| !other.fields.iter().any(|(newer, _)| newer == name));
+        let unchanged = self
+            .fields
+            .iter()
+            .filter(|(name, _)| !other.fields.iter().any(|(newer, _)| newer == name));
         Self::new(unchanged.chain(&other.fields).cloned().collect())
     }
 
@@ -83,6 +89,11 @@ impl Context {
 
 impl From<Map<String, Value>> for Context {
     fn from(fields: Map<String, Value>) -> Self {
-        Self::new(fields.iter().map(|(name, value)| (name.clone(), OwnedDataValue::from(value))).collect())
+        Self::new(
+            fields
+                .iter()
+                .map(|(name, value)| (name.clone(), OwnedDataValue::from(value)))
+                .collect(),
+        )
     }
 }

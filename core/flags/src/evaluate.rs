@@ -44,7 +44,10 @@ impl Kind {
         match self {
             Self::Boolean => value.is_boolean(),
             Self::String => value.is_string(),
-            Self::Integer => value.as_i64().is_some() || value.as_f64().is_some_and(|number| number.fract() == 0.0),
+            Self::Integer => {
+                value.as_i64().is_some()
+                    || value.as_f64().is_some_and(|number| number.fract() == 0.0)
+            }
             Self::Float => value.is_number(),
             Self::Object => value.is_object() || value.is_array(),
             Self::Any => true,
@@ -68,7 +71,8 @@ impl FromStr for Kind {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        let all = [Self::Boolean, Self::String, Self::Integer, Self::Float, Self::Object, Self::Any];
+        let all =
+            [Self::Boolean, Self::String, Self::Integer, Self::Float, Self::Object, Self::Any];
         all.into_iter().find(|kind| kind.name() == name).ok_or_else(|| {
             format!("{name:?} is not a type of flags; expected boolean, string, integer, float, object or any")
         })
@@ -82,7 +86,8 @@ pub enum Reason {
     Static,
     /// Its targeting chose the variant.
     TargetingMatch,
-    /// Its targeting chose none, so that the default variant counts, or the app's own default if there is none.
+    /// Its targeting chose none, so that the default variant counts, or the app's own default if
+    /// there is none.
     Default,
     /// It is disabled: the app's own default counts.
     Disabled,
@@ -142,7 +147,9 @@ impl fmt::Display for EvaluationError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::FlagNotFound => f.write_str("there is no such flag"),
-            Self::Invalid(message) | Self::TypeMismatch(message) | Self::Failed(message) => f.write_str(message),
+            Self::Invalid(message) | Self::TypeMismatch(message) | Self::Failed(message) => {
+                f.write_str(message)
+            }
         }
     }
 }
@@ -150,7 +157,8 @@ impl fmt::Display for EvaluationError {
 impl std::error::Error for EvaluationError {}
 
 impl FlagSet {
-    /// The value of a flag for a context. `unix_time` is in seconds, for rules that use `$flagd.timestamp`.
+    /// The value of a flag for a context. `unix_time` is in seconds, for rules that use
+    /// `$flagd.timestamp`.
     ///
     /// Errors: the app's own default counts, for the reason in the error.
     pub fn evaluate(
@@ -176,9 +184,16 @@ impl FlagSet {
     ) -> Result<Evaluation<'_>, EvaluationError> {
         let (name, flag) = self.flag(name).ok_or(EvaluationError::FlagNotFound)?;
         if let Some(message) = &flag.broken {
-            return Err(EvaluationError::Invalid(format!("the flag {name:?} is invalid: {message}")));
+            return Err(EvaluationError::Invalid(format!(
+                "the flag {name:?} is invalid: {message}"
+            )));
         }
-        let result = |variant, value, reason| Evaluation { value, variant, reason, metadata: &flag.metadata };
+        let result = |variant, value, reason| Evaluation {
+            value,
+            variant,
+            reason,
+            metadata: &flag.metadata,
+        };
         if flag.disabled {
             return Ok(result(None, None, Reason::Disabled));
         }
@@ -194,13 +209,19 @@ impl FlagSet {
                         "the flag {name:?} has no variant {default:?}, which is its default"
                     ))
                 })?;
-                (Some(chosen), if flag.targeting.is_some() { Reason::Default } else { Reason::Static })
+                (
+                    Some(chosen),
+                    if flag.targeting.is_some() { Reason::Default } else { Reason::Static },
+                )
             }
             (None, None) => (None, Reason::Default),
         };
         let Some((variant, value)) = chosen else { return Ok(result(None, None, reason)) };
         if !kind.accepts(value) {
-            let message = format!("the flag {name:?} has the value {value}, which is not of the type {}", kind.name());
+            let message = format!(
+                "the flag {name:?} has the value {value}, which is not of the type {}",
+                kind.name()
+            );
             return Err(EvaluationError::TypeMismatch(message));
         }
         Ok(result(Some(variant), Some(value), reason))
@@ -230,7 +251,9 @@ impl FlagSet {
             };
             flag.variants.get_key_value(variant.as_ref()).map(Some).ok_or_else(|| {
                 let variant = shortened(&variant);
-                let message = format!("the flag {name:?} has no variant {variant:?}, which its targeting returned");
+                let message = format!(
+                    "the flag {name:?} has no variant {variant:?}, which its targeting returned"
+                );
                 EvaluationError::Failed(message)
             })
         };
@@ -252,7 +275,9 @@ pub(crate) fn run<T>(
 ) -> Result<datalogic_rs::Result<T>, Limit> {
     let data_steps = context.steps() + text_steps(flag);
     budget.meter(context.lookup_steps(), || {
-        with_data(flag, context, unix_time, |data, arena| rule.evaluate(data, data_steps, arena).map(convert))
+        with_data(flag, context, unix_time, |data, arena| {
+            rule.evaluate(data, data_steps, arena).map(convert)
+        })
     })
 }
 
@@ -267,13 +292,20 @@ pub(crate) fn with_data<T>(
         memory.reset();
         let arena = &*memory;
         let time = i64::try_from(unix_time).unwrap_or(i64::MAX);
-        let added = arena.alloc([("flagKey", DataValue::String(flag)), ("timestamp", DataValue::from_i64(time))]);
-        let fields = arena.alloc_slice_fill_with(context.fields.len() + 1, |index| match index.checked_sub(1) {
-            None => ("$flagd", DataValue::Object(added)),
-            Some(index) => match &context.fields[index] {
-                (name, OwnedDataValue::String(text)) => (name.as_str(), DataValue::String(text)),
-                (name, value) => (name.as_str(), value.to_arena(arena)),
-            },
+        let added = arena.alloc([
+            ("flagKey", DataValue::String(flag)),
+            ("timestamp", DataValue::from_i64(time)),
+        ]);
+        let fields = arena.alloc_slice_fill_with(context.fields.len() + 1, |index| {
+            match index.checked_sub(1) {
+                None => ("$flagd", DataValue::Object(added)),
+                Some(index) => match &context.fields[index] {
+                    (name, OwnedDataValue::String(text)) => {
+                        (name.as_str(), DataValue::String(text))
+                    }
+                    (name, value) => (name.as_str(), value.to_arena(arena)),
+                },
+            }
         });
         let result = evaluate(&DataValue::Object(fields), arena);
 

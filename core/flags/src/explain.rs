@@ -3,7 +3,8 @@
 use serde_json::Value;
 
 use crate::{
-    budget::Budget, context::Context, evaluate::run, metering::Rule, references::reference, set::FlagSet, text::step,
+    budget::Budget, context::Context, evaluate::run, metering::Rule, references::reference,
+    set::FlagSet, text::step,
 };
 
 /// The part of a document that decided which variant a flag has.
@@ -16,8 +17,8 @@ pub struct Decision {
 }
 
 impl FlagSet {
-    /// The part of the targeting that decided for this context. `None`: the flag has no targeting, or none that can be
-    /// evaluated.
+    /// The part of the targeting that decided for this context. `None`: the flag has no targeting,
+    /// or none that can be evaluated.
     pub fn explain(&self, name: &str, context: &Context, unix_time: u64) -> Option<Decision> {
         let (name, flag) = self.flag(name).filter(|(_, flag)| !flag.disabled)?;
         let mut pointer = step(&self.pointer(name), "targeting");
@@ -34,9 +35,12 @@ impl FlagSet {
             let Some(branches) = rule.get("if").and_then(Value::as_array) else { break };
             let mut chosen = None;
             for (index, pair) in branches.chunks(2).enumerate() {
-                let at = |offset: usize| step(&step(&pointer, "if"), &(2 * index + offset).to_string());
+                let at =
+                    |offset: usize| step(&step(&pointer, "if"), &(2 * index + offset).to_string());
                 match pair {
-                    [condition, result] if self.is_true(name, condition, context, unix_time, &mut budget)? => {
+                    [condition, result]
+                        if self.is_true(name, condition, context, unix_time, &mut budget)? =>
+                    {
                         decided = Some(Decision { pointer: at(0), rule: condition.clone() });
                         chosen = Some((at(1), result));
                         break;
@@ -82,7 +86,10 @@ mod tests {
             "$evaluators": {"staff": {"ends_with": [{"var": "targetingKey"}, "@quorate.dev"]}}}"#;
         let flags = FlagSet::parse(document.as_bytes()).expect("well-formed");
         let pointer = |context: &str| {
-            flags.explain("a/b", &Context::from_json(context).expect("an object"), 0).expect("it has targeting").pointer
+            flags
+                .explain("a/b", &Context::from_json(context).expect("an object"), 0)
+                .expect("it has targeting")
+                .pointer
         };
         assert_eq!(pointer(r#"{"plan": "pro"}"#), "/flags/a~1b/targeting/if/0");
         assert_eq!(pointer(r#"{"targetingKey": "ann@quorate.dev"}"#), "/flags/a~1b/targeting/if/2");
@@ -93,7 +100,8 @@ mod tests {
         let document = r#"{"flags": [{"key": "a"}, {"key": "b", "state": "ENABLED", "variants": {"x": 1}, "targeting":
             {"if": [{"var": "beta"}, "x"]}}]}"#;
         let flags = FlagSet::parse(document.as_bytes()).expect("well-formed");
-        let decision = flags.explain("b", &Context::from_json(r#"{"beta": true}"#).expect("an object"), 0);
+        let decision =
+            flags.explain("b", &Context::from_json(r#"{"beta": true}"#).expect("an object"), 0);
         assert_eq!(decision.expect("it has targeting").pointer, "/flags/1/targeting/if/0");
     }
 }

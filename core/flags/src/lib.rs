@@ -15,10 +15,12 @@
 //! assert_eq!(checkout.value.and_then(|value| value.as_str()), Some("v2"));
 //! ```
 //!
-//! [`FlagSet::parse`] accepts what an app can use: one broken flag doesn't spoil the others. [`check`] reports everything
-//! that is wrong, with line, JSON pointer and what was expected, and is for publishing a document.
+//! [`FlagSet::parse`] accepts what an app can use: one broken flag doesn't spoil the others.
+//! [`check`] reports everything that is wrong, with line, JSON pointer and what was expected, and
+//! is for publishing a document.
 //!
-//! An evaluation has a limited number of steps and bytes, so that no rule and no context can exhaust a process.
+//! An evaluation has a limited number of steps and bytes, so that no rule and no context can
+//! exhaust a process.
 //!
 //! The crate does no I/O and reads no clock: the time for `$flagd.timestamp` is an argument.
 

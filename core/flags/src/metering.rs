@@ -1,7 +1,7 @@
 //! [`Rule`]: a targeting rule that is compiled together with calls of the meter.
 //!
-//! The engine has no limits of its own. Each of its operators does work in proportion to its arguments, so the meter is
-//! called where an argument can be larger than the rule's text:
+//! The engine has no limits of its own. Each of its operators does work in proportion to its
+//! arguments, so the meter is called where an argument can be larger than the rule's text:
 //!
 //! | place | what is charged |
 //! |---|---|
@@ -10,13 +10,15 @@
 //! | an argument that is copied, as by `cat` and `merge` | its steps and bytes |
 //! | a variable | the steps of its value |
 //!
-//! The first variables of a rule or of a loop's body are prepaid, as if each one read the whole context or list. So an
-//! ordinary rule is compiled unchanged, and an ordinary loop calls the meter once.
+//! The first variables of a rule or of a loop's body are prepaid, as if each one read the whole
+//! context or list. So an ordinary rule is compiled unchanged, and an ordinary loop calls the meter
+//! once.
 //!
 //! Not here: the limits (`budget.rs`).
 
 use datalogic_rs::{
-    CustomOperator, DataValue, EngineBuilder, Error, Logic, Result, bumpalo::Bump, operator::EvalContext,
+    CustomOperator, DataValue, EngineBuilder, Error, Logic, Result, bumpalo::Bump,
+    operator::EvalContext,
 };
 use serde_json::{Map, Value};
 
@@ -60,10 +62,15 @@ impl Rule {
         let mut scope = Scope::new(PREPAID_READS_MAX);
         scope.visit(&mut rule, Usage::Inspected);
 
-        Ok(Self { logic: ENGINE.compile(&rule)?, cost: scope.cost, prepaid_reads: scope.prepaid_reads })
+        Ok(Self {
+            logic: ENGINE.compile(&rule)?,
+            cost: scope.cost,
+            prepaid_reads: scope.prepaid_reads,
+        })
     }
 
-    /// Evaluates the rule, inside [`Budget::meter`](crate::Budget::meter). `data_steps` is the size of `data`.
+    /// Evaluates the rule, inside [`Budget::meter`](crate::Budget::meter). `data_steps` is the size
+    /// of `data`.
     ///
     /// Errors: the rule fails, or reaches a limit.
     pub(crate) fn evaluate<'a>(
@@ -72,7 +79,10 @@ impl Rule {
         data_steps: u64,
         arena: &'a Bump,
     ) -> Result<&'a DataValue<'a>> {
-        charge(Cost { steps: self.cost.steps + data_steps * (1 + self.prepaid_reads), ..self.cost })?;
+        charge(Cost {
+            steps: self.cost.steps + data_steps * (1 + self.prepaid_reads),
+            ..self.cost
+        })?;
 
         let result = ENGINE.evaluate(&self.logic, data, arena)?;
         if matches!(result, DataValue::Array(_) | DataValue::Object(_)) {
@@ -96,7 +106,8 @@ enum Usage {
     Iterated,
 }
 
-/// A part of a rule that runs at most once for its data: the rule without the bodies of its loops, or one such body.
+/// A part of a rule that runs at most once for its data: the rule without the bodies of its loops,
+/// or one such body.
 struct Scope {
     cost: Cost,
     prepaid_reads: u64,
@@ -108,7 +119,8 @@ impl Scope {
         Self { cost: Cost::default(), prepaid_reads: 0, prepaid_reads_max }
     }
 
-    /// Adds up the cost of a part of a rule, and inserts calls of the meter. Returns whether the part is a literal.
+    /// Adds up the cost of a part of a rule, and inserts calls of the meter. Returns whether the
+    /// part is a literal.
     fn visit(&mut self, rule: &mut Value, usage: Usage) -> bool {
         let steps_before = self.cost.steps;
         let is_literal = self.visit_parts(rule);
@@ -165,7 +177,9 @@ impl Scope {
         let result_bytes = VALUE_BYTES + arguments.len() as u64 * ARGUMENT_BYTES;
 
         let (usage, bytes, lookups) = match operator {
-            "all" | "some" | "none" | "map" | "filter" | "reduce" => return self.visit_loop(operator, arguments),
+            "all" | "some" | "none" | "map" | "filter" | "reduce" => {
+                return self.visit_loop(operator, arguments);
+            }
             "if" | "?:" | "and" | "or" | "!" | "!!" | "in" => (Usage::Inspected, 0, 0),
             "==" | "===" | "!=" | "!==" | "<" | "<=" | ">" | ">=" => (Usage::Inspected, 0, 0),
             "var" if has_literal_path(arguments) => (Usage::Inspected, 0, 1),
@@ -182,7 +196,8 @@ impl Scope {
         let is_variable = matches!(operator, "var" | "val");
         for argument in arguments {
             // The engine recognises the literal parts of a path when it compiles.
-            let usage = if is_variable && is_flat_literal(argument) { Usage::Inspected } else { usage };
+            let usage =
+                if is_variable && is_flat_literal(argument) { Usage::Inspected } else { usage };
             self.visit(argument, usage);
         }
     }
@@ -200,7 +215,8 @@ impl Scope {
             self.visit(other, Usage::Inspected);
         }
 
-        // The accumulator of `reduce` can be larger than the list, so its variables can't be prepaid.
+        // The accumulator of `reduce` can be larger than the list, so its variables can't be
+        // prepaid.
         let mut inner = Scope::new(if operator == "reduce" { 0 } else { PREPAID_READS_MAX });
         inner.visit(body, Usage::Inspected);
         if matches!(operator, "map" | "filter") {
@@ -231,7 +247,8 @@ impl Scope {
 
     /// Passes the value of a rule through an operator of the meter.
     fn wrap(&mut self, rule: &mut Value, operator: &str, numbers: &[u64]) {
-        let arguments: Vec<Value> = std::iter::once(rule.take()).chain(numbers.iter().map(|&n| n.into())).collect();
+        let arguments: Vec<Value> =
+            std::iter::once(rule.take()).chain(numbers.iter().map(|&n| n.into())).collect();
         self.cost.steps += METER_STEPS;
         self.cost.bytes += arguments.len() as u64 * ARGUMENT_BYTES;
 
@@ -239,7 +256,8 @@ impl Scope {
     }
 }
 
-/// Whether these arguments of `var` name a part of the scope's own data. A computed path can lead to outer scopes.
+/// Whether these arguments of `var` name a part of the scope's own data. A computed path can lead
+/// to outer scopes.
 fn has_literal_path(arguments: &[Value]) -> bool {
     arguments.first().is_none_or(|path| path.is_string() || path.is_number())
 }
@@ -255,13 +273,19 @@ pub(crate) fn add_operators(builder: EngineBuilder) -> EngineBuilder {
     builder
         .add_operator(READ, Metered(|value, _| charge_read(value).map(drop)))
         .add_operator(COPY, Metered(|value, _| charge_copy(value).map(drop)))
-        .add_operator(PATHS, Metered(|value, _| charge(Cost { lookups: charge_copy(value)?, ..Cost::default() })))
+        .add_operator(
+            PATHS,
+            Metered(|value, _| charge(Cost { lookups: charge_copy(value)?, ..Cost::default() })),
+        )
         .add_operator(LOOP, Metered(charge_loop))
 }
 
-/// Charges for all rounds of a loop. `numbers` describe its body, in the order of [`Scope::visit_loop`].
+/// Charges for all rounds of a loop. `numbers` describe its body, in the order of
+/// [`Scope::visit_loop`].
 fn charge_loop(list: &DataValue<'_>, numbers: &[&DataValue<'_>]) -> Result<()> {
-    let number = |index: usize| numbers.get(index).and_then(|number| number.as_i64()).unwrap_or(0).unsigned_abs();
+    let number = |index: usize| {
+        numbers.get(index).and_then(|number| number.as_i64()).unwrap_or(0).unsigned_abs()
+    };
     let rounds = match list {
         DataValue::Array(items) => items.len() as u64,
         DataValue::Object(members) => members.len() as u64,
@@ -286,7 +310,8 @@ impl CustomOperator for Metered {
         _: &mut EvalContext<'_, 'a>,
         _: &'a Bump,
     ) -> Result<&'a DataValue<'a>> {
-        let (value, numbers) = args.split_first().ok_or_else(|| Error::invalid_arguments("expected a value"))?;
+        let (value, numbers) =
+            args.split_first().ok_or_else(|| Error::invalid_arguments("expected a value"))?;
         (self.0)(value, numbers)?;
         Ok(value)
     }
@@ -320,8 +345,34 @@ mod tests {
     }
 
     fn rules() -> impl Strategy<Value = Value> {
-        let paths = ["", "text", "number", "list", "list.0", "object", "absent", "current", "accumulator", "a"];
-        let literals = json!([null, true, false, 0, 1, -2, 1.5, "", "a", "7", "text", [], [1], ["a", "number"]]);
+        let paths = [
+            "",
+            "text",
+            "number",
+            "list",
+            "list.0",
+            "object",
+            "absent",
+            "current",
+            "accumulator",
+            "a",
+        ];
+        let literals = json!([
+            null,
+            true,
+            false,
+            0,
+            1,
+            -2,
+            1.5,
+            "",
+            "a",
+            "7",
+            "text",
+            [],
+            [1],
+            ["a", "number"]
+        ]);
         let leaf = prop_oneof![
             proptest::sample::select(literals.as_array().expect("a list").clone()),
             proptest::sample::select(paths.to_vec()).prop_map(|path| json!({"var": path})),

@@ -4,10 +4,11 @@
 pub const FLAGS_ROOT: &str = "/flags";
 
 /// What [`is_set_name`] accepts, for error messages.
-pub const SET_NAME_RULE: &str = "1 to 128 letters, digits, '-', '_' or '.', not beginning with a dot";
+pub const SET_NAME_RULE: &str =
+    "1 to 128 letters, digits, '-', '_' or '.', not beginning with a dot";
 
-/// Whether a flag set can have this name. It is one part of a path. Names that begin with a dot are for other data below
-/// [`FLAGS_ROOT`], such as histories.
+/// Whether a flag set can have this name. It is one part of a path. Names that begin with a dot are
+/// for other data below [`FLAGS_ROOT`], such as histories.
 pub fn is_set_name(name: &str) -> bool {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     (1..=128).contains(&name.len()) && !name.starts_with('.') && name.chars().all(allowed)

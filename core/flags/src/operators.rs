@@ -1,9 +1,11 @@
-//! The operators that flagd adds to JSONLogic. With arguments that they can't use they return null, so that the flag's
-//! default variant counts.
+//! The operators that flagd adds to JSONLogic. With arguments that they can't use they return null,
+//! so that the flag's default variant counts.
 
 use std::{cmp::Ordering, sync::LazyLock};
 
-use datalogic_rs::{ArenaExt, CustomOperator, DataValue, Engine, Result, bumpalo::Bump, operator::EvalContext};
+use datalogic_rs::{
+    ArenaExt, CustomOperator, DataValue, Engine, Result, bumpalo::Bump, operator::EvalContext,
+};
 use semver::Version;
 
 use crate::{budget::charge_read, metering};
@@ -57,7 +59,9 @@ fn bucket<'a>(args: &[&'a DataValue<'a>], root: &DataValue<'_>) -> Option<&'a Da
         let (result, weight) = match bucket.as_array()? {
             [result] => (result, 1),
             // A computed weight may be negative or have decimals.
-            [result, weight] => (result, weight.as_f64()?.clamp(0.0, TOTAL_WEIGHT_MAX as f64) as i64),
+            [result, weight] => {
+                (result, weight.as_f64()?.clamp(0.0, TOTAL_WEIGHT_MAX as f64) as i64)
+            }
             _ => return None,
         };
         total += weight;
@@ -73,14 +77,17 @@ fn bucket<'a>(args: &[&'a DataValue<'a>], root: &DataValue<'_>) -> Option<&'a Da
 /// The flag's key and the targeting key. Without a targeting key there is no subject to distribute.
 fn default_key(root: &DataValue<'_>) -> Option<String> {
     let targeting_key = root.get("targetingKey")?.as_str().filter(|key| !key.is_empty())?;
-    let flag_key = root.get("$flagd").and_then(|flagd| flagd.get("flagKey")).and_then(DataValue::as_str);
+    let flag_key =
+        root.get("$flagd").and_then(|flagd| flagd.get("flagKey")).and_then(DataValue::as_str);
     Some(flag_key.unwrap_or_default().to_owned() + targeting_key)
 }
 
 /// MurmurHash3 for x86 with 32 bits and seed 0, which all implementations of flagd use.
 fn murmur3(bytes: &[u8]) -> u32 {
-    let mix = |block: u32| block.wrapping_mul(0xCC9E_2D51).rotate_left(15).wrapping_mul(0x1B87_3593);
-    let little_endian = |bytes: &[u8]| bytes.iter().rev().fold(0, |number, &byte| number << 8 | u32::from(byte));
+    let mix =
+        |block: u32| block.wrapping_mul(0xCC9E_2D51).rotate_left(15).wrapping_mul(0x1B87_3593);
+    let little_endian =
+        |bytes: &[u8]| bytes.iter().rev().fold(0, |number, &byte| number << 8 | u32::from(byte));
     let blocks = bytes.chunks_exact(4);
     let rest = mix(little_endian(blocks.remainder()));
     let hash = blocks.fold(0_u32, |hash, block| {
@@ -127,7 +134,8 @@ fn compare(left: &DataValue<'_>, operator: &DataValue<'_>, right: &DataValue<'_>
     })
 }
 
-/// The version in a text or number. It may begin with `v`, and minor and patch version may be missing.
+/// The version in a text or number. It may begin with `v`, and minor and patch version may be
+/// missing.
 fn version(value: &DataValue<'_>) -> Option<Version> {
     match value {
         DataValue::String(text) => parse_version(text),
@@ -174,7 +182,9 @@ mod tests {
 
     #[test]
     fn the_hash_is_that_of_other_implementations() {
-        for (text, hash) in [("", 0), ("hello", 0x248B_FA47), ("foo", 0xF6A5_C420), ("ab", 0x9BBF_D75F)] {
+        for (text, hash) in
+            [("", 0), ("hello", 0x248B_FA47), ("foo", 0xF6A5_C420), ("ab", 0x9BBF_D75F)]
+        {
             assert_eq!(murmur3(text.as_bytes()), hash, "{text:?}");
         }
     }

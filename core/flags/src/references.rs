@@ -1,7 +1,9 @@
-//! Shared rules: `$evaluators` in a document, and the places in targeting that refer to them by `$ref`.
+//! Shared rules: `$evaluators` in a document, and the places in targeting that refer to them by
+//! `$ref`.
 //!
-//! A reference is replaced by a copy of the shared rule before the targeting is compiled. The size of the result is
-//! limited, since a few rules that refer to each other could otherwise fill the memory.
+//! A reference is replaced by a copy of the shared rule before the targeting is compiled. The size
+//! of the result is limited, since a few rules that refer to each other could otherwise fill the
+//! memory.
 
 use std::fmt;
 
@@ -23,7 +25,8 @@ pub(crate) struct Size {
 /// The greatest size of the targeting of one flag.
 pub(crate) const TARGETING_MAX: Size = Size { values: 100_000, bytes: 8 * 1024 * 1024 };
 
-/// The same for all flags of a document. Each value takes some 50 bytes in an app that uses all flags.
+/// The same for all flags of a document. Each value takes some 50 bytes in an app that uses all
+/// flags.
 pub(crate) const DOCUMENT_MAX: Size = Size { values: 1_000_000, bytes: 128 * 1024 * 1024 };
 
 impl Size {
@@ -45,7 +48,8 @@ impl Size {
     }
 }
 
-/// How deep targeting may be nested, with the shared rules that it refers to: as deep as a document.
+/// How deep targeting may be nested, with the shared rules that it refers to: as deep as a
+/// document.
 const MAX_DEPTH: usize = 128;
 
 /// Why a reference can't be replaced.
@@ -68,7 +72,11 @@ impl fmt::Display for ReferenceError {
         match self {
             Self::Missing(name) => write!(f, "$evaluators has no rule {:?}", shortened(name)),
             Self::Circular(name) => {
-                write!(f, "the shared rule {:?} refers to itself; expected other rules only", shortened(name))
+                write!(
+                    f,
+                    "the shared rule {:?} refers to itself; expected other rules only",
+                    shortened(name)
+                )
             }
             Self::TooManyValues => write!(
                 f,
@@ -96,8 +104,12 @@ pub(crate) fn reference(value: &Value) -> Option<&str> {
     object.get("$ref").filter(|_| object.len() == 1)?.as_str()
 }
 
-/// Returns a rule with the shared rules in the place of references, and the size of what was copied, also on failure.
-pub(crate) fn resolve(shared: &Map<String, Value>, rule: &Value) -> (Result<Value, ReferenceError>, Size) {
+/// Returns a rule with the shared rules in the place of references, and the size of what was
+/// copied, also on failure.
+pub(crate) fn resolve(
+    shared: &Map<String, Value>,
+    rule: &Value,
+) -> (Result<Value, ReferenceError>, Size) {
     let mut resolver = Resolver { shared, active: Vec::new(), size: Size::default() };
     let resolved = resolver.resolve(rule, 0);
     (resolved, resolver.size)
@@ -115,7 +127,9 @@ impl<'a> Resolver<'a> {
     fn resolve(&mut self, rule: &Value, depth: usize) -> Result<Value, ReferenceError> {
         let bytes = match rule {
             Value::String(text) => text.len(),
-            Value::Object(members) => reference(rule).map_or_else(|| members.keys().map(String::len).sum(), str::len),
+            Value::Object(members) => {
+                reference(rule).map_or_else(|| members.keys().map(String::len).sum(), str::len)
+            }
             _ => 0,
         };
         self.size.add(Size { values: 1, bytes });
@@ -126,7 +140,9 @@ impl<'a> Resolver<'a> {
         }
         if let Some(name) = reference(rule) {
             let shared: &'a Map<String, Value> = self.shared;
-            let (name, rule) = shared.get_key_value(name).ok_or_else(|| ReferenceError::Missing(name.to_owned()))?;
+            let (name, rule) = shared
+                .get_key_value(name)
+                .ok_or_else(|| ReferenceError::Missing(name.to_owned()))?;
             if self.active.contains(&name.as_str()) {
                 return Err(ReferenceError::Circular(name.clone()));
             }
@@ -136,11 +152,13 @@ impl<'a> Resolver<'a> {
             return Ok(resolved);
         }
         Ok(match rule {
-            Value::Array(items) => {
-                Value::Array(items.iter().map(|item| self.resolve(item, depth + 1)).collect::<Result<_, _>>()?)
-            }
+            Value::Array(items) => Value::Array(
+                items.iter().map(|item| self.resolve(item, depth + 1)).collect::<Result<_, _>>()?,
+            ),
             Value::Object(members) => {
-                let members = members.iter().map(|(name, value)| Ok((name.clone(), self.resolve(value, depth + 1)?)));
+                let members = members
+                    .iter()
+                    .map(|(name, value)| Ok((name.clone(), self.resolve(value, depth + 1)?)));
                 Value::Object(members.collect::<Result<_, ReferenceError>>()?)
             }
             other => other.clone(),
@@ -166,7 +184,12 @@ impl<'a> ReferenceCheck<'a> {
     }
 
     /// Whether the references in a rule can be replaced. Reports it if the result is too large.
-    pub(crate) fn can_resolve(&mut self, rule: &Value, pointer: &str, report: &mut Report<'_>) -> bool {
+    pub(crate) fn can_resolve(
+        &mut self,
+        rule: &Value,
+        pointer: &str,
+        report: &mut Report<'_>,
+    ) -> bool {
         if self.total.check(DOCUMENT_MAX).is_err() {
             // It was reported with the rule that made the document too large.
             return false;

@@ -1,4 +1,5 @@
-//! Whether a targeting rule is written correctly: operators, their arguments, and the variants that it returns.
+//! Whether a targeting rule is written correctly: operators, their arguments, and the variants that
+//! it returns.
 
 use serde_json::{Map, Value};
 
@@ -78,9 +79,11 @@ const VERSION_OPERATORS: [&str; 8] = ["=", "!=", ">", "<", ">=", "<=", "~", "^"]
 /// Reports problems by pointer and message.
 pub(crate) type Report<'a> = dyn FnMut(&str, String) + 'a;
 
-/// The operator, its arguments, and the pointer of the first one. An argument that is no array stands for itself.
+/// The operator, its arguments, and the pointer of the first one. An argument that is no array
+/// stands for itself.
 fn operation<'a>(rule: &'a Value, pointer: &str) -> Option<(&'a str, &'a [Value], String, bool)> {
-    let (operator, arguments) = rule.as_object().filter(|members| members.len() == 1)?.iter().next()?;
+    let (operator, arguments) =
+        rule.as_object().filter(|members| members.len() == 1)?.iter().next()?;
     let pointer = step(pointer, operator);
     Some(match arguments {
         Value::Array(list) => (operator, list, pointer, true),
@@ -89,9 +92,16 @@ fn operation<'a>(rule: &'a Value, pointer: &str) -> Option<(&'a str, &'a [Value]
 }
 
 /// Reports what is wrong in a rule, or in a value that an operator gets.
-pub(crate) fn check_rule(shared: &Map<String, Value>, rule: &Value, pointer: &str, report: &mut Report<'_>) {
+pub(crate) fn check_rule(
+    shared: &Map<String, Value>,
+    rule: &Value,
+    pointer: &str,
+    report: &mut Report<'_>,
+) {
     if let Value::Array(items) = rule {
-        for (index, item) in items.iter().enumerate().filter(|(_, item)| item.is_array() || item.is_object()) {
+        for (index, item) in
+            items.iter().enumerate().filter(|(_, item)| item.is_array() || item.is_object())
+        {
             check_rule(shared, item, &step(pointer, &index.to_string()), report);
         }
     }
@@ -100,7 +110,10 @@ pub(crate) fn check_rule(shared: &Map<String, Value>, rule: &Value, pointer: &st
         if !shared.contains_key(name) {
             report(
                 pointer,
-                format!("$evaluators has no rule {name:?}; expected {}", one_of(shared.keys().map(String::as_str))),
+                format!(
+                    "$evaluators has no rule {name:?}; expected {}",
+                    one_of(shared.keys().map(String::as_str))
+                ),
             );
         }
         return;
@@ -108,16 +121,22 @@ pub(crate) fn check_rule(shared: &Map<String, Value>, rule: &Value, pointer: &st
     let Some((operator, arguments, first, listed)) = operation(rule, pointer) else {
         return report(
             pointer,
-            format!("a rule is an object with one operator; this one has {} properties", members.len()),
+            format!(
+                "a rule is an object with one operator; this one has {} properties",
+                members.len()
+            ),
         );
     };
     let Some(&(_, least, greatest)) = OPERATORS.iter().find(|(name, ..)| *name == operator) else {
         let names = OPERATORS.iter().map(|(name, ..)| *name);
-        let advice =
-            match names.clone().filter(|name| name.len() > 2).find(|name| strsim::osa_distance(name, operator) <= 2) {
-                Some(name) => format!("did you mean {name:?}?"),
-                None => format!("expected {}", one_of(names)),
-            };
+        let advice = match names
+            .clone()
+            .filter(|name| name.len() > 2)
+            .find(|name| strsim::osa_distance(name, operator) <= 2)
+        {
+            Some(name) => format!("did you mean {name:?}?"),
+            None => format!("expected {}", one_of(names)),
+        };
         return report(pointer, format!("the operator {operator:?} is unknown; {advice}"));
     };
     let count = arguments.len();
@@ -133,7 +152,9 @@ pub(crate) fn check_rule(shared: &Map<String, Value>, rule: &Value, pointer: &st
     match operator {
         "var" => check_variable(arguments.first(), &at(0), report),
         "starts_with" | "ends_with" => {
-            for (index, argument) in arguments.iter().enumerate().filter(|(_, argument)| !is_text_or_rule(argument)) {
+            for (index, argument) in
+                arguments.iter().enumerate().filter(|(_, argument)| !is_text_or_rule(argument))
+            {
                 report(&at(index), format!("{argument} is not a text; expected a text or a rule"));
             }
         }
@@ -153,7 +174,12 @@ fn is_text_or_rule(argument: &Value) -> bool {
 fn check_variable(name: Option<&Value>, pointer: &str, report: &mut Report<'_>) {
     let added = name.and_then(Value::as_str).and_then(|name| name.strip_prefix("$flagd."));
     if let Some(name) = added.filter(|name| !["flagKey", "timestamp"].contains(name)) {
-        report(pointer, format!("there is no \"$flagd.{name}\"; expected \"$flagd.flagKey\" or \"$flagd.timestamp\""));
+        report(
+            pointer,
+            format!(
+                "there is no \"$flagd.{name}\"; expected \"$flagd.flagKey\" or \"$flagd.timestamp\""
+            ),
+        );
     }
 }
 
@@ -165,12 +191,16 @@ fn check_versions(arguments: &[Value], at: &dyn Fn(usize) -> String, report: &mu
                 one_of(VERSION_OPERATORS.into_iter()),
             ),
             _ => (
-                argument.is_object() || argument.as_str().is_some_and(|text| parse_version(text).is_some()),
+                argument.is_object()
+                    || argument.as_str().is_some_and(|text| parse_version(text).is_some()),
                 "a version such as \"1.2.3\", or a rule".to_owned(),
             ),
         };
         if !good {
-            report(&at(index), format!("{argument} can't be compared as a version; expected {expected}"));
+            report(
+                &at(index),
+                format!("{argument} can't be compared as a version; expected {expected}"),
+            );
         }
     }
 }
@@ -184,7 +214,9 @@ fn check_buckets(arguments: &[Value], at: &dyn Fn(usize) -> String, report: &mut
             Some([_, weight]) => match weight.as_u64() {
                 Some(weight) => Some(weight),
                 None => {
-                    let message = format!("{weight} is not a weight; expected a whole number from 0, or a rule");
+                    let message = format!(
+                        "{weight} is not a weight; expected a whole number from 0, or a rule"
+                    );
                     report(&step(&at(index), "1"), message);
                     continue;
                 }
@@ -202,7 +234,8 @@ fn check_buckets(arguments: &[Value], at: &dyn Fn(usize) -> String, report: &mut
     }
 }
 
-/// Reports variants that a rule returns and that the flag doesn't have. No shared rule refers to itself.
+/// Reports variants that a rule returns and that the flag doesn't have. No shared rule refers to
+/// itself.
 pub(crate) fn check_results(
     shared: &Map<String, Value>,
     variants: &Map<String, Value>,
@@ -212,8 +245,9 @@ pub(crate) fn check_results(
 ) {
     if let Some((name, rule)) = reference(rule).and_then(|name| shared.get_key_value(name)) {
         // The shared rule may suit other flags, so the reference is what is wrong.
-        let mut report_here =
-            |_: &str, message: String| report(pointer, format!("in the shared rule {:?}: {message}", shortened(name)));
+        let mut report_here = |_: &str, message: String| {
+            report(pointer, format!("in the shared rule {:?}: {message}", shortened(name)))
+        };
         return check_results(shared, variants, rule, pointer, &mut report_here);
     }
     let missing = |name: &str| !variants.contains_key(name);
@@ -232,19 +266,33 @@ pub(crate) fn check_results(
         "if" => {
             for (index, result) in arguments.iter().enumerate() {
                 if index % 2 == 1 || (index + 1 == arguments.len() && index > 0) {
-                    check_results(shared, variants, result, &step(&first, &index.to_string()), report);
+                    check_results(
+                        shared,
+                        variants,
+                        result,
+                        &step(&first, &index.to_string()),
+                        report,
+                    );
                 }
             }
         }
         "fractional" => {
             for (index, bucket) in arguments.iter().enumerate() {
                 if let Some(result) = bucket.get(0) {
-                    check_results(shared, variants, result, &step(&step(&first, &index.to_string()), "0"), report);
+                    check_results(
+                        shared,
+                        variants,
+                        result,
+                        &step(&step(&first, &index.to_string()), "0"),
+                        report,
+                    );
                 }
             }
         }
         test if TESTS.contains(&test) && (missing("true") || missing("false")) => {
-            let message = format!("{test:?} returns true or false, and the flag has no variants of these names");
+            let message = format!(
+                "{test:?} returns true or false, and the flag has no variants of these names"
+            );
             report(pointer, format!("{message}; use it in an \"if\", with {} as results", known()));
         }
         _ => {}
@@ -255,7 +303,8 @@ pub(crate) fn check_results(
 pub(crate) fn one_of<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     const SHOWN: usize = 10;
     let hidden = names.len().saturating_sub(SHOWN);
-    let mut names: Vec<String> = names.take(SHOWN).map(|name| format!("{:?}", shortened(name))).collect();
+    let mut names: Vec<String> =
+        names.take(SHOWN).map(|name| format!("{:?}", shortened(name))).collect();
     match (names.len(), hidden) {
         (0, _) => "none, since there are none".into(),
         (1, _) => names.remove(0),

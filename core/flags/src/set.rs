@@ -1,7 +1,7 @@
 //! [`FlagSet`]: a document that apps can use.
 //!
-//! A document is divided into flags when it is parsed. Each flag is read when it is used first, so that an app starts
-//! quickly even if it uses few of a thousand flags.
+//! A document is divided into flags when it is parsed. Each flag is read when it is used first, so
+//! that an app starts quickly even if it uses few of a thousand flags.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -79,8 +79,8 @@ impl Deref for Compiled<'_> {
 }
 
 impl FlagSet {
-    /// Reads a document. A flag that is defined wrongly fails when it is evaluated; [`check`](crate::check()) reports it
-    /// before.
+    /// Reads a document. A flag that is defined wrongly fails when it is evaluated;
+    /// [`check`](crate::check()) reports it before.
     ///
     /// Errors: the document isn't JSON, or has no `flags`.
     pub fn parse(document: &[u8]) -> Result<Self, Problem> {
@@ -96,17 +96,29 @@ impl FlagSet {
             _ => return Err(problem("expected an object with the property \"flags\"")),
         };
         // If a property occurs twice, the last one counts.
-        let property = |name: &str| root.iter().rfind(|(property, _)| property == name).map(|(_, value)| value.get());
-        let flags = property("flags").ok_or_else(|| problem("expected an object with the property \"flags\""))?;
+        let property = |name: &str| {
+            root.iter().rfind(|(property, _)| property == name).map(|(_, value)| value.get())
+        };
+        let flags = property("flags")
+            .ok_or_else(|| problem("expected an object with the property \"flags\""))?;
         let Ok(Members(members)) = serde_json::from_str(flags) else {
             return Err(problem_at(text, "/flags", "expected an object of flags by name"));
         };
         let listed = flags.starts_with('[');
         let definition = |(index, (name, text)): (usize, (String, &RawValue))| {
             let name = if listed { key(text)? } else { name };
-            Some((name, Definition { text: text.to_owned(), index: listed.then_some(index), flag: OnceLock::new() }))
+            Some((
+                name,
+                Definition {
+                    text: text.to_owned(),
+                    index: listed.then_some(index),
+                    flag: OnceLock::new(),
+                },
+            ))
         };
-        let object = |name: &str| property(name).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        let object = |name: &str| {
+            property(name).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+        };
         Ok(Self {
             flags: members.into_iter().enumerate().filter_map(definition).collect(),
             evaluators: object("$evaluators"),
@@ -125,7 +137,8 @@ impl FlagSet {
         &self.metadata
     }
 
-    /// The names of flags that are new, gone, or defined differently than in another version of the document, in order.
+    /// The names of flags that are new, gone, or defined differently than in another version of the
+    /// document, in order.
     pub fn changed_since(&self, older: &Self) -> Vec<String> {
         let same_evaluators = self.evaluators == older.evaluators;
         let mut compared = Size::default();
@@ -141,8 +154,9 @@ impl FlagSet {
         names.into_iter().filter(|name| !same(name)).map(str::to_owned).collect()
     }
 
-    /// Whether two flags of two documents always have the same value and metadata. `compared` is the size of the rules
-    /// that were compared before. Beyond the size of two valid documents, flags with targeting count as different.
+    /// Whether two flags of two documents always have the same value and metadata. `compared` is
+    /// the size of the rules that were compared before. Beyond the size of two valid documents,
+    /// flags with targeting count as different.
     fn has_same_meaning(&self, new: &Flag, older: &Self, old: &Flag, compared: &mut Size) -> bool {
         let limit = Size { values: 2 * DOCUMENT_MAX.values, bytes: 2 * DOCUMENT_MAX.bytes };
         if compared.check(limit).is_err() && (new.targeting.is_some() || old.targeting.is_some()) {
@@ -175,22 +189,26 @@ impl FlagSet {
 
     /// Returns the targeting rule of a flag, ready to be evaluated.
     ///
-    /// The set keeps as many rules as a valid document can have. Those of a larger document, which was published
-    /// without a check, are compiled for each evaluation, at the expense of `budget`.
+    /// The set keeps as many rules as a valid document can have. Those of a larger document, which
+    /// was published without a check, are compiled for each evaluation, at the expense of `budget`.
     pub(crate) fn compiled<'a>(
         &self,
         flag: &'a Flag,
         rule: &Value,
         budget: &mut Budget,
     ) -> Result<Compiled<'a>, String> {
-        let kept = |rule: &'a Result<Rule, String>| rule.as_ref().map(Compiled::Kept).map_err(Clone::clone);
+        let kept = |rule: &'a Result<Rule, String>| {
+            rule.as_ref().map(Compiled::Kept).map_err(Clone::clone)
+        };
         if let Some(rule) = flag.compiled.get() {
             return kept(rule);
         }
 
         let (resolved, size) = self.resolve(rule);
         let compiled = resolved.and_then(|rule| {
-            Rule::compile(rule).map_err(|error| format!("the targeting is invalid: {}", shortened(&error.to_string())))
+            Rule::compile(rule).map_err(|error| {
+                format!("the targeting is invalid: {}", shortened(&error.to_string()))
+            })
         });
         if self.reserve(size) {
             let mut is_first = false;
@@ -223,7 +241,8 @@ impl FlagSet {
         self.compiled_bytes.fetch_sub(size.bytes, Ordering::Relaxed);
     }
 
-    /// Returns a rule with the shared rules in the place of references, and the size of what was copied.
+    /// Returns a rule with the shared rules in the place of references, and the size of what was
+    /// copied.
     pub(crate) fn resolve(&self, rule: &Value) -> (Result<Value, String>, Size) {
         let (resolved, size) = resolve(&self.evaluators, rule);
         (resolved.map_err(|error| error.to_string()), size)
@@ -242,7 +261,8 @@ impl Definition {
         self.flag.get_or_init(|| Flag::new(serde_json::from_str(self.text.get())))
     }
 
-    /// Whether the flag may refer to shared rules. With an escape, `$ref` can be written in other ways.
+    /// Whether the flag may refer to shared rules. With an escape, `$ref` can be written in other
+    /// ways.
     fn has_references(&self) -> bool {
         self.text.get().contains("$ref") || self.text.get().contains("\\u")
     }
@@ -292,6 +312,14 @@ impl Flag {
             Some(Value::Object(metadata)) => metadata,
             _ => Map::new(),
         };
-        Self { disabled, variants, default_variant, targeting, metadata, broken, compiled: OnceLock::new() }
+        Self {
+            disabled,
+            variants,
+            default_variant,
+            targeting,
+            metadata,
+            broken,
+            compiled: OnceLock::new(),
+        }
     }
 }

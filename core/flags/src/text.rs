@@ -38,7 +38,10 @@ impl std::error::Error for Problem {}
 /// Errors: it is neither UTF-8 nor UTF-16.
 pub fn text(document: &[u8]) -> Result<Cow<'_, str>, Problem> {
     let units = |pair: fn([u8; 2]) -> u16| -> Vec<u16> {
-        document[2..].chunks(2).map(|bytes| pair([bytes[0], bytes.get(1).copied().unwrap_or_default()])).collect()
+        document[2..]
+            .chunks(2)
+            .map(|bytes| pair([bytes[0], bytes.get(1).copied().unwrap_or_default()]))
+            .collect()
     };
     let wide = match document {
         [0xFF, 0xFE, ..] => Some(units(u16::from_le_bytes)),
@@ -53,7 +56,8 @@ pub fn text(document: &[u8]) -> Result<Cow<'_, str>, Problem> {
     }
     let document = document.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(document);
     std::str::from_utf8(document).map(Cow::Borrowed).map_err(|error| {
-        let (line, column) = line_and_column(&String::from_utf8_lossy(&document[..error.valid_up_to()]));
+        let (line, column) =
+            line_and_column(&String::from_utf8_lossy(&document[..error.valid_up_to()]));
         let message = "the text is not UTF-8; save the file as UTF-8".to_owned();
         Problem { line, column, pointer: String::new(), message }
     })
@@ -68,13 +72,16 @@ pub(crate) fn syntax_problem(text: &str, error: &serde_json::Error) -> Problem {
     let message = error.to_string();
     let message = message.rsplit_once(" at line ").map_or(message.as_str(), |(message, _)| message);
     let advice = match message {
-        _ if text[at..].starts_with(['/', '#']) => "JSON has no comments; use a property such as \"$comment\"",
+        _ if text[at..].starts_with(['/', '#']) => {
+            "JSON has no comments; use a property such as \"$comment\""
+        }
         "trailing comma" => "expected another value after the comma, or no comma",
         "recursion limit exceeded" => "expected at most 127 levels of objects and arrays",
         "key must be a string" => "expected a name in double quotes",
         _ => "",
     };
-    let message = format!("not valid JSON: {message}{}{advice}", if advice.is_empty() { "" } else { "; " });
+    let message =
+        format!("not valid JSON: {message}{}{advice}", if advice.is_empty() { "" } else { "; " });
     Problem { line, column, pointer: String::new(), message }
 }
 
@@ -119,7 +126,8 @@ fn offset_of(text: &str, pointer: &str) -> usize {
     found.as_ptr() as usize - text.as_ptr() as usize
 }
 
-/// The members of an object, or the elements of an array under their numbers. Any other value has none.
+/// The members of an object, or the elements of an array under their numbers. Any other value has
+/// none.
 pub(crate) struct Members<'a>(pub(crate) Vec<(String, &'a RawValue)>);
 
 impl<'de> Deserialize<'de> for Members<'de> {
@@ -159,8 +167,14 @@ mod tests {
     #[test]
     fn text_is_read_as_editors_save_it() {
         let plain = "{\"ä\": 1}";
-        let little: Vec<u8> = [0xFF, 0xFE].into_iter().chain(plain.encode_utf16().flat_map(u16::to_le_bytes)).collect();
-        let big: Vec<u8> = [0xFE, 0xFF].into_iter().chain(plain.encode_utf16().flat_map(u16::to_be_bytes)).collect();
+        let little: Vec<u8> = [0xFF, 0xFE]
+            .into_iter()
+            .chain(plain.encode_utf16().flat_map(u16::to_le_bytes))
+            .collect();
+        let big: Vec<u8> = [0xFE, 0xFF]
+            .into_iter()
+            .chain(plain.encode_utf16().flat_map(u16::to_be_bytes))
+            .collect();
         let marked = format!("\u{feff}{plain}").into_bytes();
         for saved in [plain.as_bytes(), &marked, &little, &big] {
             assert_eq!(text(saved).expect("text"), plain);

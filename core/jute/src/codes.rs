@@ -1,7 +1,7 @@
 //! ZooKeeper's numbers: operations, special xids, modes, kinds of events.
 //!
-//! Codes of errors are `quorate_model::Code`, whose numbers are ZooKeeper's; the few that exist only in the wire
-//! protocol are here.
+//! Codes of errors are `quorate_model::Code`, whose numbers are ZooKeeper's; the few that exist
+//! only in the wire protocol are here.
 //!
 //! Source: ZooKeeper ZooDefs.java, Watcher.java, ClientCnxn.java, KeeperException.java.
 

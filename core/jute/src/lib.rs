@@ -1,11 +1,13 @@
 //! ZooKeeper's wire protocol as values: jute records, frames, numbers; for servers and clients.
 //!
-//! The server's ZooKeeper listener decodes [`Request`] and encodes replies. The command line (`bench`, `migrate`) does
-//! the reverse with the same types, so that the two always match. Names are those of ZooKeeper's own schema.
+//! The server's ZooKeeper listener decodes [`Request`] and encodes replies. The command line
+//! (`bench`, `migrate`) does the reverse with the same types, so that the two always match. Names
+//! are those of ZooKeeper's own schema.
 //!
-//! Decoding handles any bytes: it returns a value or a [`DecodeError`], allocates no more than the size of the frame
-//! justifies, and copies no data (a [`bytes::Bytes`] field shares the frame). What is encoded here decodes to the same
-//! value. A null string decodes as empty if ZooKeeper treats both alike, and is an error if ZooKeeper fails on it.
+//! Decoding handles any bytes: it returns a value or a [`DecodeError`], allocates no more than the
+//! size of the frame justifies, and copies no data (a [`bytes::Bytes`] field shares the frame).
+//! What is encoded here decodes to the same value. A null string decodes as empty if ZooKeeper
+//! treats both alike, and is an error if ZooKeeper fails on it.
 //!
 //! | to | read |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! What a server sends: the connect reply, reply headers, one record for each operation, notifications.
+//! What a server sends: the connect reply, reply headers, one record for each operation,
+//! notifications.
 //!
 //! Source: ZooKeeper zookeeper.jute; MultiResponse.java.
 
@@ -200,7 +201,8 @@ pub enum Response {
 impl Response {
     /// Decodes the record after the header of a reply without an error.
     ///
-    /// Errors: `Operation` for one that does not exist; else the reason why the record cannot be read.
+    /// Errors: `Operation` for one that does not exist; else the reason why the record cannot be
+    /// read.
     pub fn decode(op: i32, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(match op {
             op::CREATE | op::SYNC => Self::Path(reader.text_or_null()?),
@@ -208,18 +210,24 @@ impl Response {
                 Self::Created { path: reader.path()?, stat: stat(reader)? }
             }
             op::EXISTS | op::SET_DATA | op::SET_ACL => Self::Stat(stat(reader)?),
-            op::GET_DATA | op::RECONFIG => Self::Data { data: reader.buffer()?, stat: stat(reader)? },
+            op::GET_DATA | op::RECONFIG => {
+                Self::Data { data: reader.buffer()?, stat: stat(reader)? }
+            }
             op::GET_ACL => Self::Acl { acl: acl(reader)?, stat: stat(reader)? },
             op::GET_CHILDREN | op::GET_EPHEMERALS => Self::Names(reader.vector(4, Reader::text)?),
-            op::GET_CHILDREN2 => Self::Children { names: reader.vector(4, Reader::text)?, stat: stat(reader)? },
+            op::GET_CHILDREN2 => {
+                Self::Children { names: reader.vector(4, Reader::text)?, stat: stat(reader)? }
+            }
             op::MULTI | op::MULTI_READ => Self::Multi(results(reader)?),
             op::GET_ALL_CHILDREN_NUMBER | op::ADD_WATCH => Self::Number(reader.int()?),
-            op::WHO_AM_I => {
-                Self::Who(reader.vector(8, |reader| Ok(ClientInfo { scheme: reader.text()?, user: reader.text()? }))?)
-            }
+            op::WHO_AM_I => Self::Who(reader.vector(8, |reader| {
+                Ok(ClientInfo { scheme: reader.text()?, user: reader.text()? })
+            })?),
             op::SASL => Self::Token(reader.buffer()?),
             op::DELETE | op::PING | op::CLOSE_SESSION | op::AUTH => Self::Empty,
-            op::SET_WATCHES | op::SET_WATCHES2 | op::CHECK_WATCHES | op::REMOVE_WATCHES => Self::Empty,
+            op::SET_WATCHES | op::SET_WATCHES2 | op::CHECK_WATCHES | op::REMOVE_WATCHES => {
+                Self::Empty
+            }
             other => return Err(DecodeError::Operation(other)),
         })
     }
@@ -318,7 +326,11 @@ fn results(reader: &mut Reader<'_>) -> Result<Vec<MultiResult>, DecodeError> {
 }
 
 fn stat(reader: &mut Reader<'_>) -> Result<Stat, DecodeError> {
-    let mut stat = Stat { czxid: Zxid(reader.long()? as u64), mzxid: Zxid(reader.long()? as u64), ..Stat::default() };
+    let mut stat = Stat {
+        czxid: Zxid(reader.long()? as u64),
+        mzxid: Zxid(reader.long()? as u64),
+        ..Stat::default()
+    };
     stat.ctime = reader.long()? as u64;
     stat.mtime = reader.long()? as u64;
     stat.version = reader.int()?;

@@ -1,7 +1,8 @@
 //! What a client sends: the connect record, headers, and one record for each operation.
 //!
-//! Decoding accepts and refuses what ZooKeeper's own decoding does. Flags, modes and kinds without a meaning are kept
-//! as numbers if ZooKeeper refuses them with an answer of their own, and are errors if it fails to decode them.
+//! Decoding accepts and refuses what ZooKeeper's own decoding does. Flags, modes and kinds without
+//! a meaning are kept as numbers if ZooKeeper refuses them with an answer of their own, and are
+//! errors if it fails to decode them.
 //!
 //! Source: ZooKeeper zookeeper.jute; MultiOperationRecord.java.
 
@@ -27,7 +28,8 @@ pub struct ConnectRequest {
     pub session: i64,
     /// The session's password.
     pub password: Bytes,
-    /// Whether the client accepts a read-only server; `None` for an old client, which doesn't send this field.
+    /// Whether the client accepts a read-only server; `None` for an old client, which doesn't send
+    /// this field.
     pub read_only: Option<bool>,
 }
 
@@ -306,7 +308,8 @@ impl Request {
 
     /// Decodes the record of an operation, after its header.
     ///
-    /// Errors: `Operation` for one that does not exist; else the reason why the record cannot be read.
+    /// Errors: `Operation` for one that does not exist; else the reason why the record cannot be
+    /// read.
     pub fn decode(op: i32, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(match op {
             op::CREATE => Self::Create(create_request(reader, false)?),
@@ -317,9 +320,15 @@ impl Request {
             op::EXISTS => Self::Exists { path: reader.path()?, watch: reader.bool()? },
             op::GET_DATA => Self::GetData { path: reader.path()?, watch: reader.bool()? },
             // Here and in `setACL`, a null path is refused like an empty one.
-            op::SET_DATA => Self::SetData { path: reader.text()?, data: reader.buffer()?, version: reader.int()? },
+            op::SET_DATA => Self::SetData {
+                path: reader.text()?,
+                data: reader.buffer()?,
+                version: reader.int()?,
+            },
             op::GET_ACL => Self::GetAcl { path: reader.path()? },
-            op::SET_ACL => Self::SetAcl { path: reader.text()?, acl: acl(reader)?, version: reader.int()? },
+            op::SET_ACL => {
+                Self::SetAcl { path: reader.text()?, acl: acl(reader)?, version: reader.int()? }
+            }
             op::GET_CHILDREN => Self::GetChildren { path: reader.path()?, watch: reader.bool()? },
             op::GET_CHILDREN2 => Self::GetChildren2 { path: reader.path()?, watch: reader.bool()? },
             op::SYNC => Self::Sync { path: reader.text_or_null()? },
@@ -341,12 +350,18 @@ impl Request {
                 let path = reader.text()?;
                 let mode = reader.int()?;
                 match mode {
-                    add_watch::PERSISTENT | add_watch::PERSISTENT_RECURSIVE => Self::AddWatch { path, mode },
+                    add_watch::PERSISTENT | add_watch::PERSISTENT_RECURSIVE => {
+                        Self::AddWatch { path, mode }
+                    }
                     other => return Err(DecodeError::Number(other)),
                 }
             }
-            op::REMOVE_WATCHES => Self::RemoveWatches { path: reader.text()?, kind: watcher_kind(reader)? },
-            op::CHECK_WATCHES => Self::CheckWatches { path: reader.text()?, kind: watcher_kind(reader)? },
+            op::REMOVE_WATCHES => {
+                Self::RemoveWatches { path: reader.text()?, kind: watcher_kind(reader)? }
+            }
+            op::CHECK_WATCHES => {
+                Self::CheckWatches { path: reader.text()?, kind: watcher_kind(reader)? }
+            }
             op::GET_EPHEMERALS => Self::GetEphemerals { prefix: reader.text()? },
             op::GET_ALL_CHILDREN_NUMBER => Self::GetAllChildrenNumber { path: reader.path()? },
             op::WHO_AM_I => Self::WhoAmI,
@@ -363,7 +378,9 @@ impl Request {
     /// Appends the record, without a header.
     pub fn encode(&self, out: &mut BytesMut) {
         match self {
-            Self::Create(request) | Self::Create2(request) | Self::CreateContainer(request) => request.encode(out),
+            Self::Create(request) | Self::Create2(request) | Self::CreateContainer(request) => {
+                request.encode(out)
+            }
             Self::CreateTtl(request) => {
                 request.encode(out);
                 out.put_i64(request.ttl_ms);
@@ -514,8 +531,9 @@ fn steps(reader: &mut Reader<'_>) -> Result<Vec<Request>, DecodeError> {
             other => return Err(DecodeError::Operation(other)),
         };
         let step = Request::decode(op, reader)?;
-        if let Request::Create(create_step) | Request::Create2(create_step) | Request::CreateContainer(create_step) =
-            &step
+        if let Request::Create(create_step)
+        | Request::Create2(create_step)
+        | Request::CreateContainer(create_step) = &step
             && !(create::PERSISTENT..=create::TTL_SEQUENTIAL).contains(&create_step.flags)
         {
             return Err(DecodeError::Number(create_step.flags));

@@ -1,6 +1,8 @@
-//! Frames and primitive types. Lengths are checked, any bytes can be decoded, and data are not copied.
+//! Frames and primitive types. Lengths are checked, any bytes can be decoded, and data are not
+//! copied.
 //!
-//! Source: ZooKeeper org/apache/jute/BinaryInputArchive.java; server/NIOServerCnxn.java `readLength`.
+//! Source: ZooKeeper org/apache/jute/BinaryInputArchive.java; server/NIOServerCnxn.java
+//! `readLength`.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -41,8 +43,13 @@ pub struct FrameError {
 ///
 /// Errors: a negative length, or one above `limit`. The stream can't be read any further then.
 pub fn take_frame(buffer: &mut BytesMut, limit: usize) -> Result<Option<Bytes>, FrameError> {
-    let Some(length) = buffer.first_chunk::<4>().map(|bytes| i32::from_be_bytes(*bytes)) else { return Ok(None) };
-    let size = usize::try_from(length).ok().filter(|size| *size <= limit).ok_or(FrameError { length, limit })?;
+    let Some(length) = buffer.first_chunk::<4>().map(|bytes| i32::from_be_bytes(*bytes)) else {
+        return Ok(None);
+    };
+    let size = usize::try_from(length)
+        .ok()
+        .filter(|size| *size <= limit)
+        .ok_or(FrameError { length, limit })?;
     if buffer.len() < 4 + size {
         return Ok(None);
     }
@@ -62,7 +69,8 @@ pub fn end_frame(out: &mut BytesMut, at: usize) {
     out[at - 4..at].copy_from_slice(&length.to_be_bytes());
 }
 
-/// Reads the fields of one frame in order. Bytes that are left at the end are ignored, as in ZooKeeper.
+/// Reads the fields of one frame in order. Bytes that are left at the end are ignored, as in
+/// ZooKeeper.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
     frame: &'a Bytes,
@@ -122,7 +130,9 @@ impl<'a> Reader<'a> {
 
     /// Reads a text; `None` is null. Invalid UTF-8 becomes U+FFFD, as in Java.
     pub fn text_or_null(&mut self) -> Result<Option<String>, DecodeError> {
-        Ok(self.span()?.map(|(from, to)| String::from_utf8_lossy(&self.frame[from..to]).into_owned()))
+        Ok(self
+            .span()?
+            .map(|(from, to)| String::from_utf8_lossy(&self.frame[from..to]).into_owned()))
     }
 
     /// Reads a text; null is empty.
@@ -143,7 +153,8 @@ impl<'a> Reader<'a> {
         self.vector(4, Self::path)
     }
 
-    /// Reads a list; null is empty. Each item takes at least `least` bytes, which bounds what is allocated.
+    /// Reads a list; null is empty. Each item takes at least `least` bytes, which bounds what is
+    /// allocated.
     pub fn vector<T>(
         &mut self,
         least: usize,
@@ -192,7 +203,9 @@ mod tests {
 
     #[test]
     fn null_and_empty_are_distinct() {
-        let frame = Bytes::from_static(b"\xff\xff\xff\xff\0\0\0\0\xff\xff\xff\xff\0\0\0\x02\xc3\x28\xff\xff\xff\xff");
+        let frame = Bytes::from_static(
+            b"\xff\xff\xff\xff\0\0\0\0\xff\xff\xff\xff\0\0\0\x02\xc3\x28\xff\xff\xff\xff",
+        );
         let mut reader = Reader::new(&frame);
         assert_eq!(reader.buffer(), Ok(None));
         assert_eq!(reader.buffer(), Ok(Some(Bytes::new())));

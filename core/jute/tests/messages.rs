@@ -1,12 +1,13 @@
-//! Tests of every message: frozen bytes, round trips, and hostile bytes, which must only give an error.
+//! Tests of every message: frozen bytes, round trips, and hostile bytes, which must only give an
+//! error.
 //!
-//! `corpus.txt` has one frame per line, as genuine clients send them or as an attacker would. Each is read as every
-//! kind of record. Frames that a fuzzer finds are added there.
+//! `corpus.txt` has one frame per line, as genuine clients send them or as an attacker would. Each
+//! is read as every kind of record. Frames that a fuzzer finds are added there.
 
 use bytes::{Bytes, BytesMut};
 use quorate_jute::{
-    ClientInfo, ConnectRequest, ConnectResponse, CreateRequest, DecodeError, MultiResult, Reader, ReplyHeader, Request,
-    RequestHeader, Response, SetWatches, WatcherEvent, codes,
+    ClientInfo, ConnectRequest, ConnectResponse, CreateRequest, DecodeError, MultiResult, Reader,
+    ReplyHeader, Request, RequestHeader, Response, SetWatches, WatcherEvent, codes,
 };
 use quorate_model::{Acl, Identity, Permissions, SessionId, Stat, Zxid};
 
@@ -31,10 +32,17 @@ const STAT: &str = "000000000000000100000000000000020000000000000004000000000000
 
 fn create() -> CreateRequest {
     let acl = Acl { permissions: Permissions::ALL, identity: Identity::new("world", "anyone") };
-    CreateRequest { path: "/a".into(), data: Some(Bytes::from_static(b"x")), acl: vec![acl], flags: 3, ttl_ms: 0 }
+    CreateRequest {
+        path: "/a".into(),
+        data: Some(Bytes::from_static(b"x")),
+        acl: vec![acl],
+        flags: 3,
+        ttl_ms: 0,
+    }
 }
 
-const CREATE: &str = "000000022f610000000178000000010000001f00000005776f726c6400000006616e796f6e6500000003";
+const CREATE: &str =
+    "000000022f610000000178000000010000001f00000005776f726c6400000006616e796f6e6500000003";
 
 fn watches() -> SetWatches {
     let list = |names: &[&str]| names.iter().map(|name| name.to_string()).collect();
@@ -63,7 +71,8 @@ fn requests() -> Vec<(Request, String)> {
     use Request as R;
     let path = || "/a".to_owned();
     let a = "000000022f61";
-    let more = || SetWatches { persistent: vec!["/p".into()], recursive: vec!["/r".into()], ..watches() };
+    let more =
+        || SetWatches { persistent: vec!["/p".into()], recursive: vec!["/r".into()], ..watches() };
     let ttl = || CreateRequest { flags: 5, ttl_ms: 1000, ..create() };
     vec![
         (R::Create(create()), CREATE.into()),
@@ -113,7 +122,10 @@ fn requests() -> Vec<(Request, String)> {
         (R::Sasl { token: Some(Bytes::new()) }, "00000000".into()),
         (R::SetWatches(watches()), WATCHES.into()),
         (R::SetWatches2(more()), format!("{WATCHES}00000001000000022f7000000001000000022f72")),
-        (R::AddWatch { path: path(), mode: codes::add_watch::PERSISTENT_RECURSIVE }, format!("{a}00000001")),
+        (
+            R::AddWatch { path: path(), mode: codes::add_watch::PERSISTENT_RECURSIVE },
+            format!("{a}00000001"),
+        ),
         (R::RemoveWatches { path: path(), kind: codes::watcher::ANY }, format!("{a}00000003")),
         (R::CheckWatches { path: path(), kind: codes::watcher::DATA }, format!("{a}00000002")),
         (R::GetEphemerals { prefix: path() }, a.into()),
@@ -140,8 +152,11 @@ fn replies() -> Vec<(i32, Response, String)> {
         MultiResult::Checked,
     ];
     let failed = [0, -101, -2].map(MultiResult::Error).to_vec();
-    let reads =
-        vec![MultiResult::Children(names()), MultiResult::Data { data: None, stat: stat() }, MultiResult::Error(-102)];
+    let reads = vec![
+        MultiResult::Children(names()),
+        MultiResult::Data { data: None, stat: stat() },
+        MultiResult::Error(-102),
+    ];
     vec![
         (op::CREATE, R::Path(Some("/a".into())), a.into()),
         (op::SYNC, R::Path(None), "ffffffff".into()),
@@ -225,7 +240,13 @@ fn connect_records_come_in_two_lengths() {
         };
         let bytes = encoded(|out| request.encode(out));
         assert_eq!((bytes.len(), ConnectRequest::decode(&bytes)), (request_length, Ok(request)));
-        let response = ConnectResponse { protocol_version: 0, timeout_ms: 4000, session: 6, password, read_only };
+        let response = ConnectResponse {
+            protocol_version: 0,
+            timeout_ms: 4000,
+            session: 6,
+            password,
+            read_only,
+        };
         let bytes = encoded(|out| response.encode(out));
         assert_eq!((bytes.len(), ConnectResponse::decode(&bytes)), (response_length, Ok(response)));
     }
@@ -235,12 +256,19 @@ fn connect_records_come_in_two_lengths() {
 fn headers_and_events() {
     let header = RequestHeader { xid: codes::xid::PING, op: codes::op::PING };
     let bytes = encoded(|out| header.encode(out));
-    assert_eq!((hex(&bytes), RequestHeader::decode(&mut Reader::new(&bytes))), ("fffffffe0000000b".into(), Ok(header)));
+    assert_eq!(
+        (hex(&bytes), RequestHeader::decode(&mut Reader::new(&bytes))),
+        ("fffffffe0000000b".into(), Ok(header))
+    );
     let header = ReplyHeader { xid: 1, zxid: 2, error: -101 };
     let bytes = encoded(|out| header.encode(out));
     assert_eq!(hex(&bytes), "000000010000000000000002ffffff9b");
     assert_eq!(ReplyHeader::decode(&mut Reader::new(&bytes)), Ok(header));
-    let event = WatcherEvent { kind: codes::event::DELETED, state: codes::SYNC_CONNECTED, path: "/a".into() };
+    let event = WatcherEvent {
+        kind: codes::event::DELETED,
+        state: codes::SYNC_CONNECTED,
+        path: "/a".into(),
+    };
     let bytes = encoded(|out| event.encode(out));
     assert_eq!(hex(&bytes), "0000000200000003000000022f61");
     assert_eq!(WatcherEvent::decode(&mut Reader::new(&bytes)), Ok(event));
@@ -263,7 +291,11 @@ fn what_means_nothing_is_refused() {
             format!("0000000100ffffffff{}00000009ffffffff01ffffffff", &CREATE[..CREATE.len() - 8]),
             Number(9),
         ),
-        (codes::op::MULTI, format!("0000000400ffffffff{a}000000000d00ffffffff{a}00000000ffffffff01ffffffff"), Mixed),
+        (
+            codes::op::MULTI,
+            format!("0000000400ffffffff{a}000000000d00ffffffff{a}00000000ffffffff01ffffffff"),
+            Mixed,
+        ),
     ] {
         let frame = unhex(&bytes);
         assert_eq!(Request::decode(op, &mut Reader::new(&frame)), Err(expected), "{op} {bytes}");
@@ -273,10 +305,14 @@ fn what_means_nothing_is_refused() {
 #[test]
 fn permissions_lose_bits_that_mean_nothing() {
     let frame = unhex(&CREATE.replace("0000001f", "ffffffff"));
-    assert_eq!(Request::decode(codes::op::CREATE, &mut Reader::new(&frame)), Ok(Request::Create(create())));
+    assert_eq!(
+        Request::decode(codes::op::CREATE, &mut Reader::new(&frame)),
+        Ok(Request::Create(create()))
+    );
 }
 
-/// Reads bytes as every kind of record. What could be read must encode to a record that reads the same.
+/// Reads bytes as every kind of record. What could be read must encode to a record that reads the
+/// same.
 fn read_as_everything(frame: &Bytes) {
     let numbers = -12..=110;
     for op in numbers {
@@ -296,7 +332,10 @@ fn read_as_everything(frame: &Bytes) {
 
 #[test]
 fn hostile_bytes_give_errors_and_nothing_worse() {
-    let records = requests().into_iter().map(|(_, hex)| hex).chain(replies().into_iter().map(|(_, _, hex)| hex));
+    let records = requests()
+        .into_iter()
+        .map(|(_, hex)| hex)
+        .chain(replies().into_iter().map(|(_, _, hex)| hex));
     // A generator of its own, so that a failure repeats: xorshift64 (Marsaglia 2003).
     let mut seed = 0x9e37_79b9_7f4a_7c15_u64;
     let mut random = || {
@@ -330,7 +369,9 @@ fn hostile_bytes_give_errors_and_nothing_worse() {
 
 #[test]
 fn corpus_is_read_without_harm() {
-    let lines = include_str!("corpus.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let lines = include_str!("corpus.txt")
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'));
     let mut count = 0;
     for line in lines {
         let frame = unhex(line);

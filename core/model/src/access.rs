@@ -1,7 +1,8 @@
 //! Grants: what an identity may do beyond the ACLs of znodes.
 //!
-//! A [`Grant`] is one permission on a path and on everything below it. Administrative permissions concern the whole
-//! cluster, so their path is `/`. Not here: who has which grants, and what a request needs (`core/tree`).
+//! A [`Grant`] is one permission on a path and on everything below it. Administrative permissions
+//! concern the whole cluster, so their path is `/`. Not here: who has which grants, and what a
+//! request needs (`core/tree`).
 
 use std::{fmt, str::FromStr};
 
@@ -101,12 +102,16 @@ pub struct Grant {
 impl Grant {
     /// Returns a grant, if it is valid.
     ///
-    /// Errors: the path is invalid, or the permission concerns the whole cluster and the path is not `/`.
+    /// Errors: the path is invalid, or the permission concerns the whole cluster and the path is
+    /// not `/`.
     pub fn new(permission: Permission, path: &str) -> Result<Self, GrantError> {
-        path::validate(path)
-            .map_err(|error| GrantError(format!("{path:?} is no path: {error}; expected one such as / or /billing")))?;
+        path::validate(path).map_err(|error| {
+            GrantError(format!("{path:?} is no path: {error}; expected one such as / or /billing"))
+        })?;
         if !permission.has_path() && path != "/" {
-            return Err(GrantError(format!("{permission} concerns the whole cluster, not {path}; leave out the path")));
+            return Err(GrantError(format!(
+                "{permission} concerns the whole cluster, not {path}; leave out the path"
+            )));
         }
         Ok(Self { permission, path: path.to_owned() })
     }
@@ -115,7 +120,11 @@ impl Grant {
 /// `read:/config`, or `members` if the path is `/`.
 impl fmt::Display for Grant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.path == "/" { self.permission.fmt(f) } else { write!(f, "{}:{}", self.permission, self.path) }
+        if self.path == "/" {
+            self.permission.fmt(f)
+        } else {
+            write!(f, "{}:{}", self.permission, self.path)
+        }
     }
 }
 

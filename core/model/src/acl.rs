@@ -1,6 +1,7 @@
 //! ACLs: permissions, identities, and the entries that combine them.
 //!
-//! Only the data types. `core/tree` enforces permissions, and decides there whether an identity matches an entry.
+//! Only the data types. `core/tree` enforces permissions, and decides there whether an identity
+//! matches an entry.
 
 use std::{fmt, ops::BitOr};
 
@@ -60,9 +61,13 @@ impl BitOr for Permissions {
 /// The letters that zkCli prints: `cdrwa`.
 impl fmt::Display for Permissions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (bit, letter) in
-            [(Self::CREATE, 'c'), (Self::DELETE, 'd'), (Self::READ, 'r'), (Self::WRITE, 'w'), (Self::ADMIN, 'a')]
-        {
+        for (bit, letter) in [
+            (Self::CREATE, 'c'),
+            (Self::DELETE, 'd'),
+            (Self::READ, 'r'),
+            (Self::WRITE, 'w'),
+            (Self::ADMIN, 'a'),
+        ] {
             if self.contains(bit) {
                 write!(f, "{letter}")?;
             }
@@ -77,7 +82,8 @@ impl fmt::Debug for Permissions {
     }
 }
 
-/// A scheme and an id within it: `world:anyone`, `auth:`, `digest:user:hash`, `ip:10.0.0.0/8`, `x509:CN=a`, `super:`.
+/// A scheme and an id within it: `world:anyone`, `auth:`, `digest:user:hash`, `ip:10.0.0.0/8`,
+/// `x509:CN=a`, `super:`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Identity {
     /// `world`, `auth`, `digest`, `ip`, `x509`, `token`, `role` or `super`.

@@ -1,8 +1,8 @@
-//! The limits of one write. The client checks them before it sends a write, and the server checks them again before it
-//! admits the write.
+//! The limits of one write. The client checks them before it sends a write, and the server checks
+//! them again before it admits the write.
 //!
-//! Only sizes and ranges that keep a command small. Not here: semantics, which are checked at apply, in their exact
-//! order.
+//! Only sizes and ranges that keep a command small. Not here: semantics, which are checked at
+//! apply, in their exact order.
 
 use crate::{Acks, Acl, Compare, Create, Permissions, Query, Step, Write, limits};
 
@@ -14,7 +14,9 @@ impl Write {
         match self {
             Write::Create(create) => check_create(create),
             Write::Delete { path, .. } => check_path(path),
-            Write::Set { path, data, .. } => check_path(path).and_then(|()| check_data(data.as_deref())),
+            Write::Set { path, data, .. } => {
+                check_path(path).and_then(|()| check_data(data.as_deref()))
+            }
             Write::SetAcl { path, acl, .. } => check_path(path).and_then(|()| check_acl(acl)),
             Write::Multi(steps) => check_steps(steps),
             Write::Txn { compare, then, or_else } => {
@@ -27,12 +29,19 @@ impl Write {
                 check_path(path)?;
                 match *limit {
                     1..=limits::DELETE_TREE_MAX => Ok(()),
-                    _ => Err(format!("limit of a recursive delete: {limit}, allowed 1 to {}", limits::DELETE_TREE_MAX)),
+                    _ => Err(format!(
+                        "limit of a recursive delete: {limit}, allowed 1 to {}",
+                        limits::DELETE_TREE_MAX
+                    )),
                 }
             }
             Write::CloseSession | Write::Cancel { .. } => Ok(()),
             Write::Call(call) => {
-                at_most("instance name bytes", call.instance.len(), limits::INSTANCE_NAME_MAX_BYTES)?;
+                at_most(
+                    "instance name bytes",
+                    call.instance.len(),
+                    limits::INSTANCE_NAME_MAX_BYTES,
+                )?;
                 at_most("method name bytes", call.method.len(), limits::RECIPE_NAME_MAX_BYTES)?;
                 at_most("argument bytes", call.args.len(), limits::CALL_ARGS_MAX_BYTES)?;
                 check_acks(&call.acks)
@@ -126,16 +135,19 @@ mod tests {
         let data = |size: usize| Some(Bytes::from(vec![0; size]));
         let set = |size| Write::Set { path: "/a".into(), data: data(size), version: -1 };
         let acl = |count: usize, bits| {
-            let entry = Acl { permissions: Permissions(bits), identity: Identity::new("world", "anyone") };
+            let entry =
+                Acl { permissions: Permissions(bits), identity: Identity::new("world", "anyone") };
             Write::SetAcl { path: "/a".into(), acl: vec![entry; count], version: -1 }
         };
-        let multi = |count: usize| Write::Multi(vec![Step::CheckAbsent { path: "/a".into() }; count]);
+        let multi =
+            |count: usize| Write::Multi(vec![Step::CheckAbsent { path: "/a".into() }; count]);
         let txn = |count: usize| Write::Txn {
             compare: vec![Compare::Exists("/a".into()); count],
             then: vec![Step::Check { path: "x".repeat(limits::PATH_MAX_BYTES), version: 0 }],
             or_else: Vec::new(),
         };
-        let call = |size: usize| Write::Call(Call { args: vec![0; size].into(), ..Call::default() });
+        let call =
+            |size: usize| Write::Call(Call { args: vec![0; size].into(), ..Call::default() });
         let acks = |count| Write::Acknowledge(Acks { calls: vec![1; count], ..Acks::default() });
         let tree = |limit| Write::DeleteTree { path: "/a".into(), limit };
         for good in [
@@ -158,7 +170,10 @@ mod tests {
             (tree(0), "recursive delete"),
             (call(limits::CALL_ARGS_MAX_BYTES + 1), "argument bytes"),
             (acks(limits::SESSION_CALLS_MAX + 1), "acknowledged calls"),
-            (Write::Delete { path: "x".repeat(limits::PATH_MAX_BYTES + 1), version: 0 }, "path bytes"),
+            (
+                Write::Delete { path: "x".repeat(limits::PATH_MAX_BYTES + 1), version: 0 },
+                "path bytes",
+            ),
         ] {
             let error = bad.check_limits().expect_err(thing);
             assert!(error.contains(thing), "{error}");

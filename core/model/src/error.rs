@@ -1,8 +1,9 @@
-//! One list of codes for everything that can be refused or fail, with a stable number, a name and a retry class.
+//! One list of codes for everything that can be refused or fail, with a stable number, a name and a
+//! retry class.
 //!
-//! The numbers are ZooKeeper's where it has them; ours are below -1000. A number is never used twice. A [`Refusal`] is
-//! deterministic: every node gives the same one for the same entry. All other errors say something about the way of a
-//! request, not about the state.
+//! The numbers are ZooKeeper's where it has them; ours are below -1000. A number is never used
+//! twice. A [`Refusal`] is deterministic: every node gives the same one for the same entry. All
+//! other errors say something about the way of a request, not about the state.
 //!
 //! Not here: texts that name a request's arguments. The code that knows the request adds them.
 
@@ -192,7 +193,8 @@ impl fmt::Display for Code {
     }
 }
 
-/// A deterministic refusal. It is part of the replicated reply, so it has only a code and a step, never a text.
+/// A deterministic refusal. It is part of the replicated reply, so it has only a code and a step,
+/// never a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{code}")]
 pub struct Refusal {

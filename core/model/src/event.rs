@@ -13,12 +13,13 @@ pub enum EventKind {
     Deleted,
     /// Its data was set.
     DataChanged,
-    /// A child of it was created or deleted. Never sent to recursive watches, which get the event of the child itself.
+    /// A child of it was created or deleted. Never sent to recursive watches, which get the event
+    /// of the child itself.
     ChildrenChanged,
     /// Its ACL was set. Only sent to watch streams; ZooKeeper has no such event.
     AclChanged,
-    /// A recipe emitted an event under `<instance>/events/<topic>`. There is no such znode; the payload comes with the
-    /// event. Only sent to watch streams.
+    /// A recipe emitted an event under `<instance>/events/<topic>`. There is no such znode; the
+    /// payload comes with the event. Only sent to watch streams.
     Emitted,
 }
 
@@ -27,7 +28,8 @@ pub enum EventKind {
 pub struct Event {
     /// The entry that made the change.
     pub zxid: Zxid,
-    /// Which change within the entry, from 0: (zxid, index) is the event's identity and its place in the order.
+    /// Which change within the entry, from 0: (zxid, index) is the event's identity and its place
+    /// in the order.
     pub index: u32,
     /// What happened.
     pub kind: EventKind,

@@ -1,4 +1,5 @@
-//! Newtypes for every number that names something, so that no two of them can be exchanged by accident.
+//! Newtypes for every number that names something, so that no two of them can be exchanged by
+//! accident.
 
 use std::fmt;
 
@@ -25,7 +26,8 @@ macro_rules! id {
 }
 
 id! {
-    /// Position of a change in the one order of all changes: `zxid_base` + log index. Gaps are allowed; 0 is "before all".
+    /// Position of a change in the one order of all changes: `zxid_base` + log index. Gaps are
+    /// allowed; 0 is "before all".
     Zxid
 }
 id! {
@@ -37,8 +39,8 @@ id! {
     Xid
 }
 id! {
-    /// A server process of the cluster. The id is created once and stored; it is never reused after the node's data
-    /// were damaged.
+    /// A server process of the cluster. The id is created once and stored; it is never reused after
+    /// the node's data were damaged.
     NodeId
 }
 

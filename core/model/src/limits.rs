@@ -1,8 +1,9 @@
 //! Every limit that decides whether a command is accepted: its value and its reason.
 //!
-//! These limits are the same on every node and in every client, so they are constants. `docs/limits.md` shows them: the
-//! first sentence of each comment is the name of the limit, the rest is the reason. Limits of one process (queues,
-//! connections) are in the server's configuration.
+//! These limits are the same on every node and in every client, so they are constants.
+//! `docs/limits.md` shows them: the first sentence of each comment is the name of the limit, the
+//! rest is the reason. Limits of one process (queues, connections) are in the server's
+//! configuration.
 
 /// Length of a path. Longer than any real tree; it keeps index keys and error messages small.
 pub const PATH_MAX_BYTES: usize = 4096;
@@ -13,8 +14,8 @@ pub const DATA_MAX_BYTES: usize = 1024 * 1024;
 /// One write, encoded. One full value and room for paths and ACLs.
 pub const COMMAND_MAX_BYTES: usize = DATA_MAX_BYTES + 256 * 1024;
 
-/// Steps in a multi or in one branch of a transaction. ZooKeeper has no such limit: whatever fits its default frame fits
-/// this.
+/// Steps in a multi or in one branch of a transaction. ZooKeeper has no such limit: whatever fits
+/// its default frame fits this.
 pub const MULTI_MAX_STEPS: usize = 65_536;
 
 /// Comparisons in a transaction.
@@ -29,7 +30,8 @@ pub const ACL_ID_MAX_BYTES: usize = 256;
 /// Authenticated identities of one client. They are replicated with each of its writes.
 pub const IDENTITIES_MAX: usize = 16;
 
-/// Znodes deleted by one step of a recursive delete. The client repeats the step until nothing is left.
+/// Znodes deleted by one step of a recursive delete. The client repeats the step until nothing is
+/// left.
 pub const DELETE_TREE_MAX: u32 = 10_000;
 
 /// Entries in one page of children. A full page of the longest names stays below the frame limit.
@@ -38,7 +40,8 @@ pub const CHILDREN_PAGE_MAX: u32 = 10_000;
 /// Reads in one multi-read.
 pub const MULTI_READ_MAX: usize = 128;
 
-/// Unanswered writes of one session. The cluster keeps as many replies, so that a repeated write gets its first answer.
+/// Unanswered writes of one session. The cluster keeps as many replies, so that a repeated write
+/// gets its first answer.
 pub const SESSION_WINDOW: usize = 128;
 
 /// Replies kept for one session. Of a larger reply only the hash and the zxid are kept.
@@ -62,7 +65,8 @@ pub const HISTORY_MAX_CHANGES: usize = 65_536;
 /// Paths and other metadata in the replicated history.
 pub const HISTORY_MAX_BYTES: usize = 32 * 1024 * 1024;
 
-/// Gap between the zxids before and after a restore. Fencing tokens of the old cluster are always lower than new ones.
+/// Gap between the zxids before and after a restore. Fencing tokens of the old cluster are always
+/// lower than new ones.
 pub const ZXID_BASE_STEP: u64 = 1 << 40;
 
 /// Arguments of one call of a recipe. What fits into a znode fits into a call.
@@ -113,7 +117,13 @@ pub const QUEUED_CALLS_MAX: usize = 1_024;
 /// Notices kept for one session until its client acknowledges them.
 pub const NOTICES_MAX: usize = 64;
 
-const _: () = assert!(COMMAND_MAX_BYTES > CALL_ARGS_MAX_BYTES + 128 * 1024, "a full call must fit into a command");
-const _: () = assert!(COMMAND_MAX_BYTES > DATA_MAX_BYTES + PATH_MAX_BYTES, "a full value must fit into a command");
+const _: () = assert!(
+    COMMAND_MAX_BYTES > CALL_ARGS_MAX_BYTES + 128 * 1024,
+    "a full call must fit into a command"
+);
+const _: () = assert!(
+    COMMAND_MAX_BYTES > DATA_MAX_BYTES + PATH_MAX_BYTES,
+    "a full value must fit into a command"
+);
 const _: () = assert!(SESSION_TIMEOUT_MIN_MS < SESSION_TIMEOUT_DEFAULT_MS);
 const _: () = assert!(SESSION_TIMEOUT_DEFAULT_MS < SESSION_TIMEOUT_MAX_MS);

@@ -1,9 +1,10 @@
 //! Requests and results: writes with their replies, reads with their answers.
 //!
-//! Paths are plain text here, not [`crate::ZnodePath`]: which check comes first decides which refusal a client gets,
-//! and that order belongs to the state machine.
+//! Paths are plain text here, not [`crate::ZnodePath`]: which check comes first decides which
+//! refusal a client gets, and that order belongs to the state machine.
 //!
-//! Not here: who makes the request (the command has that), and how it is encoded (protocols and the log do that).
+//! Not here: who makes the request (the command has that), and how it is encoded (protocols and the
+//! log do that).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -29,7 +30,8 @@ pub enum CreateMode {
 pub struct Create {
     /// Its path; for a sequential znode the prefix of its name (which may end in `/`).
     pub path: String,
-    /// Its data, at most [`crate::limits::DATA_MAX_BYTES`]. `None` is ZooKeeper's null, distinct from empty.
+    /// Its data, at most [`crate::limits::DATA_MAX_BYTES`]. `None` is ZooKeeper's null, distinct
+    /// from empty.
     pub data: Option<Bytes>,
     /// Its ACL; at least one entry.
     pub acl: Vec<Acl>,
@@ -80,7 +82,8 @@ pub enum Write {
         /// The steps if one does not hold.
         or_else: Vec<Step>,
     },
-    /// Deletes a znode and everything below it, deepest first, at most `limit` znodes; repeat while `more`.
+    /// Deletes a znode and everything below it, deepest first, at most `limit` znodes; repeat while
+    /// `more`.
     DeleteTree {
         /// The path of the subtree's root.
         path: String,
@@ -91,7 +94,8 @@ pub enum Write {
     CloseSession,
     /// Calls a recipe.
     Call(Call),
-    /// Cancels a parked call of the same session. If it was answered first, the reply contains that answer.
+    /// Cancels a parked call of the same session. If it was answered first, the reply contains that
+    /// answer.
     Cancel {
         /// The number of the write that carried the call.
         seq: u64,
@@ -105,7 +109,8 @@ pub enum Write {
 pub enum Step {
     /// As [`Write::Create`].
     Create(Create),
-    /// As create, but an existing znode stays as it is and is no failure. Not for sequential znodes.
+    /// As create, but an existing znode stays as it is and is no failure. Not for sequential
+    /// znodes.
     CreateIfAbsent(Create),
     /// As [`Write::Delete`].
     Delete {
@@ -114,7 +119,8 @@ pub enum Step {
         /// Expected version, or -1.
         version: i32,
     },
-    /// Deletes the znode only if its data was last set at `mzxid`; otherwise leaves it as it is and continues.
+    /// Deletes the znode only if its data was last set at `mzxid`; otherwise leaves it as it is and
+    /// continues.
     DeleteIfUnchanged {
         /// The znode's path.
         path: String,
@@ -149,8 +155,9 @@ pub enum Step {
         /// Its czxid: the fencing token.
         token: Zxid,
     },
-    /// Raises the counter of a znode's children (the next number of a sequential one, and with it cversion) to at least
-    /// `created`; a greater one stays. For a tree that is copied from elsewhere, so that no number is used twice.
+    /// Raises the counter of a znode's children (the next number of a sequential one, and with it
+    /// cversion) to at least `created`; a greater one stays. For a tree that is copied from
+    /// elsewhere, so that no number is used twice.
     RaiseCounter {
         /// The path of the parent.
         path: String,
@@ -159,7 +166,8 @@ pub enum Step {
     },
 }
 
-/// One comparison of a transaction. An unreadable znode refuses the whole transaction with `NoAuth`.
+/// One comparison of a transaction. An unreadable znode refuses the whole transaction with
+/// `NoAuth`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Compare {
     /// The znode exists.
@@ -261,7 +269,8 @@ pub enum Reply {
     Parked,
     /// A parked call was cancelled.
     Cancelled {
-        /// `None`: it was not answered and never will be. Otherwise it was answered first: the entry and the answer.
+        /// `None`: it was not answered and never will be. Otherwise it was answered first: the
+        /// entry and the answer.
         answer: Option<(Zxid, CallAnswer)>,
     },
     /// The acknowledged answers and notices were deleted.
@@ -306,7 +315,8 @@ pub enum Read {
     Multi(Vec<Read>),
     /// The identities of the caller.
     WhoAmI,
-    /// Nothing: the read only waits for the consistency that was asked for (ZooKeeper's `sync` when linearizable).
+    /// Nothing: the read only waits for the consistency that was asked for (ZooKeeper's `sync` when
+    /// linearizable).
     Sync,
     /// A query to a recipe; not within a multi-read.
     Query(Query),

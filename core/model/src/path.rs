@@ -1,7 +1,8 @@
 //! [`ZnodePath`]: an absolute, validated path.
 //!
-//! A path is `/` or a sequence of `/name`. It has no trailing slash, no empty, `.` or `..` element, and none of the
-//! characters that ZooKeeper forbids, so that every path accepted here is accepted there.
+//! A path is `/` or a sequence of `/name`. It has no trailing slash, no empty, `.` or `..` element,
+//! and none of the characters that ZooKeeper forbids, so that every path accepted here is accepted
+//! there.
 //!
 //! Not here: relative paths, normalisation, patterns.
 //!
@@ -54,9 +55,11 @@ pub fn validate(path: &str) -> Result<(), PathError> {
     if rest.ends_with('/') {
         return Err(PathError::TrailingSlash(path.into()));
     }
-    // Nearly all paths are printable ASCII, and have no name that begins with a dot. One pass without branches finds out.
-    let is_unusual =
-        |(before, byte): (u8, u8)| !(b' '..=b'~').contains(&byte) | ((before == b'/') & matches!(byte, b'.' | b'/'));
+    // Nearly all paths are printable ASCII, and have no name that begins with a dot. One pass
+    // without branches finds out.
+    let is_unusual = |(before, byte): (u8, u8)| {
+        !(b' '..=b'~').contains(&byte) | ((before == b'/') & matches!(byte, b'.' | b'/'))
+    };
     if !path.bytes().zip(rest.bytes()).fold(false, |found, pair| found | is_unusual(pair)) {
         return Ok(());
     }
@@ -71,7 +74,8 @@ pub fn validate(path: &str) -> Result<(), PathError> {
     }
 }
 
-/// ZooKeeper checks UTF-16 units, so every character outside the basic plane (a surrogate pair there) is forbidden too.
+/// ZooKeeper checks UTF-16 units, so every character outside the basic plane (a surrogate pair
+/// there) is forbidden too.
 fn forbidden(c: char) -> bool {
     matches!(c as u32, 0..=0x1f | 0x7f..=0x9f | 0xd800..=0xf8ff | 0xfff0..)
 }
@@ -92,7 +96,8 @@ pub fn name_of(path: &str) -> &str {
 
 /// Whether `path` is `root` or lies below it, element by element.
 pub fn is_under(path: &str, root: &str) -> bool {
-    root == "/" || path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    root == "/"
+        || path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// Appends one name (or several joined by `/`) to a valid path's text.
@@ -192,7 +197,20 @@ mod tests {
         for good in ["/", "/a", "/a/b.c", "/ä/…", "/...", "/a b"] {
             assert_eq!(validate(good), Ok(()), "{good}");
         }
-        for bad in ["", "a", "a/b", "/a/", "//", "/a//b", "/.", "/a/../b", "/a\u{0}", "/\u{7f}", "/\u{e000}", "/😀"] {
+        for bad in [
+            "",
+            "a",
+            "a/b",
+            "/a/",
+            "//",
+            "/a//b",
+            "/.",
+            "/a/../b",
+            "/a\u{0}",
+            "/\u{7f}",
+            "/\u{e000}",
+            "/😀",
+        ] {
             assert!(validate(bad).is_err(), "{bad:?}");
         }
         assert_eq!(validate(&long), Err(PathError::TooLong(PATH_MAX_BYTES + 1)));
@@ -203,16 +221,25 @@ mod tests {
         let letters = ['/', '.', 'a', ' ', '~', '\u{1f}', '\u{7f}', 'ä'];
         for number in 0..8_usize.pow(5) {
             let rest: String = (0..5).map(|at| letters[(number >> (3 * at)) % 8]).collect();
-            let is_valid = !rest.contains(forbidden) && rest.split('/').all(|name| !matches!(name, "" | "." | ".."));
+            let is_valid = !rest.contains(forbidden)
+                && rest.split('/').all(|name| !matches!(name, "" | "." | ".."));
             assert_eq!(validate(&format!("/{rest}")).is_ok(), is_valid, "{rest:?}");
         }
     }
 
     #[test]
     fn path_parts() {
-        assert_eq!((parent_of("/"), parent_of("/a"), parent_of("/a/b")), (None, Some("/"), Some("/a")));
+        assert_eq!(
+            (parent_of("/"), parent_of("/a"), parent_of("/a/b")),
+            (None, Some("/"), Some("/a"))
+        );
         assert_eq!((name_of("/"), name_of("/a"), name_of("/a/b")), ("", "a", "b"));
-        assert!(is_under("/a/b", "/a") && is_under("/a", "/a") && is_under("/a", "/") && !is_under("/ab", "/a"));
+        assert!(
+            is_under("/a/b", "/a")
+                && is_under("/a", "/a")
+                && is_under("/a", "/")
+                && !is_under("/ab", "/a")
+        );
         assert_eq!((join("/", "a"), join("/a", "b")), ("/a".into(), "/a/b".into()));
     }
 }

@@ -1,10 +1,11 @@
 //! Recipes as their callers see them: a call, its answer, and notices to a session.
 //!
-//! A call is one entry of the log. It is answered at once, or *parked*: then its answer comes later, and is kept with
-//! the session until the client acknowledges it ([`Acks`]). Calls are identified by the number (`seq`) of the write
-//! that carried them.
+//! A call is one entry of the log. It is answered at once, or *parked*: then its answer comes
+//! later, and is kept with the session until the client acknowledges it ([`Acks`]). Calls are
+//! identified by the number (`seq`) of the write that carried them.
 //!
-//! Not here: what arguments and answers mean (each recipe documents its own), and how a recipe is run (`plugins/host`).
+//! Not here: what arguments and answers mean (each recipe documents its own), and how a recipe is
+//! run (`plugins/host`).
 
 use std::fmt;
 
@@ -121,8 +122,8 @@ pub struct Notice {
     pub index: u32,
     /// The instance that sent it.
     pub instance: String,
-    /// The message. `None` means that earlier notices of the session were dropped, since it acknowledged none for too
-    /// long: read the current state again.
+    /// The message. `None` means that earlier notices of the session were dropped, since it
+    /// acknowledged none for too long: read the current state again.
     pub payload: Option<Bytes>,
 }
 

@@ -1,10 +1,10 @@
-//! Measures plans and prints one line for each: topics, partitions, members, event, microseconds, moves, and the
-//! greatest difference between members. `cargo xtask planner-bench` runs this beside Kafka's assignor and prints the
-//! tables.
+//! Measures plans and prints one line for each: topics, partitions, members, event, microseconds,
+//! moves, and the greatest difference between members. `cargo xtask planner-bench` runs this beside
+//! Kafka's assignor and prints the tables.
 //!
-//! Without arguments, groups with 10,000 partitions that have three replicas are measured, by count and by weight.
-//! Otherwise, arguments are topics, partitions of each, and members, for each group; partitions have one replica then,
-//! as in Kafka.
+//! Without arguments, groups with 10,000 partitions that have three replicas are measured, by count
+//! and by weight. Otherwise, arguments are topics, partitions of each, and members, for each group;
+//! partitions have one replica then, as in Kafka.
 
 use std::{
     hint::black_box,
@@ -39,17 +39,33 @@ fn main() {
 fn member(number: u16) -> Member {
     // Three zones, for groups whose partitions have three replicas.
     let zones = vec![number % 3];
-    Member { number, standing: Standing::Present, share: 1, max: None, capacity: vec![], zones, tags: 0 }
+    Member {
+        number,
+        standing: Standing::Present,
+        share: 1,
+        max: None,
+        capacity: vec![],
+        zones,
+        tags: 0,
+    }
 }
 
-fn group(topics: u16, partitions: usize, members: u16, replicas: u8, strategy: Strategy) -> Problem {
+fn group(
+    topics: u16,
+    partitions: usize,
+    members: u16,
+    replicas: u8,
+    strategy: Strategy,
+) -> Problem {
     let resource = |id| Resource {
         id,
         strategy,
         replicas,
         owners: vec![NOBODY; partitions * usize::from(replicas)],
         // The heaviest partition weighs a thousand times as much as the lightest.
-        weights: vec![(0..partitions as u32).map(|at| 1 + at.wrapping_mul(2_654_435_761) % 1_000).collect()],
+        weights: vec![
+            (0..partitions as u32).map(|at| 1 + at.wrapping_mul(2_654_435_761) % 1_000).collect(),
+        ],
         spread: u8::from(replicas > 1),
         ..Resource::default()
     };
@@ -89,18 +105,24 @@ fn measure(name: &str, group: &mut Problem) {
     println!("{name} {} {} {}", times[RUNS / 2].as_micros(), plan.after.moves, difference(group));
 }
 
-/// Returns how much more the most loaded member has than the least loaded one: replicas, or hundredths of the mean.
+/// Returns how much more the most loaded member has than the least loaded one: replicas, or
+/// hundredths of the mean.
 fn difference(group: &Problem) -> u64 {
     let weighted = group.resources.iter().any(|resource| resource.strategy == Strategy::Weighted);
     let mut loads = vec![0_u64; usize::from(u16::MAX) + 1];
     for resource in &group.resources {
         for partition in 0..resource.partitions() {
             for owner in resource.owners_of(partition) {
-                loads[usize::from(*owner)] += if weighted { u64::from(resource.weight(0, partition)) } else { 1 };
+                loads[usize::from(*owner)] +=
+                    if weighted { u64::from(resource.weight(0, partition)) } else { 1 };
             }
         }
     }
     let loads = || group.members.iter().map(|member| loads[usize::from(member.number)]);
     let difference = loads().max().unwrap_or(0) - loads().min().unwrap_or(0);
-    if weighted { difference * 100 * group.members.len() as u64 / loads().sum::<u64>().max(1) } else { difference }
+    if weighted {
+        difference * 100 * group.members.len() as u64 / loads().sum::<u64>().max(1)
+    } else {
+        difference
+    }
 }

@@ -5,8 +5,8 @@
 use crate::state::{NONE, Slot, State};
 use crate::{Cost, Standing, Strategy};
 
-/// Measures the owners of all places. Replicas of resources that are balanced by weight count with their weights,
-/// others count as one. The result is the less even of the two sums.
+/// Measures the owners of all places. Replicas of resources that are balanced by weight count with
+/// their weights, others count as one. The result is the less even of the two sums.
 pub(crate) fn measure(state: &State, owners: &[u16]) -> Cost {
     let members = state.members.len();
     let mut counts = vec![0_u64; members];
@@ -21,13 +21,18 @@ pub(crate) fn measure(state: &State, owners: &[u16]) -> Cost {
             if *owner == NONE {
                 cost.unassigned += 1;
             } else if weighted {
-                let slot = Slot { resource, partition: place / part.replicas, place: part.first_place + place };
+                let slot = Slot {
+                    resource,
+                    partition: place / part.replicas,
+                    place: part.first_place + place,
+                };
                 weights[at] += state.weight(slot);
             } else {
                 counts[at] += 1;
             }
         }
-        for leader in places.iter().step_by(part.replicas.max(1)).filter(|leader| **leader != NONE) {
+        for leader in places.iter().step_by(part.replicas.max(1)).filter(|leader| **leader != NONE)
+        {
             leaders[usize::from(*leader)] += 1;
         }
     }
@@ -38,7 +43,9 @@ pub(crate) fn measure(state: &State, owners: &[u16]) -> Cost {
 
 /// Returns the load of the most loaded member, in hundredths of its fair share.
 fn imbalance(state: &State, loads: &[u64]) -> u32 {
-    let takes_part = |member: &usize| state.members[*member].standing != Standing::Drained && state.shares[*member] > 0;
+    let takes_part = |member: &usize| {
+        state.members[*member].standing != Standing::Drained && state.shares[*member] > 0
+    };
     let members = || (0..loads.len()).filter(takes_part);
     let shares: u64 = members().map(|member| state.shares[member]).sum();
     let sum: u64 = members().map(|member| loads[member]).sum();

@@ -1,8 +1,8 @@
 //! Balance by count: [`Planner::balance_by_count`] for resources with [`crate::Strategy::Sticky`].
 //!
-//! A replica moves if this makes the resource more even, or all resources together without making this one less even.
-//! When no chain of moves does that, nothing is left to improve: the number of replicas by member is then as even as
-//! the rules allow.
+//! A replica moves if this makes the resource more even, or all resources together without making
+//! this one less even. When no chain of moves does that, nothing is left to improve: the number of
+//! replicas by member is then as even as the rules allow.
 //!
 //! Leaders are balanced in `leaders.rs`, with the same comparison.
 
@@ -13,11 +13,12 @@ use crate::search::Scope;
 use crate::state::{NONE, Soft, State};
 use crate::{Reason, Standing, Strategy};
 
-/// After this many failed attempts to give a member a replica, [`Planner::level_out`] leaves it to longer chains.
+/// After this many failed attempts to give a member a replica, [`Planner::level_out`] leaves it to
+/// longer chains.
 const REFUSALS: u32 = 4;
 
-/// With more zones than this, [`Planner::level_out`] treats all members as one zone. Each zone has too few members for
-/// it then, and a replica fits into nearly all of them.
+/// With more zones than this, [`Planner::level_out`] treats all members as one zone. Each zone has
+/// too few members for it then, and a replica fits into nearly all of them.
 const ZONES_MAX: usize = 32;
 
 /// What is being balanced.
@@ -25,8 +26,9 @@ const ZONES_MAX: usize = 32;
 pub(crate) enum Aim {
     /// The resource.
     Resource,
-    /// The resource, and all together as far as this one allows it. Only members that exceed their fair share of the
-    /// total by at least one replica give some away, and only members below their fair share get some.
+    /// The resource, and all together as far as this one allows it. Only members that exceed their
+    /// fair share of the total by at least one replica give some away, and only members below their
+    /// fair share get some.
     Excess,
     /// The same, but all members above their fair share give some away.
     Group,
@@ -36,7 +38,9 @@ pub(crate) enum Aim {
 pub(crate) fn sums(state: &State, total: &[u32]) -> (u64, u64) {
     let present = |member: &usize| state.members[*member].standing == Standing::Present;
     let members = (0..state.members.len()).filter(present);
-    members.fold((0, 0), |(sum, shares), member| (sum + u64::from(total[member]), shares + state.shares[member]))
+    members.fold((0, 0), |(sum, shares), member| {
+        (sum + u64::from(total[member]), shares + state.shares[member])
+    })
 }
 
 /// What members have, of one resource and of all.
@@ -52,8 +56,8 @@ pub(crate) struct Counts<'a> {
 impl Counts<'_> {
     /// Returns whether the distribution becomes more even if one member gives a replica to another.
     ///
-    /// The sum of `count² / share` is least for the most even distribution. One replica less saves `(2 count - 1) /
-    /// share`, and one more costs `(2 count + 1) / share`.
+    /// The sum of `count² / share` is least for the most even distribution. One replica less saves
+    /// `(2 count - 1) / share`, and one more costs `(2 count + 1) / share`.
     pub(crate) fn gains(&self, from: u16, to: u16) -> bool {
         let from = usize::from(from);
         let to = usize::from(to);
@@ -71,7 +75,8 @@ impl Counts<'_> {
             Aim::Group => fair(from, 0).is_gt() && fair(to, 0).is_lt(),
         };
         let gain = compare(self.held);
-        self.held[from] > 0 && (gain.is_gt() || (together && gain.is_eq() && compare(self.total).is_gt()))
+        self.held[from] > 0
+            && (gain.is_gt() || (together && gain.is_eq() && compare(self.total).is_gt()))
     }
 
     /// Returns whether one member should give a replica away before another one.
@@ -96,9 +101,16 @@ impl Counts<'_> {
         self.shares[one] > 0 && compare(self.held).then_with(|| compare(self.total)).is_lt()
     }
 
-    /// Returns whether no member differs from its fair share by more than the tolerance, in hundredths.
-    pub(crate) fn within(&self, tolerance: u32, members: impl Iterator<Item = u16> + Clone) -> bool {
-        let sum = |of: &dyn Fn(usize) -> u64| members.clone().map(|member| of(usize::from(member))).sum::<u64>();
+    /// Returns whether no member differs from its fair share by more than the tolerance, in
+    /// hundredths.
+    pub(crate) fn within(
+        &self,
+        tolerance: u32,
+        members: impl Iterator<Item = u16> + Clone,
+    ) -> bool {
+        let sum = |of: &dyn Fn(usize) -> u64| {
+            members.clone().map(|member| of(usize::from(member))).sum::<u64>()
+        };
         let held = sum(&|member| u64::from(self.held[member]));
         let shares = sum(&|member| self.shares[member]).max(1);
         members.clone().all(|member| {
@@ -123,8 +135,8 @@ impl Planner<'_> {
             return;
         }
         self.state.list(Some(resource));
-        // Replicas that move anyway are used first. So if a member is lost, the others keep what they have. This makes
-        // no difference if everything moves, or nothing.
+        // Replicas that move anyway are used first. So if a member is lost, the others keep what
+        // they have. This makes no difference if everything moves, or nothing.
         let before = self.state.before_of(resource);
         if before != self.state.owners_of(resource) && before.iter().any(|owner| *owner != NONE) {
             self.improve_all(Scope::Moving);
@@ -132,13 +144,17 @@ impl Planner<'_> {
         self.improve_all(Scope::Resource);
     }
 
-    /// Returns whether members with equal shares differ by at most one replica. This check is fast, and the answer is
-    /// yes for most resources.
+    /// Returns whether members with equal shares differ by at most one replica. This check is fast,
+    /// and the answer is yes for most resources.
     fn is_even(&self, counts: &[u32]) -> bool {
         let state = &self.state;
         let counts = || counts.iter().zip(&state.present);
-        let most = counts().map(|(count, present)| if *present { *count } else { 0 }).max().unwrap_or(0);
-        let least = counts().map(|(count, present)| if *present { *count } else { u32::MAX }).min().unwrap_or(0);
+        let most =
+            counts().map(|(count, present)| if *present { *count } else { 0 }).max().unwrap_or(0);
+        let least = counts()
+            .map(|(count, present)| if *present { *count } else { u32::MAX })
+            .min()
+            .unwrap_or(0);
         state.equal_shares && most <= least.saturating_add(1)
     }
 
@@ -163,22 +179,31 @@ impl Planner<'_> {
     fn counts(&self) -> Counts<'_> {
         let state = &self.state;
         let aim = self.aim;
-        Counts { aim, held: &state.held, total: &state.total, shares: &state.shares, sums: self.sums }
+        Counts {
+            aim,
+            held: &state.held,
+            total: &state.total,
+            shares: &state.shares,
+            sums: self.sums,
+        }
     }
 
     fn is_within(&self, tolerance: u32) -> bool {
         let members = 0..self.state.members.len() as u16;
-        self.counts().within(tolerance, members.filter(|member| self.state.open[usize::from(*member)]))
+        self.counts()
+            .within(tolerance, members.filter(|member| self.state.open[usize::from(*member)]))
     }
 
-    /// Returns the members that should give first and get first, if a move between them is an improvement.
+    /// Returns the members that should give first and get first, if a move between them is an
+    /// improvement.
     fn extremes(&self) -> Option<(u16, u16)> {
         let state = &self.state;
         let counts = self.counts();
         let mut gives = None;
         let mut gets = None;
         for member in 0..state.members.len() as u16 {
-            if self.may_give(member) && gives.is_none_or(|known| counts.gives_before(member, known)) {
+            if self.may_give(member) && gives.is_none_or(|known| counts.gives_before(member, known))
+            {
                 gives = Some(member);
             }
             if self.may_get(member) && gets.is_none_or(|known| counts.gets_before(member, known)) {
@@ -198,16 +223,17 @@ impl Planner<'_> {
             if !self.state.may_improve(gives) {
                 return;
             }
-            let improved =
-                self.hand_over(gives, gets, scope) || self.improve_zones(scope) || self.improve_any(scope, gets);
+            let improved = self.hand_over(gives, gets, scope)
+                || self.improve_zones(scope)
+                || self.improve_any(scope, gets);
             if !improved {
                 return;
             }
         }
     }
 
-    /// Moves one replica in each zone where that is an improvement. Members of the same zone can always exchange
-    /// replicas, even if each partition has one in each zone.
+    /// Moves one replica in each zone where that is an improvement. Members of the same zone can
+    /// always exchange replicas, even if each partition has one in each zone.
     fn improve_zones(&mut self, scope: Scope) -> bool {
         let resource = self.state.resource;
         let count = self.state.zone_count(resource);
@@ -245,24 +271,29 @@ impl Planner<'_> {
         self.state.open[usize::from(member)] && !self.state.is_full(self.state.resource, member)
     }
 
-    /// Lets the members of each zone that have more than their fair share give replicas to those that have less, until
-    /// one of the two has its share: of the zone's replicas, and of all replicas.
+    /// Lets the members of each zone that have more than their fair share give replicas to those
+    /// that have less, until one of the two has its share: of the zone's replicas, and of all
+    /// replicas.
     ///
-    /// If many members have joined, this does nearly all of the work. Looking for the extremes before each replica
-    /// would take most of the time then.
+    /// If many members have joined, this does nearly all of the work. Looking for the extremes
+    /// before each replica would take most of the time then.
     fn level_out(&mut self, scope: Scope) {
         let resource = self.state.resource;
         let all = self.replicas_and_shares(|_| true);
-        let zones = Some(self.state.zone_count(resource)).filter(|zones| *zones <= ZONES_MAX).unwrap_or(1);
+        let zones =
+            Some(self.state.zone_count(resource)).filter(|zones| *zones <= ZONES_MAX).unwrap_or(1);
         for zone in 0..zones.max(1) {
             if !self.state.effort.allows(self.state.members.len()) {
                 return;
             }
-            let is_inside = |member: u16| zones == 1 || usize::from(self.state.zone(resource, member)) == zone;
+            let is_inside =
+                |member: u16| zones == 1 || usize::from(self.state.zone(resource, member)) == zone;
             let fair = [all, self.replicas_and_shares(is_inside)];
             let members = (0..self.state.members.len() as u16).filter(|member| is_inside(*member));
-            let mut gives: Vec<u16> = members.clone().filter(|member| self.has_too_many(*member, fair)).collect();
-            let mut gets: Vec<u16> = members.filter(|member| self.has_too_few(*member, fair)).collect();
+            let mut gives: Vec<u16> =
+                members.clone().filter(|member| self.has_too_many(*member, fair)).collect();
+            let mut gets: Vec<u16> =
+                members.filter(|member| self.has_too_few(*member, fair)).collect();
             let held = |member: &u16| self.state.held[usize::from(*member)];
             gives.sort_by_key(|member| Reverse(held(member)));
             gets.sort_by_key(held);
@@ -276,21 +307,27 @@ impl Planner<'_> {
                         continue;
                     }
                     refused = if self.hand_over(gives[next], to, scope) { 0 } else { refused + 1 };
-                    // The next replica comes from another member, so that no two members share many partitions.
+                    // The next replica comes from another member, so that no two members share many
+                    // partitions.
                     next += 1;
                 }
             }
         }
     }
 
-    /// Returns how many replicas of the resource some of the members have, and the sum of their shares.
+    /// Returns how many replicas of the resource some of the members have, and the sum of their
+    /// shares.
     fn replicas_and_shares(&self, is_meant: impl Fn(u16) -> bool) -> (u64, u64) {
         let state = &self.state;
-        let meant = (0..state.members.len()).filter(|member| state.present[*member] && is_meant(*member as u16));
-        meant.fold((0, 0), |(held, shares), at| (held + u64::from(state.held[at]), shares + state.shares[at]))
+        let meant = (0..state.members.len())
+            .filter(|member| state.present[*member] && is_meant(*member as u16));
+        meant.fold((0, 0), |(held, shares), at| {
+            (held + u64::from(state.held[at]), shares + state.shares[at])
+        })
     }
 
-    /// Returns whether a member has at least one replica more than its share, by each of these sums.
+    /// Returns whether a member has at least one replica more than its share, by each of these
+    /// sums.
     fn has_too_many(&self, member: u16, fair: [(u64, u64); 2]) -> bool {
         let held = self.state.held[usize::from(member)];
         let share = self.state.shares[usize::from(member)];
@@ -298,7 +335,8 @@ impl Planner<'_> {
         self.may_give(member) && fair.into_iter().all(is_over)
     }
 
-    /// Returns whether a member has at least one replica less than its share, by each of these sums.
+    /// Returns whether a member has at least one replica less than its share, by each of these
+    /// sums.
     fn has_too_few(&self, member: u16, fair: [(u64, u64); 2]) -> bool {
         let held = self.state.held[usize::from(member)];
         let share = self.state.shares[usize::from(member)];
@@ -341,10 +379,11 @@ impl Planner<'_> {
         may
     }
 
-    /// Searches for any chain of moves that is an improvement, starting with the most loaded member.
+    /// Searches for any chain of moves that is an improvement, starting with the most loaded
+    /// member.
     ///
-    /// Members that were reached without a result aren't examined again: they are no goal for members with fewer
-    /// replicas either.
+    /// Members that were reached without a result aren't examined again: they are no goal for
+    /// members with fewer replicas either.
     fn improve_any(&mut self, scope: Scope, least: u16) -> bool {
         // Sorting the members takes about this many steps.
         if !self.state.effort.allows(8 * self.state.members.len()) {
@@ -353,7 +392,8 @@ impl Planner<'_> {
 
         let mut order = core::mem::take(&mut self.order);
         let state = &self.state;
-        let present = |member: &u16| state.members[usize::from(*member)].standing == Standing::Present;
+        let present =
+            |member: &u16| state.members[usize::from(*member)].standing == Standing::Present;
         order.clear();
         order.extend((0..state.members.len() as u16).filter(present));
         let counts = self.counts();
@@ -368,7 +408,8 @@ impl Planner<'_> {
             if !self.counts().gains(*from, least) {
                 break;
             }
-            // With capacities, a member that couldn't exchange a replica may still be able to give one away.
+            // With capacities, a member that couldn't exchange a replica may still be able to give
+            // one away.
             if self.search.has_seen(*from) && !self.state.has_capacities() {
                 continue;
             }

@@ -4,15 +4,18 @@
 
 use core::{cell::Cell, ops::Range};
 
-/// Number of steps after which the caller is asked again. A step is one look at a member or a replica.
+/// Number of steps after which the caller is asked again. A step is one look at a member or a
+/// replica.
 const STEPS_BETWEEN_QUESTIONS: usize = 100_000;
 
 /// What a plan is limited to.
 pub struct Bounds<'a> {
-    /// The resources to plan, as positions in [`Problem::resources`](crate::Problem). The others count for rules and
-    /// balance, and their replicas move only to make room. A few empty places are filled there too.
+    /// The resources to plan, as positions in [`Problem::resources`](crate::Problem). The others
+    /// count for rules and balance, and their replicas move only to make room. A few empty places
+    /// are filled there too.
     pub resources: Range<usize>,
-    /// Returns whether the planner must stop. The plan then keeps all rules, but leaves out improvements.
+    /// Returns whether the planner must stop. The plan then keeps all rules, but leaves out
+    /// improvements.
     pub must_stop: &'a dyn Fn() -> bool,
 }
 

@@ -1,7 +1,7 @@
 //! [`explain`]: why a partition is at its members, and why it isn't at others.
 //!
-//! The explanation is about the assignment as it is given. It makes no plan and knows no earlier ones. So it can't say
-//! that a member has a partition because another member was lost last week.
+//! The explanation is about the assignment as it is given. It makes no plan and knows no earlier
+//! ones. So it can't say that a member has a partition because another member was lost last week.
 
 use crate::planner::Planner;
 use crate::state::{NONE, Slot, Soft, State};
@@ -40,7 +40,8 @@ pub enum Why {
     Pinned,
     /// The member is unavailable and expected back.
     Away,
-    /// The member is drained and still has the replica: no plan was made yet, or no other member can have it.
+    /// The member is drained and still has the replica: no plan was made yet, or no other member
+    /// can have it.
     Drained,
     /// It leads because no other member of the partition has the tags of `near`.
     Near,
@@ -132,7 +133,8 @@ pub fn explain(problem: &Problem, resource: u16, partition: u32) -> Option<Expla
     let state = &planner.state;
     let mut leads = vec![0; state.members.len()];
     for partition in 0..state.parts[at].partitions {
-        let leader = state.slots(at, partition).next().map_or(NONE, |slot| state.owners[slot.place]);
+        let leader =
+            state.slots(at, partition).next().map_or(NONE, |slot| state.owners[slot.place]);
         if let Some(leads) = leads.get_mut(usize::from(leader)) {
             *leads += 1;
         }
@@ -149,7 +151,8 @@ pub fn explain(problem: &Problem, resource: u16, partition: u32) -> Option<Expla
         }
     });
     let slot = state.slots(at, partition as usize).next()?;
-    let others = (0..state.members.len()).filter(|member| !state.owners_at(slot).contains(&(*member as u16)));
+    let others = (0..state.members.len())
+        .filter(|member| !state.owners_at(slot).contains(&(*member as u16)));
     let others = others.map(|member| Other {
         member: state.members[member].number,
         obstacle: obstacle(state, slot, member as u16),
@@ -175,7 +178,10 @@ fn why(state: &State, slot: Slot, number: u16) -> Why {
     if state.pin(slot) == owner {
         return Why::Pinned;
     }
-    let leads = state.slots(slot.resource, slot.partition).next().is_some_and(|first| first.place == slot.place);
+    let leads = state
+        .slots(slot.resource, slot.partition)
+        .next()
+        .is_some_and(|first| first.place == slot.place);
     let near = state.given(slot.resource).near;
     let members = state.owners_at(slot).iter().filter(|other| **other != NONE && **other != owner);
     let mut present = members
@@ -226,7 +232,9 @@ fn obstacle(state: &State, slot: Slot, member: u16) -> Obstacle {
         }
     }
     match (known.max, given.member_max) {
-        (Some(max), _) if state.has_most(member) => return Obstacle::Max { replicas: state.total[at], max },
+        (Some(max), _) if state.has_most(member) => {
+            return Obstacle::Max { replicas: state.total[at], max };
+        }
         (_, Some(max)) if state.has_enough(resource, member) => {
             return Obstacle::MemberMax { replicas: state.held[at], max };
         }

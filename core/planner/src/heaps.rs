@@ -1,9 +1,10 @@
 //! [`Heaps`]: the members of each zone by load, the least loaded first.
 //!
-//! Each zone has its own heap. So a replica that must avoid some zones finds its member without examining their
-//! members. Loads are keys here, and the caller decides what they mean.
+//! Each zone has its own heap. So a replica that must avoid some zones finds its member without
+//! examining their members. Loads are keys here, and the caller decides what they mean.
 
-/// A member's load as one number, because comparisons take most of the time. A smaller key means less load.
+/// A member's load as one number, because comparisons take most of the time. A smaller key means
+/// less load.
 pub(crate) type Key = u128;
 
 /// Bits of the two loads in a key.
@@ -118,7 +119,9 @@ impl Heaps {
             if below >= length {
                 break;
             }
-            if below + 1 < length && self.key(self.members[first + below + 1]) < self.key(self.members[first + below]) {
+            if below + 1 < length
+                && self.key(self.members[first + below + 1]) < self.key(self.members[first + below])
+            {
                 below += 1;
             }
             let least = self.members[first + below];

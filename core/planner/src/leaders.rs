@@ -1,7 +1,7 @@
 //! Chooses which replica of each partition leads: the one in the first place.
 //!
-//! Leaders change by reordering the members of a partition, so no replica moves. A partition whose leader is lost is
-//! led by a member that had a replica before, if there is one.
+//! Leaders change by reordering the members of a partition, so no replica moves. A partition whose
+//! leader is lost is led by a member that had a replica before, if there is one.
 //!
 //! Members are compared as in `counts.rs`, but by leaderships instead of replicas.
 
@@ -43,7 +43,13 @@ impl Leaders {
     }
 
     fn counts<'a>(&'a self, state: &'a State) -> Counts<'a> {
-        Counts { aim: Aim::Group, held: &self.held, total: &self.total, shares: &state.shares, sums: self.sums }
+        Counts {
+            aim: Aim::Group,
+            held: &self.held,
+            total: &self.total,
+            shares: &state.shares,
+            sums: self.sums,
+        }
     }
 
     fn change(&mut self, partition: usize, to: u16) {
@@ -62,8 +68,8 @@ impl Leaders {
 }
 
 impl Planner<'_> {
-    /// Chooses the leaders of all resources. In the first round of a plan, partitions that have a new leader anyway get
-    /// the best one.
+    /// Chooses the leaders of all resources. In the first round of a plan, partitions that have a
+    /// new leader anyway get the best one.
     pub(crate) fn choose_leaders(&mut self, first: bool) {
         // Without a second replica, no other member can lead.
         if self.state.parts.iter().all(|part| part.replicas < 2) {
@@ -102,7 +108,8 @@ impl Planner<'_> {
         }
         let mut found = core::mem::take(&mut self.slots);
         found.clear();
-        let places = (0..partitions).filter_map(|partition| self.state.slots(resource, partition).next());
+        let places =
+            (0..partitions).filter_map(|partition| self.state.slots(resource, partition).next());
         found.extend(places.filter(|slot| self.needs_leader(*slot, first)));
         for slot in &found {
             self.leaders.change(offset + slot.partition, NONE);
@@ -118,7 +125,9 @@ impl Planner<'_> {
         let first = self.state.parts[resource].first_place;
         let replicas = self.state.parts[resource].replicas;
         for partition in 0..partitions {
-            if self.state.owners[first + partition * replicas] != self.leaders.of[offset + partition] {
+            if self.state.owners[first + partition * replicas]
+                != self.leaders.of[offset + partition]
+            {
                 self.put_first(resource, partition);
             }
         }
@@ -150,7 +159,8 @@ impl Planner<'_> {
             return pin;
         }
         let counts = self.leaders.counts(state);
-        let rank = |member: u16| (standing(member), !suits(state, slot, member), !state.had(slot, member));
+        let rank =
+            |member: u16| (standing(member), !suits(state, slot, member), !state.had(slot, member));
         let mut best = None;
         for owner in owners {
             let rank = rank(owner);
@@ -166,13 +176,15 @@ impl Planner<'_> {
         best.map_or(NONE, |(member, _)| member)
     }
 
-    /// Balances leaderships with chains of changes. `improve_any` in `counts.rs` explains the order.
+    /// Balances leaderships with chains of changes. `improve_any` in `counts.rs` explains the
+    /// order.
     fn balance_leaders(&mut self, resource: usize) {
         let state = &self.state;
         let leaders = &mut self.leaders;
         let part = &state.parts[resource];
         let range = part.first_partition..part.first_partition + part.partitions;
-        let present = |member: &u16| state.members[usize::from(*member)].standing == Standing::Present;
+        let present =
+            |member: &u16| state.members[usize::from(*member)].standing == Standing::Present;
         let members = || (0..state.members.len() as u16).filter(present);
         let tolerance = state.given(resource).tolerance;
         if tolerance > 0 && leaders.counts(state).within(tolerance, members()) {
@@ -181,8 +193,10 @@ impl Planner<'_> {
         let mut listed = false;
         while state.effort.allows(4 * state.members.len()) {
             let counts = leaders.counts(state);
-            let least = members().reduce(|one, other| if counts.gets_before(other, one) { other } else { one });
-            let most = members().reduce(|one, other| if counts.gives_before(other, one) { other } else { one });
+            let least = members()
+                .reduce(|one, other| if counts.gets_before(other, one) { other } else { one });
+            let most = members()
+                .reduce(|one, other| if counts.gives_before(other, one) { other } else { one });
             let (Some(least), Some(most)) = (least, most) else { return };
             if !counts.gains(most, least) {
                 return;
@@ -198,7 +212,8 @@ impl Planner<'_> {
                 let before = |one, other| counts.gives_before(one, other);
                 before(*other, *one).cmp(&before(*one, *other)).then(one.cmp(other))
             });
-            // Each member gives one away, those that lead most first, so that none gives more than necessary.
+            // Each member gives one away, those that lead most first, so that none gives more than
+            // necessary.
             let mut found = false;
             for from in &self.order {
                 found |= leaders.hand_over(state, resource, *from);
@@ -237,8 +252,8 @@ impl Leaders {
         Slot { resource, partition, place: part.first_place + partition * part.replicas }
     }
 
-    /// Gives one leadership of a member to the member that leads least, if that makes leaderships more
-    /// even.
+    /// Gives one leadership of a member to the member that leads least, if that makes leaderships
+    /// more even.
     fn hand_over(&mut self, state: &State, resource: usize, from: u16) -> bool {
         if !state.effort.allows(self.held[usize::from(from)] as usize) {
             return false;
@@ -267,8 +282,9 @@ impl Leaders {
         best.is_some()
     }
 
-    /// Changes leaders in a chain that begins at a member, if that makes leaderships more even. Members that were
-    /// reached without a result are left out, because they are no goal for members that lead less.
+    /// Changes leaders in a chain that begins at a member, if that makes leaderships more even.
+    /// Members that were reached without a result are left out, because they are no goal for
+    /// members that lead less.
     fn hand_on(&mut self, state: &State, resource: usize, from: u16) -> bool {
         if core::mem::replace(&mut self.seen[usize::from(from)], true) {
             return false;
@@ -289,7 +305,10 @@ impl Leaders {
                     continue;
                 }
                 for owner in state.owners_at(slot) {
-                    if *owner == NONE || self.seen[usize::from(*owner)] || !suits(state, slot, *owner) {
+                    if *owner == NONE
+                        || self.seen[usize::from(*owner)]
+                        || !suits(state, slot, *owner)
+                    {
                         continue;
                     }
                     self.seen[usize::from(*owner)] = true;
@@ -326,7 +345,8 @@ fn leading_pin(state: &State, slot: Slot) -> Option<u16> {
     (stays && state.owners_at(slot).contains(&pin)).then_some(pin)
 }
 
-/// Returns whether a member can lead: it must be available, and near if another member of the partition is near.
+/// Returns whether a member can lead: it must be available, and near if another member of the
+/// partition is near.
 fn suits(state: &State, slot: Slot, member: u16) -> bool {
     let near = state.given(slot.resource).near;
     let suits = |member: u16, near: u64| {

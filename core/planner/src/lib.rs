@@ -11,9 +11,9 @@
 //! | change how members are balanced | `counts.rs`, `weights.rs`, `order.rs` (range, round robin), `leaders.rs` |
 //! | read the recipe's state, or follow a hand-over | `layout` |
 //!
-//! The crate has no dependency and no state, and computes with integers only. So it gives the same result natively and
-//! in WebAssembly, where the assignment recipe runs it. Not here: sessions, timers and znodes, which the recipe manages
-//! (`plugins/recipes/assignment`).
+//! The crate has no dependency and no state, and computes with integers only. So it gives the same
+//! result natively and in WebAssembly, where the assignment recipe runs it. Not here: sessions,
+//! timers and znodes, which the recipe manages (`plugins/recipes/assignment`).
 
 mod cost;
 mod counts;

@@ -12,7 +12,8 @@ pub(crate) struct Lists {
     /// How many numbers can be listed.
     numbers: usize,
     first: Vec<u32>,
-    /// Allocated when something is listed, because many plans don't need it. The same is true of `previous`.
+    /// Allocated when something is listed, because many plans don't need it. The same is true of
+    /// `previous`.
     next: Vec<u32>,
     previous: Vec<u32>,
     /// The numbers that are listed. Others are ignored.
@@ -21,7 +22,13 @@ pub(crate) struct Lists {
 
 impl Lists {
     pub(crate) fn new(members: usize, numbers: usize) -> Lists {
-        Lists { numbers, first: vec![END; members], next: Vec::new(), previous: Vec::new(), range: 0..0 }
+        Lists {
+            numbers,
+            first: vec![END; members],
+            next: Vec::new(),
+            previous: Vec::new(),
+            range: 0..0,
+        }
     }
 
     pub(crate) fn clear(&mut self) {

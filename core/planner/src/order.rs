@@ -1,11 +1,13 @@
 //! [`Planner::assign_in_order`]: assigns partitions by range or round robin.
 //!
-//! All replicas form one sequence: first one replica of each partition, then the second ones, and so on. Each member
-//! gets a contiguous piece of it. No piece is longer than the number of partitions, so no member has a partition twice.
-//! The same is true of the pieces of one zone together, so no zone has a partition twice either.
+//! All replicas form one sequence: first one replica of each partition, then the second ones, and
+//! so on. Each member gets a contiguous piece of it. No piece is longer than the number of
+//! partitions, so no member has a partition twice. The same is true of the pieces of one zone
+//! together, so no zone has a partition twice either.
 //!
-//! The result depends on the members and the resource, not on the current assignment. It is used if all partitions can
-//! have it; otherwise the resource is balanced by count. While a member is away, all partitions stay where they are.
+//! The result depends on the members and the resource, not on the current assignment. It is used if
+//! all partitions can have it; otherwise the resource is balanced by count. While a member is away,
+//! all partitions stay where they are.
 
 use core::ops::Range;
 
@@ -43,14 +45,16 @@ enum Adopted {
 }
 
 impl Planner<'_> {
-    /// Begins a round with the replicas of the resources before those that are planned. So a resource is meant for the
-    /// same members, whether it is planned alone or with them.
+    /// Begins a round with the replicas of the resources before those that are planned. So a
+    /// resource is meant for the same members, whether it is planned alone or with them.
     pub(crate) fn count_earlier_sequences(&mut self) {
         self.sequence.total.clear();
         self.sequence.total.resize(self.state.members.len(), 0);
 
         let state = &self.state;
-        let is_in_order = |at: &usize| matches!(state.given(*at).strategy, Strategy::Range | Strategy::RoundRobin);
+        let is_in_order = |at: &usize| {
+            matches!(state.given(*at).strategy, Strategy::Range | Strategy::RoundRobin)
+        };
         let earlier = (0..state.planned.start.min(state.parts.len())).filter(is_in_order);
         for owner in earlier.flat_map(|resource| state.owners_of(resource)) {
             if let Some(total) = self.sequence.total.get_mut(usize::from(*owner)) {
@@ -67,7 +71,8 @@ impl Planner<'_> {
         self.enter(resource);
         let mut sequence = core::mem::take(&mut self.sequence);
         let partitions = self.state.parts[resource].partitions;
-        // All partitions change at once, because a member may be full until others have taken something from it.
+        // All partitions change at once, because a member may be full until others have taken
+        // something from it.
         let adopted = match self.intend(resource, &mut sequence) {
             true => self.adopt(resource, 0..partitions, &mut sequence),
             false => Adopted::NoRoom,
@@ -77,7 +82,8 @@ impl Planner<'_> {
             progress = false;
             for partition in 0..partitions {
                 progress |= self.differs(resource, partition, &sequence.target)
-                    && self.adopt(resource, partition..partition + 1, &mut sequence) == Adopted::Yes;
+                    && self.adopt(resource, partition..partition + 1, &mut sequence)
+                        == Adopted::Yes;
             }
         }
         self.sequence = sequence;
@@ -85,8 +91,8 @@ impl Planner<'_> {
             self.balance_by_count(resource, Aim::Resource);
         }
 
-        // Pins and limits keep replicas from their intended members. Later resources go by where the replicas are,
-        // as they do in a plan that leaves this resource out.
+        // Pins and limits keep replicas from their intended members. Later resources go by where
+        // the replicas are, as they do in a plan that leaves this resource out.
         if adopted != Adopted::TooManyMoves {
             let Sequence { total, quotas, .. } = &mut self.sequence;
             for ((total, quota), held) in total.iter_mut().zip(&*quotas).zip(&self.state.held) {
@@ -95,7 +101,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Calculates how many replicas each member should have. Returns whether there is a member for each replica.
+    /// Calculates how many replicas each member should have. Returns whether there is a member for
+    /// each replica.
     fn share_out(&mut self, resource: usize, sequence: &mut Sequence) -> bool {
         let state = &self.state;
         let sorted = &mut self.heaps;
@@ -109,12 +116,19 @@ impl Planner<'_> {
         let most = partitions.min(given.member_max.unwrap_or(u32::MAX));
         let key = |quota: u32, total: u32, member: u16| {
             let share = state.shares[usize::from(member)];
-            let per_share = |count: u32| ((2 * u64::from(count) + 1) << 20).checked_div(share).unwrap_or(u64::MAX);
+            let per_share = |count: u32| {
+                ((2 * u64::from(count) + 1) << 20).checked_div(share).unwrap_or(u64::MAX)
+            };
             heaps::key(per_share(quota), per_share(total), u32::from(member))
         };
         let zones = sequence.zones.len();
-        sorted.reset(zones, (0..state.members.len() as u16).map(|member| state.zone(resource, member)));
-        for member in (0..state.members.len() as u16).filter(|member| state.open[usize::from(*member)]) {
+        sorted.reset(
+            zones,
+            (0..state.members.len() as u16).map(|member| state.zone(resource, member)),
+        );
+        for member in
+            (0..state.members.len() as u16).filter(|member| state.open[usize::from(*member)])
+        {
             sorted.set(member, key(0, sequence.total[usize::from(member)], member));
         }
         for _ in 0..part.partitions * part.replicas {
@@ -123,7 +137,9 @@ impl Planner<'_> {
             }
             let open = |zone: &usize| given.spread == 0 || sequence.zones[*zone] < partitions;
             let firsts = (0..zones).filter(open).filter_map(|zone| sorted.first(zone));
-            let Some(member) = firsts.min_by_key(|member| sorted.key(*member)) else { return false };
+            let Some(member) = firsts.min_by_key(|member| sorted.key(*member)) else {
+                return false;
+            };
             let at = usize::from(member);
             let zone = usize::from(state.zone(resource, member));
             sequence.quotas[at] += 1;
@@ -150,7 +166,10 @@ impl Planner<'_> {
         sequence.members.sort_unstable_by_key(|member| (state.zone(resource, *member), *member));
         sequence.replicas.clear();
         for member in &sequence.members {
-            sequence.replicas.extend(core::iter::repeat_n(*member, sequence.quotas[usize::from(*member)] as usize));
+            sequence.replicas.extend(core::iter::repeat_n(
+                *member,
+                sequence.quotas[usize::from(*member)] as usize,
+            ));
         }
         sequence.columns.clear();
         sequence.columns.extend(0..part.partitions as u32);
@@ -161,11 +180,14 @@ impl Planner<'_> {
                 let again = at > 0 && sequence.replicas[at - 1] == *member;
                 sequence.turns.push(if again { sequence.turns[at - 1] + 1 } else { 0 });
             }
-            sequence.columns.sort_unstable_by_key(|column| (sequence.turns[*column as usize], *column));
+            sequence
+                .columns
+                .sort_unstable_by_key(|column| (sequence.turns[*column as usize], *column));
         }
         sequence.target.clear();
         for column in &sequence.columns {
-            let places = (0..part.replicas).map(|replica| replica * part.partitions + *column as usize);
+            let places =
+                (0..part.replicas).map(|replica| replica * part.partitions + *column as usize);
             sequence.target.extend(places.map(|place| sequence.replicas[place]));
         }
         true
@@ -176,9 +198,11 @@ impl Planner<'_> {
         &target[slot.partition * replicas..(slot.partition + 1) * replicas]
     }
 
-    /// Returns whether a replica isn't at an intended member. Pinned partitions stay where they are.
+    /// Returns whether a replica isn't at an intended member. Pinned partitions stay where they
+    /// are.
     fn is_misplaced(&self, slot: Slot, target: &[u16]) -> bool {
-        self.state.pin(slot) == NONE && !self.wanted(slot, target).contains(&self.state.owners[slot.place])
+        self.state.pin(slot) == NONE
+            && !self.wanted(slot, target).contains(&self.state.owners[slot.place])
     }
 
     fn differs(&self, resource: usize, partition: usize, target: &[u16]) -> bool {
@@ -187,12 +211,19 @@ impl Planner<'_> {
     }
 
     /// Gives partitions to their intended members, either all or none.
-    fn adopt(&mut self, resource: usize, partitions: Range<usize>, sequence: &mut Sequence) -> Adopted {
+    fn adopt(
+        &mut self,
+        resource: usize,
+        partitions: Range<usize>,
+        sequence: &mut Sequence,
+    ) -> Adopted {
         let mut slots = core::mem::take(&mut self.slots);
         slots.clear();
         for partition in partitions {
             slots.extend(
-                self.state.slots(resource, partition).filter(|slot| self.is_misplaced(*slot, &sequence.target)),
+                self.state
+                    .slots(resource, partition)
+                    .filter(|slot| self.is_misplaced(*slot, &sequence.target)),
             );
         }
         sequence.owners.clear();
@@ -200,7 +231,9 @@ impl Planner<'_> {
         let moved = self.state.moved;
         let adopted = match self.replace(&slots, &sequence.target) {
             false => Adopted::NoRoom,
-            true if self.state.moved > moved && self.state.moves_too_many() => Adopted::TooManyMoves,
+            true if self.state.moved > moved && self.state.moves_too_many() => {
+                Adopted::TooManyMoves
+            }
             true => Adopted::Yes,
         };
         if adopted == Adopted::Yes {
@@ -218,8 +251,10 @@ impl Planner<'_> {
     fn replace(&mut self, slots: &[Slot], target: &[u16]) -> bool {
         self.put_all(slots, &[]);
         slots.iter().all(|slot| {
-            let missing =
-                self.wanted(*slot, target).iter().find(|member| !self.state.owners_at(*slot).contains(member));
+            let missing = self
+                .wanted(*slot, target)
+                .iter()
+                .find(|member| !self.state.owners_at(*slot).contains(member));
             let member = missing.copied().filter(|member| self.state.has_room(*slot, *member));
             if let Some(member) = member {
                 self.state.put(*slot, member);

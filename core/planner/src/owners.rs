@@ -1,11 +1,12 @@
 //! [`Owners`]: the members of one partition in a plan.
 //!
-//! It can be read like a slice. A first assignment lists all partitions, and allocating a vector for each of them would
-//! take most of the time. Not here: changing the members.
+//! It can be read like a slice. A first assignment lists all partitions, and allocating a vector
+//! for each of them would take most of the time. Not here: changing the members.
 
 use core::{fmt, ops::Deref};
 
-/// Up to this many members need no allocation. Most partitions have no more, and the type doesn't become larger.
+/// Up to this many members need no allocation. Most partitions have no more, and the type doesn't
+/// become larger.
 const FEW: usize = 3;
 
 /// The members of a partition, the leader first.
@@ -41,7 +42,9 @@ impl FromIterator<u16> for Owners {
         let mut members = [0; FEW];
         while let Some(member) = all.next() {
             let Some(place) = members.get_mut(count) else {
-                return Owners(Held::Many(members.into_iter().chain([member]).chain(all).collect()));
+                return Owners(Held::Many(
+                    members.into_iter().chain([member]).chain(all).collect(),
+                ));
             };
             *place = member;
             count += 1;

@@ -1,7 +1,8 @@
-//! Finds members for replicas: for empty places, replicas of drained members, and replicas that break a rule.
+//! Finds members for replicas: for empty places, replicas of drained members, and replicas that
+//! break a rule.
 //!
-//! A replica goes to the least loaded member that may have it. If all of these are full, [`Planner::make_room`] moves
-//! other replicas. Not here: balancing.
+//! A replica goes to the least loaded member that may have it. If all of these are full,
+//! [`Planner::make_room`] moves other replicas. Not here: balancing.
 
 use crate::heaps::{self, Key};
 use crate::planner::Planner;
@@ -12,9 +13,9 @@ use crate::{Reason, Rule, Standing, Strategy};
 const ZONES_MAX: usize = 32;
 
 impl Planner<'_> {
-    /// Returns the load of a member for comparisons: first what the resource's strategy balances, then all replicas.
-    /// Members that are equal in both have a different order each time. So the same members don't always share
-    /// partitions, and if one is lost, many others can take over.
+    /// Returns the load of a member for comparisons: first what the resource's strategy balances,
+    /// then all replicas. Members that are equal in both have a different order each time. So the
+    /// same members don't always share partitions, and if one is lost, many others can take over.
     pub(crate) fn key(&self, member: u16) -> Key {
         let state = &self.state;
         let at = usize::from(member);
@@ -28,7 +29,8 @@ impl Planner<'_> {
             Strategy::Weighted => per_share(state.weighed[at], 8),
             _ => per_share(2 * u64::from(held) + 1, 20),
         };
-        let order = (u32::from(member) + 1).wrapping_mul(0x9E37_79B9) ^ (held + 1).wrapping_mul(0x85EB_CA6B);
+        let order = (u32::from(member) + 1).wrapping_mul(0x9E37_79B9)
+            ^ (held + 1).wrapping_mul(0x85EB_CA6B);
         let order = (order ^ (order >> 15)).wrapping_mul(0x2C1B_3C6D);
         heaps::key(first, per_share(2 * u64::from(state.total[at]) + 1, 20), order ^ (order >> 12))
     }
@@ -55,7 +57,10 @@ impl Planner<'_> {
             // Examining all heaps takes longer than skipping the few members in the wrong zones.
             _ => 1,
         };
-        self.heaps.reset(zones, members.clone().map(|member| if zones > 1 { state.zone(resource, member) } else { 0 }));
+        self.heaps.reset(
+            zones,
+            members.clone().map(|member| if zones > 1 { state.zone(resource, member) } else { 0 }),
+        );
         for member in members {
             self.sort_again(member);
         }
@@ -74,7 +79,8 @@ impl Planner<'_> {
         let state = &self.state;
         let heaps = &mut self.heaps;
         let skipped = &mut self.search.skipped;
-        let spread = state.spreads(slot.resource, soft) && heaps.zones() == state.zone_count(slot.resource);
+        let spread =
+            state.spreads(slot.resource, soft) && heaps.zones() == state.zone_count(slot.resource);
         let mut best: Option<u16> = None;
         for zone in 0..heaps.zones() {
             let Some(first) = heaps.first(zone) else { continue };
@@ -84,7 +90,8 @@ impl Planner<'_> {
                 continue;
             }
             while let Some(member) = heaps.first(zone) {
-                // Full members stay full while replicas are placed. Members that lose a replica are sorted again.
+                // Full members stay full while replicas are placed. Members that lose a replica are
+                // sorted again.
                 let full = state.is_full(slot.resource, member);
                 if !full
                     && member != except
@@ -109,11 +116,14 @@ impl Planner<'_> {
         best
     }
 
-    /// Gives an empty place to the best available member, and returns it. The member `except` doesn't get it.
+    /// Gives an empty place to the best available member, and returns it. The member `except`
+    /// doesn't get it.
     fn assign(&mut self, slot: Slot, except: u16, reason: Reason) -> Option<u16> {
         for soft in [Soft::Keep, Soft::Ignore] {
             // A replica that shares a zone doesn't move to a place where it shares one again.
-            if soft == Soft::Ignore && (!self.state.has_soft || reason == Reason::Rule(Rule::Spread)) {
+            if soft == Soft::Ignore
+                && (!self.state.has_soft || reason == Reason::Rule(Rule::Spread))
+            {
                 break;
             }
             let mut member = self.choose(slot, except, soft);
@@ -213,7 +223,9 @@ impl Planner<'_> {
             slots.extend(self.state.slots(resource, partition).filter(|slot| wanted(self, *slot)));
         }
         if self.state.given(resource).strategy == Strategy::Weighted {
-            slots.sort_unstable_by_key(|slot| (core::cmp::Reverse(self.state.weight(*slot)), slot.place));
+            slots.sort_unstable_by_key(|slot| {
+                (core::cmp::Reverse(self.state.weight(*slot)), slot.place)
+            });
         }
         self.slots = slots;
         !self.slots.is_empty()

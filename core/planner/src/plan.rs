@@ -13,11 +13,12 @@ pub struct Plan {
     pub before: Cost,
     /// The quality after all changes.
     pub after: Cost,
-    /// Rules that no plan can keep, in order and each once per resource. New replicas never break a rule: their places
-    /// stay empty instead. An existing replica that breaks a rule stays if no other member can have it.
+    /// Rules that no plan can keep, in order and each once per resource. New replicas never break a
+    /// rule: their places stay empty instead. An existing replica that breaks a rule stays if no
+    /// other member can have it.
     pub violations: Vec<Violation>,
-    /// Whether something was left out, because too many replicas are moving or the search took too long. Plan again
-    /// when some moves are complete.
+    /// Whether something was left out, because too many replicas are moving or the search took too
+    /// long. Plan again when some moves are complete.
     pub more: bool,
 }
 
@@ -28,7 +29,8 @@ pub struct Change {
     pub resource: u16,
     /// The partition, from 0.
     pub partition: u32,
-    /// The members that should have it, the leader first. There are as many places as the resource has replicas.
+    /// The members that should have it, the leader first. There are as many places as the resource
+    /// has replicas.
     pub owners: Owners,
     /// The most urgent reason.
     pub reason: Reason,

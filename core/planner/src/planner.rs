@@ -1,7 +1,7 @@
 //! [`plan`]: the order in which a plan is made.
 //!
-//! The steps run until a round changes nothing. So the last round equals the first round of the next plan, and planning
-//! again after a plan was carried out proposes nothing.
+//! The steps run until a round changes nothing. So the last round equals the first round of the
+//! next plan, and planning again after a plan was carried out proposes nothing.
 //!
 //! Not here: the steps, which are in the other modules.
 
@@ -53,8 +53,9 @@ pub(crate) struct Planner<'a> {
 
 /// Plans which members should have which partitions.
 ///
-/// Nothing is proposed if the assignment is as good as possible or within the tolerance. The function never panics,
-/// whatever the problem contains: unknown members count as lost, and invalid values are ignored or reported.
+/// Nothing is proposed if the assignment is as good as possible or within the tolerance. The
+/// function never panics, whatever the problem contains: unknown members count as lost, and invalid
+/// values are ignored or reported.
 pub fn plan(problem: &Problem) -> Plan {
     plan_within(problem, &Bounds { resources: 0..problem.resources.len(), must_stop: &|| false })
 }
@@ -62,10 +63,12 @@ pub fn plan(problem: &Problem) -> Plan {
 /// Does the same as [`plan`] for some of the resources, and ends early if the caller says so.
 pub fn plan_within(problem: &Problem, bounds: &Bounds) -> Plan {
     let mut planner = Planner::new(problem);
-    planner.state.planned = bounds.resources.start..bounds.resources.end.min(problem.resources.len());
+    planner.state.planned =
+        bounds.resources.start..bounds.resources.end.min(problem.resources.len());
     planner.state.effort = Effort::new(bounds.must_stop);
 
-    // This is the largest vector. If it grew, the allocator of recipes would keep each of its sizes.
+    // This is the largest vector. If it grew, the allocator of recipes would keep each of its
+    // sizes.
     let places = planner.state.planned.clone().map(|resource| planner.state.places(resource).len());
     planner.slots.reserve_exact(places.max().unwrap_or(0));
 
@@ -109,8 +112,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Runs all steps once: recovery, drains, rules, balance. The most important ones come first, because the limit on
-    /// moves can end any of them.
+    /// Runs all steps once: recovery, drains, rules, balance. The most important ones come first,
+    /// because the limit on moves can end any of them.
     fn round(&mut self, first: bool) {
         self.violations.clear();
         self.state.more = false;
@@ -129,25 +132,29 @@ impl<'a> Planner<'a> {
                 planner.keep_pins(resource);
                 planner.keep_rules(resource);
             });
-            self.for_each_resource(|planner, resource| match planner.state.given(resource).strategy {
-                Strategy::Range | Strategy::RoundRobin => planner.assign_in_order(resource),
-                Strategy::Sticky => planner.balance_by_count(resource, Aim::Resource),
-                Strategy::Weighted => planner.balance_by_weight(resource),
+            self.for_each_resource(|planner, resource| {
+                match planner.state.given(resource).strategy {
+                    Strategy::Range | Strategy::RoundRobin => planner.assign_in_order(resource),
+                    Strategy::Sticky => planner.balance_by_count(resource, Aim::Resource),
+                    Strategy::Weighted => planner.balance_by_weight(resource),
+                }
             });
-            // Each resource is balanced first. Otherwise a new member would get too much from the first resources.
+            // Each resource is balanced first. Otherwise a new member would get too much from the
+            // first resources.
             self.balance_group();
         }
         self.choose_leaders(first);
     }
 
-    /// Fills a few empty places of resources that aren't planned, so that the replicas of a lost member needn't wait
-    /// until other resources are balanced.
+    /// Fills a few empty places of resources that aren't planned, so that the replicas of a lost
+    /// member needn't wait until other resources are balanced.
     fn recover_others(&mut self) {
         let planned = self.state.planned.clone();
         let mut places = OTHER_PLACES_MAX;
 
         for resource in (0..self.state.parts.len()).filter(|resource| !planned.contains(resource)) {
-            let empty = self.state.owners_of(resource).iter().filter(|owner| **owner == NONE).count();
+            let empty =
+                self.state.owners_of(resource).iter().filter(|owner| **owner == NONE).count();
             // Members are divided only among the resources that are planned.
             let is_apart = self.state.apart.from(resource).next().is_some();
             if (1..=places).contains(&empty) && !is_apart && self.state.may_pass_over(resource) {
@@ -170,8 +177,11 @@ impl<'a> Planner<'a> {
     /// Records that a rule isn't kept for a partition.
     pub(crate) fn report(&mut self, slot: Slot, rule: Rule, wanted: u64, available: u64) {
         let resource = self.state.given(slot.resource).id;
-        let known =
-            self.violations.iter_mut().rev().find(|(known, _)| known.resource == resource && known.rule == rule);
+        let known = self
+            .violations
+            .iter_mut()
+            .rev()
+            .find(|(known, _)| known.resource == resource && known.rule == rule);
         match known {
             Some((known, last)) => {
                 known.partitions += u32::from(*last != slot.partition);
@@ -189,7 +199,11 @@ impl<'a> Planner<'a> {
         let before = cost::measure(state, &state.before);
         let mut plan = Plan {
             before,
-            after: if state.owners == state.before { before } else { cost::measure(state, &state.owners) },
+            after: if state.owners == state.before {
+                before
+            } else {
+                cost::measure(state, &state.owners)
+            },
             more: state.more || !settled || self.search.has_given_up(),
             ..Plan::default()
         };

@@ -12,12 +12,15 @@ pub struct Problem {
     pub members: Vec<Member>,
     /// The resources, sorted by id.
     pub resources: Vec<Resource>,
-    /// Maximum number of replicas that move to another member at the same time, including those in `moving`; 0: no
-    /// limit. Replicas of lost members don't count, because recovery comes before balance.
+    /// Maximum number of replicas that move to another member at the same time, including those in
+    /// `moving`; 0: no limit. Replicas of lost members don't count, because recovery comes before
+    /// balance.
     pub moves_max: u32,
-    /// Replicas that are moving already, because an earlier plan isn't complete. They count towards `moves_max`.
+    /// Replicas that are moving already, because an earlier plan isn't complete. They count towards
+    /// `moves_max`.
     pub moving: u32,
-    /// Whether balancing is stopped. Then only replicas that are lost or must leave their member are planned.
+    /// Whether balancing is stopped. Then only replicas that are lost or must leave their member
+    /// are planned.
     pub frozen: bool,
 }
 
@@ -28,14 +31,15 @@ pub struct Member {
     pub number: u16,
     /// Whether it takes part.
     pub standing: Standing,
-    /// Its size relative to other members: with share 4, it gets four times as much as with share 1.
+    /// Its size relative to other members: with share 4, it gets four times as much as with share
+    /// 1.
     pub share: u32,
     /// Maximum number of its replicas, of all resources together.
     pub max: Option<u32>,
     /// Its capacity by dimension. `None` and missing dimensions mean no limit.
     pub capacity: Vec<Option<u64>>,
-    /// Its location, from the widest zone to the narrowest: region, zone, rack. Equal numbers mean the same zone only
-    /// if all wider zones are equal too.
+    /// Its location, from the widest zone to the narrowest: region, zone, rack. Equal numbers mean
+    /// the same zone only if all wider zones are equal too.
     pub zones: Vec<u16>,
     /// Its tags, as bits.
     pub tags: u64,
@@ -62,44 +66,45 @@ pub struct Resource {
     pub strategy: Strategy,
     /// Number of members for each partition, at least 1.
     pub replicas: u8,
-    /// The members that should have each partition according to the last plan: `replicas` places, the leader first.
-    /// [`NOBODY`] is an empty place. Unknown numbers are members that were lost.
+    /// The members that should have each partition according to the last plan: `replicas` places,
+    /// the leader first. [`NOBODY`] is an empty place. Unknown numbers are members that were lost.
     pub owners: Vec<u16>,
-    /// What each replica of a partition needs of each dimension. Dimension 0 is the load, which [`Strategy::Weighted`]
-    /// balances. If the list of a dimension is missing or empty, replicas need 1 of dimension 0, and nothing of the
-    /// others.
+    /// What each replica of a partition needs of each dimension. Dimension 0 is the load, which
+    /// [`Strategy::Weighted`] balances. If the list of a dimension is missing or empty, replicas
+    /// need 1 of dimension 0, and nothing of the others.
     pub weights: Vec<Vec<u32>>,
-    /// Partitions with a pinned leader, in order: partition and member. Pins have priority over all rules except
-    /// [`Rule::Capacity`] and [`Rule::Max`].
+    /// Partitions with a pinned leader, in order: partition and member. Pins have priority over all
+    /// rules except [`Rule::Capacity`] and [`Rule::Max`].
     pub pins: Vec<(u32, u16)>,
-    /// Number of levels of zones over which the replicas of a partition are spread. With 1, no two are in one region;
-    /// with 2, no two are in one zone of a region, and so on. 0 means that there is no such rule.
+    /// Number of levels of zones over which the replicas of a partition are spread. With 1, no two
+    /// are in one region; with 2, no two are in one zone of a region, and so on. 0 means that there
+    /// is no such rule.
     pub spread: u8,
     /// Whether `spread` is a soft rule: replicas share a zone rather than stay unassigned.
     pub spread_soft: bool,
     /// Tags that a member must have, as bits.
     pub tags: u64,
-    /// Tags of preferred leaders, as bits. They don't decide where replicas are placed. To have a replica of each
-    /// partition in the right zone, spread the replicas over the zones.
+    /// Tags of preferred leaders, as bits. They don't decide where replicas are placed. To have a
+    /// replica of each partition in the right zone, spread the replicas over the zones.
     pub near: u64,
     /// Maximum number of replicas of this resource on one member.
     pub member_max: Option<u32>,
     /// Ids of resources that members may not have together with this one.
     pub apart: Vec<u16>,
-    /// How uneven the assignment may stay before partitions move to balance it, in hundredths of the mean (in replicas:
-    /// at least 1). 0 means as even as possible. [`Strategy::Weighted`] uses at least 5, because weights are
-    /// measurements. Range and round robin have no tolerance.
+    /// How uneven the assignment may stay before partitions move to balance it, in hundredths of
+    /// the mean (in replicas: at least 1). 0 means as even as possible. [`Strategy::Weighted`] uses
+    /// at least 5, because weights are measurements. Range and round robin have no tolerance.
     pub tolerance: u32,
 }
 
 /// How members are chosen for partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Strategy {
-    /// Consecutive partitions stay together: the first member gets the first ones. A change of members moves many
-    /// partitions. Nothing is balanced while a member is away.
+    /// Consecutive partitions stay together: the first member gets the first ones. A change of
+    /// members moves many partitions. Nothing is balanced while a member is away.
     Range,
-    /// Members take turns, one partition at a time. A change of members moves many partitions. Nothing is balanced
-    /// while a member is away.
+    /// Members take turns, one partition at a time. A change of members moves many partitions.
+    /// Nothing is balanced while a member is away.
     RoundRobin,
     /// Each member has as many replicas as others, and as few as possible move.
     #[default]
@@ -129,8 +134,15 @@ pub enum Rule {
 
 impl Rule {
     /// All rules, in order.
-    pub const ALL: [Rule; 7] =
-        [Rule::Members, Rule::Capacity, Rule::Max, Rule::Spread, Rule::Tags, Rule::Apart, Rule::Pin];
+    pub const ALL: [Rule; 7] = [
+        Rule::Members,
+        Rule::Capacity,
+        Rule::Max,
+        Rule::Spread,
+        Rule::Tags,
+        Rule::Apart,
+        Rule::Pin,
+    ];
 
     /// Returns the name, as users write and read it.
     pub fn name(self) -> &'static str {

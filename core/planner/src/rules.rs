@@ -1,7 +1,9 @@
-//! Moves replicas that break a rule because the rules or the members have changed since they were assigned.
+//! Moves replicas that break a rule because the rules or the members have changed since they were
+//! assigned.
 //!
-//! If a replica breaks a rule and can't go anywhere else, it stays where it is, and the rule is reported: a partition
-//! doesn't lose its data because of a rule. Replicas of unavailable members stay as well.
+//! If a replica breaks a rule and can't go anywhere else, it stays where it is, and the rule is
+//! reported: a partition doesn't lose its data because of a rule. Replicas of unavailable members
+//! stay as well.
 
 use crate::planner::Planner;
 use crate::state::{NONE, Slot, Soft, State};
@@ -81,13 +83,16 @@ impl Planner<'_> {
             return;
         }
         self.enter(resource);
-        // The leader comes last. If another replica of the partition can go instead, the leader stays.
+        // The leader comes last. If another replica of the partition can go instead, the leader
+        // stays.
         for at in (0..self.slots.len()).rev() {
             if !self.state.may_place() {
                 return;
             }
             let slot = self.slots[at];
-            let Some(rule) = RULES.into_iter().find(|rule| breaks(&self.state, slot, *rule)) else { continue };
+            let Some(rule) = RULES.into_iter().find(|rule| breaks(&self.state, slot, *rule)) else {
+                continue;
+            };
             if self.relocate(slot, Reason::Rule(rule)) == Some(false) {
                 for rule in RULES {
                     // Replicas may share a zone if the spread is a soft rule.
@@ -115,7 +120,10 @@ impl Planner<'_> {
             Rule::Spread => (replicas, available.zones),
             Rule::Max => match member.max.filter(|max| state.total[usize::from(owner)] > *max) {
                 Some(max) => (u64::from(state.total[usize::from(owner)]), u64::from(max)),
-                None => (u64::from(state.held[usize::from(owner)]), u64::from(given.member_max.unwrap_or(0))),
+                None => (
+                    u64::from(state.held[usize::from(owner)]),
+                    u64::from(given.member_max.unwrap_or(0)),
+                ),
             },
             Rule::Capacity => {
                 let dimension = overloaded(state, slot, owner).unwrap_or(0);
@@ -134,7 +142,8 @@ fn is_present(state: &State, member: u16) -> bool {
     member != NONE && state.members[usize::from(member)].standing == Standing::Present
 }
 
-/// Returns whether any replica of a resource can break a rule. This is fast, and avoids examining each replica.
+/// Returns whether any replica of a resource can break a rule. This is fast, and avoids examining
+/// each replica.
 fn can_break(state: &State, resource: usize, rule: Rule) -> bool {
     let any = |broken: &dyn Fn(u16) -> bool| (0..state.members.len() as u16).any(broken);
     match rule {
@@ -146,13 +155,15 @@ fn can_break(state: &State, resource: usize, rule: Rule) -> bool {
         Rule::Spread => state.spreads(resource, Soft::Keep) && state.shares_zones(resource),
         Rule::Tags => state.given(resource).tags != 0,
         Rule::Apart => {
-            state.apart.from(resource).next().is_some() && any(&|member| state.meets_apart(resource, member))
+            state.apart.from(resource).next().is_some()
+                && any(&|member| state.meets_apart(resource, member))
         }
         Rule::Members | Rule::Pin => false,
     }
 }
 
-/// Returns whether a replica breaks a rule. Pins have priority over all rules except capacity and max.
+/// Returns whether a replica breaks a rule. Pins have priority over all rules except capacity and
+/// max.
 fn breaks(state: &State, slot: Slot, rule: Rule) -> bool {
     let owner = state.owners[slot.place];
     let pinned = state.pin(slot) == owner;

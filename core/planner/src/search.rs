@@ -1,7 +1,9 @@
-//! Finds chains of moves: if no replica can go directly from one member to another, it may be possible via others.
+//! Finds chains of moves: if no replica can go directly from one member to another, it may be
+//! possible via others.
 //!
-//! This is a breadth-first search over members, so it finds a shortest chain. A step leads from a member to one that
-//! may have one of its replicas. Members without a way to a goal are remembered, and not examined again.
+//! This is a breadth-first search over members, so it finds a shortest chain. A step leads from a
+//! member to one that may have one of its replicas. Members without a way to a goal are remembered,
+//! and not examined again.
 //!
 //! Not here: what an improvement is. The caller decides which members are a goal.
 
@@ -9,8 +11,8 @@ use crate::planner::Planner;
 use crate::state::{NONE, Slot, Soft, State};
 use crate::{Reason, Standing};
 
-/// Maximum number of comparisons of a replica with a member in one plan. Without a limit, it could take seconds to find
-/// the last places in nearly full groups with capacities.
+/// Maximum number of comparisons of a replica with a member in one plan. Without a limit, it could
+/// take seconds to find the last places in nearly full groups with capacities.
 const WORK_MAX: usize = 5_000_000;
 
 /// No place, or no step.
@@ -45,10 +47,11 @@ pub(crate) struct Search {
     queue: Vec<Step>,
     work: usize,
     seen: Vec<bool>,
-    /// Members that can give away a replica of any resource in return. Others have enough of the resource of which they
-    /// get one, and can only exchange it for another of its replicas.
+    /// Members that can give away a replica of any resource in return. Others have enough of the
+    /// resource of which they get one, and can only exchange it for another of its replicas.
     free: Vec<bool>,
-    /// Members that haven't been reached yet, by zone. A replica examines only the zones where it may be.
+    /// Members that haven't been reached yet, by zone. A replica examines only the zones where it
+    /// may be.
     unseen: Vec<u16>,
     /// The resource that these zones belong to.
     resource: usize,
@@ -85,7 +88,8 @@ impl Search {
         }
     }
 
-    /// Resets the search. It finds only members for which `may_get` is true, and uses the zones of the resource.
+    /// Resets the search. It finds only members for which `may_get` is true, and uses the zones of
+    /// the resource.
     pub(crate) fn reset(&mut self, state: &State, resource: usize, may_get: impl Fn(u16) -> bool) {
         let zone = |member: u16| usize::from(state.zone(resource, member));
         self.resource = resource;
@@ -177,16 +181,24 @@ impl Scope {
 }
 
 impl Planner<'_> {
-    /// Moves replicas so that a member can take the replica of an empty place, and returns the member.
-    pub(crate) fn make_room(&mut self, slot: Slot, except: u16, soft: Soft, reason: Reason) -> Option<u16> {
+    /// Moves replicas so that a member can take the replica of an empty place, and returns the
+    /// member.
+    pub(crate) fn make_room(
+        &mut self,
+        slot: Slot,
+        except: u16,
+        soft: Soft,
+        reason: Reason,
+    ) -> Option<u16> {
         let state = &self.state;
         let mut zones = 0..state.zone_count(slot.resource) as u16;
         if state.spreads(slot.resource, soft) && zones.all(|zone| state.is_taken(slot, zone)) {
             return None;
         }
         let members = 0..state.members.len() as u16;
-        let may =
-            |member: &u16| state.open[usize::from(*member)] && *member != except && state.fits(slot, *member, soft);
+        let may = |member: &u16| {
+            state.open[usize::from(*member)] && *member != except && state.fits(slot, *member, soft)
+        };
         let mut roots = core::mem::take(&mut self.search.roots);
         roots.clear();
         roots.extend(members.filter(|member| !self.search.is_closed(*member, soft) && may(member)));
@@ -196,8 +208,15 @@ impl Planner<'_> {
         root.filter(|_| may)
     }
 
-    /// Finds out how one of these members can take the replica. The moves are recorded, but not carried out.
-    pub(crate) fn make_room_at(&mut self, slot: Slot, roots: &[u16], except: u16, soft: Soft) -> Option<u16> {
+    /// Finds out how one of these members can take the replica. The moves are recorded, but not
+    /// carried out.
+    pub(crate) fn make_room_at(
+        &mut self,
+        slot: Slot,
+        roots: &[u16],
+        except: u16,
+        soft: Soft,
+    ) -> Option<u16> {
         if roots.is_empty() {
             return None;
         }
@@ -206,11 +225,15 @@ impl Planner<'_> {
         }
         let state = &self.state;
         let search = &mut self.search;
-        let present = |member: u16| state.members[usize::from(member)].standing == Standing::Present;
+        let present =
+            |member: u16| state.members[usize::from(member)].standing == Standing::Present;
         let closed = core::mem::take(&mut search.closed);
-        let leads_on =
-            |member: u16| !closed[usize::from(member)].is_some_and(|closed| closed.always && closed.holds(soft));
-        search.reset(state, slot.resource, |member| member != except && present(member) && leads_on(member));
+        let leads_on = |member: u16| {
+            !closed[usize::from(member)].is_some_and(|closed| closed.always && closed.holds(soft))
+        };
+        search.reset(state, slot.resource, |member| {
+            member != except && present(member) && leads_on(member)
+        });
         search.closed = closed;
         for root in roots {
             search.come_to(state, *root, slot, NO);
@@ -220,7 +243,8 @@ impl Planner<'_> {
             // If no member is excluded, the result is true for all places.
             if (except == NONE || !present(except)) && !search.has_given_up() {
                 for Step { member, gets, .. } in &search.queue {
-                    // Members that could only exchange replicas of another resource may find a goal next time.
+                    // Members that could only exchange replicas of another resource may find a goal
+                    // next time.
                     let always = search.free[usize::from(*member)];
                     if always || state.slot(*gets).resource == slot.resource {
                         search.closed[usize::from(*member)] = Some(Closed { soft, always });
@@ -233,11 +257,15 @@ impl Planner<'_> {
         search.moves.last().map(|(place, _)| state.owners[*place])
     }
 
-    /// Carries out the chain that was found, starting at its end, so that each member has room for what it gets.
+    /// Carries out the chain that was found, starting at its end, so that each member has room for
+    /// what it gets.
     pub(crate) fn follow(&mut self, limited: bool) -> bool {
         let state = &mut self.state;
         let moves = core::mem::take(&mut self.search.moves);
-        let leaving = moves.iter().filter(|(place, _)| state.had(state.slot(*place), state.owners[*place])).count();
+        let leaving = moves
+            .iter()
+            .filter(|(place, _)| state.had(state.slot(*place), state.owners[*place]))
+            .count();
         let may = !limited || state.may_move(leaving as u32);
         if may {
             for (place, member) in &moves {
@@ -253,11 +281,14 @@ impl Planner<'_> {
 }
 
 impl Search {
-    /// Searches for a goal that has room. If it finds one, `moves` contains the chain to it, the last move first.
+    /// Searches for a goal that has room. If it finds one, `moves` contains the chain to it, the
+    /// last move first.
     pub(crate) fn run(&mut self, state: &State, scope: Scope, goal: impl Fn(u16) -> bool) -> bool {
         let mut next = 0;
         while let Some(Step { member, gets, .. }) = self.queue.get(next).copied() {
-            if self.work >= WORK_MAX || !state.effort.allows(state.total[usize::from(member)] as usize) {
+            if self.work >= WORK_MAX
+                || !state.effort.allows(state.total[usize::from(member)] as usize)
+            {
                 return false;
             }
             next += 1;
@@ -281,9 +312,17 @@ impl Search {
     }
 
     /// Examines where one replica can go: to a goal, or to members for the next step.
-    fn look(&mut self, state: &State, step: usize, slot: Slot, scope: Scope, goal: &impl Fn(u16) -> bool) -> bool {
+    fn look(
+        &mut self,
+        state: &State,
+        step: usize,
+        slot: Slot,
+        scope: Scope,
+        goal: &impl Fn(u16) -> bool,
+    ) -> bool {
         let (all, soft) = scope.rules();
-        let spread = state.spreads(slot.resource, soft) && state.has_same_zones(slot.resource, self.resource);
+        let spread = state.spreads(slot.resource, soft)
+            && state.has_same_zones(slot.resource, self.resource);
         if !state.effort.allows(self.left.len() + self.revisit.len()) {
             return false;
         }
@@ -301,7 +340,10 @@ impl Search {
                         at += 1;
                         continue;
                     }
-                    if goal(member) && state.has_room(slot, member) && self.trace(state, step, slot, member) {
+                    if goal(member)
+                        && state.has_room(slot, member)
+                        && self.trace(state, step, slot, member)
+                    {
                         return true;
                     }
                     self.come_to(state, member, slot, step);
@@ -318,7 +360,8 @@ impl Search {
         (all || state.has_capacities()) && self.look_at_seen(state, step, slot, scope, goal)
     }
 
-    /// Examines members that were reached already, but may have other possibilities with this replica.
+    /// Examines members that were reached already, but may have other possibilities with this
+    /// replica.
     fn look_at_seen(
         &mut self,
         state: &State,
@@ -333,8 +376,11 @@ impl Search {
             let has_room = state.has_room(slot, member) && goal(member);
             let is_new = all
                 && !self.free[usize::from(member)]
-                && (!state.has_enough(slot.resource, member) || !self.has_come_for(state, member, slot.resource));
-            let may = (has_room || is_new) && state.admits(slot.resource, member) && state.fits(slot, member, soft);
+                && (!state.has_enough(slot.resource, member)
+                    || !self.has_come_for(state, member, slot.resource));
+            let may = (has_room || is_new)
+                && state.admits(slot.resource, member)
+                && state.fits(slot, member, soft);
             if may && has_room && self.trace(state, step, slot, member) {
                 return true;
             }
@@ -348,11 +394,13 @@ impl Search {
     /// Returns whether the search has reached a member with a replica of this resource.
     fn has_come_for(&mut self, state: &State, member: u16, resource: usize) -> bool {
         self.work += self.queue.len();
-        self.queue.iter().any(|step| step.member == member && state.slot(step.gets).resource == resource)
+        self.queue
+            .iter()
+            .any(|step| step.member == member && state.slot(step.gets).resource == resource)
     }
 
-    /// Records the chain that ends with this move. Returns whether the chain is valid: it changes each partition only
-    /// once, and each member exchanges at most one replica.
+    /// Records the chain that ends with this move. Returns whether the chain is valid: it changes
+    /// each partition only once, and each member exchanges at most one replica.
     fn trace(&mut self, state: &State, step: usize, last: Slot, goal: u16) -> bool {
         self.moves.clear();
         let mut step = step;
@@ -366,7 +414,8 @@ impl Search {
             });
             let passes_goal = state.owners[slot.place] == goal;
             let may_pass = |step: &Step| {
-                let gets = (step.gets != NO && !self.moves.is_empty()).then(|| state.slot(step.gets));
+                let gets =
+                    (step.gets != NO && !self.moves.is_empty()).then(|| state.slot(step.gets));
                 gets.is_some_and(|gets| takes_more(state, goal, last, gets, slot))
             };
             if twice || (passes_goal && !self.queue.get(step).is_some_and(may_pass)) {
@@ -376,7 +425,9 @@ impl Search {
             if state.owners[slot.place] != NONE {
                 self.moves.push((slot.place, to));
             }
-            let Some(Step { member, gets, before }) = self.queue.get(step).copied() else { return true };
+            let Some(Step { member, gets, before }) = self.queue.get(step).copied() else {
+                return true;
+            };
             if gets == NO {
                 return true;
             }
@@ -393,11 +444,15 @@ fn exchanges(state: &State, member: u16, gets: Slot, gives: Slot) -> bool {
         && state.lacks(gets, member, Some(gives)).is_none()
 }
 
-/// Returns whether a member that exchanges one replica can get one more. This isn't tried with capacities.
+/// Returns whether a member that exchanges one replica can get one more. This isn't tried with
+/// capacities.
 fn takes_more(state: &State, member: u16, more: Slot, gets: Slot, gives: Slot) -> bool {
     let same = |other: Slot| u32::from(other.resource == more.resource);
     let held = state.tracked(more.resource, member);
     !state.has_most(member)
         && !state.has_capacities()
-        && state.given(more.resource).member_max.is_none_or(|most| held + same(gets) < most.saturating_add(same(gives)))
+        && state
+            .given(more.resource)
+            .member_max
+            .is_none_or(|most| held + same(gets) < most.saturating_add(same(gives)))
 }

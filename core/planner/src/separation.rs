@@ -1,8 +1,9 @@
 //! Decides which members serve which resources, if the resources must be apart from each other.
 //!
-//! Otherwise the first resource would be spread over all members, and none would be left for the others. Resources that
-//! are connected by `apart` form a set, and those of them that can be together form a class. Each member serves one
-//! class of a set. The more replicas a class has, the more members serve it.
+//! Otherwise the first resource would be spread over all members, and none would be left for the
+//! others. Resources that are connected by `apart` form a set, and those of them that can be
+//! together form a class. Each member serves one class of a set. The more replicas a class has, the
+//! more members serve it.
 //!
 //! This decides only where replicas may go. `placing.rs` and `rules.rs` move them.
 
@@ -44,7 +45,9 @@ impl Separation {
                 for other in apart.from(resource) {
                     if of[other].is_none() {
                         // The first class without a resource that must be apart from this one.
-                        let taken = |class: u16| apart.from(other).any(|next| of[next] == Some((sets, class)));
+                        let taken = |class: u16| {
+                            apart.from(other).any(|next| of[next] == Some((sets, class)))
+                        };
                         let class = (0..NONE).find(|class| !taken(*class)).unwrap_or(0);
                         of[other] = Some((sets, class));
                         queue.push(other);
@@ -79,10 +82,12 @@ struct Division {
 impl State<'_> {
     /// Divides the members among resources that must be apart.
     pub(crate) fn divide(&mut self) {
-        // All sets and rounds use the same vectors, because the allocator of recipes doesn't reuse memory.
+        // All sets and rounds use the same vectors, because the allocator of recipes doesn't reuse
+        // memory.
         let mut division = core::mem::take(&mut self.separation.division);
         for set in 0..self.separation.members.len() {
-            let mut planned = self.planned.clone().filter_map(|resource| self.separation.of[resource]);
+            let mut planned =
+                self.planned.clone().filter_map(|resource| self.separation.of[resource]);
             if planned.any(|(known, _)| known == set) && self.effort.allows(self.members.len()) {
                 division = self.division(set, division);
                 self.separation.members[set].copy_from_slice(&division.serves);
@@ -110,7 +115,8 @@ impl State<'_> {
             division.tagged.resize(classes * members, false);
             let known = &mut division.classes[class];
             known.replicas += (part.partitions * part.replicas) as u64;
-            known.least = known.least.max(if part.partitions > 0 { part.replicas as u64 } else { 0 });
+            known.least =
+                known.least.max(if part.partitions > 0 { part.replicas as u64 } else { 0 });
             for member in 0..members {
                 division.held[class * members + member] += self.tracked(resource, member as u16);
                 division.tagged[class * members + member] |= self.has_tags(resource, member as u16);
@@ -120,7 +126,8 @@ impl State<'_> {
         let there = |member: &usize| self.members[*member].standing != Standing::Drained;
         for member in (0..members).filter(there) {
             let held = |class: &usize| division.held[class * members + member];
-            let most = (0..division.classes.len()).rev().max_by_key(held).filter(|class| held(class) > 0);
+            let most =
+                (0..division.classes.len()).rev().max_by_key(held).filter(|class| held(class) > 0);
             if let Some(class) = most {
                 division.serves[member] = class as u16;
                 division.classes[class].members += 1;
@@ -134,8 +141,8 @@ impl State<'_> {
 }
 
 impl Division {
-    /// Lets one more member serve a class that has too few members. The member has no class, or it has the fewest
-    /// replicas of all members whose classes have too many.
+    /// Lets one more member serve a class that has too few members. The member has no class, or it
+    /// has the fewest replicas of all members whose classes have too many.
     fn change(&mut self, present: &impl Fn(usize) -> bool) -> bool {
         let members = self.serves.len();
         for class in 0..self.classes.len() {
@@ -152,7 +159,9 @@ impl Division {
                 NONE => 0,
                 class => self.held[usize::from(class) * members + member],
             };
-            if let Some(member) = (0..members).filter(can).min_by_key(|member| (held(*member), *member)) {
+            if let Some(member) =
+                (0..members).filter(can).min_by_key(|member| (held(*member), *member))
+            {
                 if let Some(left) = self.classes.get_mut(usize::from(self.serves[member])) {
                     left.members -= 1;
                 }
@@ -165,17 +174,22 @@ impl Division {
     }
 }
 
-/// Calculates how many members each class should have: the minimum that it needs, and a part of the rest in proportion
-/// to its replicas.
+/// Calculates how many members each class should have: the minimum that it needs, and a part of the
+/// rest in proportion to its replicas.
 fn apportion(classes: &mut [Class], members: usize) {
     for _ in 0..members {
         let needs = classes.iter().position(|class| class.wanted < class.least);
-        // The next member goes to the class with the most replicas for each member: `replicas / (2 members + 1)`.
+        // The next member goes to the class with the most replicas for each member:
+        // `replicas / (2 members + 1)`.
         let more = |one: &Class, other: &Class| {
             (one.replicas * (2 * other.wanted + 1)).cmp(&(other.replicas * (2 * one.wanted + 1)))
         };
         let largest = (0..classes.len()).rev().filter(|class| classes[*class].replicas > 0);
-        let Some(next) = needs.or(largest.max_by(|one, other| more(&classes[*one], &classes[*other]))) else { return };
+        let Some(next) =
+            needs.or(largest.max_by(|one, other| more(&classes[*one], &classes[*other])))
+        else {
+            return;
+        };
         classes[next].wanted += 1;
     }
 }

@@ -1,11 +1,12 @@
 //! [`simulate`]: what a series of events would do to a group, without a cluster.
 //!
-//! After each event, plans are made and carried out until nothing is left to do. Time isn't simulated: how long a move
-//! takes depends on what the partitions contain.
+//! After each event, plans are made and carried out until nothing is left to do. Time isn't
+//! simulated: how long a move takes depends on what the partitions contain.
 
 use crate::{Cost, Member, NOBODY, Problem, Resource, Standing, Violation, plan};
 
-/// Maximum number of plans after one event. With a limit on moves, each plan moves only a few replicas.
+/// Maximum number of plans after one event. With a limit on moves, each plan moves only a few
+/// replicas.
 const PLANS_MAX: u32 = 10_000;
 
 /// An event in a group. Unknown members and zones have no effect.
@@ -17,7 +18,8 @@ pub enum Event {
     SlowRestart(u16),
     /// A member is lost.
     Loss(u16),
-    /// All members of a zone are lost, which are those whose zones begin like this. An empty list means all members.
+    /// All members of a zone are lost, which are those whose zones begin like this. An empty list
+    /// means all members.
     ZoneLoss(Vec<u16>),
     /// A member is drained.
     Drain(u16),
@@ -55,7 +57,8 @@ pub struct Simulation {
     pub end: Problem,
 }
 
-/// Returns the events of a rolling restart: each available member restarts once, in order and within its grace period.
+/// Returns the events of a rolling restart: each available member restarts once, in order and
+/// within its grace period.
 pub fn rolling_restart(problem: &Problem) -> Vec<Event> {
     let present = problem.members.iter().filter(|member| member.standing == Standing::Present);
     present.map(|member| Event::Restart(member.number)).collect()
@@ -130,7 +133,8 @@ fn settle(group: &mut Problem, outcome: &mut Outcome) {
         let done = !next.more || next.changes.is_empty();
         for change in next.changes {
             // In a valid problem, ids are unique. Otherwise the first resource gets the change.
-            let resource = group.resources.iter_mut().find(|resource| resource.id == change.resource);
+            let resource =
+                group.resources.iter_mut().find(|resource| resource.id == change.resource);
             let places = resource.and_then(|resource| {
                 let first = change.partition as usize * usize::from(resource.replicas);
                 resource.owners.get_mut(first..first + change.owners.len())
@@ -157,7 +161,8 @@ fn unavailable(group: &Problem) -> u32 {
     let partitions = |resource: &Resource| {
         let owners = (0..resource.partitions()).map(|partition| resource.owners_of(partition));
         let assigned = owners.filter(|owners| owners.iter().any(|owner| *owner != NOBODY));
-        assigned.filter(|owners| !owners.iter().any(|owner| running[usize::from(*owner)])).count() as u32
+        assigned.filter(|owners| !owners.iter().any(|owner| running[usize::from(*owner)])).count()
+            as u32
     };
     group.resources.iter().map(partitions).sum()
 }

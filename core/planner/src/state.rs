@@ -1,7 +1,7 @@
 //! [`State`]: the owners during planning, with counts and loads by member, and the checks of all rules.
 //!
-//! Members are identified by their index, so flat vectors can store everything about them. Each vector is allocated
-//! once per plan, because the allocator of recipes doesn't reuse memory.
+//! Members are identified by their index, so flat vectors can store everything about them. Each
+//! vector is allocated once per plan, because the allocator of recipes doesn't reuse memory.
 //!
 //! Not here: decisions. The other modules choose which replica moves.
 
@@ -54,7 +54,8 @@ pub(crate) struct State<'a> {
     pub(crate) planned: Range<usize>,
     pub(crate) effort: Effort<'a>,
     pub(crate) members: Vec<&'a Member>,
-    /// The members' shares, scaled down to 16 bits so that products with counts and loads fit into 64 bits.
+    /// The members' shares, scaled down to 16 bits so that products with counts and loads fit into
+    /// 64 bits.
     pub(crate) shares: Vec<u64>,
     /// Whether all members have the same share.
     pub(crate) equal_shares: bool,
@@ -73,7 +74,8 @@ pub(crate) struct State<'a> {
     pub(crate) total: Vec<u32>,
     /// Weights by member, of all resources with [`Strategy::Weighted`].
     pub(crate) weighed: Vec<u64>,
-    /// The resource that is being planned, its replicas by member, and the members that may get more of it.
+    /// The resource that is being planned, its replicas by member, and the members that may get
+    /// more of it.
     pub(crate) resource: usize,
     pub(crate) held: Vec<u32>,
     pub(crate) open: Vec<bool>,
@@ -82,7 +84,8 @@ pub(crate) struct State<'a> {
     pub(crate) more: bool,
     /// Replicas that were taken from available members.
     pub(crate) moved: u32,
-    /// Replicas that each member gets in this plan. Giving them to other members costs no further move.
+    /// Replicas that each member gets in this plan. Giving them to other members costs no further
+    /// move.
     pub(crate) moving: Vec<u32>,
     limit: Option<u32>,
     zones: Vec<Zones>,
@@ -103,8 +106,15 @@ pub(crate) struct State<'a> {
 
 impl<'a> State<'a> {
     pub(crate) fn new(problem: &'a Problem) -> State<'a> {
-        let mut index =
-            vec![NONE; problem.members.iter().map(|member| usize::from(member.number) + 1).max().unwrap_or(0)];
+        let mut index = vec![
+            NONE;
+            problem
+                .members
+                .iter()
+                .map(|member| usize::from(member.number) + 1)
+                .max()
+                .unwrap_or(0)
+        ];
         let mut members: Vec<&Member> = Vec::with_capacity(problem.members.len());
         for member in &problem.members {
             let known = &mut index[usize::from(member.number)];
@@ -115,8 +125,10 @@ impl<'a> State<'a> {
         }
         let largest = members.iter().map(|member| member.share).max().unwrap_or(0);
         let scale = (u32::BITS - largest.leading_zeros()).saturating_sub(16);
-        let shares: Vec<u64> =
-            members.iter().map(|m| u64::from((m.share >> scale).max(u32::from(m.share > 0)))).collect();
+        let shares: Vec<u64> = members
+            .iter()
+            .map(|m| u64::from((m.share >> scale).max(u32::from(m.share > 0))))
+            .collect();
         let apart = Apart::new(&problem.resources);
         let mut zones = Vec::new();
         let mut parts = Vec::with_capacity(problem.resources.len());
@@ -139,12 +151,21 @@ impl<'a> State<'a> {
             partitions += count;
             rows += usize::from(tracked);
         }
-        let weighted = problem.resources.iter().filter(|resource| resource.strategy == Strategy::Weighted);
+        let weighted =
+            problem.resources.iter().filter(|resource| resource.strategy == Strategy::Weighted);
         let sum = weighted.fold(places as u64, |sum, resource| {
-            let weights = resource.weights.first().into_iter().flatten().map(|weight| u64::from(*weight)).sum::<u64>();
+            let weights = resource
+                .weights
+                .first()
+                .into_iter()
+                .flatten()
+                .map(|weight| u64::from(*weight))
+                .sum::<u64>();
             sum.saturating_add(weights.saturating_mul(u64::from(resource.replicas)))
         });
-        let limited = |member: &&Member| member.capacity.iter().rposition(Option::is_some).map_or(0, |last| last + 1);
+        let limited = |member: &&Member| {
+            member.capacity.iter().rposition(Option::is_some).map_or(0, |last| last + 1)
+        };
         let dimensions = members.iter().map(limited).max().unwrap_or(0);
         let least = |dimension: usize| {
             let weights = |resource: &'a Resource| {
@@ -175,13 +196,17 @@ impl<'a> State<'a> {
             more: false,
             moved: 0,
             moving: vec![0; members.len()],
-            limit: (problem.moves_max > 0).then(|| problem.moves_max.saturating_sub(problem.moving)),
+            limit: (problem.moves_max > 0)
+                .then(|| problem.moves_max.saturating_sub(problem.moving)),
             zones,
             rows: vec![0; rows * members.len()],
             separation: Separation::new(problem.resources.len(), members.len(), &apart),
             apart,
             has_max: members.iter().any(|member| member.max.is_some()),
-            has_soft: problem.resources.iter().any(|resource| resource.spread_soft && resource.spread > 0),
+            has_soft: problem
+                .resources
+                .iter()
+                .any(|resource| resource.spread_soft && resource.spread > 0),
             least: (0..dimensions).map(least).collect(),
             dimensions,
             loads: vec![0; dimensions * members.len()],
@@ -192,7 +217,8 @@ impl<'a> State<'a> {
         state
     }
 
-    /// Copies the owners and pins of the problem. Invalid ones count as an empty place or as no pin.
+    /// Copies the owners and pins of the problem. Invalid ones count as an empty place or as no
+    /// pin.
     fn fill_in(&mut self, index: &[u16]) {
         let find = |number: u16| index.get(usize::from(number)).copied().unwrap_or(NONE);
         for resource in 0..self.parts.len() {
@@ -200,7 +226,8 @@ impl<'a> State<'a> {
             let part = &self.parts[resource];
             let first = part.first_place;
             let replicas = part.replicas;
-            let counts_only = part.row.is_none() && self.dimensions == 0 && given.strategy != Strategy::Weighted;
+            let counts_only =
+                part.row.is_none() && self.dimensions == 0 && given.strategy != Strategy::Weighted;
             for (place, number) in given.owners[..part.partitions * replicas].iter().enumerate() {
                 let member = find(*number);
                 let partition = if replicas > 1 || !counts_only { place / replicas } else { place };
@@ -228,18 +255,21 @@ impl<'a> State<'a> {
         self.before = self.owners.clone();
     }
 
-    /// Counts a pass over all members and over the places of a resource. Returns `false` if the planner must stop.
+    /// Counts a pass over all members and over the places of a resource. Returns `false` if the
+    /// planner must stop.
     pub(crate) fn may_pass_over(&self, resource: usize) -> bool {
         self.effort.allows(self.members.len() + self.places(resource).len())
     }
 
-    /// Counts the search for a member that takes one replica. Returns `false` if the planner must stop.
+    /// Counts the search for a member that takes one replica. Returns `false` if the planner must
+    /// stop.
     pub(crate) fn may_place(&self) -> bool {
         // Most searches end at the first member, but some examine all.
         self.effort.allows(16 + self.members.len() / 4)
     }
 
-    /// Counts a pass over all members and over the replicas of one. Returns `false` if the planner must stop.
+    /// Counts a pass over all members and over the replicas of one. Returns `false` if the planner
+    /// must stop.
     pub(crate) fn may_improve(&self, member: u16) -> bool {
         self.effort.allows(self.members.len() + self.held[usize::from(member)] as usize / 8)
     }
@@ -324,7 +354,9 @@ impl<'a> State<'a> {
             self.resource = resource;
             self.held.fill(0);
             let part = &self.parts[resource];
-            for owner in &self.owners[part.first_place..part.first_place + part.partitions * part.replicas] {
+            for owner in
+                &self.owners[part.first_place..part.first_place + part.partitions * part.replicas]
+            {
                 if let Some(held) = self.held.get_mut(usize::from(*owner)) {
                     *held += 1;
                 }
@@ -375,8 +407,8 @@ impl<'a> State<'a> {
         member
     }
 
-    /// Counts replicas of the current resource that a member gets and didn't have before. This is only for resources
-    /// without weights and capacities.
+    /// Counts replicas of the current resource that a member gets and didn't have before. This is
+    /// only for resources without weights and capacities.
     pub(crate) fn count_new(&mut self, member: u16, replicas: u32) {
         let member = usize::from(member);
         self.total[member] += replicas;
@@ -415,14 +447,17 @@ impl<'a> State<'a> {
         u64::from(self.problem.resources[slot.resource].weight(0, slot.partition)) >> self.shift
     }
 
-    /// Returns whether this many more replicas may leave available members. If not, records that there is more to do.
+    /// Returns whether this many more replicas may leave available members. If not, records that
+    /// there is more to do.
     pub(crate) fn may_move(&mut self, replicas: u32) -> bool {
-        let may = replicas == 0 || self.limit.is_none_or(|limit| self.moved.saturating_add(replicas) <= limit);
+        let may = replicas == 0
+            || self.limit.is_none_or(|limit| self.moved.saturating_add(replicas) <= limit);
         self.more |= !may;
         may
     }
 
-    /// Returns whether too many replicas have left available members. If so, records that there is more to do.
+    /// Returns whether too many replicas have left available members. If so, records that there is
+    /// more to do.
     pub(crate) fn moves_too_many(&mut self) -> bool {
         let too_many = self.limit.is_some_and(|limit| self.moved > limit);
         self.more |= too_many;

@@ -1,10 +1,12 @@
-//! Tables for frequent look-ups: the zones of members, and the resources that must be apart from each other.
+//! Tables for frequent look-ups: the zones of members, and the resources that must be apart from
+//! each other.
 //!
 //! Both are created once per plan. They don't depend on the assignment.
 
 use crate::{Member, Resource};
 
-/// The zone of each member at one level. Two members are in one zone if all zones down to this level are equal.
+/// The zone of each member at one level. Two members are in one zone if all zones down to this
+/// level are equal.
 pub(crate) struct Zones {
     pub(crate) level: u8,
     pub(crate) count: usize,
@@ -43,7 +45,8 @@ impl Apart {
         if resources.iter().all(|resource| resource.apart.is_empty()) {
             return Apart(pairs);
         }
-        let mut ids: Vec<(u16, usize)> = resources.iter().enumerate().map(|(at, known)| (known.id, at)).collect();
+        let mut ids: Vec<(u16, usize)> =
+            resources.iter().enumerate().map(|(at, known)| (known.id, at)).collect();
         ids.sort_unstable();
         for (one, resource) in resources.iter().enumerate() {
             for id in &resource.apart {

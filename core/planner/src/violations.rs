@@ -1,4 +1,5 @@
-//! Finds the rule because of which a replica has no member, or that it breaks, with numbers that show why.
+//! Finds the rule because of which a replica has no member, or that it breaks, with numbers that
+//! show why.
 //!
 //! Not here: moving replicas.
 
@@ -19,7 +20,9 @@ impl Available {
     fn count(state: &State) -> Available {
         let resource = state.resource;
         let members = 0..state.members.len() as u16;
-        let present = members.clone().filter(|m| state.members[usize::from(*m)].standing == Standing::Present);
+        let present = members
+            .clone()
+            .filter(|m| state.members[usize::from(*m)].standing == Standing::Present);
         let open = members.filter(|member| state.open[usize::from(*member)]);
         let mut zones = vec![false; state.zone_count(resource)];
         for member in open.clone() {
@@ -55,17 +58,25 @@ fn reason(state: &State, slot: Slot, available: Available) -> (Rule, u64, u64) {
         (Rule::Members, available.members),
         (Rule::Tags, available.tagged),
         (Rule::Apart, available.apart),
-        (Rule::Spread, if state.spreads(slot.resource, Soft::Ignore) { available.zones } else { u64::MAX }),
+        (
+            Rule::Spread,
+            if state.spreads(slot.resource, Soft::Ignore) { available.zones } else { u64::MAX },
+        ),
     ];
-    if let Some((rule, available)) = counts.into_iter().find(|(_, available)| *available < replicas) {
+    if let Some((rule, available)) = counts.into_iter().find(|(_, available)| *available < replicas)
+    {
         return (rule, replicas, available);
     }
     // There are enough members, so those that could have the replica are full.
     let open = (0..state.members.len() as u16).filter(|member| state.open[usize::from(*member)]);
     let mut lacking: Option<(usize, u64)> = None;
-    for member in open.clone().filter(|m| state.fits(slot, *m, Soft::Ignore) && !state.is_full(slot.resource, *m)) {
+    for member in open
+        .clone()
+        .filter(|m| state.fits(slot, *m, Soft::Ignore) && !state.is_full(slot.resource, *m))
+    {
         if let Some(dimension) = state.lacks(slot, member, None) {
-            let capacity = state.members[usize::from(member)].capacity[dimension].unwrap_or(u64::MAX);
+            let capacity =
+                state.members[usize::from(member)].capacity[dimension].unwrap_or(u64::MAX);
             let free = capacity.saturating_sub(state.load(dimension, member));
             if lacking.is_none_or(|(_, most)| free > most) {
                 lacking = Some((dimension, free));

@@ -1,7 +1,9 @@
-//! Balance by weight: [`Planner::balance_by_weight`] for resources with [`crate::Strategy::Weighted`].
+//! Balance by weight: [`Planner::balance_by_weight`] for resources with
+//! [`crate::Strategy::Weighted`].
 //!
-//! All these resources count together. Replicas move only while a member is outside of the tolerance: weights are
-//! measurements, and following each small difference would move replicas forever.
+//! All these resources count together. Replicas move only while a member is outside of the
+//! tolerance: weights are measurements, and following each small difference would move replicas
+//! forever.
 //!
 //! The result is good, but not the optimum, which would take exponential time to find.
 
@@ -75,7 +77,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the member that is furthest above the allowed range, or else the one that is furthest below it.
+    /// Returns the member that is furthest above the allowed range, or else the one that is
+    /// furthest below it.
     fn furthest(&self, allowed: &RangeInclusive<u64>) -> Option<u16> {
         let state = &self.state;
         let mut above = None;
@@ -99,7 +102,8 @@ impl Planner<'_> {
         above.or(below).map(|(_, member)| member as u16)
     }
 
-    /// Returns the weight that has to move from one member to another, until both have the same for their shares.
+    /// Returns the weight that has to move from one member to another, until both have the same for
+    /// their shares.
     fn difference(&self, from: u16, to: u16) -> u64 {
         let from = usize::from(from);
         let to = usize::from(to);
@@ -109,7 +113,8 @@ impl Planner<'_> {
         more / (shares[from] + shares[to]).max(1)
     }
 
-    /// Returns the replica of a member whose move makes it most similar to another one, if the rules allow it.
+    /// Returns the replica of a member whose move makes it most similar to another one, if the
+    /// rules allow it.
     fn nearest(&self, from: u16, to: u16) -> Option<Slot> {
         let state = &self.state;
         let difference = self.difference(from, to);
@@ -148,10 +153,11 @@ impl Planner<'_> {
         Handed::Over(from, to)
     }
 
-    /// Finds a replica that can go between a member and another one, and returns it with the other one.
+    /// Finds a replica that can go between a member and another one, and returns it with the other
+    /// one.
     ///
-    /// The members with the most different load are tried first. They may be in a zone that all its partitions have
-    /// already, so a member of the same zone comes next, and all others after that.
+    /// The members with the most different load are tried first. They may be in a zone that all its
+    /// partitions have already, so a member of the same zone comes next, and all others after that.
     fn find_replica(
         &self,
         order: &mut Vec<u16>,
@@ -187,7 +193,13 @@ impl Planner<'_> {
     /// Takes a replica away from a member with too much load.
     fn relieve(&mut self, from: u16) -> Handed {
         let mut order = core::mem::take(&mut self.order);
-        let found = self.find_replica(&mut order, from, |_, _| true, |ratio| ratio, |to| self.nearest(from, to));
+        let found = self.find_replica(
+            &mut order,
+            from,
+            |_, _| true,
+            |ratio| ratio,
+            |to| self.nearest(from, to),
+        );
         self.order = order;
         if let Some((slot, to)) = found {
             return self.hand(slot, to);

@@ -1,12 +1,13 @@
 //! Converts model values to messages and back.
 //!
-//! Every value has a message. A message becomes a value or a [`Malformed`] that names the field. If a message has no
-//! counterpart in the model (a request, a reply, a watch), the value is declared here: [`Op`], [`Replied`], [`Order`],
-//! [`WatchMessage`]. Values are moved: nothing is copied unless its shape changes. `Bytes` received by gRPC are slices of
-//! the receive buffer and keep all of it in memory, so copy them before you store them for long.
+//! Every value has a message. A message becomes a value or a [`Malformed`] that names the field. If
+//! a message has no counterpart in the model (a request, a reply, a watch), the value is declared
+//! here: [`Op`], [`Replied`], [`Order`], [`WatchMessage`]. Values are moved: nothing is copied
+//! unless its shape changes. `Bytes` received by gRPC are slices of the receive buffer and keep all
+//! of it in memory, so copy them before you store them for long.
 //!
-//! Not here: limits and the validity of paths, which are checked where a request is admitted. Only numbers that have no
-//! value in the model (an unknown mode, permission or code) are refused here.
+//! Not here: limits and the validity of paths, which are checked where a request is admitted. Only
+//! numbers that have no value in the model (an unknown mode, permission or code) are refused here.
 
 mod events;
 mod reads;
@@ -16,8 +17,8 @@ use std::{borrow::Cow, fmt};
 
 use bytes::Bytes;
 use quorate_model::{
-    Acl, Answer, Code, Event, Identity, Permissions, Read, Refusal, Reply, SessionId, Stat, WatchKind, WatchMode,
-    Write, Xid, Zxid,
+    Acl, Answer, Code, Event, Identity, Permissions, Read, Refusal, Reply, SessionId, Stat,
+    WatchKind, WatchMode, Write, Xid, Zxid,
 };
 
 use crate::v1;
@@ -128,8 +129,8 @@ pub struct Order {
     pub path: String,
     /// How long the watch lasts, and whether it includes the znodes below.
     pub mode: WatchMode,
-    /// Reports every change after this one; an index of `None` means that all changes of the entry have been seen.
-    /// `None`: from now on.
+    /// Reports every change after this one; an index of `None` means that all changes of the entry
+    /// have been seen. `None`: from now on.
     pub from: Option<(Zxid, Option<u32>)>,
     /// Whether data is wanted, as of delivery.
     pub with_values: bool,
@@ -176,7 +177,9 @@ impl fmt::Debug for v1::AttachSession {
 
 impl fmt::Debug for v1::CreateTokenReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CreateTokenReply").field("expires_ms", &self.expires_ms).finish_non_exhaustive()
+        f.debug_struct("CreateTokenReply")
+            .field("expires_ms", &self.expires_ms)
+            .finish_non_exhaustive()
     }
 }
 
@@ -265,7 +268,11 @@ impl From<v1::Identity> for Identity {
 
 impl From<Acl> for v1::Acl {
     fn from(acl: Acl) -> Self {
-        Self { permissions: acl.permissions.0.into(), scheme: acl.identity.scheme, id: acl.identity.id }
+        Self {
+            permissions: acl.permissions.0.into(),
+            scheme: acl.identity.scheme,
+            id: acl.identity.id,
+        }
     }
 }
 
@@ -288,9 +295,14 @@ pub fn encode_request(xid: Xid, op: Op) -> v1::Request {
     let xid = xid.0;
     let trace = Bytes::new();
     match op {
-        Op::Write { seq, write } => {
-            v1::Request { xid, seq, op: Some(v1::request::Op::Write(write.into())), local: false, min_zxid: 0, trace }
-        }
+        Op::Write { seq, write } => v1::Request {
+            xid,
+            seq,
+            op: Some(v1::request::Op::Write(write.into())),
+            local: false,
+            min_zxid: 0,
+            trace,
+        },
         Op::Read { read, local, min_zxid } => v1::Request {
             xid,
             seq: 0,
@@ -308,12 +320,17 @@ pub fn encode_request(xid: Xid, op: Op) -> v1::Request {
 pub fn decode_request(request: v1::Request) -> Result<(Xid, Op), Malformed> {
     let op = match request.op.ok_or(Malformed::missing("Request.op"))? {
         v1::request::Op::Write(_) if request.seq == 0 => {
-            return Err(Malformed { field: "Request.seq", problem: "a write's number begins with 1".into() });
+            return Err(Malformed {
+                field: "Request.seq",
+                problem: "a write's number begins with 1".into(),
+            });
         }
         v1::request::Op::Write(write) => Op::Write { seq: request.seq, write: write.try_into()? },
-        v1::request::Op::Read(read) => {
-            Op::Read { read: read.try_into()?, local: request.local, min_zxid: Zxid(request.min_zxid) }
-        }
+        v1::request::Op::Read(read) => Op::Read {
+            read: read.try_into()?,
+            local: request.local,
+            min_zxid: Zxid(request.min_zxid),
+        },
     };
     Ok((Xid(request.xid), op))
 }
@@ -321,8 +338,12 @@ pub fn decode_request(request: v1::Request) -> Result<(Xid, Op), Malformed> {
 impl From<Replied> for v1::Reply {
     fn from(replied: Replied) -> Self {
         let (error, step, detail, body) = match replied.result {
-            Ok(Body::Write(reply)) => (0, 0, String::new(), Some(v1::reply::Body::Write(reply.into()))),
-            Ok(Body::Read(answer)) => (0, 0, String::new(), Some(v1::reply::Body::Read(answer.into()))),
+            Ok(Body::Write(reply)) => {
+                (0, 0, String::new(), Some(v1::reply::Body::Write(reply.into())))
+            }
+            Ok(Body::Read(answer)) => {
+                (0, 0, String::new(), Some(v1::reply::Body::Read(answer.into())))
+            }
             Err(Refused { refusal, detail }) => {
                 // A multi has at most 65,536 steps, so adding 1 to an index never overflows.
                 let step = refusal.step.map_or(0, |step| step.saturating_add(1));
@@ -342,7 +363,10 @@ impl TryFrom<v1::Reply> for Replied {
                 v1::reply::Body::Read(answer) => Body::Read(answer.try_into()?),
             }),
             number => Err(Refused {
-                refusal: Refusal { code: code(number, "Reply.error")?, step: reply.step.checked_sub(1) },
+                refusal: Refusal {
+                    code: code(number, "Reply.error")?,
+                    step: reply.step.checked_sub(1),
+                },
                 detail: reply.detail,
             }),
         };

@@ -1,12 +1,13 @@
 //! Frames of a plain connection: a zero byte, the length in four bytes, big-endian, the message.
 //!
-//! gRPC frames its messages in the same way, inside HTTP/2. Here there is no HTTP/2, which makes frames cheap. The
-//! client library and the server's listener for plain frames use [`Frames`]. Both kinds of connection use the same
-//! port: HTTP/2 begins with a `P`, TLS with 0x16, a frame with its zero.
+//! gRPC frames its messages in the same way, inside HTTP/2. Here there is no HTTP/2, which makes
+//! frames cheap. The client library and the server's listener for plain frames use [`Frames`]. Both
+//! kinds of connection use the same port: HTTP/2 begins with a `P`, TLS with 0x16, a frame with its
+//! zero.
 //!
-//! A length beyond the limit, [`FRAME_MAX_BYTES`] or less, is refused before memory is allocated for it, and memory
-//! grows only with the bytes that have arrived. A decoded message doesn't keep the receive buffer in memory. Not here:
-//! sockets; the meaning of the frames.
+//! A length beyond the limit, [`FRAME_MAX_BYTES`] or less, is refused before memory is allocated
+//! for it, and memory grows only with the bytes that have arrived. A decoded message doesn't keep
+//! the receive buffer in memory. Not here: sockets; the meaning of the frames.
 
 use std::{io, marker::PhantomData};
 
@@ -22,7 +23,8 @@ pub const FIRST_BYTE: u8 = 0;
 /// Bytes before a message.
 const HEAD_BYTES: usize = 5;
 
-/// A buffer that has grown beyond this is freed when it is empty, because most connections are idle.
+/// A buffer that has grown beyond this is freed when it is empty, because most connections are
+/// idle.
 const KEEP_BYTES: usize = 64 * 1024;
 
 /// What a frame can be decoded into.
@@ -59,7 +61,8 @@ impl<In> Frames<In> {
         self.max_bytes = max_bytes;
     }
 
-    /// Returns the frame at the beginning of the input if it has arrived completely, without decoding it.
+    /// Returns the frame at the beginning of the input if it has arrived completely, without
+    /// decoding it.
     ///
     /// Errors: `InvalidData` for another protocol, and for a length beyond the limit.
     pub fn whole_frame(&self, input: &[u8]) -> io::Result<Option<WholeFrame>> {
@@ -67,14 +70,19 @@ impl<In> Frames<In> {
         if first != FIRST_BYTE {
             // Servers answer "HTTP/1.1 400", clients begin with "GET " and the like.
             let what = match input.first_chunk::<4>() {
-                Some(b"HTTP") => "this is an HTTP port; clients connect to port 2281 by default".to_owned(),
+                Some(b"HTTP") => {
+                    "this is an HTTP port; clients connect to port 2281 by default".to_owned()
+                }
                 _ => format!("this is not Quorate's protocol: no frame begins with {first:#04x}"),
             };
             return Err(refused(what));
         }
         let length = u32::from_be_bytes([a, b, c, d]) as usize;
         if length > self.max_bytes {
-            return Err(refused(format!("frame too large: {length} bytes, limit {}", self.max_bytes)));
+            return Err(refused(format!(
+                "frame too large: {length} bytes, limit {}",
+                self.max_bytes
+            )));
         }
         Ok((input.len() >= HEAD_BYTES + length).then_some(WholeFrame { end: HEAD_BYTES + length }))
     }
@@ -106,16 +114,18 @@ impl<In: Decode> Decoder for Frames<In> {
     fn decode(&mut self, input: &mut BytesMut) -> io::Result<Option<In>> {
         let Some(frame) = self.whole_frame(input)? else { return Ok(None) };
         // From a slice, so that values are copied: a part of the buffer would keep all of it alive.
-        let decoded = In::from_bytes(frame.message(input)).map_err(|error| refused(error.to_string()))?;
+        let decoded =
+            In::from_bytes(frame.message(input)).map_err(|error| refused(error.to_string()))?;
         frame.remove(input);
         Ok(Some(decoded))
     }
 
     fn decode_eof(&mut self, input: &mut BytesMut) -> io::Result<Option<In>> {
         match self.decode(input)? {
-            None if !input.is_empty() => {
-                Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was cut within a frame"))
-            }
+            None if !input.is_empty() => Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "the connection was cut within a frame",
+            )),
             decoded => Ok(decoded),
         }
     }
@@ -143,8 +153,8 @@ pub fn put(message: &impl Message, output: &mut BytesMut) {
     message.encode(&mut unwritten).expect("room was made for it");
 }
 
-/// Appends a frame with the message that `encode` appends. An empty message makes no frame. Returns whether there is
-/// one.
+/// Appends a frame with the message that `encode` appends. An empty message makes no frame. Returns
+/// whether there is one.
 pub fn put_with(output: &mut BytesMut, encode: impl FnOnce(&mut BytesMut)) -> bool {
     give_back(output);
     let at = output.len();
@@ -158,8 +168,8 @@ pub fn put_with(output: &mut BytesMut, encode: impl FnOnce(&mut BytesMut)) -> bo
     length > 0
 }
 
-/// Returns how many bytes of the frame at the beginning of the input have not arrived yet; `None` if its length has not
-/// arrived.
+/// Returns how many bytes of the frame at the beginning of the input have not arrived yet; `None`
+/// if its length has not arrived.
 pub fn missing(input: &[u8]) -> Option<usize> {
     let [_, a, b, c, d] = *input.first_chunk::<HEAD_BYTES>()?;
     Some((u32::from_be_bytes([a, b, c, d]) as usize + HEAD_BYTES).saturating_sub(input.len()))
@@ -193,7 +203,10 @@ mod tests {
         let mut bytes = BytesMut::new();
         frames().encode(ping(5), &mut bytes).expect("fits");
         assert_eq!(bytes[..], [0, 0, 0, 0, 2, 0x18, 5]);
-        assert_eq!([3, 5, 6, 7].map(|arrived| missing(&bytes[..arrived])), [None, Some(2), Some(1), Some(0)]);
+        assert_eq!(
+            [3, 5, 6, 7].map(|arrived| missing(&bytes[..arrived])),
+            [None, Some(2), Some(1), Some(0)]
+        );
     }
 
     #[test]
@@ -220,7 +233,8 @@ mod tests {
             (&[0, 0xff, 0xff, 0xff, 0xff], "frame too large: 4294967295 bytes, limit 16777216"),
             (&[0, 0, 0, 0, 1, 0xff], "invalid varint"),
         ] {
-            let error = frames().decode(&mut BytesMut::from(bytes)).expect_err("is none").to_string();
+            let error =
+                frames().decode(&mut BytesMut::from(bytes)).expect_err("is none").to_string();
             assert!(error.contains(why), "{error}");
         }
     }

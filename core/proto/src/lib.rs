@@ -1,8 +1,9 @@
-//! The native protocol: protobuf messages generated from `proto/quorate/v1`, and their conversion to the model.
+//! The native protocol: protobuf messages generated from `proto/quorate/v1`, and their conversion
+//! to the model.
 //!
-//! Client and server both use it. [`convert`] handles every message: what a peer sends becomes a model value, or an
-//! error that names the field. [`frame`] puts messages on a connection. Generated code is in [`v1`]; [`DESCRIPTORS`] is
-//! for gRPC reflection.
+//! Client and server both use it. [`convert`] handles every message: what a peer sends becomes a
+//! model value, or an error that names the field. [`frame`] puts messages on a connection.
+//! Generated code is in [`v1`]; [`DESCRIPTORS`] is for gRPC reflection.
 //!
 //! Not here: sockets, sessions, retries; the tree and the server.
 
@@ -30,13 +31,15 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/quorate
 /// The protocol version that Hello carries.
 pub const PROTOCOL: u32 = 1;
 
-/// Greatest frame that either side accepts, in bytes: a full multi-read page with room to spare. Both ends set it as
-/// their decode limit; it is checked before memory is spent.
+/// Greatest frame that either side accepts, in bytes: a full multi-read page with room to spare.
+/// Both ends set it as their decode limit; it is checked before memory is spent.
 pub const FRAME_MAX_BYTES: usize = 16 * 1024 * 1024;
 
-/// Greatest frame that a server accepts from a client, in bytes: a full command and as much again for others. This is
-/// less than in the other direction, since the smallest requests take many times their bytes in memory.
+/// Greatest frame that a server accepts from a client, in bytes: a full command and as much again
+/// for others. This is less than in the other direction, since the smallest requests take many
+/// times their bytes in memory.
 pub const CLIENT_FRAME_MAX_BYTES: usize = 4 * 1024 * 1024;
 
-/// Greatest first frame of a plain connection, in bytes. It is small because the sender is not authenticated yet.
+/// Greatest first frame of a plain connection, in bytes. It is small because the sender is not
+/// authenticated yet.
 pub const HELLO_MAX_BYTES: usize = 64 * 1024;

@@ -1,13 +1,15 @@
-//! Looks up host names separately from connecting, so that a silent name server doesn't prevent connections.
+//! Looks up host names separately from connecting, so that a silent name server doesn't prevent
+//! connections.
 //!
-//! The system's resolver waits 5 s for a name server before it asks the next one, and begins with the silent one again
-//! each time. A connection attempt has less time than that. So a lookup runs in a thread of its own and continues when
-//! the attempt that started it has given up. All attempts that come meanwhile wait for the same lookup, and the next
-//! one finds its result. While a name is looked up again, its last known addresses are used.
+//! The system's resolver waits 5 s for a name server before it asks the next one, and begins with
+//! the silent one again each time. A connection attempt has less time than that. So a lookup runs
+//! in a thread of its own and continues when the attempt that started it has given up. All attempts
+//! that come meanwhile wait for the same lookup, and the next one finds its result. While a name is
+//! looked up again, its last known addresses are used.
 //!
-//! Every connection attempt looks up the name again, so a host that moved is found. Numeric addresses are never looked
-//! up. Not here: a resolver of its own (`/etc/hosts` and `nsswitch.conf` apply as everywhere), and the time limit of a
-//! connection, which is the caller's.
+//! Every connection attempt looks up the name again, so a host that moved is found. Numeric
+//! addresses are never looked up. Not here: a resolver of its own (`/etc/hosts` and `nsswitch.conf`
+//! apply as everywhere), and the time limit of a connection, which is the caller's.
 
 use std::{
     collections::BTreeMap,
@@ -28,7 +30,8 @@ use tokio::{
 /// A name that was looked up less than this ago is not looked up again.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// How long an attempt waits for a new answer if an old one is known: a working name server takes less.
+/// How long an attempt waits for a new answer if an old one is known: a working name server takes
+/// less.
 const ANSWER_WAIT: Duration = Duration::from_millis(200);
 
 /// A lookup that takes longer has failed. The system asks a second name server after 5 s.
@@ -76,13 +79,16 @@ impl Resolver {
     }
 
     /// Creates a separate resolver around a function that may block.
-    pub fn new(lookup: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static) -> Self {
+    pub fn new(
+        lookup: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static,
+    ) -> Self {
         Self { lookup: Arc::new(lookup), names: Arc::default() }
     }
 
     /// Returns the addresses of `host:port`. The lookup continues if this future is dropped.
     ///
-    /// Errors: the system's, if no earlier answer is known; no name server has answered within 12 s.
+    /// Errors: the system's, if no earlier answer is known; no name server has answered within 12
+    /// s.
     pub async fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
         if let Ok(address) = host.parse() {
             return Ok(vec![address]);
@@ -106,8 +112,8 @@ impl Resolver {
         }
     }
 
-    /// Connects to the first address of `host:port` that answers. If one is silent for 250 ms, the next one is tried
-    /// beside it (RFC 8305).
+    /// Connects to the first address of `host:port` that answers. If one is silent for 250 ms, the
+    /// next one is tried beside it (RFC 8305).
     ///
     /// Errors: those of [`Resolver::resolve`], and that of the attempt that failed last.
     pub async fn connect(&self, host: &str) -> io::Result<TcpStream> {
@@ -119,7 +125,8 @@ impl Resolver {
         let mut untried = alternating_families(addresses).into_iter();
         // Dropping the set cancels the attempts that are still under way.
         let mut attempts = JoinSet::new();
-        let mut last_error = io::Error::new(io::ErrorKind::NotFound, format!("{host} has no address"));
+        let mut last_error =
+            io::Error::new(io::ErrorKind::NotFound, format!("{host} has no address"));
         loop {
             if let Some(address) = untried.next() {
                 attempts.spawn(TcpStream::connect(address));
@@ -141,19 +148,25 @@ impl Resolver {
         self.names.lock().get(host)?.known.clone()
     }
 
-    /// Returns the lookup to wait for, which is started if none is under way, and the last known addresses. Without a
-    /// lookup these addresses are fresh.
+    /// Returns the lookup to wait for, which is started if none is under way, and the last known
+    /// addresses. Without a lookup these addresses are fresh.
     #[allow(clippy::type_complexity)]
     fn lookup_or_known(
         &self,
         host: &str,
-    ) -> io::Result<(Option<watch::Receiver<Option<Result<(), Failure>>>>, Option<Vec<SocketAddr>>)> {
+    ) -> io::Result<(Option<watch::Receiver<Option<Result<(), Failure>>>>, Option<Vec<SocketAddr>>)>
+    {
         let mut names = self.names.lock();
         if names.len() >= NAMES_MAX && !names.contains_key(host) {
-            let oldest = names.iter().min_by_key(|(_, name)| name.answered).map(|(host, _)| host.clone());
+            let oldest =
+                names.iter().min_by_key(|(_, name)| name.answered).map(|(host, _)| host.clone());
             oldest.map(|host| names.remove(&host));
         }
-        let name = names.entry(host.to_owned()).or_insert(Name { known: None, answered: None, running: None });
+        let name = names.entry(host.to_owned()).or_insert(Name {
+            known: None,
+            answered: None,
+            running: None,
+        });
         if name.known.is_some() && name.answered.is_some_and(|at| at.elapsed() < FRESH) {
             return Ok((None, name.known.clone()));
         }
@@ -163,7 +176,8 @@ impl Resolver {
         let (done, running) = watch::channel(None);
         let resolver = self.clone();
         let name_and_port = host.to_owned();
-        // Not a thread of the runtime, because the runtime would wait for the name server when it shuts down.
+        // Not a thread of the runtime, because the runtime would wait for the name server when it
+        // shuts down.
         let started = std::thread::Builder::new().name("resolver".into()).spawn(move || {
             let answer = (resolver.lookup)(&name_and_port);
             let outcome = resolver.store_answer(&name_and_port, answer);
@@ -176,14 +190,20 @@ impl Resolver {
             }
             // No thread could be started, so the known addresses are used.
             (Err(_), Some(known)) => Ok((None, Some(known.clone()))),
-            (Err(error), None) => Err(io::Error::new(error.kind(), format!("{host} cannot be looked up: {error}"))),
+            (Err(error), None) => {
+                Err(io::Error::new(error.kind(), format!("{host} cannot be looked up: {error}")))
+            }
         }
     }
 
     fn store_answer(&self, host: &str, answer: io::Result<Vec<SocketAddr>>) -> Result<(), Failure> {
         let mut names = self.names.lock();
         // The name may have been dropped meanwhile.
-        let name = names.entry(host.to_owned()).or_insert(Name { known: None, answered: None, running: None });
+        let name = names.entry(host.to_owned()).or_insert(Name {
+            known: None,
+            answered: None,
+            running: None,
+        });
         name.running = None;
         match answer {
             Ok(addresses) if !addresses.is_empty() => {
@@ -193,7 +213,9 @@ impl Resolver {
             }
             answer => {
                 let failure = match answer {
-                    Err(error) => Failure(error.kind(), format!("{host} cannot be looked up: {error}")),
+                    Err(error) => {
+                        Failure(error.kind(), format!("{host} cannot be looked up: {error}"))
+                    }
                     Ok(_) => Failure(io::ErrorKind::NotFound, format!("{host} has no address")),
                 };
                 if name.known.is_some() {
@@ -205,7 +227,8 @@ impl Resolver {
     }
 }
 
-/// Orders addresses so that IPv6 and IPv4 take turns, because a network often drops all of one family.
+/// Orders addresses so that IPv6 and IPv4 take turns, because a network often drops all of one
+/// family.
 fn alternating_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let mut counts = [0, 0];
     let mut ranked = Vec::with_capacity(addresses.len());
@@ -287,7 +310,9 @@ mod tests {
                 tokio::task::yield_now().await;
             }
         };
-        let new_address = timeout(Duration::from_secs(30), new_address).await.expect("the new address is taken over");
+        let new_address = timeout(Duration::from_secs(30), new_address)
+            .await
+            .expect("the new address is taken over");
         assert_eq!(new_address, ["10.0.0.2:1".parse().expect("an address")]);
     }
 
@@ -299,7 +324,9 @@ mod tests {
         let silent = silent.listen(1).expect("listens");
         let silent_address = silent.local_addr().expect("bound");
         let mut backlog = Vec::new();
-        while let Ok(stream) = timeout(Duration::from_millis(500), TcpStream::connect(silent_address)).await {
+        while let Ok(stream) =
+            timeout(Duration::from_millis(500), TcpStream::connect(silent_address)).await
+        {
             backlog.push(stream.expect("connected"));
         }
 
@@ -307,26 +334,33 @@ mod tests {
         let working_address = working.local_addr().expect("bound");
         let resolver = Resolver::new(move |_| Ok(vec![silent_address, working_address]));
 
-        let stream = timeout(Duration::from_secs(20), resolver.connect("db:1")).await.expect("in time");
+        let stream =
+            timeout(Duration::from_secs(20), resolver.connect("db:1")).await.expect("in time");
         assert_eq!(stream.expect("connected").peer_addr().expect("has a peer"), working_address);
     }
 
     #[test]
     fn families_of_addresses_take_turns() {
-        let parsed = |texts: [&str; 4]| texts.map(|text| text.parse().expect("an address")).to_vec();
-        let ordered = alternating_families(parsed(["[::1]:1", "[::1]:2", "[::1]:3", "127.0.0.1:4"]));
+        let parsed =
+            |texts: [&str; 4]| texts.map(|text| text.parse().expect("an address")).to_vec();
+        let ordered =
+            alternating_families(parsed(["[::1]:1", "[::1]:2", "[::1]:3", "127.0.0.1:4"]));
         assert_eq!(ordered, parsed(["[::1]:1", "127.0.0.1:4", "[::1]:2", "[::1]:3"]));
     }
 
     #[tokio::test]
     async fn an_unknown_name_says_which_one_it_is_and_digits_are_no_name() {
-        let resolver = Resolver::new(|_| Err(io::Error::new(io::ErrorKind::NotFound, "no such host")));
+        let resolver =
+            Resolver::new(|_| Err(io::Error::new(io::ErrorKind::NotFound, "no such host")));
         let error = resolver.resolve("nowhere:1").await.expect_err("unknown");
         assert_eq!(error.to_string(), "nowhere:1 cannot be looked up: no such host");
         assert_eq!(
             resolver.resolve("127.0.0.1:7").await.expect("digits"),
             ["127.0.0.1:7".parse().expect("an address")]
         );
-        assert_eq!(resolver.resolve("[::1]:7").await.expect("digits"), ["[::1]:7".parse().expect("an address")]);
+        assert_eq!(
+            resolver.resolve("[::1]:7").await.expect("digits"),
+            ["[::1]:7".parse().expect("an address")]
+        );
     }
 }

@@ -2,9 +2,9 @@
 //!
 //! `cargo run --profile dist -p quorate-tree --example million [znodes] [batch]`
 //!
-//! Commands are created beforehand, because apply receives them decoded. Every figure is for one thread. A view is
-//! published once per batch, as in the server; with a batch of 0, never. Memory is the growth of the resident set, so
-//! it includes the allocator's overhead.
+//! Commands are created beforehand, because apply receives them decoded. Every figure is for one
+//! thread. A view is published once per batch, as in the server; with a batch of 0, never. Memory
+//! is the growth of the resident set, so it includes the allocator's overhead.
 //!
 //! Not here: consensus, thousands of sessions, readers.
 
@@ -31,8 +31,18 @@ struct Bench {
 impl Bench {
     fn new(batch: u64) -> Self {
         let mut state = State::new();
-        let open = OpenSession { nonce: 1, secret_hash: [0; 32], timeout_ms: 10_000, origin: Origin::default() };
-        state.apply(Zxid(1), 1, &Command { stamp: Stamp::default(), body: Body::Open(open) }, &NoRecipes);
+        let open = OpenSession {
+            nonce: 1,
+            secret_hash: [0; 32],
+            timeout_ms: 10_000,
+            origin: Origin::default(),
+        };
+        state.apply(
+            Zxid(1),
+            1,
+            &Command { stamp: Stamp::default(), body: Body::Open(open) },
+            &NoRecipes,
+        );
         Self { state, session: SessionId(1), seq: 0, batch }
     }
 
@@ -49,13 +59,14 @@ impl Bench {
         Command { stamp, body: Body::Write { caller, write } }
     }
 
-    /// Returns the time of applying these writes. They are applied in rounds, so that the commands themselves need
-    /// little memory.
+    /// Returns the time of applying these writes. They are applied in rounds, so that the commands
+    /// themselves need little memory.
     fn run(&mut self, writes: impl Iterator<Item = Write>) -> Duration {
         let mut spent = Duration::ZERO;
         let mut writes = writes.peekable();
         while writes.peek().is_some() {
-            let round: Vec<Command> = writes.by_ref().take(10_000).map(|write| self.command(write)).collect();
+            let round: Vec<Command> =
+                writes.by_ref().take(10_000).map(|write| self.command(write)).collect();
             let start = cpu();
             let mut view = (self.batch > 0).then(|| self.state.view());
             for command in &round {
@@ -86,7 +97,12 @@ fn scattered(n: usize, znodes: usize) -> usize {
 }
 
 fn create(path: String) -> Write {
-    Write::Create(Create { path, data: Some(Bytes::from(vec![b'x'; 100])), acl: Acl::open(), ..Create::default() })
+    Write::Create(Create {
+        path,
+        data: Some(Bytes::from(vec![b'x'; 100])),
+        acl: Acl::open(),
+        ..Create::default()
+    })
 }
 
 fn resident_bytes() -> usize {
@@ -97,7 +113,9 @@ fn resident_bytes() -> usize {
 /// Returns the CPU time of this thread so far, so that other programs on the machine don't count.
 fn cpu() -> Duration {
     let text = fs::read_to_string("/proc/self/schedstat").unwrap_or_default();
-    Duration::from_nanos(text.split_whitespace().next().and_then(|text| text.parse().ok()).unwrap_or(0))
+    Duration::from_nanos(
+        text.split_whitespace().next().and_then(|text| text.parse().ok()).unwrap_or(0),
+    )
 }
 
 fn report(what: &str, spent: Duration, count: usize) {
@@ -114,12 +132,23 @@ fn main() {
     bench.run((0..PARENTS).map(|n| create(parent(n))));
     report("create", bench.run((0..znodes).map(|n| create(path(n)))), znodes);
     let history = bench.state.stats().history_bytes;
-    println!("resident: {} B/znode (history {} B/znode)", (resident_bytes() - before) / znodes, history / znodes);
-    let set = |n| Write::Set { path: path(scattered(n, znodes)), data: Some(vec![b'y'; 100].into()), version: -1 };
+    println!(
+        "resident: {} B/znode (history {} B/znode)",
+        (resident_bytes() - before) / znodes,
+        history / znodes
+    );
+    let set = |n| Write::Set {
+        path: path(scattered(n, znodes)),
+        data: Some(vec![b'y'; 100].into()),
+        version: -1,
+    };
     let sets = 500_000;
     report("set, scattered", bench.run((0..sets).map(set)), sets);
-    let near =
-        |n: usize| Write::Set { path: path(n % 10_000.min(znodes)), data: Some(vec![b'z'; 100].into()), version: -1 };
+    let near = |n: usize| Write::Set {
+        path: path(n % 10_000.min(znodes)),
+        data: Some(vec![b'z'; 100].into()),
+        version: -1,
+    };
     report("set, over 10,000 znodes", bench.run((0..sets).map(near)), sets);
 
     let view = bench.state.view();
@@ -132,7 +161,8 @@ fn main() {
 
     let mut bytes = Vec::new();
     let start = cpu();
-    let info = snapshot::write(&bench.state, b"", &mut bytes, &mut |_| ()).expect("memory takes every write");
+    let info = snapshot::write(&bench.state, b"", &mut bytes, &mut |_| ())
+        .expect("memory takes every write");
     println!("snapshot write {:?}, {} bytes in {} blocks", cpu() - start, info.bytes, info.blocks);
     let digest = bench.state.digest();
     let start = cpu();

@@ -1,12 +1,13 @@
 //! Seeded random entries for tests: the same seed always gives the same entries.
 //!
-//! Feature `generate`; used by the model test, the determinism test and the cluster simulation. The weights make
-//! frequent what is rare in production: deep trees of few names, conflicts, wrong versions, repeated and skipped
-//! numbers, lost permissions, full quotas, sessions that end in the middle. The generator learns from applied entries
-//! ([`Generator::learn`]) which sessions and znodes exist, and still makes mistakes on purpose.
+//! Feature `generate`; used by the model test, the determinism test and the cluster simulation. The
+//! weights make frequent what is rare in production: deep trees of few names, conflicts, wrong
+//! versions, repeated and skipped numbers, lost permissions, full quotas, sessions that end in the
+//! middle. The generator learns from applied entries ([`Generator::learn`]) which sessions and
+//! znodes exist, and still makes mistakes on purpose.
 //!
-//! Also here: [`State::force`], the only way for a test to put a counter near its end. Not here: checks of the results
-//! (the tests do that), and randomness from outside.
+//! Also here: [`State::force`], the only way for a test to put a counter near its end. Not here:
+//! checks of the results (the tests do that), and randomness from outside.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,12 +16,13 @@ use std::{
 
 use bytes::Bytes;
 use quorate_model::{
-    Acl, Compare, Create, CreateMode, EventKind, Identity, ListChildren, NodeId, Permissions, Read, SessionId, Step,
-    Write, Zxid, limits, path,
+    Acl, Compare, Create, CreateMode, EventKind, Identity, ListChildren, NodeId, Permissions, Read,
+    SessionId, Step, Write, Zxid, limits, path,
 };
 
 use crate::{
-    Applied, Body, Caller, Command, Origin, OriginReply, SessionNews, Stamp, State, Subject, Verdict,
+    Applied, Body, Caller, Command, Origin, OriginReply, SessionNews, Stamp, State, Subject,
+    Verdict,
     recipes::port::NoRecipes,
     types::{
         command::{Attach, OpenSession},
@@ -116,8 +118,21 @@ pub struct Generator {
 }
 
 const NAMES: &[&str] = &["a", "b", "c", "d", "é"];
-const BAD_PATHS: &[&str] =
-    &["", "a", "a/b", "/a/", "//", "/a//b", "/.", "/a/..", "/a\0b", "/\u{1}", "/\u{e000}", "/x/", "/no/such/parent"];
+const BAD_PATHS: &[&str] = &[
+    "",
+    "a",
+    "a/b",
+    "/a/",
+    "//",
+    "/a//b",
+    "/.",
+    "/a/..",
+    "/a\0b",
+    "/\u{1}",
+    "/\u{e000}",
+    "/x/",
+    "/no/such/parent",
+];
 const BUILT_IN: &[&str] = &["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"];
 /// Number of recent paths and zxids that are kept.
 const RECENT: usize = 24;
@@ -151,7 +166,8 @@ impl Generator {
 
     /// Returns the next entry. Sometimes there is a gap before it, a new term, or no command.
     pub fn entry(&mut self) -> Entry {
-        self.zxid = Zxid(self.zxid.0 + if self.rng.chance(3) { 1 + self.rng.below(5) as u64 } else { 1 });
+        self.zxid =
+            Zxid(self.zxid.0 + if self.rng.chance(3) { 1 + self.rng.below(5) as u64 } else { 1 });
         if self.rng.chance(2) {
             self.term += 1;
         }
@@ -159,10 +175,12 @@ impl Generator {
         Entry { zxid: self.zxid, term: self.term, command }
     }
 
-    /// Returns a command with the next stamp. The clocks mostly stand still or advance, and sometimes go back.
+    /// Returns a command with the next stamp. The clocks mostly stand still or advance, and
+    /// sometimes go back.
     pub fn command(&mut self) -> Command {
         if self.rng.chance(50) {
-            // TTLs are multiples of these steps, so that the exact tick at which one ends also occurs.
+            // TTLs are multiples of these steps, so that the exact tick at which one ends also
+            // occurs.
             self.stamp.tick_ms += self.rng.pick(&[1, 10, 25, 50, 50]);
             self.stamp.wall_ms += self.rng.below(60) as u64;
         }
@@ -195,7 +213,8 @@ impl Generator {
             }
             90 => Body::Kill { session: self.some_session().0, origin: self.origin() },
             91..=95 => {
-                let mut paths: Vec<String> = (0..self.rng.below(4)).map(|_| self.existing()).collect();
+                let mut paths: Vec<String> =
+                    (0..self.rng.below(4)).map(|_| self.existing()).collect();
                 paths.extend(self.expiring_paths.iter().cloned());
                 Body::Reap(paths)
             }
@@ -206,7 +225,8 @@ impl Generator {
         }
     }
 
-    /// Chooses from few servers in few variants, in any order, so that the same members are set again.
+    /// Chooses from few servers in few variants, in any order, so that the same members are set
+    /// again.
     fn config(&mut self) -> Body {
         let server = |generator: &mut Self| Server {
             id: NodeId(generator.rng.pick(&[1, 2, 10])),
@@ -229,9 +249,10 @@ impl Generator {
             match change.kind {
                 EventKind::Created => self.paths.insert(Arc::clone(&change.path)),
                 EventKind::Deleted => self.paths.remove(&change.path),
-                EventKind::DataChanged | EventKind::ChildrenChanged | EventKind::AclChanged | EventKind::Emitted => {
-                    false
-                }
+                EventKind::DataChanged
+                | EventKind::ChildrenChanged
+                | EventKind::AclChanged
+                | EventKind::Emitted => false,
             };
             self.zxids.push(change.zxid);
         }
@@ -240,7 +261,8 @@ impl Generator {
         for (origin, reply) in &applied.origins {
             match *reply {
                 OriginReply::Opened { session, generation, last_seq, .. } => {
-                    let known = KnownSession { generation, last_seq, acked: 0, secret: origin.ticket };
+                    let known =
+                        KnownSession { generation, last_seq, acked: 0, secret: origin.ticket };
                     self.sessions.entry(session).or_insert(known);
                 }
                 OriginReply::Attached { session, generation, .. } => {
@@ -318,7 +340,12 @@ impl Generator {
         let secret = if self.rng.chance(5) { 0 } else { self.nonces };
         let timeout_ms = self.rng.pick(&[1_000, 10_000, 10_000, 300_000, 300_000, 999]);
         let origin = Origin { node: NodeId(1 + self.rng.below(3) as u64), ticket: secret };
-        Body::Open(OpenSession { nonce: self.nonces.into(), secret_hash: secret_hash(secret), timeout_ms, origin })
+        Body::Open(OpenSession {
+            nonce: self.nonces.into(),
+            secret_hash: secret_hash(secret),
+            timeout_ms,
+            origin,
+        })
     }
 
     fn some_session(&mut self) -> (SessionId, KnownSession) {
@@ -351,8 +378,16 @@ impl Generator {
     }
 
     fn identities(&mut self) -> Vec<Identity> {
-        let some = ["digest:joe:h1", "digest:ann:h2", "x509:CN=q", "ip:10.1.2.3", "ip:fe80::7", "world:anyone"];
-        let mut identities: Vec<Identity> = (0..self.rng.below(4)).map(|_| identity(self.rng.pick(&some))).collect();
+        let some = [
+            "digest:joe:h1",
+            "digest:ann:h2",
+            "x509:CN=q",
+            "ip:10.1.2.3",
+            "ip:fe80::7",
+            "world:anyone",
+        ];
+        let mut identities: Vec<Identity> =
+            (0..self.rng.below(4)).map(|_| identity(self.rng.pick(&some))).collect();
         if self.rng.chance(8) {
             identities.push(identity("super:"));
         }
@@ -365,12 +400,27 @@ impl Generator {
             12 => Acl::read_only(),
             13 => Acl::creator(),
             14 => {
-                let bad = ["world:all", "digest:joe", "digest:a:b:c", "ip:10.0.0", "ip:10.0.0.0/33", "sasl:x", "x509:"];
+                let bad = [
+                    "world:all",
+                    "digest:joe",
+                    "digest:a:b:c",
+                    "ip:10.0.0",
+                    "ip:10.0.0.0/33",
+                    "sasl:x",
+                    "x509:",
+                ];
                 vec![Acl { permissions: Permissions::ALL, identity: identity(self.rng.pick(&bad)) }]
             }
             15 => Vec::new(),
             _ => {
-                let some = ["digest:joe:h1", "digest:ann:h2", "ip:10.0.0.0/8", "ip:10.1.2.3", "x509:CN=q", "auth:"];
+                let some = [
+                    "digest:joe:h1",
+                    "digest:ann:h2",
+                    "ip:10.0.0.0/8",
+                    "ip:10.1.2.3",
+                    "x509:CN=q",
+                    "auth:",
+                ];
                 let mut acl: Vec<Acl> = (0..1 + self.rng.below(3))
                     .map(|_| {
                         let bits = if self.rng.chance(2) { 64 } else { 32 };
@@ -453,14 +503,16 @@ impl Generator {
             4 => known.last_seq.saturating_sub(129),
             _ => known.last_seq + 1,
         };
-        let generation = if self.rng.chance(3) { known.generation.wrapping_sub(1) } else { known.generation };
+        let generation =
+            if self.rng.chance(3) { known.generation.wrapping_sub(1) } else { known.generation };
         // Some sessions acknowledge at once, some late, so that their rings fill.
         let lag = if session.0 % 2 == 0 { self.rng.below(4) as u64 } else { 200 };
         let acked = known.acked.max(known.last_seq.saturating_sub(lag));
         if let Some(known) = self.sessions.get_mut(&session) {
             known.acked = acked;
         }
-        let caller = Caller { session, generation, seq, acked, identities: self.identities().into() };
+        let caller =
+            Caller { session, generation, seq, acked, identities: self.identities().into() };
         Body::Write { caller, write: self.any_write() }
     }
 
@@ -469,7 +521,9 @@ impl Generator {
             0..=37 => Write::Create(self.create()),
             38..=47 => Write::Delete { path: self.path(), version: self.version() },
             48..=60 => Write::Set { path: self.path(), data: self.data(), version: self.version() },
-            61..=66 => Write::SetAcl { path: self.path(), acl: self.acl(), version: self.version() },
+            61..=66 => {
+                Write::SetAcl { path: self.path(), acl: self.acl(), version: self.version() }
+            }
             67..=79 => Write::Multi(self.steps()),
             80..=88 => {
                 let compare = (0..self.rng.below(3)).map(|_| self.compare()).collect();
@@ -503,9 +557,10 @@ impl Generator {
             15..=16 => Step::Check { path: self.path(), version: self.version() },
             17..=18 => Step::CheckAbsent { path: self.child() },
             19 => Step::Guard { path: self.path(), token: self.zxid() },
-            _ => {
-                Step::RaiseCounter { path: self.path(), created: self.rng.pick(&[0, 3, 40, i32::MAX as u32, u32::MAX]) }
-            }
+            _ => Step::RaiseCounter {
+                path: self.path(),
+                created: self.rng.pick(&[0, 3, 40, i32::MAX as u32, u32::MAX]),
+            },
         }
     }
 
@@ -550,15 +605,19 @@ impl Generator {
     /// A multi whose reply is too large to keep. It deletes the znodes that it creates.
     fn large(&mut self) -> Write {
         let paths: Vec<String> = (0..17).map(|n| format!("/{}{n}", "n".repeat(3_900))).collect();
-        let creates = paths.iter().map(|path| Create { path: path.clone(), acl: Acl::open(), ..Create::default() });
+        let creates = paths.iter().map(|path| Create {
+            path: path.clone(),
+            acl: Acl::open(),
+            ..Create::default()
+        });
         let deletes = paths.iter().map(|path| Step::Delete { path: path.clone(), version: -1 });
         Write::Multi(creates.map(Step::Create).chain(deletes).collect())
     }
 }
 
 impl State {
-    /// Sets a znode's counter of created children and its data version, for tests. Returns false if there is no such
-    /// znode.
+    /// Sets a znode's counter of created children and its data version, for tests. Returns false if
+    /// there is no such znode.
     pub fn force(&mut self, path: &str, created: Option<u32>, version: Option<i32>) -> bool {
         let Some(node) = self.tree.get(path).cloned() else { return false };
         let forced = Znode {

@@ -1,11 +1,12 @@
 //! The replicated state machine: pure, synchronous, deterministic.
 //!
-//! Every node applies the committed log to a [`State`], entry by entry, and all nodes are equal after each entry: same
-//! tree, same sessions, same answers, same [`Digest`]. Everything that ZooKeeper clients can observe (stats, versions,
-//! the order of checks) is decided here and nowhere else.
+//! Every node applies the committed log to a [`State`], entry by entry, and all nodes are equal
+//! after each entry: same tree, same sessions, same answers, same [`Digest`]. Everything that
+//! ZooKeeper clients can observe (stats, versions, the order of checks) is decided here and nowhere
+//! else.
 //!
-//! The code has four layers, each in a folder. A layer uses only itself and the ones before it; `cargo xtask tidy` checks
-//! that.
+//! The code has four layers, each in a folder. A layer uses only itself and the ones before it;
+//! `cargo xtask tidy` checks that.
 //!
 //! | layer | contents |
 //! |---|---|
@@ -44,17 +45,17 @@
 //!
 //! Invariants, checked by [`State::invariants`] after every apply in tests:
 //!
-//! 1. Every znode but the root has its parent; a parent's `num_children` is the number of its children; an ephemeral
-//!    has none, and its session is open.
+//! 1. Every znode but the root has its parent; a parent's `num_children` is the number of its
+//!    children; an ephemeral has none, and its session is open.
 //! 2. Every index (children, ephemerals, due znodes, quotas) and every count matches the znodes.
 //! 3. A session has exactly the answers `acked + 1 ..= last_seq`, within its limits.
 //! 4. The history is in order, without gaps above its horizon, within its limits.
 //! 5. Every index of recipes and of grants matches their records; tickets belong to open sessions.
 //! 6. The incrementally updated digest equals the one recomputed from scratch.
 //!
-//! Not here: I/O, clocks, randomness, threads, logging, floats, `std`'s hash maps, globals (`clippy.toml` bans them);
-//! raft, protocols and deadlines, which are the server's. The refusal of a write is a result like any other. An entry
-//! out of order is not, and panics.
+//! Not here: I/O, clocks, randomness, threads, logging, floats, `std`'s hash maps, globals
+//! (`clippy.toml` bans them); raft, protocols and deadlines, which are the server's. The refusal of
+//! a write is a result like any other. An entry out of order is not, and panics.
 
 #![forbid(unsafe_code)]
 
@@ -74,13 +75,15 @@ pub use types::mutants;
 pub use {command::RecipeOrder, renamed::*};
 pub use {
     state::{
-        FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_INITIAL, FEATURE_LEVEL_LATEST,
-        FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_RELEASE_WHEN_FULL, FEATURE_LEVEL_SIGNED_RECIPES, State, StateStats,
-        query::View, snapshot,
+        FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_INITIAL,
+        FEATURE_LEVEL_LATEST, FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_RELEASE_WHEN_FULL,
+        FEATURE_LEVEL_SIGNED_RECIPES, State, StateStats, query::View, snapshot,
     },
     types::{
         access::AccessOrder,
-        applied::{self, Applied, Change, Changes, OriginReply, SessionNews, Subject, Value, Verdict},
+        applied::{
+            self, Applied, Change, Changes, OriginReply, SessionNews, Subject, Value, Verdict,
+        },
         command::{self, Body, Caller, Command, Origin, RecipeCommand, Stamp},
         config,
         digest::Digest,

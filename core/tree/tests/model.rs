@@ -1,11 +1,12 @@
-//! Compares the state with a naive model, which was written from the description of ZooKeeper's semantics and from the
-//! rules of sessions, not from the implementation.
+//! Compares the state with a naive model, which was written from the description of ZooKeeper's
+//! semantics and from the rules of sessions, not from the implementation.
 //!
-//! The model keeps one sorted map of znodes, finds children and counts quotas by scanning it, and undoes a failed multi
-//! by restoring an old copy of everything. After each entry these must be equal: everything in [`Applied`] (replies,
-//! changes with their stats and ACLs, changes of sessions), every znode with its children, every session with its
-//! recorded answers, what is due, the history, and the answers to random reads. `invariants()` holds after every entry.
-//! The seed is in every message; `SEED=n` runs that one alone.
+//! The model keeps one sorted map of znodes, finds children and counts quotas by scanning it, and
+//! undoes a failed multi by restoring an old copy of everything. After each entry these must be
+//! equal: everything in [`Applied`] (replies, changes with their stats and ACLs, changes of
+//! sessions), every znode with its children, every session with its recorded answers, what is due,
+//! the history, and the answers to random reads. `invariants()` holds after every entry. The seed
+//! is in every message; `SEED=n` runs that one alone.
 
 #[path = "model/answers.rs"]
 mod answers;
@@ -14,10 +15,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_model::{
-    Acl, Code, Compare, Create, CreateMode, EventKind, Identity, NodeId, Permissions, Refusal, Reply, SessionId, Stat,
-    Step, StepReply, Write, Zxid,
+    Acl, Code, Compare, Create, CreateMode, EventKind, Identity, NodeId, Permissions, Refusal,
+    Reply, SessionId, Stat, Step, StepReply, Write, Zxid,
 };
-use quorate_tree::{Applied, Change, SessionNews, State, Verdict, config::Server, generate::Generator};
+use quorate_tree::{
+    Applied, Change, SessionNews, State, Verdict, config::Server, generate::Generator,
+};
 
 const SEEDS: u64 = 40;
 
@@ -70,7 +73,8 @@ struct Client {
     nonce: u128,
     secret_hash: [u8; 32],
     last_seq: u64,
-    /// The entry and the result of each recorded answer; the result is `None` if it was too large to keep.
+    /// The entry and the result of each recorded answer; the result is `None` if it was too large
+    /// to keep.
     answers: BTreeMap<u64, (Zxid, Option<Result<Reply, Refusal>>)>,
 }
 
@@ -105,9 +109,14 @@ fn below(path: &str, top: &str) -> bool {
 }
 
 fn valid(path: &str) -> bool {
-    let forbidden = |unit: u16| matches!(unit, 0..=0x1f | 0x7f..=0x9f | 0xd800..=0xf8ff | 0xfff0..=0xffff);
-    let elements = || path[1..].split('/').all(|name| !name.is_empty() && name != "." && name != "..");
-    path.len() <= 4096 && path.starts_with('/') && (path == "/" || elements()) && !path.encode_utf16().any(forbidden)
+    let forbidden =
+        |unit: u16| matches!(unit, 0..=0x1f | 0x7f..=0x9f | 0xd800..=0xf8ff | 0xfff0..=0xffff);
+    let elements =
+        || path[1..].split('/').all(|name| !name.is_empty() && name != "." && name != "..");
+    path.len() <= 4096
+        && path.starts_with('/')
+        && (path == "/" || elements())
+        && !path.encode_utf16().any(forbidden)
 }
 
 // ACLs.
@@ -118,7 +127,12 @@ fn in_block(who: &str, block: &str) -> bool {
             core::net::IpAddr::V4(v4) => v4.octets().to_vec(),
             core::net::IpAddr::V6(v6) => v6.octets().to_vec(),
         };
-        Some(octets.iter().flat_map(|octet| (0..8).rev().map(move |bit| octet >> bit & 1 == 1)).collect())
+        Some(
+            octets
+                .iter()
+                .flat_map(|octet| (0..8).rev().map(move |bit| octet >> bit & 1 == 1))
+                .collect(),
+        )
     };
     let (host, length) = block.split_once('/').unwrap_or((block, "128"));
     let (Some(who), Some(host)) = (bits(who), bits(host)) else { return false };
@@ -130,10 +144,14 @@ fn may(acl: &[Acl], identities: &[Identity], wanted: u8) -> bool {
     if identities.iter().any(|who| who.scheme == "super") {
         return true;
     }
-    acl.iter().filter(|entry| entry.permissions.0 & wanted != 0).any(|entry| match entry.identity.scheme.as_str() {
-        "world" => entry.identity.id == "anyone",
-        "ip" => identities.iter().any(|who| who.scheme == "ip" && in_block(&who.id, &entry.identity.id)),
-        _ => identities.contains(&entry.identity),
+    acl.iter().filter(|entry| entry.permissions.0 & wanted != 0).any(|entry| {
+        match entry.identity.scheme.as_str() {
+            "world" => entry.identity.id == "anyone",
+            "ip" => identities
+                .iter()
+                .any(|who| who.scheme == "ip" && in_block(&who.id, &entry.identity.id)),
+            _ => identities.contains(&entry.identity),
+        }
     })
 }
 
@@ -148,13 +166,18 @@ fn stored_acl(requested: &[Acl], identities: &[Identity]) -> Result<Vec<Acl>, Co
             "ip" => {
                 let (host, length) = id.split_once('/').unwrap_or((id, "0"));
                 host.parse::<core::net::IpAddr>().is_ok_and(|host| {
-                    length.parse::<u32>().is_ok_and(|bits| bits <= if host.is_ipv4() { 32 } else { 128 })
+                    length
+                        .parse::<u32>()
+                        .is_ok_and(|bits| bits <= if host.is_ipv4() { 32 } else { 128 })
                 })
             }
             "auth" => {
-                let me = identities.iter().filter(|who| matches!(who.scheme.as_str(), "digest" | "x509"));
-                let mine: Vec<Acl> =
-                    me.map(|who| Acl { permissions: entry.permissions, identity: who.clone() }).collect();
+                let me = identities
+                    .iter()
+                    .filter(|who| matches!(who.scheme.as_str(), "digest" | "x509"));
+                let mine: Vec<Acl> = me
+                    .map(|who| Acl { permissions: entry.permissions, identity: who.clone() })
+                    .collect();
                 let any = !mine.is_empty();
                 stored.extend(mine);
                 any
@@ -182,8 +205,13 @@ fn limits_of(text: &[u8]) -> [i64; 4] {
     let mut limits = [-1; 4];
     for part in String::from_utf8_lossy(text).replace(',', ";").split(';') {
         let mut fields = part.split('=');
-        let (Some(key), Some(Ok(value))) = (fields.next(), fields.next().map(str::parse)) else { continue };
-        if let Some(at) = ["count", "bytes", "countHardLimit", "byteHardLimit"].iter().position(|known| *known == key) {
+        let (Some(key), Some(Ok(value))) = (fields.next(), fields.next().map(str::parse)) else {
+            continue;
+        };
+        if let Some(at) = ["count", "bytes", "countHardLimit", "byteHardLimit"]
+            .iter()
+            .position(|known| *known == key)
+        {
             limits[at] = value;
         }
     }
@@ -252,7 +280,11 @@ impl Model {
             version: node.version,
             cversion: node.cversion,
             aversion: node.aversion,
-            ephemeral_owner: if let Lifetime::Session(owner) = node.lifetime { owner } else { SessionId(0) },
+            ephemeral_owner: if let Lifetime::Session(owner) = node.lifetime {
+                owner
+            } else {
+                SessionId(0)
+            },
             data_length: node.data.as_ref().map_or(0, |data| data.len() as u32),
             num_children: self.children(path).len() as u32,
         }
@@ -286,7 +318,11 @@ impl Model {
     }
 
     fn limits(&self, path: &str) -> Option<[i64; 4]> {
-        if path == "/" || path == "/zookeeper" || below(path, "/zookeeper") || !path.starts_with('/') {
+        if path == "/"
+            || path == "/zookeeper"
+            || below(path, "/zookeeper")
+            || !path.starts_with('/')
+        {
             return None;
         }
         let node = self.nodes.get(&format!("/zookeeper/quota{path}/zookeeper_limits"))?;
@@ -328,7 +364,11 @@ impl Model {
         let above = parent(&create.path);
         let suffix = self.nodes.get(&above).ok_or(Code::NoNode)?.suffix;
         self.need(&above, who, CREATE)?;
-        let path = if create.sequential { format!("{}{suffix:010}", create.path) } else { create.path.clone() };
+        let path = if create.sequential {
+            format!("{}{suffix:010}", create.path)
+        } else {
+            create.path.clone()
+        };
         if !valid(&path) {
             return Err(Code::BadArguments);
         }
@@ -402,7 +442,13 @@ impl Model {
         self.record_change(EventKind::Deleted, path, stat, &node.acl);
     }
 
-    fn set(&mut self, path: &str, data: &Option<Bytes>, version: i32, who: &Who<'_>) -> Result<Stat, Code> {
+    fn set(
+        &mut self,
+        path: &str,
+        data: &Option<Bytes>,
+        version: i32,
+        who: &Who<'_>,
+    ) -> Result<Stat, Code> {
         if !valid(path) {
             return Err(Code::BadArguments);
         }
@@ -425,7 +471,13 @@ impl Model {
         Ok(stat)
     }
 
-    fn set_acl(&mut self, path: &str, acl: &[Acl], version: i32, who: &Who<'_>) -> Result<Stat, Code> {
+    fn set_acl(
+        &mut self,
+        path: &str,
+        acl: &[Acl],
+        version: i32,
+        who: &Who<'_>,
+    ) -> Result<Stat, Code> {
         if !valid(path) {
             return Err(Code::BadArguments);
         }
@@ -473,7 +525,9 @@ impl Model {
 
     fn step(&mut self, step: &Step, who: &Who<'_>) -> Result<StepReply, Code> {
         match step {
-            Step::Create(create) => self.create(create, who).map(|(path, stat)| StepReply::Created { path, stat }),
+            Step::Create(create) => {
+                self.create(create, who).map(|(path, stat)| StepReply::Created { path, stat })
+            }
             Step::CreateIfAbsent(create) if create.sequential => Err(Code::BadArguments),
             Step::CreateIfAbsent(create) => match self.create(create, who) {
                 Ok((path, stat)) => Ok(StepReply::Created { path, stat }),
@@ -483,14 +537,18 @@ impl Model {
                 }
                 Err(code) => Err(code),
             },
-            Step::Delete { path, version } => self.delete(path, *version, who).map(|()| StepReply::Deleted),
+            Step::Delete { path, version } => {
+                self.delete(path, *version, who).map(|()| StepReply::Deleted)
+            }
             Step::DeleteIfUnchanged { path, mzxid } => {
                 match self.may_delete(path, who) {
                     Err(Code::NoNode) => return Ok(StepReply::Kept),
                     other => other?,
                 }
                 match self.nodes.get(path) {
-                    Some(node) if node.mzxid == *mzxid => self.delete(path, -1, who).map(|()| StepReply::Deleted),
+                    Some(node) if node.mzxid == *mzxid => {
+                        self.delete(path, -1, who).map(|()| StepReply::Deleted)
+                    }
                     _ => Ok(StepReply::Kept),
                 }
             }
@@ -573,7 +631,9 @@ impl Model {
                 Compare::Mzxid(_, zxid) => is(&|node| node.mzxid == *zxid),
                 Compare::Czxid(_, zxid) => is(&|node| node.czxid == *zxid),
                 Compare::Data(_, data) => is(&|node| node.data.as_ref() == Some(data)),
-                Compare::NumChildren(_, count) => exists && self.children(path).len() == *count as usize,
+                Compare::NumChildren(_, count) => {
+                    exists && self.children(path).len() == *count as usize
+                }
             };
         }
         Ok(all)
@@ -581,8 +641,12 @@ impl Model {
 
     fn write(&mut self, write: &Write, who: &Who<'_>) -> Result<Reply, Refusal> {
         Ok(match write {
-            Write::Create(create) => self.create(create, who).map(|(path, stat)| Reply::Created { path, stat })?,
-            Write::Delete { path, version } => self.delete(path, *version, who).map(|()| Reply::Deleted)?,
+            Write::Create(create) => {
+                self.create(create, who).map(|(path, stat)| Reply::Created { path, stat })?
+            }
+            Write::Delete { path, version } => {
+                self.delete(path, *version, who).map(|()| Reply::Deleted)?
+            }
             Write::Set { path, data, version } => {
                 self.set(path, data, *version, who).map(|stat| Reply::Set { stat })?
             }
@@ -592,25 +656,39 @@ impl Model {
             Write::Multi(steps) => Reply::Multi(self.steps(steps, who)?),
             Write::Txn { compare, then, or_else } => {
                 let succeeded = self.holds(compare, who)?;
-                Reply::Txn { succeeded, steps: self.steps(if succeeded { then } else { or_else }, who)? }
+                Reply::Txn {
+                    succeeded,
+                    steps: self.steps(if succeeded { then } else { or_else }, who)?,
+                }
             }
             Write::DeleteTree { path, limit } => self.delete_tree(path, *limit, who)?,
             Write::CloseSession => Reply::Closed,
-            Write::Call(_) | Write::Cancel { .. } | Write::Acknowledge(_) => panic!("the model has no recipes"),
+            Write::Call(_) | Write::Cancel { .. } | Write::Acknowledge(_) => {
+                panic!("the model has no recipes")
+            }
         })
     }
 
     // Sessions.
 
     /// docs/rules.md 11: open, generation, recorded, stale, next.
-    fn numbered(&mut self, caller: &quorate_tree::Caller, write: &Write, applied: &mut Applied) -> Verdict {
+    fn numbered(
+        &mut self,
+        caller: &quorate_tree::Caller,
+        write: &Write,
+        applied: &mut Applied,
+    ) -> Verdict {
         let id = caller.session;
-        let Some(client) = self.clients.get(&id) else { return Verdict::Ignored(Code::SessionExpired) };
+        let Some(client) = self.clients.get(&id) else {
+            return Verdict::Ignored(Code::SessionExpired);
+        };
         if client.generation != caller.generation {
             return Verdict::Ignored(Code::SessionMoved);
         }
         match client.answers.get(&caller.seq) {
-            Some((zxid, Some(result))) => return Verdict::Answered { zxid: *zxid, result: result.clone() },
+            Some((zxid, Some(result))) => {
+                return Verdict::Answered { zxid: *zxid, result: result.clone() };
+            }
             Some((_, None)) => return Verdict::Ignored(Code::ResultTooOld),
             None if caller.seq <= client.last_seq => return Verdict::Ignored(Code::Stale),
             None if caller.seq != client.last_seq + 1 => return Verdict::Ignored(Code::OutOfOrder),
@@ -628,8 +706,11 @@ impl Model {
             client.last_seq = caller.seq;
             client.answers.retain(|seq, _| *seq > caller.acked && seq + 128 > caller.seq);
             let size = |result: &Result<Reply, Refusal>| postcard::to_stdvec(result).unwrap().len();
-            let stored_bytes: usize =
-                client.answers.values().filter_map(|(_, stored_bytes)| stored_bytes.as_ref().map(size)).sum();
+            let stored_bytes: usize = client
+                .answers
+                .values()
+                .filter_map(|(_, stored_bytes)| stored_bytes.as_ref().map(size))
+                .sum();
             let fits = stored_bytes + size(&result) <= 64 * 1024;
             client.answers.insert(caller.seq, (zxid, fits.then(|| result.clone())));
         }
@@ -697,18 +778,33 @@ fn run(seed: u64, entries: usize) {
         let entry = generator.entry();
         let before = state.last_zxid();
         let applied = entry.apply(&mut state);
-        let place = || format!("seed {seed}, entry {at}: {:?}", entry.command.as_ref().map(|command| &command.body));
+        let place = || {
+            format!(
+                "seed {seed}, entry {at}: {:?}",
+                entry.command.as_ref().map(|command| &command.body)
+            )
+        };
         let expected = model.apply(&entry);
         assert_eq!(applied, expected, "state left, model right; {}", place());
         state.invariants().unwrap_or_else(|wrong| panic!("{wrong}; {}", place()));
         model.compare(&state).unwrap_or_else(|wrong| panic!("{wrong}\n {}", place()));
         let changes: Vec<_> = state.history().after(before).cloned().collect();
-        assert_eq!(changes, applied.changes.to_vec(), "the history ends with the changes of the entry; {}", place());
+        assert_eq!(
+            changes,
+            applied.changes.to_vec(),
+            "the history ends with the changes of the entry; {}",
+            place()
+        );
         for _ in 0..3 {
             let (subject, read) = generator.read();
             let theirs = state.view().query(&subject, &read);
             let ours = model.query(&subject, &read);
-            assert_eq!(theirs, ours, "state left, model right; {read:?} by {subject:?}; {}", place());
+            assert_eq!(
+                theirs,
+                ours,
+                "state left, model right; {read:?} by {subject:?}; {}",
+                place()
+            );
         }
         generator.learn(&applied);
     }
@@ -722,19 +818,29 @@ fn state_equals_the_naive_model() {
     }
 }
 
-/// Checks the model's own arithmetic, so that it can't agree with the state by making the same mistake.
+/// Checks the model's own arithmetic, so that it can't agree with the state by making the same
+/// mistake.
 #[test]
 fn model_counts_as_the_page_says() {
     let mut model = Model::new();
     model.zxid = Zxid(1);
     let who = Who { session: SessionId(1), identities: &[] };
-    let make = |path: &str| Create { path: path.into(), acl: Acl::open(), sequential: true, ..Create::default() };
+    let make = |path: &str| Create {
+        path: path.into(),
+        acl: Acl::open(),
+        sequential: true,
+        ..Create::default()
+    };
     model.create(&Create { sequential: false, ..make("/q") }, &who).unwrap();
     let names: Vec<String> = (0..3).map(|_| model.create(&make("/q/"), &who).unwrap().0).collect();
     assert_eq!(names, ["/q/0000000000", "/q/0000000001", "/q/0000000002"]);
     model.delete("/q/0000000001", -1, &who).unwrap();
     let stat = model.stat("/q");
-    assert_eq!((stat.cversion, stat.num_children), (4, 2), "3 creates + 1 delete, as observed on ZooKeeper");
+    assert_eq!(
+        (stat.cversion, stat.num_children),
+        (4, 2),
+        "3 creates + 1 delete, as observed on ZooKeeper"
+    );
     assert_eq!(model.create(&make("/q/n-"), &who).unwrap().0, "/q/n-0000000003");
     assert!(valid("/a/…") && !valid("/😀") && !valid("/a/") && !valid("a"));
     assert!(may(&Acl::read_only(), &[], READ) && !may(&Acl::read_only(), &[], WRITE));

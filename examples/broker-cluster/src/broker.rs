@@ -1,7 +1,8 @@
 //! A broker: a member of the group `brokers` that stores partitions of all topics.
 //!
-//! It carries out the orders of the assignment: lead a partition, follow its leader, or release it. One of the brokers
-//! is elected as the controller, and creates partitions for new topics. Not here: replication (`partition.rs`).
+//! It carries out the orders of the assignment: lead a partition, follow its leader, or release it.
+//! One of the brokers is elected as the controller, and creates partitions for new topics. Not
+//! here: replication (`partition.rs`).
 
 use std::{
     collections::BTreeMap,
@@ -77,14 +78,19 @@ async fn work(broker: &Arc<Broker>, member: &Arc<Membership>) -> Result<()> {
     while let Some(order) = member.next().await? {
         let partition = broker.partition(&order.resource, order.partition).await?;
         match order.kind {
-            OrderKind::Acquire if order.state == "leader" => partition.lock().await.lead(order.epoch.0),
+            OrderKind::Acquire if order.state == "leader" => {
+                partition.lock().await.lead(order.epoch.0)
+            }
             OrderKind::Acquire => {
-                // In a separate task, because copying takes a while, and other orders arrive in the meantime.
+                // In a separate task, because copying takes a while, and other orders arrive in the
+                // meantime.
                 tokio::spawn(follow(broker.clone(), member.clone(), order));
                 continue;
             }
             // The lock waits until a record that is being written is complete.
-            OrderKind::Release | OrderKind::Lost => partition.lock().await.stop_leading(order.epoch.0),
+            OrderKind::Release | OrderKind::Lost => {
+                partition.lock().await.stop_leading(order.epoch.0)
+            }
         }
         member.confirm(&order).await?;
     }
@@ -93,7 +99,8 @@ async fn work(broker: &Arc<Broker>, member: &Arc<Membership>) -> Result<()> {
 
 /// Asks the leader to copy a partition to this broker, and confirms the order when that is done.
 async fn follow(broker: Arc<Broker>, member: Arc<Membership>, order: Order) {
-    let place = Place { topic: order.resource.clone(), partition: order.partition, epoch: order.epoch.0 };
+    let place =
+        Place { topic: order.resource.clone(), partition: order.partition, epoch: order.epoch.0 };
     loop {
         let leader = broker.table.now().owner_of(&order.resource, order.partition);
         if leader.as_ref().is_some_and(|leader| leader.epoch > order.epoch) {
@@ -103,7 +110,8 @@ async fn follow(broker: Arc<Broker>, member: Arc<Membership>, order: Order) {
         // This table may get the new epoch later than the membership did.
         if let Some(leader) = leader.filter(|leader| leader.epoch == order.epoch) {
             let request = Request::Follow { place: place.clone(), follower: broker.id.clone() };
-            if let Ok(Reply::Done { .. }) = ask(&crate::address_of(&leader.member), &request).await {
+            if let Ok(Reply::Done { .. }) = ask(&crate::address_of(&leader.member), &request).await
+            {
                 match member.confirm(&order).await {
                     Ok(_) => return,
                     // The next membership copies the partition again.
@@ -128,7 +136,8 @@ async fn control(client: Client, id: String) {
             loop {
                 for topic in client.children(TOPICS).await? {
                     let node = client.get(format!("{TOPICS}/{topic}")).await?;
-                    let settings: ResourceSettings = serde_json::from_slice(&node.data.unwrap_or_default())?;
+                    let settings: ResourceSettings =
+                        serde_json::from_slice(&node.data.unwrap_or_default())?;
                     match client.assignment(BROKERS).create(&topic, &settings).await {
                         Err(error) if error.code() != Code::Conflict => return Err(error.into()),
                         _ => {}
@@ -164,7 +173,11 @@ async fn converse(broker: &Broker, stream: TcpStream) -> Result<()> {
     let mut stream = BufReader::new(stream);
     while let Some(request) = receive(&mut stream).await? {
         let reply = broker.answer(request).await;
-        send(&mut stream, &reply.unwrap_or_else(|error| Reply::Refused { why: format!("{error:#}") })).await?;
+        send(
+            &mut stream,
+            &reply.unwrap_or_else(|error| Reply::Refused { why: format!("{error:#}") }),
+        )
+        .await?;
     }
     Ok(())
 }
@@ -193,9 +206,13 @@ impl Broker {
         let table = &self.table;
         let id = self.id.as_str();
         match request {
-            Request::Produce { place, record } => partition.produce(&place, record, table, id).await,
+            Request::Produce { place, record } => {
+                partition.produce(&place, record, table, id).await
+            }
             Request::Fetch { place, offset } => partition.fetch(&place, offset, table, id).await,
-            Request::Follow { place, follower } => partition.follow(&place, follower, table, id).await,
+            Request::Follow { place, follower } => {
+                partition.follow(&place, follower, table, id).await
+            }
             Request::Append { place, offset, epoch_before, records } => {
                 partition.append(&place, offset, epoch_before, records)
             }

@@ -1,8 +1,9 @@
-//! A consumer: a member of the group `report`, which shares the partitions of the topic and commits offsets.
+//! A consumer: a member of the group `report`, which shares the partitions of the topic and commits
+//! offsets.
 //!
-//! For each partition that it owns, it reads records from the partition's leader, prints them, and commits the next
-//! offset with its epoch. If it has lost the partition, the commit is refused, and it stops. Not here: exactly-once
-//! processing. If a commit is lost, its records are read again.
+//! For each partition that it owns, it reads records from the partition's leader, prints them, and
+//! commits the next offset with its epoch. If it has lost the partition, the commit is refused, and
+//! it stops. Not here: exactly-once processing. If a commit is lost, its records are read again.
 
 use std::{
     collections::BTreeMap,
@@ -52,7 +53,8 @@ async fn work(client: &Client, brokers: &Table, id: &str) -> Result<()> {
     let group = client.assignment(REPORT);
     // After an outage, the previous session of this consumer may still have the id.
     let member = group.member(id).takeover().join().await?;
-    let mut reading: BTreeMap<(String, u32), (watch::Sender<bool>, JoinHandle<()>)> = BTreeMap::new();
+    let mut reading: BTreeMap<(String, u32), (watch::Sender<bool>, JoinHandle<()>)> =
+        BTreeMap::new();
     while let Some(order) = member.next().await? {
         let key = (order.resource.clone(), order.partition);
         if let Some((stop, reader)) = reading.remove(&key) {
@@ -89,8 +91,11 @@ async fn read(
     let partition = order.partition;
     let epoch = order.epoch.0;
     let offsets = group.offsets(topic).await?;
-    let mut offset =
-        offsets.iter().find(|known| known.partition == partition).and_then(|known| known.offset).unwrap_or(0);
+    let mut offset = offsets
+        .iter()
+        .find(|known| known.partition == partition)
+        .and_then(|known| known.offset)
+        .unwrap_or(0);
     while !*stopped.borrow() {
         let leader = brokers.now().owner_of(topic, partition);
         let records = match leader {
@@ -116,7 +121,9 @@ async fn read(
         }
         match group.commit(topic, &[(partition, offset, epoch)]).await {
             Ok(()) => {}
-            Err(error) if error.code() == Code::StaleFence => bail!("it belongs to another consumer by now"),
+            Err(error) if error.code() == Code::StaleFence => {
+                bail!("it belongs to another consumer by now")
+            }
             // The commit may have been stored. The next one will show.
             Err(error) => eprintln!("{id}: {error}"),
         }

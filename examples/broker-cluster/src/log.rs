@@ -1,7 +1,8 @@
 //! [`Log`]: the records of one partition, in an append-only file with one JSON line for each record.
 //!
-//! If a crash has cut off the last line, it is dropped when the file is opened. Not here: replication (`partition.rs`),
-//! and syncing to the disk, because the example kills processes and not machines.
+//! If a crash has cut off the last line, it is dropped when the file is opened. Not here:
+//! replication (`partition.rs`), and syncing to the disk, because the example kills processes and
+//! not machines.
 
 use std::{
     fs::{File, OpenOptions},
@@ -34,7 +35,8 @@ pub(crate) struct Log {
 
 impl Log {
     pub(crate) fn open(path: &Path) -> Result<Self> {
-        let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+        let mut file =
+            OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
         let mut text = String::new();
         file.read_to_string(&mut text).with_context(|| path.display().to_string())?;
         let mut log = Self { file, records: Vec::new(), starts: vec![0] };
@@ -70,11 +72,16 @@ impl Log {
 
     /// Returns the epoch of the record before an offset, or 0 at the beginning.
     pub(crate) fn epoch_before(&self, offset: usize) -> u64 {
-        offset.checked_sub(1).and_then(|before| self.records.get(before)).map_or(0, |record| record.epoch)
+        offset
+            .checked_sub(1)
+            .and_then(|before| self.records.get(before))
+            .map_or(0, |record| record.epoch)
     }
 
     /// Returns the offset of a record that was already stored.
     pub(crate) fn find(&self, producer: u32, sequence: u64) -> Option<usize> {
-        self.records.iter().rposition(|record| record.producer == producer && record.sequence == sequence)
+        self.records
+            .iter()
+            .rposition(|record| record.producer == producer && record.sequence == sequence)
     }
 }

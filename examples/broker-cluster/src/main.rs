@@ -1,4 +1,5 @@
-//! A small cluster of message brokers on Quorate: topics with replicated partitions, producers, and a consumer group.
+//! A small cluster of message brokers on Quorate: topics with replicated partitions, producers, and
+//! a consumer group.
 //!
 //! | to | read |
 //! |---|---|
@@ -7,8 +8,8 @@
 //! | see the consumer group | `consumer.rs` |
 //! | see what is killed, and what is checked | `scenario.rs` |
 //!
-//! Usage: `example-broker-cluster TARGET [FAULTS]` runs the whole example. It starts the processes `broker` and
-//! `consumer` itself.
+//! Usage: `example-broker-cluster TARGET [FAULTS]` runs the whole example. It starts the processes
+//! `broker` and `consumer` itself.
 
 mod broker;
 mod consumer;
@@ -34,9 +35,9 @@ const TOPICS: &str = "/topics";
 /// Session timeout: how long a process that was killed keeps its partitions.
 const SESSION: Duration = Duration::from_secs(3);
 
-/// How long to wait for a broker that was killed. If it had the only complete log of a partition, the partition has no
-/// leader until the broker is back. After this time, another broker would begin with an empty log. So this is longer
-/// than it takes to restart a broker.
+/// How long to wait for a broker that was killed. If it had the only complete log of a partition,
+/// the partition has no leader until the broker is back. After this time, another broker would
+/// begin with an empty log. So this is longer than it takes to restart a broker.
 const GRACE: Duration = Duration::from_secs(3600);
 
 const USAGE: &str = "usage: example-broker-cluster TARGET [FAULTS]";
@@ -56,5 +57,9 @@ async fn main() -> Result<()> {
 
 /// Returns the address of a broker, which it published when it joined.
 fn address_of(member: &Member) -> String {
-    member.meta.as_ref().map(|meta| String::from_utf8_lossy(&meta.to_bytes()).into_owned()).unwrap_or_default()
+    member
+        .meta
+        .as_ref()
+        .map(|meta| String::from_utf8_lossy(&meta.to_bytes()).into_owned())
+        .unwrap_or_default()
 }

@@ -1,8 +1,9 @@
 //! [`Partition`]: one replica of a partition, as leader or follower.
 //!
-//! A record is acknowledged when every member that could be the next leader has stored it. A follower refuses records
-//! of an older epoch. Otherwise, a leader that was paused and continues later could write to the logs of its successor.
-//! Not here: the choice of the leader, which the assignment makes (`broker.rs`).
+//! A record is acknowledged when every member that could be the next leader has stored it. A
+//! follower refuses records of an older epoch. Otherwise, a leader that was paused and continues
+//! later could write to the logs of its successor. Not here: the choice of the leader, which the
+//! assignment makes (`broker.rs`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,8 +33,8 @@ pub(crate) struct Partition {
 }
 
 impl Partition {
-    /// Opens the log. `epoch` is the newest one in the table. Before its last stop, this broker may have promised to
-    /// refuse all older ones.
+    /// Opens the log. `epoch` is the newest one in the table. Before its last stop, this broker may
+    /// have promised to refuse all older ones.
     pub(crate) fn open(path: &Path, epoch: u64) -> Result<Self> {
         let log = Log::open(path)?;
         let (agreed, copying) = Default::default();
@@ -90,20 +91,36 @@ impl Partition {
         Ok(Reply::Done { offset })
     }
 
-    pub(crate) async fn fetch(&mut self, place: &Place, offset: usize, table: &Table, own: &str) -> Result<Reply> {
+    pub(crate) async fn fetch(
+        &mut self,
+        place: &Place,
+        offset: usize,
+        table: &Table,
+        own: &str,
+    ) -> Result<Reply> {
         self.check(place)?;
         if self.committed < self.log.records.len() {
             self.replicate(place, table, own).await?;
         }
-        let records = self.log.records[..self.committed].iter().skip(offset).take(100).cloned().collect();
+        let records =
+            self.log.records[..self.committed].iter().skip(offset).take(100).cloned().collect();
         Ok(Reply::Records { records })
     }
 
-    pub(crate) async fn follow(&mut self, place: &Place, follower: String, table: &Table, own: &str) -> Result<Reply> {
+    pub(crate) async fn follow(
+        &mut self,
+        place: &Place,
+        follower: String,
+        table: &Table,
+        own: &str,
+    ) -> Result<Reply> {
         self.check(place)?;
         // The table may be older than the order that the follower has received.
         table.refresh().await?;
-        let is_named = table.now().partition(&place.topic, place.partition).is_some_and(|seen| seen.names(&follower));
+        let is_named = table
+            .now()
+            .partition(&place.topic, place.partition)
+            .is_some_and(|seen| seen.names(&follower));
         if !is_named {
             bail!("{follower} is not to copy this partition any more");
         }
@@ -112,22 +129,27 @@ impl Partition {
         Ok(Reply::Done { offset: self.committed })
     }
 
-    /// Sends missing records to all followers. If one can't be reached, the record is acknowledged later: when the
-    /// follower is back, or when the assignment has removed it.
+    /// Sends missing records to all followers. If one can't be reached, the record is acknowledged
+    /// later: when the follower is back, or when the assignment has removed it.
     async fn replicate(&mut self, place: &Place, table: &Table, own: &str) -> Result<()> {
         let followers: BTreeMap<String, String> = {
             let now = table.now();
-            let Some(seen) = now.partition(&place.topic, place.partition) else { bail!("there is no such partition") };
+            let Some(seen) = now.partition(&place.topic, place.partition) else {
+                bail!("there is no such partition")
+            };
             // A table from before this epoch may lack a follower that could be the next leader.
             if seen.epoch != place.epoch {
                 bail!("epoch {} is not in the table", place.epoch);
             }
-            // Members that are unavailable or are going to lose the partition can't confirm that they have copied
-            // everything.
-            let is_present = |id: &String| now.members.values().any(|member| member.id == *id && member.present);
+            // Members that are unavailable or are going to lose the partition can't confirm that
+            // they have copied everything.
+            let is_present =
+                |id: &String| now.members.values().any(|member| member.id == *id && member.present);
             self.copying.retain(|id| seen.names(id) && is_present(id));
             let all = seen.members.iter().chain(&self.copying).filter(|id| *id != own);
-            let address = |id: &String| now.members.values().find(|member| member.id == *id).map(crate::address_of);
+            let address = |id: &String| {
+                now.members.values().find(|member| member.id == *id).map(crate::address_of)
+            };
             all.map(|id| (id.clone(), address(id).unwrap_or_default())).collect()
         };
         for (id, address) in followers {
@@ -135,7 +157,8 @@ impl Partition {
             loop {
                 let epoch_before = self.log.epoch_before(offset);
                 let records = self.log.records[offset..].to_vec();
-                let append = Request::Append { place: place.clone(), offset, epoch_before, records };
+                let append =
+                    Request::Append { place: place.clone(), offset, epoch_before, records };
                 match ask(&address, &append).await? {
                     Reply::Done { .. } => break,
                     Reply::Behind { offset: end } if end < offset => offset = end,
@@ -148,7 +171,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Stores records from the leader. Removes records of an earlier leader that are in their place.
+    /// Stores records from the leader. Removes records of an earlier leader that are in their
+    /// place.
     pub(crate) fn append(
         &mut self,
         place: &Place,

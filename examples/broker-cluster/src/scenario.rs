@@ -1,8 +1,9 @@
-//! Runs the whole example: starts brokers and consumers as processes, produces records, kills and pauses processes at
-//! the same time, and then checks that every acknowledged record was consumed, in order.
+//! Runs the whole example: starts brokers and consumers as processes, produces records, kills and
+//! pauses processes at the same time, and then checks that every acknowledged record was consumed,
+//! in order.
 //!
-//! Not here: killing nodes of Quorate. You can do that at the prompt of `quorate dev`; the test does it with its own
-//! nodes.
+//! Not here: killing nodes of Quorate. You can do that at the prompt of `quorate dev`; the test
+//! does it with its own nodes.
 
 use std::{
     collections::BTreeMap,
@@ -59,7 +60,8 @@ pub(crate) async fn run(target: &str, faults: u32) -> Result<()> {
         brokers.insert(id.to_owned(), broker(target, id, &dir)?);
     }
     let read = Read::default();
-    let mut consumers = vec![consumer(target, "c0", read.clone())?, consumer(target, "c1", read.clone())?];
+    let mut consumers =
+        vec![consumer(target, "c0", read.clone())?, consumer(target, "c1", read.clone())?];
     let mut table = client.assignment(BROKERS).table().await?;
     all_in_sync(&mut table).await?;
     println!("{PARTITIONS} partitions on 3 brokers; {PRODUCERS} producers and 2 consumers begin");
@@ -67,7 +69,9 @@ pub(crate) async fn run(target: &str, faults: u32) -> Result<()> {
     let stop = Arc::new(AtomicBool::new(false));
     let acknowledged = Acknowledged::default();
     let producers: Vec<JoinHandle<Result<()>>> = (0..PRODUCERS)
-        .map(|producer| tokio::spawn(produce(producer, table.clone(), acknowledged.clone(), stop.clone())))
+        .map(|producer| {
+            tokio::spawn(produce(producer, table.clone(), acknowledged.clone(), stop.clone()))
+        })
         .collect();
     progress(&acknowledged, &read, 100).await?;
     for fault in 0..faults {
@@ -75,10 +79,13 @@ pub(crate) async fn run(target: &str, faults: u32) -> Result<()> {
         let victim = owner.context("a partition has no leader")?;
         match fault % 3 {
             0 => {
-                println!("kill {victim}, which leads partition {}, and start it again later", fault % PARTITIONS);
+                println!(
+                    "kill {victim}, which leads partition {}, and start it again later",
+                    fault % PARTITIONS
+                );
                 end(brokers.remove(&victim).context("it runs")?).await?;
-                // The other replicas continue, unless a failure of Quorate has made their brokers fall behind. Then
-                // this broker has the only complete log, and they wait for it.
+                // The other replicas continue, unless a failure of Quorate has made their brokers
+                // fall behind. Then this broker has the only complete log, and they wait for it.
                 let _ = timeout(DOWN_MAX, progress(&acknowledged, &read, 100)).await;
                 brokers.insert(victim.clone(), broker(target, &victim, &dir)?);
             }
@@ -95,7 +102,8 @@ pub(crate) async fn run(target: &str, faults: u32) -> Result<()> {
             }
         }
         progress(&acknowledged, &read, 100).await?;
-        // Waits before the next fault. Otherwise a partition could stop until the broker with its data is started.
+        // Waits before the next fault. Otherwise a partition could stop until the broker with its
+        // data is started.
         all_in_sync(&mut table).await?;
     }
     stop.store(true, Relaxed);
@@ -103,8 +111,11 @@ pub(crate) async fn run(target: &str, faults: u32) -> Result<()> {
         producer.await??;
     }
     everything_is_read(&acknowledged, &read).await?;
-    let (records, consumed) = check(&acknowledged.lock().expect("whole"), &read.lock().expect("whole"))?;
-    println!("{records} records were acknowledged, and all of them consumed in order ({consumed} with repetitions)");
+    let (records, consumed) =
+        check(&acknowledged.lock().expect("whole"), &read.lock().expect("whole"))?;
+    println!(
+        "{records} records were acknowledged, and all of them consumed in order ({consumed} with repetitions)"
+    );
     for process in brokers.into_values().chain(consumers) {
         end(process).await?;
     }
@@ -114,10 +125,15 @@ pub(crate) async fn run(target: &str, faults: u32) -> Result<()> {
 
 /// The controller creates the partitions. The consumer group has the same number.
 async fn create_topic(client: &Client) -> Result<()> {
-    let settings = |replicas| ResourceSettings { partitions: Some(PARTITIONS), replicas, ..Default::default() };
-    for (path, data) in
-        [(TOPICS.to_owned(), Vec::new()), (format!("{TOPICS}/{TOPIC}"), serde_json::to_vec(&settings(Some(2)))?)]
-    {
+    let settings = |replicas| ResourceSettings {
+        partitions: Some(PARTITIONS),
+        replicas,
+        ..Default::default()
+    };
+    for (path, data) in [
+        (TOPICS.to_owned(), Vec::new()),
+        (format!("{TOPICS}/{TOPIC}"), serde_json::to_vec(&settings(Some(2)))?),
+    ] {
         match client.create(path, data).await {
             Err(error) if error.code() != Code::NodeExists => return Err(error.into()),
             _ => {}
@@ -135,7 +151,12 @@ async fn create_topic(client: &Client) -> Result<()> {
 
 fn start(arguments: &[&str]) -> Result<Child> {
     let mut command = Command::new(std::env::current_exe()?);
-    Ok(command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?)
+    Ok(command
+        .args(arguments)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?)
 }
 
 fn broker(target: &str, id: &str, dir: &Path) -> Result<Child> {
@@ -168,19 +189,31 @@ fn signal(process: &Child, signal: Signal) -> Result<()> {
 }
 
 /// Sends records one after the other, and repeats each until it is acknowledged.
-async fn produce(producer: u32, table: Table, acknowledged: Acknowledged, stop: Arc<AtomicBool>) -> Result<()> {
+async fn produce(
+    producer: u32,
+    table: Table,
+    acknowledged: Acknowledged,
+    stop: Arc<AtomicBool>,
+) -> Result<()> {
     let mut sequence = 0;
     while !stop.load(Relaxed) {
         sequence += 1;
         let key = format!("customer-{}", (sequence * 7 + u64::from(producer)) % 40);
-        let record = Record { epoch: 0, producer, sequence, value: format!("{key} pays {sequence}") };
+        let record =
+            Record { epoch: 0, producer, sequence, value: format!("{key} pays {sequence}") };
         let begun = Instant::now();
         loop {
             if let Some(owner) = table.owner(TOPIC, key.as_bytes())? {
-                let place = Place { topic: TOPIC.into(), partition: owner.partition, epoch: owner.epoch.0 };
+                let place =
+                    Place { topic: TOPIC.into(), partition: owner.partition, epoch: owner.epoch.0 };
                 let request = Request::Produce { place, record: record.clone() };
-                if let Ok(Reply::Done { offset }) = ask(&crate::address_of(&owner.member), &request).await {
-                    acknowledged.lock().expect("whole").insert((owner.partition, offset as u64), record);
+                if let Ok(Reply::Done { offset }) =
+                    ask(&crate::address_of(&owner.member), &request).await
+                {
+                    acknowledged
+                        .lock()
+                        .expect("whole")
+                        .insert((owner.partition, offset as u64), record);
                     break;
                 }
             }
@@ -194,7 +227,9 @@ async fn produce(producer: u32, table: Table, acknowledged: Acknowledged, stop: 
 /// Waits until all replicas of all partitions have copied everything, and the planned members lead.
 async fn all_in_sync(table: &mut Table) -> Result<()> {
     let in_sync = |table: &TableState| {
-        table.resource(TOPIC).is_some_and(|topic| topic.partitions().all(|partition| partition.is_complete()))
+        table
+            .resource(TOPIC)
+            .is_some_and(|topic| topic.partitions().all(|partition| partition.is_complete()))
     };
     timeout(PATIENCE, table.wait_for(in_sync)).await.context("replicas are missing")??;
     Ok(())
@@ -235,17 +270,30 @@ fn check(acknowledged: &BTreeMap<(u32, u64), Record>, read: &[Consumed]) -> Resu
     let mut last: BTreeMap<(&str, u64, u32), u64> = BTreeMap::new();
     for one in read {
         let before = known.insert((one.partition, one.offset), &one.record);
-        ensure!(before.is_none_or(|before| *before == one.record), "two records have one offset: {before:?}, {one:?}");
+        ensure!(
+            before.is_none_or(|before| *before == one.record),
+            "two records have one offset: {before:?}, {one:?}"
+        );
         let before = last.insert((&one.consumer, one.epoch, one.partition), one.offset);
-        ensure!(before.is_none_or(|before| one.offset == before + 1), "out of order, after {before:?}: {one:?}");
+        ensure!(
+            before.is_none_or(|before| one.offset == before + 1),
+            "out of order, after {before:?}: {one:?}"
+        );
     }
     let mut sent: BTreeMap<(u32, u32), u64> = BTreeMap::new();
     for ((partition, offset), record) in acknowledged {
         let Some(read) = known.get(&(*partition, *offset)) else { bail!("{record:?} was lost") };
-        let same = (read.producer, read.sequence, &read.value) == (record.producer, record.sequence, &record.value);
-        ensure!(same, "at offset {offset} of partition {partition} was {record:?}, and {read:?} was consumed");
+        let same = (read.producer, read.sequence, &read.value)
+            == (record.producer, record.sequence, &record.value);
+        ensure!(
+            same,
+            "at offset {offset} of partition {partition} was {record:?}, and {read:?} was consumed"
+        );
         let before = sent.insert((*partition, record.producer), record.sequence);
-        ensure!(before.is_none_or(|before| before < record.sequence), "{record:?} overtook number {before:?}");
+        ensure!(
+            before.is_none_or(|before| before < record.sequence),
+            "{record:?} overtook number {before:?}"
+        );
     }
     Ok((acknowledged.len(), read.len()))
 }

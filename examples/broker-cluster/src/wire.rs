@@ -1,4 +1,5 @@
-//! The protocol between producers, consumers and brokers: one JSON object on each line, and one reply for each request.
+//! The protocol between producers, consumers and brokers: one JSON object on each line, and one
+//! reply for each request.
 //!
 //! Not here: how requests are processed.
 
@@ -33,7 +34,8 @@ pub(crate) enum Request {
     Fetch { place: Place, offset: usize },
     /// From a leader to its followers: store these records from this offset on.
     Append { place: Place, offset: usize, epoch_before: u64, records: Vec<Record> },
-    /// From a follower to its leader: copy everything to me, and let new records wait for me from now on.
+    /// From a follower to its leader: copy everything to me, and let new records wait for me from
+    /// now on.
     Follow { place: Place, follower: String },
 }
 
@@ -66,13 +68,18 @@ pub(crate) async fn ask(address: &str, request: &Request) -> Result<Reply> {
     timeout(PATIENCE, asked).await.with_context(|| format!("{address} does not answer"))?
 }
 
-pub(crate) async fn send(stream: &mut BufReader<TcpStream>, message: &impl Serialize) -> Result<()> {
+pub(crate) async fn send(
+    stream: &mut BufReader<TcpStream>,
+    message: &impl Serialize,
+) -> Result<()> {
     let line = serde_json::to_string(message)? + "\n";
     Ok(stream.write_all(line.as_bytes()).await?)
 }
 
 /// Returns the next message, or `None` at the end of the connection.
-pub(crate) async fn receive<T: DeserializeOwned>(stream: &mut BufReader<TcpStream>) -> Result<Option<T>> {
+pub(crate) async fn receive<T: DeserializeOwned>(
+    stream: &mut BufReader<TcpStream>,
+) -> Result<Option<T>> {
     let mut line = String::new();
     stream.read_line(&mut line).await?;
     if line.is_empty() { Ok(None) } else { Ok(Some(serde_json::from_str(&line)?)) }

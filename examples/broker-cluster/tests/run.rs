@@ -1,4 +1,5 @@
-//! Checks that the example does what its README says, also when the leader of the Quorate cluster fails.
+//! Checks that the example does what its README says, also when the leader of the Quorate cluster
+//! fails.
 
 use std::{process::Stdio, time::Duration};
 
@@ -26,7 +27,9 @@ async fn no_acknowledged_record_is_lost_whoever_is_killed() {
     let mut lines = BufReader::new(program.stdout.take().expect("piped")).lines();
     let mut said = Vec::new();
     let mut killed = false;
-    while let Some(line) = timeout(Duration::from_secs(300), lines.next_line()).await.expect("in time").expect("text") {
+    while let Some(line) =
+        timeout(Duration::from_secs(300), lines.next_line()).await.expect("in time").expect("text")
+    {
         if line.starts_with("pause ") && !killed {
             let leader = cluster.leader().await.expect("one leads");
             cluster.stop(leader).await;
@@ -36,5 +39,8 @@ async fn no_acknowledged_record_is_lost_whoever_is_killed() {
         said.push(line);
     }
     assert!(program.wait().await.expect("ends").success(), "{said:#?}");
-    assert!(killed && said.last().is_some_and(|last| last.contains("all of them consumed in order")), "{said:#?}");
+    assert!(
+        killed && said.last().is_some_and(|last| last.contains("all of them consumed in order")),
+        "{said:#?}"
+    );
 }

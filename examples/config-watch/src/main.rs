@@ -1,11 +1,11 @@
 //! Follows the configuration of a program: prints the current settings, and then every change.
 //!
-//! Each child of a znode is one setting. The program needs no session. It misses no change when connections are lost or
-//! leaders fail, because the watch continues where it was. It only reads everything again if the cluster reports
-//! `Resync`.
+//! Each child of a znode is one setting. The program needs no session. It misses no change when
+//! connections are lost or leaders fail, because the watch continues where it was. It only reads
+//! everything again if the cluster reports `Resync`.
 //!
-//! Usage: `example-config-watch TARGET PATH [CHANGES]`, for example `quorate://127.0.0.1:2281 /config`. With CHANGES it
-//! exits after that many.
+//! Usage: `example-config-watch TARGET PATH [CHANGES]`, for example
+//! `quorate://127.0.0.1:2281 /config`. With CHANGES it exits after that many.
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +23,11 @@ use quorate_client::{
 async fn main() -> Result<()> {
     match follow().await {
         // The reader of the output has closed the pipe, which is no error.
-        Err(error) if error.downcast_ref::<io::Error>().is_some_and(|e| e.kind() == io::ErrorKind::BrokenPipe) => {
+        Err(error)
+            if error
+                .downcast_ref::<io::Error>()
+                .is_some_and(|e| e.kind() == io::ErrorKind::BrokenPipe) =>
+        {
             Ok(())
         }
         done => done,
@@ -42,8 +46,8 @@ async fn follow() -> Result<()> {
     let mut left: Option<u64> = arguments.next().map(|count| count.parse()).transpose()?;
 
     let client = Client::builder().sessionless().connect(&target).await?;
-    // Watch first, then read. A change in between is reported twice, which does no harm here. The other order would
-    // miss it.
+    // Watch first, then read. A change in between is reported twice, which does no harm here. The
+    // other order would miss it.
     let mut watch = client.watch(&root).recursive().with_values().await?;
     let mut settings = read(&client, &root).await?;
     for (name, value) in &settings {
@@ -65,7 +69,8 @@ async fn follow() -> Result<()> {
                         say(&format!("{name} is gone"))?;
                     }
                     (_, Some((data, _))) if event.path != root => {
-                        let text = String::from_utf8_lossy(data.as_deref().unwrap_or_default()).into_owned();
+                        let text = String::from_utf8_lossy(data.as_deref().unwrap_or_default())
+                            .into_owned();
                         // After two changes in quick succession, both events have the later value.
                         if settings.insert(name.clone(), text.clone()) == Some(text.clone()) {
                             continue;

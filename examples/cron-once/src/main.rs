@@ -1,13 +1,15 @@
-//! A job that runs on exactly one host: cron starts this program on every host at the same minute, and one of them does
-//! the work.
+//! A job that runs on exactly one host: cron starts this program on every host at the same minute,
+//! and one of them does the work.
 //!
-//! The host that gets the lock checks whether the run is already recorded. If not, it does the work, and records the
-//! run in a transaction that is guarded by the lock's fencing token. So a host that was paused, has lost the lock and
-//! continues later can't record anything. If a host fails during the work, another one waits until its session has
-//! ended, and does the work again. That is why the work itself gets the token (`QUORATE_FENCING_TOKEN`), and should
-//! pass it to everything that it writes to.
+//! The host that gets the lock checks whether the run is already recorded. If not, it does the
+//! work, and records the run in a transaction that is guarded by the lock's fencing token. So a
+//! host that was paused, has lost the lock and continues later can't record anything. If a host
+//! fails during the work, another one waits until its session has ended, and does the work again.
+//! That is why the work itself gets the token (`QUORATE_FENCING_TOKEN`), and should pass it to
+//! everything that it writes to.
 //!
-//! Usage: `example-cron-once TARGET JOB RUN COMMAND [ARGUMENT]...`, where RUN names the run, such as `2026-11-21`.
+//! Usage: `example-cron-once TARGET JOB RUN COMMAND [ARGUMENT]...`, where RUN names the run, such
+//! as `2026-11-21`.
 
 use std::{process::ExitCode, time::Duration};
 
@@ -42,7 +44,8 @@ async fn once(client: &Client, job: &str, run: &str, command: &mut Command) -> R
         return Ok(format!("{job} {run} was done with token {}", stat.czxid));
     }
     let token = guard.token();
-    let mut work = command.env("QUORATE_FENCING_TOKEN", token.to_string()).kill_on_drop(true).spawn()?;
+    let mut work =
+        command.env("QUORATE_FENCING_TOKEN", token.to_string()).kill_on_drop(true).spawn()?;
     let status = tokio::select! {
         status = work.wait() => status?,
         // Dropping the future of the work kills its process.
@@ -51,9 +54,13 @@ async fn once(client: &Client, job: &str, run: &str, command: &mut Command) -> R
     if !status.success() {
         bail!("{job} {run} failed: {status}; it is not on record, so the next host tries");
     }
-    let recorded = client.multi(vec![step::guard(guard.path(), token), step::create(record, token.to_string())]).await;
+    let recorded = client
+        .multi(vec![step::guard(guard.path(), token), step::create(record, token.to_string())])
+        .await;
     match recorded {
-        Err(error) if error.code() == Code::GuardFailed => bail!("{job} {run}: the lock was lost; another host has it"),
+        Err(error) if error.code() == Code::GuardFailed => {
+            bail!("{job} {run}: the lock was lost; another host has it")
+        }
         recorded => recorded.context("the run could not be recorded")?,
     };
     guard.release().await?;

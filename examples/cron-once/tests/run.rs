@@ -1,5 +1,5 @@
-//! Checks that the example does what its README says: one of several hosts does the work, and a host that was paused
-//! records nothing.
+//! Checks that the example does what its README says: one of several hosts does the work, and a
+//! host that was paused records nothing.
 
 use std::{fs, path::Path, process::Stdio, time::Duration};
 
@@ -25,7 +25,8 @@ fn host(target: &str, run: &str, work: &str) -> Child {
 }
 
 async fn ended(host: Child) -> (bool, String) {
-    let output = timeout(PATIENCE, host.wait_with_output()).await.expect("ends in time").expect("ours");
+    let output =
+        timeout(PATIENCE, host.wait_with_output()).await.expect("ends in time").expect("ours");
     let said = [output.stdout, output.stderr].concat();
     (output.status.success(), String::from_utf8(said).expect("text"))
 }
@@ -46,7 +47,9 @@ fn send(host: &Child, signal: Signal) {
 }
 
 async fn cluster() -> LocalCluster {
-    let cluster = LocalCluster::start_with(3, |options| options.standard_recipes = true).await.expect("starts");
+    let cluster = LocalCluster::start_with(3, |options| options.standard_recipes = true)
+        .await
+        .expect("starts");
     cluster.standard_recipes().await.expect("they come with the cluster");
     cluster
 }
@@ -67,8 +70,11 @@ async fn one_of_several_hosts_does_the_work_of_each_run() {
         }
         assert_eq!(did, 1, "{run}");
     }
-    let tokens: Vec<u64> =
-        fs::read_to_string(&log).expect("written").lines().map(|line| line.parse().expect("a token")).collect();
+    let tokens: Vec<u64> = fs::read_to_string(&log)
+        .expect("written")
+        .lines()
+        .map(|line| line.parse().expect("a token"))
+        .collect();
     assert_eq!(tokens.len(), 2);
     assert!(tokens[0] < tokens[1], "{tokens:?}");
 }
@@ -79,7 +85,8 @@ async fn a_paused_host_is_replaced_and_records_nothing() {
     let dir = tempfile::tempdir().expect("a folder");
     let begun = dir.path().join("begun");
     let go = dir.path().join("go");
-    let slow = format!("touch {}; while [ ! -e {} ]; do sleep 0.05; done", begun.display(), go.display());
+    let slow =
+        format!("touch {}; while [ ! -e {} ]; do sleep 0.05; done", begun.display(), go.display());
     let paused = host(&cluster.target(), "monday", &slow);
     appears(&begun).await;
     send(&paused, Signal::STOP);
@@ -92,6 +99,9 @@ async fn a_paused_host_is_replaced_and_records_nothing() {
     // There is one record, by the second host.
     let client = Client::connect(&cluster.target()).await.expect("it answers");
     assert_eq!(client.children("/cron/nightly").await.expect("listed"), ["monday"]);
-    assert_eq!(client.create("/cron/nightly/monday", "").await.expect_err("it is there").code(), Code::NodeExists);
+    assert_eq!(
+        client.create("/cron/nightly/monday", "").await.expect_err("it is there").code(),
+        Code::NodeExists
+    );
     client.close().await;
 }

@@ -1,10 +1,11 @@
 //! An example of a recipe of your own: at most `limit` hits of a key in any window of `window-ms`.
 //!
-//! It stores the newest hits of every key, so the limit holds for every window, whenever it begins. Not here: waiting.
-//! A refused caller gets the time after which it can try again.
+//! It stores the newest hits of every key, so the limit holds for every window, whenever it begins.
+//! Not here: waiting. A refused caller gets the time after which it can try again.
 
 use quorate_guest::{
-    Args, Descriptor, Failure, Json, Lifetime, Method, Outcome, Recipe, context, export, object, tree,
+    Args, Descriptor, Failure, Json, Lifetime, Method, Outcome, Recipe, context, export, object,
+    tree,
 };
 
 /// The recipe.
@@ -42,7 +43,9 @@ impl Recipe for RateLimiter {
         hits.retain(|hit| hit + window > now);
         if hits.len() as u64 >= limit {
             let room_at = hits[hits.len() - limit as usize] + window;
-            return Ok(object([("allowed", false.into()), ("retry-ms", (room_at - now).into())]).into());
+            return Ok(
+                object([("allowed", false.into()), ("retry-ms", (room_at - now).into())]).into()
+            );
         }
         hits.push(now);
         let data = Json::from(hits.iter().map(|hit| (*hit).into()).collect::<Vec<Json>>()).encode();
@@ -56,9 +59,10 @@ impl Recipe for RateLimiter {
 
     fn query(method: &str, args: &mut Args) -> Result<Json, Failure> {
         match method {
-            "hits" => {
-                Ok(object([("hits", hits(&args.key("key")?)?.into_iter().map(Json::from).collect::<Vec<_>>().into())]))
-            }
+            "hits" => Ok(object([(
+                "hits",
+                hits(&args.key("key")?)?.into_iter().map(Json::from).collect::<Vec<_>>().into(),
+            )])),
             _ => Err(Failure::unknown_method(method)),
         }
     }
@@ -66,7 +70,12 @@ impl Recipe for RateLimiter {
 
 fn hits(key: &str) -> Result<Vec<u64>, Failure> {
     let Some(node) = tree::find(key)? else { return Ok(Vec::new()) };
-    Ok(Json::stored(&node.data)?.as_list().unwrap_or_default().iter().filter_map(Json::as_u64).collect())
+    Ok(Json::stored(&node.data)?
+        .as_list()
+        .unwrap_or_default()
+        .iter()
+        .filter_map(Json::as_u64)
+        .collect())
 }
 
 #[cfg(test)]
@@ -85,7 +94,10 @@ mod tests {
         assert_eq!(bench.call(session, "hit", args).reply().get("left").as_u64(), Some(0));
         bench.advance(399);
         let refused = bench.call(session, "hit", args).reply();
-        assert_eq!((refused.get("allowed").as_bool(), refused.get("retry-ms").as_u64()), (Some(false), Some(1)));
+        assert_eq!(
+            (refused.get("allowed").as_bool(), refused.get("retry-ms").as_u64()),
+            (Some(false), Some(1))
+        );
         bench.advance(1);
         assert_eq!(bench.call(session, "hit", args).reply().get("allowed").as_bool(), Some(true));
         bench.advance(1000);

@@ -1,12 +1,12 @@
-//! A service registry in two commands: `serve` registers an instance for as long as its process is running, and `watch`
-//! shows the registered instances.
+//! A service registry in two commands: `serve` registers an instance for as long as its process is
+//! running, and `watch` shows the registered instances.
 //!
-//! An instance is an ephemeral znode. If its process fails, its session ends after the timeout, and the znode is
-//! deleted. So a watch is enough to detect failures. If an instance loses its session, it registers again with a new
-//! one.
+//! An instance is an ephemeral znode. If its process fails, its session ends after the timeout, and
+//! the znode is deleted. So a watch is enough to detect failures. If an instance loses its session,
+//! it registers again with a new one.
 //!
-//! Usage: `example-service-registry TARGET serve NAME ADDRESS` and `example-service-registry TARGET watch NAME
-//! [CHANGES]`.
+//! Usage: `example-service-registry TARGET serve NAME ADDRESS` and
+//! `example-service-registry TARGET watch NAME [CHANGES]`.
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +21,8 @@ use quorate_client::{Client, State, WatchItem};
 /// Session timeout: how long a failed instance is still listed.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-const USAGE: &str = "usage: example-service-registry TARGET serve NAME ADDRESS | TARGET watch NAME [CHANGES]";
+const USAGE: &str =
+    "usage: example-service-registry TARGET serve NAME ADDRESS | TARGET watch NAME [CHANGES]";
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
@@ -35,7 +36,11 @@ async fn main() -> Result<()> {
     };
     match done {
         // The reader of the output has closed the pipe, which is no error.
-        Err(error) if error.downcast_ref::<io::Error>().is_some_and(|e| e.kind() == io::ErrorKind::BrokenPipe) => {
+        Err(error)
+            if error
+                .downcast_ref::<io::Error>()
+                .is_some_and(|e| e.kind() == io::ErrorKind::BrokenPipe) =>
+        {
             Ok(())
         }
         done => done,
@@ -53,7 +58,11 @@ async fn serve(target: &str, name: &str, address: &str) -> Result<()> {
     client.ensure_path(&root).await?;
     let mut states = client.states();
     loop {
-        let announced = client.create(format!("{root}/i-"), address.to_owned()).ephemeral().sequential().await?;
+        let announced = client
+            .create(format!("{root}/i-"), address.to_owned())
+            .ephemeral()
+            .sequential()
+            .await?;
         say(&format!("announced {} as {}", address, announced.path))?;
         loop {
             match states.next().await.context("the client was closed")? {
@@ -90,7 +99,10 @@ async fn show(client: &Client, root: &str) -> Result<()> {
         let mut children = client.children(root).with_data().stream();
         while let Some(child) = children.next().await {
             let child = child?;
-            instances.insert(child.name, String::from_utf8_lossy(&child.data.unwrap_or_default()).into_owned());
+            instances.insert(
+                child.name,
+                String::from_utf8_lossy(&child.data.unwrap_or_default()).into_owned(),
+            );
         }
     }
     let addresses: Vec<&str> = instances.values().map(String::as_str).collect();

@@ -1,5 +1,5 @@
-//! Checks that the example does what its README says: an instance is listed while its process is running, and only a
-//! short time longer.
+//! Checks that the example does what its README says: an instance is listed while its process is
+//! running, and only a short time longer.
 
 use std::{process::Stdio, time::Duration};
 
@@ -53,6 +53,13 @@ async fn a_reader_that_has_seen_enough_ends_it_quietly() {
         .spawn()
         .expect("runs");
     drop(program.stdout.take());
-    let ended = timeout(Duration::from_secs(60), program.wait_with_output()).await.expect("ends").expect("ours");
-    assert!(ended.status.success() && ended.stderr.is_empty(), "{}", String::from_utf8_lossy(&ended.stderr));
+    let ended = timeout(Duration::from_secs(60), program.wait_with_output())
+        .await
+        .expect("ends")
+        .expect("ours");
+    assert!(
+        ended.status.success() && ended.stderr.is_empty(),
+        "{}",
+        String::from_utf8_lossy(&ended.stderr)
+    );
 }

@@ -1,12 +1,14 @@
 //! Converts the core module from a compiler to a recipe component.
 //!
-//! A compiler for `wasm32-unknown-unknown` produces a core module whose imports and exports have the names of the
-//! contract, `plugins/wit/recipe.wit`. [`component`] wraps it, so that authors need no tool for the component model. A
-//! Rust module says for which world it was built; any other module is treated as one for the world `recipe`. If the
-//! module lacks something or has something beyond the contract, it is refused with an error that names it.
+//! A compiler for `wasm32-unknown-unknown` produces a core module whose imports and exports have
+//! the names of the contract, `plugins/wit/recipe.wit`. [`component`] wraps it, so that authors
+//! need no tool for the component model. A Rust module says for which world it was built; any other
+//! module is treated as one for the world `recipe`. If the module lacks something or has something
+//! beyond the contract, it is refused with an error that names it.
 //!
-//! Promises: the same input gives the same output, and the output is valid. Not here: compilers (`cargo xtask plugins`
-//! and `quorate recipe build` run them), and what the host checks before it accepts a component (`plugins/host`).
+//! Promises: the same input gives the same output, and the output is valid. Not here: compilers
+//! (`cargo xtask plugins` and `quorate recipe build` run them), and what the host checks before it
+//! accepts a component (`plugins/host`).
 
 mod scaffold;
 
@@ -29,7 +31,8 @@ const WORLD_SECTION: &str = "component-type";
 /// Parses the contract, and returns its world `recipe`.
 fn contract() -> Result<(Resolve, WorldId)> {
     let mut resolve = Resolve::default();
-    let package = resolve.push_str("recipe.wit", CONTRACT).context("the contract does not parse")?;
+    let package =
+        resolve.push_str("recipe.wit", CONTRACT).context("the contract does not parse")?;
     let world = resolve.select_world(&[package], Some("recipe"))?;
     Ok((resolve, world))
 }
@@ -37,11 +40,13 @@ fn contract() -> Result<(Resolve, WorldId)> {
 /// Converts a core module to a component.
 ///
 /// # Errors
-/// If the bytes are no core module, if the module imports something that isn't in the contract or lacks a required
-/// export, or if the component would be larger than 4 MiB.
+/// If the bytes are no core module, if the module imports something that isn't in the contract or
+/// lacks a required export, or if the component would be larger than 4 MiB.
 pub fn component(module: &[u8]) -> Result<Vec<u8>> {
     if wasmparser::Parser::is_component(module) {
-        bail!("this is a component already; what is wanted is the core module that a compiler gave");
+        bail!(
+            "this is a component already; what is wanted is the core module that a compiler gave"
+        );
     }
     if !wasmparser::Parser::is_core_wasm(module) {
         bail!("this is no WebAssembly module");
@@ -49,7 +54,12 @@ pub fn component(module: &[u8]) -> Result<Vec<u8>> {
     let mut module = module.to_vec();
     if !names_its_world(&module)? {
         let (resolve, world) = contract()?;
-        wit_component::embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)?;
+        wit_component::embed_component_metadata(
+            &mut module,
+            &resolve,
+            world,
+            StringEncoding::UTF8,
+        )?;
     }
     let encoder = ComponentEncoder::default().validate(true).module(&module);
     let bytes = encoder.and_then(|mut encoder| encoder.encode()).map_err(|why| match missing_wasi(&why) {
@@ -59,7 +69,10 @@ pub fn component(module: &[u8]) -> Result<Vec<u8>> {
         None => why.context("the module doesn't match the contract plugins/wit/recipe.wit"),
     })?;
     if bytes.len() > COMPONENT_MAX_BYTES {
-        bail!("component too large: {} bytes, limit {COMPONENT_MAX_BYTES}; build it for size", bytes.len());
+        bail!(
+            "component too large: {} bytes, limit {COMPONENT_MAX_BYTES}; build it for size",
+            bytes.len()
+        );
     }
     Ok(bytes)
 }
@@ -71,7 +84,9 @@ pub fn component(module: &[u8]) -> Result<Vec<u8>> {
 pub fn float_functions(bytes: &[u8]) -> Result<usize> {
     let mut count = 0;
     for payload in wasmparser::Parser::new(0).parse_all(bytes) {
-        if let wasmparser::Payload::CodeSectionEntry(body) = payload.context("this is no WebAssembly")? {
+        if let wasmparser::Payload::CodeSectionEntry(body) =
+            payload.context("this is no WebAssembly")?
+        {
             let mut operators = body.get_operators_reader()?;
             while !operators.eof() {
                 // Operators have the names of the text format: F64Add, I32TruncF64S.
@@ -95,7 +110,8 @@ pub fn sha256(bytes: &[u8]) -> String {
 
 fn names_its_world(module: &[u8]) -> Result<bool> {
     for payload in wasmparser::Parser::new(0).parse_all(module) {
-        if let wasmparser::Payload::CustomSection(section) = payload.context("this is no WebAssembly module")?
+        if let wasmparser::Payload::CustomSection(section) =
+            payload.context("this is no WebAssembly module")?
             && section.name().starts_with(WORLD_SECTION)
         {
             return Ok(true);
@@ -104,8 +120,8 @@ fn names_its_world(module: &[u8]) -> Result<bool> {
     Ok(false)
 }
 
-/// Returns the WASI module that an error mentions. This is the result of the most frequent mistake, the wrong
-/// compilation target.
+/// Returns the WASI module that an error mentions. This is the result of the most frequent mistake,
+/// the wrong compilation target.
 fn missing_wasi(why: &anyhow::Error) -> Option<&'static str> {
     let text = format!("{why:#}");
     ["wasi_snapshot_preview1", "wasi:", "env"].into_iter().find(|name| text.contains(name))
@@ -117,12 +133,20 @@ mod tests {
 
     #[test]
     fn what_is_no_module_is_refused() {
-        assert_eq!(component(b"hello").expect_err("text").to_string(), "this is no WebAssembly module");
+        assert_eq!(
+            component(b"hello").expect_err("text").to_string(),
+            "this is no WebAssembly module"
+        );
         let empty = b"\0asm\x01\0\0\0";
         let why = format!("{:#}", component(empty).expect_err("an empty module exports nothing"));
         assert!(why.contains("plugins/wit/recipe.wit"), "{why}");
         let already = b"\0asm\x0d\0\x01\0";
-        assert!(component(already).expect_err("a component").to_string().contains("a component already"));
+        assert!(
+            component(already)
+                .expect_err("a component")
+                .to_string()
+                .contains("a component already")
+        );
         let cut = b"\0asm\x01\0\0\0\x01\x7f";
         assert!(component(cut).is_err());
     }

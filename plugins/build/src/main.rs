@@ -1,7 +1,8 @@
 //! `quorate-recipe-build FROM TO`: converts all core modules in a folder to components.
 //!
-//! `cargo xtask plugins` runs it after the compilers; authors use `quorate recipe build`. Every `NAME.wasm` in FROM
-//! becomes `NAME.wasm` in TO, with a line for its SHA-256 on standard output. Not here: everything else.
+//! `cargo xtask plugins` runs it after the compilers; authors use `quorate recipe build`. Every
+//! `NAME.wasm` in FROM becomes `NAME.wasm` in TO, with a line for its SHA-256 on standard output.
+//! Not here: everything else.
 
 use std::{fs, path::PathBuf, process::ExitCode};
 

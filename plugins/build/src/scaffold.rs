@@ -1,7 +1,8 @@
 //! The files of a new recipe, which `quorate recipe new` writes.
 //!
-//! The project builds and passes its tests without changes and without a network, because it contains the guest crate.
-//! Not here: writing the files. The caller does that, and checks whether the folder exists.
+//! The project builds and passes its tests without changes and without a network, because it
+//! contains the guest crate. Not here: writing the files. The caller does that, and checks whether
+//! the folder exists.
 
 use anyhow::{Result, bail};
 
@@ -46,14 +47,20 @@ const GUEST: &[(&str, &str)] = guest![
     "src/wasm.rs",
 ];
 
-/// Returns the files of a new recipe with this name: the path in the project's folder, and the text.
+/// Returns the files of a new recipe with this name: the path in the project's folder, and the
+/// text.
 ///
 /// # Errors
 /// If the name is not 1 to 64 lower-case letters, digits and single `-`, beginning with a letter.
 pub fn scaffold(name: &str) -> Result<Vec<(String, String)>> {
     let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let begins = name.starts_with(|c: char| c.is_ascii_lowercase());
-    if !begins || name.len() > 64 || !name.chars().all(good) || name.ends_with('-') || name.contains("--") {
+    if !begins
+        || name.len() > 64
+        || !name.chars().all(good)
+        || name.ends_with('-')
+        || name.contains("--")
+    {
         bail!(
             "a recipe's name is 1 to 64 lower-case letters, digits and single `-`, beginning with a letter: `{name}`"
         );
@@ -61,9 +68,13 @@ pub fn scaffold(name: &str) -> Result<Vec<(String, String)>> {
     let capitalized = name.split('-').map(|part| part[..1].to_uppercase() + &part[1..]);
     let snake = name.replace('-', "_");
     let camel = capitalized.collect::<String>();
-    let named = |text: &str| text.replace("my-recipe", name).replace("my_recipe", &snake).replace("MyRecipe", &camel);
+    let named = |text: &str| {
+        text.replace("my-recipe", name).replace("my_recipe", &snake).replace("MyRecipe", &camel)
+    };
     let own = TEMPLATE.iter().map(|(path, text)| ((*path).to_owned(), named(text)));
-    Ok(own.chain(GUEST.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned()))).collect())
+    Ok(own
+        .chain(GUEST.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned())))
+        .collect())
 }
 
 #[cfg(test)]
@@ -77,7 +88,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         for (path, text) in scaffold("page-hits").expect("a good name") {
             let path = dir.path().join(path);
-            fs::create_dir_all(path.parent().expect("a file has a folder")).expect("folders are made");
+            fs::create_dir_all(path.parent().expect("a file has a folder"))
+                .expect("folders are made");
             fs::write(path, text).expect("files are written");
         }
         let mut test = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
@@ -91,7 +103,10 @@ mod tests {
 
     #[test]
     fn every_file_of_the_guest_crate_is_part_of_it() {
-        let guest = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the folder `plugins`").join("guest");
+        let guest = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .parent()
+            .expect("the folder `plugins`")
+            .join("guest");
         let mut there = BTreeSet::from(["quorate-guest/Cargo.toml".to_owned()]);
         for folder in ["src", "src/opaque", "src/testing"] {
             for entry in fs::read_dir(guest.join(folder)).expect("the folder is read") {

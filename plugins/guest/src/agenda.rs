@@ -1,16 +1,19 @@
-//! An agenda: any number of items, each with a time at which it is due, and a single timer for all of them.
+//! An agenda: any number of items, each with a time at which it is due, and a single timer for all
+//! of them.
 //!
-//! Each item is a znode in a folder of the recipe. Its name begins with the time, so the first item is found with one
-//! read. The timer has the folder's name and is set for the first item. A timer for each item wouldn't be enough: an
-//! instance can have 10 000 timers, but more leases, grace periods and delays. Removing an item doesn't change the
-//! timer: it fires, finds nothing that is due, and is set for the next item.
+//! Each item is a znode in a folder of the recipe. Its name begins with the time, so the first item
+//! is found with one read. The timer has the folder's name and is set for the first item. A timer
+//! for each item wouldn't be enough: an instance can have 10 000 timers, but more leases, grace
+//! periods and delays. Removing an item doesn't change the timer: it fires, finds nothing that is
+//! due, and is set for the next item.
 //!
-//! Not here: the meaning of an item. A recipe's timer function calls [`due`], handles the items, then calls [`arm`].
+//! Not here: the meaning of an item. A recipe's timer function calls [`due`], handles the items,
+//! then calls [`arm`].
 
 use crate::{context, timers, tree, Failure, Lifetime, TreeError};
 
-/// Adds an item. Returns its name, with which it can be removed. `tail` distinguishes it from other items that are due
-/// at the same time; `what` is the item's data.
+/// Adds an item. Returns its name, with which it can be removed. `tail` distinguishes it from other
+/// items that are due at the same time; `what` is the item's data.
 ///
 /// # Errors
 /// The tree's errors, and `Limit` if the folder needs a timer and the instance already has 10 000.
@@ -41,7 +44,8 @@ pub fn strike(folder: &str, name: &str) -> Result<(), Failure> {
 /// The tree's errors.
 pub fn due(folder: &str, limit: u32) -> Result<Vec<Vec<u8>>, Failure> {
     let now = context::now_ms();
-    let is_due = |name: &str| name.get(..20).and_then(|at| at.parse().ok()).is_some_and(|at: u64| at <= now);
+    let is_due =
+        |name: &str| name.get(..20).and_then(|at| at.parse().ok()).is_some_and(|at: u64| at <= now);
     let found = match tree::scan(folder, None, limit) {
         Err(TreeError::NoNode) => return Ok(Vec::new()),
         found => found?,

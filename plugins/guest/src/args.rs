@@ -1,7 +1,9 @@
-//! Arguments of a call: an object. The method takes its fields one by one, and none may be left at the end.
+//! Arguments of a call: an object. The method takes its fields one by one, and none may be left at
+//! the end.
 //!
-//! The optional field `v` is the version of the codec and of the method's arguments; only version 1 exists. Empty
-//! arguments mean an empty object. Errors name the field that is missing, unknown, out of range or of the wrong type.
+//! The optional field `v` is the version of the codec and of the method's arguments; only version 1
+//! exists. Empty arguments mean an empty object. Errors name the field that is missing, unknown,
+//! out of range or of the wrong type.
 
 use crate::{context, key, Failure, Json, Opaque, Owner, META_MAX_BYTES, WAIT_MAX_MS};
 
@@ -30,20 +32,27 @@ impl Args {
     /// # Errors
     /// The same as for [`decode`](Args::decode).
     pub fn decode_with(bytes: &[u8], opaque: Opaque) -> Result<Args, Failure> {
-        let value = if bytes.is_empty() { Json::Object(Vec::new()) } else { Json::decode_with(bytes, opaque)? };
+        let value = if bytes.is_empty() {
+            Json::Object(Vec::new())
+        } else {
+            Json::decode_with(bytes, opaque)?
+        };
         let Json::Object(fields) = value else {
-            return Err(Failure::bad_arguments("arguments are a JSON object, such as {\"key\":\"a\"}"));
+            return Err(Failure::bad_arguments(
+                "arguments are a JSON object, such as {\"key\":\"a\"}",
+            ));
         };
         let mut args = Args { fields, size: bytes.len() };
         match args.number("v", 1..=u64::MAX)? {
             None | Some(VERSION) => Ok(args),
-            Some(other) => {
-                Err(Failure::bad_arguments(format!("version {other} of the arguments; spoken is {VERSION}")))
-            }
+            Some(other) => Err(Failure::bad_arguments(format!(
+                "version {other} of the arguments; spoken is {VERSION}"
+            ))),
         }
     }
 
-    /// Returns the fields of an object that was a part of these arguments, so that they can be taken in the same way.
+    /// Returns the fields of an object that was a part of these arguments, so that they can be
+    /// taken in the same way.
     ///
     /// # Errors
     /// `BadArguments` if the value isn't an object.
@@ -71,7 +80,8 @@ impl Args {
         Some(self.fields.remove(at).1).filter(|value| *value != Json::Null)
     }
 
-    /// Takes a field with any value of at most 4 KiB. Use it for metadata that other clients can see.
+    /// Takes a field with any value of at most 4 KiB. Use it for metadata that other clients can
+    /// see.
     ///
     /// # Errors
     /// `BadArguments` if the value is larger.
@@ -89,9 +99,17 @@ impl Args {
         if self.size <= limit {
             return Ok(value);
         }
-        let length = |value: &Json| if let Json::Raw(bytes) = value { bytes.len() } else { value.encode().len() };
+        let length = |value: &Json| {
+            if let Json::Raw(bytes) = value {
+                bytes.len()
+            } else {
+                value.encode().len()
+            }
+        };
         match value.as_ref().map(length).filter(|length| *length > limit) {
-            Some(length) => Err(Failure::bad_arguments(format!("`{name}` too large: {length} bytes, limit {limit}"))),
+            Some(length) => Err(Failure::bad_arguments(format!(
+                "`{name}` too large: {length} bytes, limit {limit}"
+            ))),
             None => Ok(value),
         }
     }
@@ -112,13 +130,19 @@ impl Args {
     ///
     /// # Errors
     /// `BadArguments` if the value isn't an integer or is out of range.
-    pub fn number(&mut self, name: &str, range: std::ops::RangeInclusive<u64>) -> Result<Option<u64>, Failure> {
+    pub fn number(
+        &mut self,
+        name: &str,
+        range: std::ops::RangeInclusive<u64>,
+    ) -> Result<Option<u64>, Failure> {
         match self.json(name) {
             None => Ok(None),
             Some(Json::Uint(number)) if range.contains(&number) => Ok(Some(number)),
-            Some(_) => {
-                Err(Failure::bad_arguments(format!("`{name}` is an integer from {} to {}", range.start(), range.end())))
-            }
+            Some(_) => Err(Failure::bad_arguments(format!(
+                "`{name}` is an integer from {} to {}",
+                range.start(),
+                range.end()
+            ))),
         }
     }
 
@@ -167,7 +191,8 @@ impl Args {
         Ok(text)
     }
 
-    /// Takes the field `holder`, an id that the client chooses for each acquire, and adds the caller's session.
+    /// Takes the field `holder`, an id that the client chooses for each acquire, and adds the
+    /// caller's session.
     ///
     /// # Errors
     /// `BadArguments` if the field is missing or isn't a valid holder id.

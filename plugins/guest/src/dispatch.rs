@@ -1,4 +1,5 @@
-//! Decodes calls for a recipe and encodes its results. The host, the bench and simulators all use these functions.
+//! Decodes calls for a recipe and encodes its results. The host, the bench and simulators all use
+//! these functions.
 
 use crate::{Args, Failure, Json, Outcome, Park, Recipe};
 
@@ -14,7 +15,8 @@ pub enum Encoded {
 /// Calls a method.
 ///
 /// # Errors
-/// The recipe's failure, or `BadArguments` if the arguments can't be decoded or the method doesn't take all of them.
+/// The recipe's failure, or `BadArguments` if the arguments can't be decoded or the method doesn't
+/// take all of them.
 pub fn call<R: Recipe>(method: &str, args: &[u8]) -> Result<Encoded, Failure> {
     if let Some(reply) = R::call_bytes(method, args) {
         return Ok(Encoded::Reply(reply?.encode()));

@@ -1,14 +1,16 @@
 //! The functions of the host that a recipe can call: one module for each interface of the contract.
 //!
-//! On `wasm32` they call the host, on other targets the bench of the test. The contract lists their limits.
+//! On `wasm32` they call the host, on other targets the bench of the test. The contract lists their
+//! limits.
 
-/// The znodes of this instance. Paths are relative to its root, without a slash at either end. The call sees its own
-/// writes at once. They become visible to others only if the call succeeds.
+/// The znodes of this instance. Paths are relative to its root, without a slash at either end. The
+/// call sees its own writes at once. They become visible to others only if the call succeeds.
 pub mod tree {
     use crate::{host, Child, Lifetime, Node, Stat, TreeError};
 
-    /// Returns the data for a znode whose guard also fails once the znode at `path` is deleted or created again. That
-    /// znode must not be newer than the guarded one. Nodes of release 0.1.0 ignore this.
+    /// Returns the data for a znode whose guard also fails once the znode at `path` is deleted or
+    /// created again. That znode must not be newer than the guarded one. Nodes of release 0.1.0
+    /// ignore this.
     #[must_use]
     pub fn depends_on(path: &str) -> Vec<u8> {
         ["quorate:depends-on:", path].concat().into_bytes()
@@ -44,8 +46,8 @@ pub mod tree {
     /// Creates a znode. Its parent must exist. Its czxid is the current zxid.
     ///
     /// # Errors
-    /// `NoNode` (no parent), `NodeExists`, `NoSession`, `NoChildrenForEphemerals`, `TooLarge`, `Quota`, `BadPath`,
-    /// `OutOfScope`.
+    /// `NoNode` (no parent), `NodeExists`, `NoSession`, `NoChildrenForEphemerals`, `TooLarge`,
+    /// `Quota`, `BadPath`, `OutOfScope`.
     pub fn create(path: &str, data: &[u8], life: Lifetime) -> Result<Stat, TreeError> {
         host::create(path, data, life)
     }
@@ -61,7 +63,8 @@ pub mod tree {
         }
     }
 
-    /// Creates a znode whose name is `prefix` and ten digits of the parent's counter. Returns the name.
+    /// Creates a znode whose name is `prefix` and ten digits of the parent's counter. Returns the
+    /// name.
     ///
     /// # Errors
     /// The same as for [`create`].
@@ -93,7 +96,8 @@ pub mod tree {
         host::delete_tree(path)
     }
 
-    /// Returns the names of children after `after`, sorted by their bytes. The cost depends on the result only.
+    /// Returns the names of children after `after`, sorted by their bytes. The cost depends on the
+    /// result only.
     ///
     /// # Errors
     /// `NoNode`, `BadPath`, `OutOfScope`.
@@ -114,12 +118,14 @@ pub mod tree {
 pub mod calls {
     use crate::{host, CallId, Failure, Json, Parked};
 
-    /// Answers a parked call. Returns `false` if it no longer exists, so that no client receives the answer.
+    /// Answers a parked call. Returns `false` if it no longer exists, so that no client receives
+    /// the answer.
     pub fn complete(id: CallId, answer: Result<Json, Failure>) -> bool {
         host::complete(id, answer.map(|json| json.encode()))
     }
 
-    /// Returns the parked calls after `after`, the oldest first. With a tag, only calls with exactly this tag.
+    /// Returns the parked calls after `after`, the oldest first. With a tag, only calls with
+    /// exactly this tag.
     pub fn list(tag: Option<&str>, after: Option<CallId>, limit: u32) -> Vec<Parked> {
         host::list_parked(tag, after, limit)
     }
@@ -129,7 +135,8 @@ pub mod calls {
 pub mod timers {
     use crate::{host, TimerError};
 
-    /// Sets or moves a timer. It can fire late, never early. With the current time, it fires soon in its own entry.
+    /// Sets or moves a timer. It can fire late, never early. With the current time, it fires soon
+    /// in its own entry.
     ///
     /// # Errors
     /// `TooMany`, `TooSoon`, `TooLarge`.
@@ -162,13 +169,15 @@ pub mod events {
 pub mod context {
     use crate::{host, Caller, Failure, Remaining, SessionId, Zxid};
 
-    /// Returns the replicated time of this entry in ms. It never goes back, and isn't the time of day.
+    /// Returns the replicated time of this entry in ms. It never goes back, and isn't the time of
+    /// day.
     #[must_use]
     pub fn now_ms() -> u64 {
         host::now_ms()
     }
 
-    /// Returns the zxid of this entry. It is the fencing token of every grant that is made in this entry.
+    /// Returns the zxid of this entry. It is the fencing token of every grant that is made in this
+    /// entry.
     #[must_use]
     pub fn zxid() -> Zxid {
         host::current_zxid()
@@ -185,7 +194,9 @@ pub mod context {
     /// # Errors
     /// `Internal` in hooks and timers, because they have no caller.
     pub fn session() -> Result<SessionId, Failure> {
-        host::caller().map(|caller| caller.session).ok_or_else(|| Failure::internal("there is no caller here"))
+        host::caller()
+            .map(|caller| caller.session)
+            .ok_or_else(|| Failure::internal("there is no caller here"))
     }
 
     /// Returns the name of the instance.
@@ -206,7 +217,8 @@ pub mod context {
         host::session_alive(session)
     }
 
-    /// Returns 64 random bits, which are the same on every node and unknown before the entry was proposed.
+    /// Returns 64 random bits, which are the same on every node and unknown before the entry was
+    /// proposed.
     #[must_use]
     pub fn random() -> u64 {
         host::random()
@@ -224,7 +236,8 @@ pub mod context {
         host::remaining().fuel
     }
 
-    /// Writes a line to the log of this node, for its operator. Levels: 0 error, 1 warning, 2 info, 3 debug.
+    /// Writes a line to the log of this node, for its operator. Levels: 0 error, 1 warning, 2 info,
+    /// 3 debug.
     pub fn log(level: u8, text: &str) {
         host::log(level, text);
     }

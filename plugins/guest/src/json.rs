@@ -1,22 +1,23 @@
 //! The codec of arguments, replies and state: JSON in which each value has exactly one encoding.
 //!
-//! Encoded values are UTF-8 without spaces. The keys of objects are sorted by their bytes and never repeated, and only
-//! characters that need it are escaped. Integers are exact from -2^63 to 2^64-1; other numbers are kept as text and
-//! never computed with. Decoding accepts any JSON of up to 32 levels without repeated keys. Errors say at which byte
-//! the input is invalid.
+//! Encoded values are UTF-8 without spaces. The keys of objects are sorted by their bytes and never
+//! repeated, and only characters that need it are escaped. Integers are exact from -2^63 to 2^64-1;
+//! other numbers are kept as text and never computed with. Decoding accepts any JSON of up to 32
+//! levels without repeated keys. Errors say at which byte the input is invalid.
 //!
 //! Fields that a recipe only stores can be declared [`Opaque`]. They are checked, but not decoded.
 //!
-//! Not here: floats, and conversion to other types. Use [`Args`](crate::Args) to take the fields of arguments.
+//! Not here: floats, and conversion to other types. Use [`Args`](crate::Args) to take the fields of
+//! arguments.
 
 use crate::{opaque, Failure, JSON_DEPTH_MAX};
 
-/// Names of fields, at any depth, whose values a recipe only stores. They become [`Json::Raw`] instead of being decoded,
-/// which needs a small part of the fuel. A `null` stays [`Json::Null`].
+/// Names of fields, at any depth, whose values a recipe only stores. They become [`Json::Raw`]
+/// instead of being decoded, which needs a small part of the fuel. A `null` stays [`Json::Null`].
 pub type Opaque = &'static [&'static str];
 
-/// Maximum size of a caller's input whose opaque fields get the canonical encoding, in bytes. In larger input that could
-/// use up the call's fuel, so they are kept as the caller has written them.
+/// Maximum size of a caller's input whose opaque fields get the canonical encoding, in bytes. In
+/// larger input that could use up the call's fuel, so they are kept as the caller has written them.
 const CONVERTED_MAX_BYTES: usize = 2048;
 
 /// A JSON value.
@@ -39,11 +40,13 @@ pub enum Json {
     List(Vec<Json>),
     /// An object, sorted by key.
     Object(Vec<(String, Json)>),
-    /// An encoded value, which is written unchanged. Decoding returns it only for [`Opaque`] fields.
+    /// An encoded value, which is written unchanged. Decoding returns it only for [`Opaque`]
+    /// fields.
     Raw(Vec<u8>),
 }
 
-/// Creates an object from these fields. Fields with [`Json::Null`] are left out, because null means missing.
+/// Creates an object from these fields. Fields with [`Json::Null`] are left out, because null means
+/// missing.
 pub fn object<const N: usize>(fields: [(&str, Json); N]) -> Json {
     let mut fields: Vec<(String, Json)> = fields
         .into_iter()
@@ -54,7 +57,8 @@ pub fn object<const N: usize>(fields: [(&str, Json); N]) -> Json {
     Json::Object(fields)
 }
 
-/// An unstable sort is sufficient, because names are unique. A stable sort would be a fifth of a small component.
+/// An unstable sort is sufficient, because names are unique. A stable sort would be a fifth of a
+/// small component.
 fn sort(fields: &mut [(String, Json)]) {
     fields.sort_unstable_by(|a, b| a.0.cmp(&b.0));
 }
@@ -91,9 +95,9 @@ impl Json {
     pub fn get(&self, name: &str) -> &Json {
         const NULL: &Json = &Json::Null;
         match self {
-            Json::Object(fields) => {
-                fields.binary_search_by(|(key, _)| key.as_str().cmp(name)).map_or(NULL, |at| &fields[at].1)
-            }
+            Json::Object(fields) => fields
+                .binary_search_by(|(key, _)| key.as_str().cmp(name))
+                .map_or(NULL, |at| &fields[at].1),
             _ => NULL,
         }
     }
@@ -250,8 +254,8 @@ fn unreadable(why: Failure) -> Failure {
     Failure::internal(format!("stored state does not read: {}", why.detail))
 }
 
-/// Number of digits of the greatest `u64`. Numbers are converted without Rust's formatting code, which would be the
-/// largest part of a small component.
+/// Number of digits of the greatest `u64`. Numbers are converted without Rust's formatting code,
+/// which would be the largest part of a small component.
 pub(crate) const NUMBER_MAX_DIGITS: usize = 20;
 
 /// Writes a number in decimal, with leading zeros up to this width.
@@ -268,8 +272,8 @@ pub(crate) fn write_number(mut number: u64, width: usize, out: &mut Vec<u8>) {
 
 /// Returns how many of the first bytes need no escape: no quote, backslash or control character.
 ///
-/// It tests eight bytes at a time, with the usual trick with borrows (Hacker's Delight 6-1). Each instruction costs
-/// fuel, and payloads are most of what a recipe reads and writes.
+/// It tests eight bytes at a time, with the usual trick with borrows (Hacker's Delight 6-1). Each
+/// instruction costs fuel, and payloads are most of what a recipe reads and writes.
 pub(crate) fn plain(bytes: &[u8]) -> usize {
     const ONES: u64 = 0x0101_0101_0101_0101;
     const HIGH: u64 = 0x8080_8080_8080_8080;
@@ -440,7 +444,9 @@ impl Reader<'_> {
 
     fn value(&mut self, depth: usize) -> Result<Json, Failure> {
         if depth > JSON_DEPTH_MAX {
-            return Err(Failure::bad_arguments(format!("JSON too deep: limit {JSON_DEPTH_MAX} levels")));
+            return Err(Failure::bad_arguments(format!(
+                "JSON too deep: limit {JSON_DEPTH_MAX} levels"
+            )));
         }
         self.space();
         match self.peek() {
@@ -497,7 +503,9 @@ impl Reader<'_> {
         }
         sort(&mut fields);
         match fields.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-            Some(pair) => Err(Failure::bad_arguments(format!("the field `{}` is given twice", pair[0].0))),
+            Some(pair) => {
+                Err(Failure::bad_arguments(format!("the field `{}` is given twice", pair[0].0)))
+            }
             None => Ok(Json::Object(fields)),
         }
     }
@@ -537,7 +545,8 @@ impl Reader<'_> {
             self.at += usize::from(matches!(self.peek(), b'+' | b'-'));
             self.digits()?;
         }
-        let text = std::str::from_utf8(&self.bytes[from..self.at]).map_err(|_| self.expected("a number"))?;
+        let text = std::str::from_utf8(&self.bytes[from..self.at])
+            .map_err(|_| self.expected("a number"))?;
         let exact = if self.at > integer {
             None
         } else if negative {
@@ -578,7 +587,9 @@ impl Reader<'_> {
             b'u' => {
                 self.at += 1;
                 let high = self.unit()?;
-                let code = if (0xd800..0xdc00).contains(&high) && self.bytes[self.at..].starts_with(b"\\u") {
+                let code = if (0xd800..0xdc00).contains(&high)
+                    && self.bytes[self.at..].starts_with(b"\\u")
+                {
                     self.at += 2;
                     let low = self.unit()?;
                     if !(0xdc00..0xe000).contains(&low) {
@@ -603,7 +614,9 @@ impl Reader<'_> {
     fn unit(&mut self) -> Result<u32, Failure> {
         let mut code = 0;
         for _ in 0..4 {
-            let digit = char::from(self.peek()).to_digit(16).ok_or_else(|| self.expected("four hexadecimal digits"))?;
+            let digit = char::from(self.peek())
+                .to_digit(16)
+                .ok_or_else(|| self.expected("four hexadecimal digits"))?;
             code = code * 16 + digit;
             self.at += 1;
         }
@@ -655,7 +668,10 @@ mod tests {
             assert!(why.detail.contains(place), "{given}: {}", why.detail);
         }
         assert!(Json::decode(b"\"\xff\"").is_err());
-        assert!(Json::decode(r#"{"a":1,"a":2}"#.as_bytes()).expect_err("twice").detail.contains("`a` is given twice"));
+        assert!(Json::decode(r#"{"a":1,"a":2}"#.as_bytes())
+            .expect_err("twice")
+            .detail
+            .contains("`a` is given twice"));
     }
 
     #[test]
@@ -664,7 +680,8 @@ mod tests {
             for length in 0..20 {
                 for place in 0..length {
                     let special = char::from_u32(byte).expect("Latin-1");
-                    let text: String = (0..length).map(|at| if at == place { special } else { 'x' }).collect();
+                    let text: String =
+                        (0..length).map(|at| if at == place { special } else { 'x' }).collect();
                     let json = Json::Text(text);
                     assert_eq!(Json::decode(&json.encode()).expect("our own"), json);
                 }
@@ -676,26 +693,46 @@ mod tests {
     fn depth_is_bounded() {
         let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
         assert!(Json::decode(nested(33).as_bytes()).is_ok());
-        assert!(Json::decode(nested(34).as_bytes()).expect_err("too deep").detail.contains("limit 32"));
+        assert!(Json::decode(nested(34).as_bytes())
+            .expect_err("too deep")
+            .detail
+            .contains("limit 32"));
         assert!(Json::decode("[".repeat(1_000_000).as_bytes()).is_err());
     }
 
     #[test]
     fn opaque_fields_are_checked_but_not_decoded() {
-        let data = |text: &str| Json::decode_with(text.as_bytes(), &["data"]).map(|json| json.get("data").clone());
+        let data = |text: &str| {
+            Json::decode_with(text.as_bytes(), &["data"]).map(|json| json.get("data").clone())
+        };
         assert_eq!(data(r#"{"data":{"data":[1]}}"#), Ok(Json::Raw(br#"{"data":[1]}"#.into())));
-        assert_eq!(data(r#"{"data": {"b": 1, "a": 2} }"#), Ok(Json::Raw(br#"{"a":2,"b":1}"#.into())));
+        assert_eq!(
+            data(r#"{"data": {"b": 1, "a": 2} }"#),
+            Ok(Json::Raw(br#"{"a":2,"b":1}"#.into()))
+        );
         assert_eq!(data(r#"{"data":null}"#), Ok(Json::Null));
-        assert!(data(r#"{"data":{"a":1,"a":2}}"#).expect_err("twice").detail.contains("`a` is given twice"));
-        assert!(data(r#"{"data":[1 2]}"#).expect_err("no comma").detail.contains("`,` or `]` at byte 11"));
+        assert!(data(r#"{"data":{"a":1,"a":2}}"#)
+            .expect_err("twice")
+            .detail
+            .contains("`a` is given twice"));
+        assert!(data(r#"{"data":[1 2]}"#)
+            .expect_err("no comma")
+            .detail
+            .contains("`,` or `]` at byte 11"));
         assert!(Json::decode_with(b"{\"data\":\"\xff\"}", &["data"]).is_err());
 
         let large = format!("[{}0]", "0, ".repeat(CONVERTED_MAX_BYTES));
-        assert_eq!(data(&format!(r#"{{"data":{large}}}"#)), Ok(Json::Raw(large.clone().into_bytes())));
+        assert_eq!(
+            data(&format!(r#"{{"data":{large}}}"#)),
+            Ok(Json::Raw(large.clone().into_bytes()))
+        );
         let text = [br#"{"data":""#, &[b'x'; CONVERTED_MAX_BYTES][..], b"\xff\"}"].concat();
         assert!(Json::decode_with(&text, &["data"]).expect_err("no text").detail.contains("UTF-8"));
         let cut = format!(r#"{{"data":{}}}"#, large.trim_end_matches(']'));
-        assert!(data(&cut).expect_err("no bracket").detail.contains(&format!("at byte {}", cut.len() - 1)));
+        assert!(data(&cut)
+            .expect_err("no bracket")
+            .detail
+            .contains(&format!("at byte {}", cut.len() - 1)));
     }
 
     #[test]

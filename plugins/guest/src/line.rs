@@ -1,14 +1,16 @@
 //! A line of waiters: first come, first served.
 //!
-//! Each waiting call has an ephemeral znode, which is named `q` and the call's id. Its folder can contain other znodes
-//! too. So one read finds the head of the line, however long it is, and a waiter is removed when its session ends. The
-//! call is parked under a tag made of its folder and owner, so one more read finds the place of a repeated acquire.
+//! Each waiting call has an ephemeral znode, which is named `q` and the call's id. Its folder can
+//! contain other znodes too. So one read finds the head of the line, however long it is, and a
+//! waiter is removed when its session ends. The call is parked under a tag made of its folder and
+//! owner, so one more read finds the place of a repeated acquire.
 //!
-//! Not here: what the calls wait for. A recipe looks at [`head`], decides, and removes the waiter with [`leave`].
+//! Not here: what the calls wait for. A recipe looks at [`head`], decides, and removes the waiter
+//! with [`leave`].
 
 use crate::{
-    calls, context, names::digits, tree, CallId, Child, Failure, Json, Lifetime, Opaque, Outcome, Owner, Park, Parked,
-    TreeError,
+    calls, context, names::digits, tree, CallId, Child, Failure, Json, Lifetime, Opaque, Outcome,
+    Owner, Park, Parked, TreeError,
 };
 
 /// A waiting call.
@@ -44,7 +46,8 @@ pub fn find(folder: &str, owner: &Owner) -> Option<Parked> {
     calls::list(Some(&tag(folder, owner)), None, 1).pop()
 }
 
-/// Adds the current call to the end of the lines in these folders. Returns the name of its znode, for [`park`].
+/// Adds the current call to the end of the lines in these folders. Returns the name of its znode,
+/// for [`park`].
 ///
 /// # Errors
 /// The tree's errors.
@@ -63,7 +66,13 @@ pub fn join_as(name: &str, folders: &[String], owner: &Owner, wish: &Json) -> Re
     stand(name, context::zxid(), folders, owner, wish)
 }
 
-fn stand(name: &str, call: CallId, folders: &[String], owner: &Owner, wish: &Json) -> Result<(), Failure> {
+fn stand(
+    name: &str,
+    call: CallId,
+    folders: &[String],
+    owner: &Owner,
+    wish: &Json,
+) -> Result<(), Failure> {
     let mut data = wish.clone();
     data.set("call", call);
     data.set("owner", owner.name());
@@ -74,7 +83,8 @@ fn stand(name: &str, call: CallId, folders: &[String], owner: &Owner, wish: &Jso
     Ok(())
 }
 
-/// Parks the current call. Its note says where it waits, for [`waits_in`] and for a repeated acquire.
+/// Parks the current call. Its note says where it waits, for [`waits_in`] and for a repeated
+/// acquire.
 #[must_use]
 pub fn park(folders: &[String], owner: &Owner, name: &str, deadline_ms: Option<u64>) -> Outcome {
     let folders_json: Vec<Json> = folders.iter().map(|folder| folder.as_str().into()).collect();
@@ -108,7 +118,8 @@ pub fn head(folder: &str) -> Result<Option<Waiter>, Failure> {
     Ok(list(folder, None, 1)?.pop())
 }
 
-/// Returns the znode of the first waiter without decoding it, so that a recipe can first see whether it has the fuel.
+/// Returns the znode of the first waiter without decoding it, so that a recipe can first see
+/// whether it has the fuel.
 ///
 /// # Errors
 /// The tree's errors.
@@ -165,7 +176,8 @@ pub fn waiter_with(name: &str, data: &[u8], opaque: Opaque) -> Result<Waiter, Fa
     Ok(Waiter { name: name.into(), call, owner, wish, size: data.len() })
 }
 
-/// Removes a waiter from its lines. Missing znodes are no error: the server has removed them with their session.
+/// Removes a waiter from its lines. Missing znodes are no error: the server has removed them with
+/// their session.
 ///
 /// # Errors
 /// The tree's errors.
@@ -179,8 +191,8 @@ pub fn leave(name: &str, folders: &[String]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Gives the place of a waiting call to the current one, because its owner has repeated the request in a new call. The
-/// older call fails with `Conflict`.
+/// Gives the place of a waiting call to the current one, because its owner has repeated the request
+/// in a new call. The older call fails with `Conflict`.
 ///
 /// # Errors
 /// The tree's errors.
@@ -198,6 +210,9 @@ pub fn take_over(old: &Parked, deadline_ms: Option<u64>) -> Result<Outcome, Fail
         }
     }
 
-    calls::complete(old.id, Err(Failure::conflict("the same holder has asked again; that call has this one's place")));
+    calls::complete(
+        old.id,
+        Err(Failure::conflict("the same holder has asked again; that call has this one's place")),
+    );
     Ok(Outcome::Park(Park { tag: old.tag.clone(), deadline_ms, note: old.note.clone() }))
 }

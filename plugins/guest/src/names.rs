@@ -1,7 +1,7 @@
 //! Names that are used as segments of paths: keys, and the owners of grants.
 //!
-//! An owner is a session with a holder id. The client chooses a new id for each acquire, so two threads of one client
-//! are two owners, and a repeated acquire can be identified.
+//! An owner is a session with a holder id. The client chooses a new id for each acquire, so two
+//! threads of one client are two owners, and a repeated acquire can be identified.
 
 use crate::{
     json::{write_number, NUMBER_MAX_DIGITS},
@@ -11,7 +11,8 @@ use crate::{
 /// Checks that text can be one segment of a path.
 ///
 /// # Errors
-/// `BadArguments` if it is empty, longer than 200 bytes, `.` or `..`, or contains `/` or a control character.
+/// `BadArguments` if it is empty, longer than 200 bytes, `.` or `..`, or contains `/` or a control
+/// character.
 pub fn key(field: &str, text: &str) -> Result<(), Failure> {
     let bad = |what: String| Err(Failure::bad_arguments(format!("`{field}` {what}")));
     if text.is_empty() || text == "." || text == ".." {
@@ -26,8 +27,9 @@ pub fn key(field: &str, text: &str) -> Result<(), Failure> {
     }
 
     // ZooKeeper allows these characters in no path either.
-    let refused =
-        |c: char| c == '/' || c.is_control() || matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..='\u{ffff}');
+    let refused = |c: char| {
+        c == '/' || c.is_control() || matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..='\u{ffff}')
+    };
     match text.chars().find(|c| refused(*c)) {
         Some(c) => bad(format!("holds {c:?}, which no name may")),
         None => Ok(()),
@@ -72,8 +74,8 @@ impl Owner {
     }
 }
 
-/// Returns a number in decimal, with leading zeros up to this width. Every call creates names, and `format!` needs ten
-/// times as much fuel.
+/// Returns a number in decimal, with leading zeros up to this width. Every call creates names, and
+/// `format!` needs ten times as much fuel.
 pub(crate) fn digits(number: u64, width: usize) -> String {
     let mut digits = Vec::with_capacity(NUMBER_MAX_DIGITS);
     write_number(number, width, &mut digits);

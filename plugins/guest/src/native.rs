@@ -1,12 +1,14 @@
-//! The host functions on targets other than `wasm32`: they use the world of the bench that runs on this thread.
+//! The host functions on targets other than `wasm32`: they use the world of the bench that runs on
+//! this thread.
 //!
-//! Not here: any other host. A recipe's code that runs outside of a bench has no tree, so these functions panic.
+//! Not here: any other host. A recipe's code that runs outside of a bench has no tree, so these
+//! functions panic.
 
 use std::cell::RefCell;
 
 use crate::{
-    testing::World, CallId, Caller, Child, Failure, Lifetime, Node, Parked, Remaining, SessionId, Stat, TimerError,
-    TreeError, Zxid,
+    testing::World, CallId, Caller, Child, Failure, Lifetime, Node, Parked, Remaining, SessionId,
+    Stat, TimerError, TreeError, Zxid,
 };
 
 thread_local! {
@@ -61,7 +63,11 @@ pub(crate) fn delete_tree(path: &str) -> Result<u32, TreeError> {
     ask(|world| world.delete_tree(path))
 }
 
-pub(crate) fn children(path: &str, after: Option<&str>, limit: u32) -> Result<Vec<String>, TreeError> {
+pub(crate) fn children(
+    path: &str,
+    after: Option<&str>,
+    limit: u32,
+) -> Result<Vec<String>, TreeError> {
     ask(|world| world.children(path, after, limit))
 }
 

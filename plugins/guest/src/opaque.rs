@@ -1,7 +1,8 @@
 //! Finds the end of a JSON value without decoding it, for values that a recipe only stores.
 //!
-//! Decoding costs up to 500 fuel for each byte, and a scanner with branches 100. This is an automaton with a table,
-//! which costs about 30, and 50 for brackets. It checks the same syntax as the decoder in `json.rs`.
+//! Decoding costs up to 500 fuel for each byte, and a scanner with branches 100. This is an
+//! automaton with a table, which costs about 30, and 50 for brackets. It checks the same syntax as
+//! the decoder in `json.rs`.
 //!
 //! Not here: error messages, UTF-8, and fields that are given twice.
 
@@ -13,11 +14,12 @@ use automaton::{Context, Expect, CLOSE, OPEN_LIST, OPEN_OBJECT, TEXT_ENDS};
 /// Maximum nesting that [`scan`] can follow.
 pub(crate) const DEPTH_MAX: usize = 62;
 
-/// Number of bytes that are scanned without a loop. The loop's instructions would cost as much as the automaton.
+/// Number of bytes that are scanned without a loop. The loop's instructions would cost as much as
+/// the automaton.
 const CHUNK_BYTES: usize = 16;
 
-/// Scans the list, object or text that begins at `at`. It may have `depth_max` levels of lists and objects. Returns the
-/// position after it.
+/// Scans the list, object or text that begins at `at`. It may have `depth_max` levels of lists and
+/// objects. Returns the position after it.
 ///
 /// Errors: the position of the first byte that is wrong.
 pub(crate) fn scan(bytes: &[u8], mut at: usize, depth_max: usize) -> Result<usize, usize> {
@@ -38,8 +40,11 @@ pub(crate) fn scan(bytes: &[u8], mut at: usize, depth_max: usize) -> Result<usiz
         take!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15);
         at += CHUNK_BYTES;
 
-        // Long text is skipped by words, which is cheaper still. Short text wouldn't pay for the call.
-        if automaton::is_in_text(scanner.state) && bytes.get(at..at + 8).is_some_and(|next| plain(next) == 8) {
+        // Long text is skipped by words, which is cheaper still. Short text wouldn't pay for the
+        // call.
+        if automaton::is_in_text(scanner.state)
+            && bytes.get(at..at + 8).is_some_and(|next| plain(next) == 8)
+        {
             at += plain(&bytes[at..]);
         }
     }
@@ -63,7 +68,8 @@ fn outcome(is_valid: bool, last: usize) -> Result<usize, usize> {
 
 struct Scanner {
     state: u8,
-    /// A leading 1, then one bit for each open container, the innermost last: 1 for an object, 0 for a list.
+    /// A leading 1, then one bit for each open container, the innermost last: 1 for an object, 0
+    /// for a list.
     containers: u64,
     /// From this value of `containers` on, no further container may be opened.
     containers_limit: u64,
@@ -111,13 +117,20 @@ mod tests {
 
         let mut rng = Rng::new(1);
         for _ in 0..100_000 {
-            let inner: String = (0..1 + rng.below(6)).filter_map(|_| rng.pick(&pieces).copied()).collect();
-            for (before, after) in [("[", "]"), ("\"", "\""), ("{\"a\":", "}"), ("{", "}"), ("[[\"", "\"],1]")] {
+            let inner: String =
+                (0..1 + rng.below(6)).filter_map(|_| rng.pick(&pieces).copied()).collect();
+            for (before, after) in
+                [("[", "]"), ("\"", "\""), ("{\"a\":", "}"), ("{", "}"), ("[[\"", "\"],1]")]
+            {
                 let text = format!("{before}{inner}{after}");
-                let is_json = Json::decode(text.as_bytes()).map_or_else(|why| why.detail.contains("twice"), |_| true);
+                let is_json = Json::decode(text.as_bytes())
+                    .map_or_else(|why| why.detail.contains("twice"), |_| true);
                 let is_scanned = scan(text.as_bytes(), 0, DEPTH_MAX) == Ok(text.len());
                 // The decoder stops at a field that is given twice, and doesn't see later errors.
-                assert!(is_scanned == is_json || is_json && Json::decode(text.as_bytes()).is_err(), "{text}");
+                assert!(
+                    is_scanned == is_json || is_json && Json::decode(text.as_bytes()).is_err(),
+                    "{text}"
+                );
             }
         }
     }

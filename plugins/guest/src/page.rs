@@ -1,12 +1,14 @@
 //! One page of a list, for queries with the arguments `after` and `limit`.
 //!
-//! A page ends early when the fuel gets low. It then has `next`, like a full one, so the caller asks for the rest.
+//! A page ends early when the fuel gets low. It then has `next`, like a full one, so the caller
+//! asks for the rest.
 //!
 //! Not here: how an entry is shown, which the recipe decides.
 
 use crate::{context, object, tree, Args, Child, Failure, Json, TreeError};
 
-/// Number of znodes that are read at once. Reading costs fuel for each byte, also of znodes that aren't used.
+/// Number of znodes that are read at once. Reading costs fuel for each byte, also of znodes that
+/// aren't used.
 const BATCH: u32 = 8;
 
 /// Fuel for reading a batch of the largest znodes of the standard recipes.
@@ -39,9 +41,9 @@ impl Request {
     }
 }
 
-/// Lists the znodes of a folder whose names begin with `prefix`. Returns an object with the entries in the field `field`,
-/// and `next` if there may be more. `show` converts a znode to an entry; for `Null` it is left out. A missing folder is
-/// an empty one.
+/// Lists the znodes of a folder whose names begin with `prefix`. Returns an object with the entries
+/// in the field `field`, and `next` if there may be more. `show` converts a znode to an entry; for
+/// `Null` it is left out. A missing folder is an empty one.
 ///
 /// # Errors
 /// The tree's errors, and those of `show`.
@@ -72,7 +74,8 @@ pub fn list(
             if !child.name.starts_with(prefix) {
                 break 'page true;
             }
-            let showing_fuel = SHOWING_BYTE_FUEL * (child.name.len() + child.node.data.len()) as u64;
+            let showing_fuel =
+                SHOWING_BYTE_FUEL * (child.name.len() + child.node.data.len()) as u64;
             if covered > 0 && context::fuel_left() < showing_fuel + reply_fuel + BATCH_FUEL {
                 break 'page false;
             }

@@ -1,7 +1,8 @@
-//! What the generated bindings need: allocation of memory for the host, static constructors, and flags.
+//! What the generated bindings need: allocation of memory for the host, static constructors, and
+//! flags.
 //!
-//! This is a small replacement for wit-bindgen's own runtime, so that a recipe has no dependency. Not here: resources
-//! and async, which the contract doesn't use.
+//! This is a small replacement for wit-bindgen's own runtime, so that a recipe has no dependency.
+//! Not here: resources and async, which the contract doesn't use.
 
 use std::alloc::{alloc, Layout};
 
@@ -48,13 +49,20 @@ macro_rules! bitflags_macro {
 /// Allocates memory of this component for the host, or enlarges such an allocation.
 ///
 /// # Safety
-/// The canonical ABI guarantees that `old` was allocated here with `old_size` bytes, or that `old_size` is 0.
+/// The canonical ABI guarantees that `old` was allocated here with `old_size` bytes, or that
+/// `old_size` is 0.
 #[export_name = "cabi_realloc"]
-pub unsafe extern "C" fn cabi_realloc(old: *mut u8, old_size: usize, align: usize, size: usize) -> *mut u8 {
+pub unsafe extern "C" fn cabi_realloc(
+    old: *mut u8,
+    old_size: usize,
+    align: usize,
+    size: usize,
+) -> *mut u8 {
     if size == 0 {
         return align as *mut u8;
     }
-    let layout = Layout::from_size_align_unchecked(if old_size == 0 { size } else { old_size }, align);
+    let layout =
+        Layout::from_size_align_unchecked(if old_size == 0 { size } else { old_size }, align);
     let found = if old_size == 0 { alloc(layout) } else { std::alloc::realloc(old, layout, size) };
     if found.is_null() {
         core::arch::wasm32::unreachable();
@@ -68,7 +76,8 @@ pub fn maybe_link_cabi_realloc() {
     static KEEP: unsafe extern "C" fn(*mut u8, usize, usize, usize) -> *mut u8 = cabi_realloc;
 }
 
-/// Runs the static constructors that the linker has collected. The bindings call it before each export.
+/// Runs the static constructors that the linker has collected. The bindings call it before each
+/// export.
 pub fn run_ctors_once() {
     extern "C" {
         fn __wasm_call_ctors();
@@ -83,7 +92,8 @@ pub fn run_ctors_once() {
     }
 }
 
-/// Memory for a value that is passed to the host. It is never freed, because all memory is reset after the call.
+/// Memory for a value that is passed to the host. It is never freed, because all memory is reset
+/// after the call.
 pub struct Cleanup;
 
 impl Cleanup {

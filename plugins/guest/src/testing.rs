@@ -1,12 +1,14 @@
-//! A test bench for recipes: a host in memory, where the test controls sessions, time and parked calls.
+//! A test bench for recipes: a host in memory, where the test controls sessions, time and parked
+//! calls.
 //!
-//! A [`Bench`] runs the recipe's own code natively, one call at a time. Each call is a log entry: if it fails, it is
-//! undone. If a session is closed, its ephemeral znodes and parked calls are removed before the hook runs. Deadlines
-//! pass and timers fire when the test advances the time. A call that exceeds the contract's limits fails the test. Such
-//! a test takes microseconds and is meant for a recipe's logic; `quorate recipe sim` runs the component in the real
-//! host.
+//! A [`Bench`] runs the recipe's own code natively, one call at a time. Each call is a log entry:
+//! if it fails, it is undone. If a session is closed, its ephemeral znodes and parked calls are
+//! removed before the hook runs. Deadlines pass and timers fire when the test advances the time. A
+//! call that exceeds the contract's limits fails the test. Such a test takes microseconds and is
+//! meant for a recipe's logic; `quorate recipe sim` runs the component in the real host.
 //!
-//! Not here: limits of fuel and memory, which only components have; other clients that use the same tree.
+//! Not here: limits of fuel and memory, which only components have; other clients that use the same
+//! tree.
 
 mod world;
 
@@ -17,7 +19,8 @@ pub use world::{Cost, Told};
 
 use crate::{
     dispatch::{self, Encoded},
-    host, CallId, CloseReason, Closed, Failure, FailureCode, Interest, Json, LostReason, Node, Recipe, SessionId, Zxid,
+    host, CallId, CloseReason, Closed, Failure, FailureCode, Interest, Json, LostReason, Node,
+    Recipe, SessionId, Zxid,
 };
 
 /// Maximum number of removed znodes and lost calls that one run of a hook gets.
@@ -83,7 +86,8 @@ impl<R: Recipe> Bench<R> {
     /// If the recipe refuses the configuration.
     #[must_use]
     pub fn new(config: &str) -> Bench<R> {
-        let mut bench = Bench { world: World::new(R::describe().name, config), recipe: PhantomData };
+        let mut bench =
+            Bench { world: World::new(R::describe().name, config), recipe: PhantomData };
         bench.run("init", None, R::init).expect("the instance is made");
         bench
     }
@@ -113,7 +117,8 @@ impl<R: Recipe> Bench<R> {
     /// Calls a method in a session. The arguments are JSON text.
     ///
     /// # Panics
-    /// If the session is closed, the method isn't declared correctly, or the call exceeds a limit of the contract.
+    /// If the session is closed, the method isn't declared correctly, or the call exceeds a limit
+    /// of the contract.
     #[track_caller]
     pub fn call(&mut self, session: SessionId, method: &str, args: &str) -> Called {
         self.call_bytes(session, method, args.as_bytes())
@@ -136,7 +141,10 @@ impl<R: Recipe> Bench<R> {
                 Called::Reply(Json::decode(&reply).expect("a reply is JSON"))
             }
             Ok(Encoded::Park(park)) => {
-                assert!(declared.is_some_and(|declared| declared.may_park), "`{method}` parks, which is not declared");
+                assert!(
+                    declared.is_some_and(|declared| declared.may_park),
+                    "`{method}` parks, which is not declared"
+                );
                 let id = self.world.zxid;
                 self.world.park(id, session, park);
                 Called::Parked(id)
@@ -155,13 +163,18 @@ impl<R: Recipe> Bench<R> {
     pub fn query(&mut self, method: &str, args: &str) -> Result<Json, Failure> {
         let mut world = mem::take(&mut self.world);
         world.begin(method, None, true);
-        let (mut world, result) = host::within(world, || dispatch::query::<R>(method, args.as_bytes()));
+        let (mut world, result) =
+            host::within(world, || dispatch::query::<R>(method, args.as_bytes()));
         world.end(false);
         self.world = world;
-        let declared = R::describe().methods.iter().any(|declared| declared.name == method && declared.read_only);
+        let declared = R::describe()
+            .methods
+            .iter()
+            .any(|declared| declared.name == method && declared.read_only);
         assert!(declared || result.is_err(), "the query `{method}` works and is not declared");
 
-        // A client decodes the parts that the recipe has only copied. An answer that is no JSON stays as it is.
+        // A client decodes the parts that the recipe has only copied. An answer that is no JSON
+        // stays as it is.
         result.map(|answer| match answer {
             Json::Raw(_) => answer,
             _ => Json::decode(&answer.encode()).unwrap_or(answer),
@@ -230,14 +243,16 @@ impl<R: Recipe> Bench<R> {
             let nodes: Vec<_> = removed.drain(..removed.len().min(PORTION)).collect();
             let calls: Vec<_> = lost.drain(..lost.len().min(PORTION - nodes.len())).collect();
             let closed = Closed { session, why, removed: nodes, lost: calls };
-            self.run("on-session-closed", None, || R::session_closed(&closed)).expect("hooks do not fail");
+            self.run("on-session-closed", None, || R::session_closed(&closed))
+                .expect("hooks do not fail");
             if removed.is_empty() && lost.is_empty() {
                 return;
             }
         }
     }
 
-    /// Advances the time. Deadlines pass and timers fire in their order, and znodes with an expired TTL are removed.
+    /// Advances the time. Deadlines pass and timers fire in their order, and znodes with an expired
+    /// TTL are removed.
     ///
     /// # Panics
     /// If a hook fails, or if timers set each other endlessly.
@@ -252,7 +267,8 @@ impl<R: Recipe> Bench<R> {
             if let Some(call) = self.world.due_call() {
                 self.lose(call, LostReason::Deadline, FailureCode::WouldBlock, "deadline");
             } else if let Some((name, payload)) = self.world.due_timer() {
-                self.run("on-timer", None, || R::timer(&name, &payload)).expect("timers do not fail");
+                self.run("on-timer", None, || R::timer(&name, &payload))
+                    .expect("timers do not fail");
             } else {
                 self.world.expire_nodes();
             }
@@ -310,7 +326,11 @@ impl<R: Recipe> Bench<R> {
     ///
     /// # Errors
     /// The failure that `work` returns. Its writes are undone then.
-    pub fn script(&mut self, session: SessionId, work: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
+    pub fn script(
+        &mut self,
+        session: SessionId,
+        work: impl FnOnce() -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
         self.run("script", Some(session), work)
     }
 }

@@ -1,6 +1,8 @@
-//! The values of the contract as a recipe sees them: znodes, failures, parked calls, the description of a recipe.
+//! The values of the contract as a recipe sees them: znodes, failures, parked calls, the
+//! description of a recipe.
 //!
-//! They are the types of `plugins/wit/recipe.wit` as plain Rust, the same on every target. Not here: any logic.
+//! They are the types of `plugins/wit/recipe.wit` as plain Rust, the same on every target. Not
+//! here: any logic.
 
 use crate::Json;
 
@@ -43,7 +45,8 @@ pub struct Node {
     pub stat: Stat,
 }
 
-/// A znode with its name. For the removed znodes in [`Closed`], the name is the path from the instance's root.
+/// A znode with its name. For the removed znodes in [`Closed`], the name is the path from the
+/// instance's root.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Child {
     /// The name or path.
@@ -153,12 +156,16 @@ impl Failure {
     /// Creates the failure for a method that the recipe doesn't have.
     #[must_use]
     pub fn unknown_method(method: &str) -> Failure {
-        Failure { code: FailureCode::UnknownMethod, detail: format!("no method `{method}`; `describe` lists them") }
+        Failure {
+            code: FailureCode::UnknownMethod,
+            detail: format!("no method `{method}`; `describe` lists them"),
+        }
     }
 }
 
 impl From<TreeError> for Failure {
-    /// Converts errors that a recipe didn't expect: either its state is invalid, or a limit is reached.
+    /// Converts errors that a recipe didn't expect: either its state is invalid, or a limit is
+    /// reached.
     fn from(error: TreeError) -> Failure {
         match error {
             TreeError::TooLarge => Failure::limit("too much data for one node"),
@@ -210,7 +217,9 @@ pub enum TimerError {
 impl From<TimerError> for Failure {
     fn from(error: TimerError) -> Failure {
         match error {
-            TimerError::TooMany => Failure::limit("this instance has 10000 timers; wait, or use another instance"),
+            TimerError::TooMany => {
+                Failure::limit("this instance has 10000 timers; wait, or use another instance")
+            }
             other => Failure::internal(format!("the timer was refused: {other:?}")),
         }
     }
@@ -222,7 +231,8 @@ impl From<TimerError> for Failure {
 pub struct Park {
     /// The tag with which the call can be listed, at most 512 bytes.
     pub tag: String,
-    /// The replicated time, in ms, at which the call fails. Without it, the call waits until its session ends.
+    /// The replicated time, in ms, at which the call fails. Without it, the call waits until its
+    /// session ends.
     pub deadline_ms: Option<u64>,
     /// Any data that the recipe needs later, at most 4 KiB.
     pub note: Vec<u8>,
@@ -280,7 +290,8 @@ pub struct LostCall {
     pub reason: LostReason,
 }
 
-/// What was removed when a session ended. If it is much, the recipe gets it in portions, one per run.
+/// What was removed when a session ended. If it is much, the recipe gets it in portions, one per
+/// run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Closed {
     /// The session.

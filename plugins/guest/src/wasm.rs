@@ -1,6 +1,8 @@
-//! The host functions on `wasm32`: converts the contract's imports and exports to the types of this crate.
+//! The host functions on `wasm32`: converts the contract's imports and exports to the types of this
+//! crate.
 //!
-//! Conversions move values instead of copying them, where possible. Not here: decisions, which the recipe makes.
+//! Conversions move values instead of copying them, where possible. Not here: decisions, which the
+//! recipe makes.
 
 use std::marker::PhantomData;
 
@@ -10,8 +12,9 @@ use crate::{
         quorate::recipe::{budget, calls, context, events, timers, tree, types},
     },
     dispatch::{self, Encoded},
-    CallId, Caller, Child, CloseReason, Closed, Failure, FailureCode, Interest, Lifetime, LostCall, LostReason, Node,
-    Parked, Progress, Recipe, Remaining, SessionId, Stat, TimerError, TreeError, Zxid,
+    CallId, Caller, Child, CloseReason, Closed, Failure, FailureCode, Interest, Lifetime, LostCall,
+    LostReason, Node, Parked, Progress, Recipe, Remaining, SessionId, Stat, TimerError, TreeError,
+    Zxid,
 };
 
 fn stat(from: types::Stat) -> Stat {
@@ -103,12 +106,18 @@ pub(crate) fn delete_tree(path: &str) -> Result<u32, TreeError> {
     tree::delete_tree(path).map_err(tree_error)
 }
 
-pub(crate) fn children(path: &str, after: Option<&str>, limit: u32) -> Result<Vec<String>, TreeError> {
+pub(crate) fn children(
+    path: &str,
+    after: Option<&str>,
+    limit: u32,
+) -> Result<Vec<String>, TreeError> {
     tree::children(path, after, limit).map_err(tree_error)
 }
 
 pub(crate) fn scan(path: &str, after: Option<&str>, limit: u32) -> Result<Vec<Child>, TreeError> {
-    tree::scan(path, after, limit).map(|found| found.into_iter().map(child).collect()).map_err(tree_error)
+    tree::scan(path, after, limit)
+        .map(|found| found.into_iter().map(child).collect())
+        .map_err(tree_error)
 }
 
 pub(crate) fn complete(id: CallId, answer: Result<Vec<u8>, Failure>) -> bool {
@@ -156,7 +165,11 @@ pub(crate) fn current_zxid() -> Zxid {
 }
 
 pub(crate) fn caller() -> Option<Caller> {
-    context::get_caller().map(|from| Caller { session: from.session, principal: from.principal, cxid: from.cxid })
+    context::get_caller().map(|from| Caller {
+        session: from.session,
+        principal: from.principal,
+        cxid: from.cxid,
+    })
 }
 
 pub(crate) fn instance() -> String {
@@ -206,7 +219,12 @@ impl<R: Recipe> handler::Guest for Guest<R> {
             doc: method.doc.into(),
         };
         let want = |want: &crate::Want| {
-            let all = [handler::Rights::READ, handler::Rights::CREATE, handler::Rights::WRITE, handler::Rights::DELETE];
+            let all = [
+                handler::Rights::READ,
+                handler::Rights::CREATE,
+                handler::Rights::WRITE,
+                handler::Rights::DELETE,
+            ];
             let mut rights = handler::Rights::empty();
             for (wanted, right) in want.rights.into_iter().zip(all) {
                 if wanted {
@@ -277,7 +295,10 @@ impl<R: Recipe> handler::Guest for Guest<R> {
         R::timer(&name, &payload).map_err(failure)
     }
 
-    fn migrate(from_state: u32, cursor: Option<Vec<u8>>) -> Result<handler::Progress, types::Failure> {
+    fn migrate(
+        from_state: u32,
+        cursor: Option<Vec<u8>>,
+    ) -> Result<handler::Progress, types::Failure> {
         match R::migrate(from_state, cursor.as_deref()) {
             Ok(Progress::Done) => Ok(handler::Progress::Done),
             Ok(Progress::More(cursor)) => Ok(handler::Progress::More(cursor)),

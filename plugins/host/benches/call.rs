@@ -1,9 +1,9 @@
 //! Measures the cost of one call of a recipe: `cargo bench -p quorate-plugin-host`.
 //!
-//! Each run calls one export and resets the instance, through the whole of `State::apply`. The output has p50 and
-//! p99 of runs one after the other on one thread: for a guest that makes no host call, for one that makes six, and for
-//! the committed lock, which one session acquires and releases, or two sessions in turns. The results are for people;
-//! nothing is asserted.
+//! Each run calls one export and resets the instance, through the whole of `State::apply`. The
+//! output has p50 and p99 of runs one after the other on one thread: for a guest that makes no host
+//! call, for one that makes six, and for the committed lock, which one session acquires and
+//! releases, or two sessions in turns. The results are for people; nothing is asserted.
 
 use std::{fs, path::Path, time::Instant};
 
@@ -30,7 +30,12 @@ fn main() {
     for (name, text) in [("no host call", common::BASIC), ("six host calls", six.as_str())] {
         let mut bench = common::Bench::quick();
         let plugin = bench.install(&common::component(text)).plugin;
-        bench.done(RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
+        bench.done(RecipeCommand::Activate {
+            instance: "basic".into(),
+            plugin,
+            config: Bytes::new(),
+            new: true,
+        });
         let ann = bench.open();
         let took = (0..RUNS).map(|_| timed(|| drop(bench.call(ann, "echo", ""))));
         print_times(name, took.skip(WARM).collect());
@@ -46,7 +51,12 @@ fn lock() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../recipes/lock/lock.wasm");
     let mut bench = common::Bench::quick();
     let plugin = bench.install(&fs::read(path).expect("it is committed")).plugin;
-    bench.done(RecipeCommand::Activate { instance: "lock".into(), plugin, config: Bytes::new(), new: true });
+    bench.done(RecipeCommand::Activate {
+        instance: "lock".into(),
+        plugin,
+        config: Bytes::new(),
+        new: true,
+    });
     let ann = bench.open();
     let bob = bench.open();
     let mut call = |session: SessionId, method: &str, round: usize| {

@@ -1,12 +1,14 @@
-//! Stores compiled components for the next start of a node. Compiling the standard recipes takes seconds, but loading
-//! them only milliseconds.
+//! Stores compiled components for the next start of a node. Compiling the standard recipes takes
+//! seconds, but loading them only milliseconds.
 //!
-//! A file begins with the SHA-256 of its contents, followed by the compiled component in the engine's format. Its name
-//! contains the component's hash and the engine's settings, so that no other engine loads it. If anything is missing or
-//! damaged, the component is compiled again, so a bad cache costs time and has no other effect.
+//! A file begins with the SHA-256 of its contents, followed by the compiled component in the
+//! engine's format. Its name contains the component's hash and the engine's settings, so that no
+//! other engine loads it. If anything is missing or damaged, the component is compiled again, so a
+//! bad cache costs time and has no other effect.
 //!
-//! Not here: durability, because nothing of value can be lost; protection from other writers to the cache, which is in
-//! the node's own directory (rules.md 27); the folder that the processes of a user share (`user_cache.rs`).
+//! Not here: durability, because nothing of value can be lost; protection from other writers to the
+//! cache, which is in the node's own directory (rules.md 27); the folder that the processes of a
+//! user share (`user_cache.rs`).
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -26,13 +28,15 @@ pub trait Cache: Send + Sync {
     fn remove(&self, name: &str);
     /// Removes all stored files whose names don't end with `suffix`.
     fn retain(&self, suffix: &str);
-    /// Returns what [`crate::precompile`] has returned for a component in this same build, if the program contains it.
+    /// Returns what [`crate::precompile`] has returned for a component in this same build, if the
+    /// program contains it.
     fn precompiled(&self, _plugin: PluginId) -> Option<Vec<u8>> {
         None
     }
 }
 
-/// Returns the suffix of file names for this engine. Another build, processor or setting has a different one.
+/// Returns the suffix of file names for this engine. Another build, processor or setting has a
+/// different one.
 pub(crate) fn suffix(engine: &Engine) -> String {
     format!("-{:016x}.compiled", engine_hash(engine))
 }
@@ -59,16 +63,18 @@ pub(crate) fn with_checksum(compiled: &[u8]) -> Vec<u8> {
     [Sha256::digest(compiled).as_slice(), compiled].concat()
 }
 
-/// Loads a compiled component from its file or from the program, if it is undamaged and fits this engine.
+/// Loads a compiled component from its file or from the program, if it is undamaged and fits this
+/// engine.
 pub(crate) fn load(cache: &dyn Cache, engine: &Engine, plugin: PluginId) -> Option<Component> {
     let stored = cache.load(&name(engine, plugin)).and_then(|bytes| deserialize(engine, &bytes));
     stored.or_else(|| deserialize(engine, &cache.precompiled(plugin)?))
 }
 
-/// Loads a component from the user's cache, or compiles it and stores it there. Of the processes that need it at the same
-/// time, one compiles it and the others wait.
+/// Loads a component from the user's cache, or compiles it and stores it there. Of the processes
+/// that need it at the same time, one compiles it and the others wait.
 ///
-/// The name has the hash of the bytes that are compiled, because builds with different additions share the folder.
+/// The name has the hash of the bytes that are compiled, because builds with different additions
+/// share the folder.
 pub(crate) fn load_or_compile(
     cache: &UserCache,
     engine: &Engine,
@@ -104,9 +110,10 @@ fn deserialize(engine: &Engine, bytes: &[u8]) -> Option<Component> {
 
 /// Loads code whose checksum the caller has verified.
 fn deserialize_verified(engine: &Engine, compiled: &[u8]) -> Option<Component> {
-    // SAFETY: the engine requires bytes that `serialize` has returned. They come from the program's own file or from a
-    // cache that only this node or its user can write to. The checksum shows that they are unchanged, and the engine
-    // itself refuses those of another version or with other settings.
+    // SAFETY: the engine requires bytes that `serialize` has returned. They come from the program's
+    // own file or from a cache that only this node or its user can write to. The checksum shows
+    // that they are unchanged, and the engine itself refuses those of another version or with other
+    // settings.
     #[allow(unsafe_code)]
     let component = unsafe { Component::deserialize(engine, compiled) };
     component.ok()

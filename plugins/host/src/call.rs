@@ -1,7 +1,8 @@
-//! Runs one export of a recipe: with an instance in its initial state, limited fuel and memory, and a decision about who
-//! is to blame for an error.
+//! Runs one export of a recipe: with an instance in its initial state, limited fuel and memory, and
+//! a decision about who is to blame for an error.
 //!
-//! Nothing of a run is kept except its scope. The next run begins with the component's initial memory.
+//! Nothing of a run is kept except its scope. The next run begins with the component's initial
+//! memory.
 //!
 //! Not here: what imports do (`imports.rs`), and how errors are classified (`error.rs`).
 
@@ -9,10 +10,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_model::Failure;
-use quorate_tree::recipe::{self, CloseReason, Done, Export, LostReason, NodeFault, Park, RUN_FUEL, Ran, Scope, Stop};
+use quorate_tree::recipe::{
+    self, CloseReason, Done, Export, LostReason, NodeFault, Park, RUN_FUEL, Ran, Scope, Stop,
+};
 use wasmtime::{
     Engine, Result, Store,
-    component::{Component, ComponentExportIndex, ComponentNamedList, Instance, InstancePre, Lift, Lower},
+    component::{
+        Component, ComponentExportIndex, ComponentNamedList, Instance, InstancePre, Lift, Lower,
+    },
 };
 
 use crate::{
@@ -30,9 +35,9 @@ use crate::{
 
 /// A component that is ready to run.
 ///
-/// By default, the bindings check the types of all exports whenever an instance is created, which is slow for small
-/// runs. Here this happens once, when a component is admitted ([`describe`]). A run only checks the export that it
-/// calls.
+/// By default, the bindings check the types of all exports whenever an instance is created, which
+/// is slow for small runs. Here this happens once, when a component is admitted ([`describe`]). A
+/// run only checks the export that it calls.
 pub(crate) struct Ready {
     recipe: RecipePre<Guest>,
     init: ComponentExportIndex,
@@ -47,14 +52,21 @@ pub(crate) struct Ready {
 }
 
 impl Ready {
-    /// Looks up the exports of a component. `reset_data` is given if the host has added its own export.
+    /// Looks up the exports of a component. `reset_data` is given if the host has added its own
+    /// export.
     ///
     /// Errors: an export of a recipe is missing.
-    pub(crate) fn new(component: &Component, pre: InstancePre<Guest>, reset_data: Option<Vec<u8>>) -> Result<Self> {
+    pub(crate) fn new(
+        component: &Component,
+        pre: InstancePre<Guest>,
+        reset_data: Option<Vec<u8>>,
+    ) -> Result<Self> {
         let recipe = RecipePre::new(pre)?;
         let handler = component.get_export_index(None, HANDLER);
         let find = |name: &str| {
-            let found = handler.as_ref().and_then(|handler| component.get_export_index(Some(handler), name));
+            let found = handler
+                .as_ref()
+                .and_then(|handler| component.get_export_index(Some(handler), name));
             found.ok_or_else(|| wasmtime::format_err!("no export `{name}`"))
         };
         Ok(Self {
@@ -87,7 +99,9 @@ pub(crate) fn run(
     let mut sandbox = idle.take(component).unwrap_or_else(|| Sandbox::new(component.engine(), log));
     sandbox.begin(scope, limit);
     let returned = match sandbox.instance(recipe.recipe.instance_pre()) {
-        Ok(instance) => call(&mut sandbox, instance, recipe, export).map_err(|error| (error, Part::Call)),
+        Ok(instance) => {
+            call(&mut sandbox, instance, recipe, export).map_err(|error| (error, Part::Call))
+        }
         Err(error) => Err((error, Part::Instantiate)),
     };
     let (scope, left) = sandbox.end();
@@ -130,7 +144,12 @@ where
     Ok(answer)
 }
 
-fn call(sandbox: &mut Sandbox, instance: Instance, recipe: &Ready, export: &Export) -> Result<Answer<Done>> {
+fn call(
+    sandbox: &mut Sandbox,
+    instance: Instance,
+    recipe: &Ready,
+    export: &Export,
+) -> Result<Answer<Done>> {
     let store = &mut sandbox.store;
     let through = |result: Result<Answer<()>>| result.map(|answer| answer.map(|()| Done::Through));
     match export {
@@ -143,14 +162,17 @@ fn call(sandbox: &mut Sandbox, instance: Instance, recipe: &Ready, export: &Expo
             function.call(store, (method.as_str(), args.as_ref())).map(|(answer,)| {
                 answer.map(|outcome| match outcome {
                     Outcome::Reply(reply) => Done::Reply(reply.into()),
-                    Outcome::Park(park) => {
-                        Done::Park(Park { tag: park.tag, deadline_ms: park.deadline_ms, note: park.note.into() })
-                    }
+                    Outcome::Park(park) => Done::Park(Park {
+                        tag: park.tag,
+                        deadline_ms: park.deadline_ms,
+                        note: park.note.into(),
+                    }),
                 })
             })
         }
         Export::Query { method, args } | Export::Plan { method, args } => {
-            let queried = call_export(store, &instance, &recipe.query, (method.as_str(), args.as_ref()));
+            let queried =
+                call_export(store, &instance, &recipe.query, (method.as_str(), args.as_ref()));
             queried.map(|answer: Answer<Vec<u8>>| answer.map(|reply| Done::Reply(reply.into())))
         }
         Export::SessionClosed { session, why, removed, lost } => {
@@ -167,12 +189,15 @@ fn call(sandbox: &mut Sandbox, instance: Instance, recipe: &Ready, export: &Expo
             let args = (session.0, why, removed.as_slice(), lost.as_slice());
             through(call_export(store, &instance, &recipe.session_closed, args))
         }
-        Export::CallLost(lost) => through(call_export(store, &instance, &recipe.call_lost, (&lost_call(lost),))),
+        Export::CallLost(lost) => {
+            through(call_export(store, &instance, &recipe.call_lost, (&lost_call(lost),)))
+        }
         Export::Timer { name, payload } => {
             through(call_export(store, &instance, &recipe.timer, (name.as_str(), payload.as_ref())))
         }
         Export::Migrate { from, cursor } => {
-            let migrated = call_export(store, &instance, &recipe.migrate, (*from, cursor.as_deref()));
+            let migrated =
+                call_export(store, &instance, &recipe.migrate, (*from, cursor.as_deref()));
             migrated.map(|answer: Answer<Progress>| {
                 answer.map(|progress| match progress {
                     Progress::Done => Done::Through,
@@ -207,9 +232,10 @@ pub(crate) fn describe(
     sandbox.begin(Scope::describe(), RUN_FUEL);
     let mut store = sandbox.store;
     let described = match recipe.recipe.instantiate(&mut store) {
-        Ok(instance) => {
-            instance.quorate_recipe_handler().call_describe(&mut store).map_err(|error| (error, Part::Call))
-        }
+        Ok(instance) => instance
+            .quorate_recipe_handler()
+            .call_describe(&mut store)
+            .map_err(|error| (error, Part::Call)),
         Err(error) => Err((error, Part::Instantiate)),
     };
     match described {
@@ -237,7 +263,11 @@ fn descriptor_of(descriptor: handler::Descriptor) -> recipe::Descriptor {
         wants: descriptor
             .wants
             .into_iter()
-            .map(|want| recipe::Want { name: want.name, rights: rights(want.rights), doc: want.doc })
+            .map(|want| recipe::Want {
+                name: want.name,
+                rights: rights(want.rights),
+                doc: want.doc,
+            })
             .collect(),
         session_closed: descriptor.session_closed.map(|interest| match interest {
             handler::Interest::All => recipe::Interest::All,

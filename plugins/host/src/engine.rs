@@ -1,15 +1,15 @@
 //! The settings of the engine. Comments explain how they keep the results of all nodes equal.
 //!
-//! Together with the cost table below, the rules of `module.rs` and the WIT, they define an *engine epoch*. If a change
-//! of any of them affects what a run does or how much fuel it needs, that is a new epoch (rules.md 25). The stored
-//! results in `tests/it/golden.rs` detect this.
+//! Together with the cost table below, the rules of `module.rs` and the WIT, they define an *engine
+//! epoch*. If a change of any of them affects what a run does or how much fuel it needs, that is a
+//! new epoch (rules.md 25). The stored results in `tests/it/golden.rs` detect this.
 //!
 //! Not here: a clock. Runs are only limited by fuel, never by time.
 
 use wasmparser::WasmFeatures;
 use wasmtime::{
-    Config, Enabled, Engine, InstanceAllocationStrategy, OperatorCost, OptLevel, PoolingAllocationConfig, Result,
-    VariableOperatorCost,
+    Config, Enabled, Engine, InstanceAllocationStrategy, OperatorCost, OptLevel,
+    PoolingAllocationConfig, Result, VariableOperatorCost,
 };
 
 /// Maximum size of the linear memory of a run, in bytes.
@@ -18,11 +18,12 @@ pub(crate) const MEMORY_MAX_BYTES: usize = 16 * 1024 * 1024;
 /// Maximum number of elements in a table.
 pub(crate) const TABLE_MAX_ELEMENTS: usize = 10_000;
 
-/// Maximum number of core modules, memories and tables in a component. wit-component creates three modules, one memory
-/// and two tables.
+/// Maximum number of core modules, memories and tables in a component. wit-component creates three
+/// modules, one memory and two tables.
 pub(crate) const MODULES_MAX: usize = 4;
 
-/// Maximum size of the arguments of a host call, in bytes: enough for a full znode with its path and encoding.
+/// Maximum size of the arguments of a host call, in bytes: enough for a full znode with its path
+/// and encoding.
 pub(crate) const HOST_CALL_MAX_BYTES: usize = 2 * 1024 * 1024;
 
 /// Maximum number of simultaneous runs in one process: those of apply, and queries.
@@ -31,16 +32,18 @@ pub const RUNS_MAX: u32 = 32;
 /// Maximum number of instances that are kept for further runs. Each has one memory.
 pub(crate) const IDLE_MAX: u32 = 12;
 
-/// Size of the native stack for a run. `module.rs` limits the depth of calls and the size of frames, so that only a
-/// component that was made for it can overflow the stack. Threads that run recipes need [`crate::STACK_BYTES`].
+/// Size of the native stack for a run. `module.rs` limits the depth of calls and the size of
+/// frames, so that only a component that was made for it can overflow the stack. Threads that run
+/// recipes need [`crate::STACK_BYTES`].
 const WASM_STACK_BYTES: usize = 8 * 1024 * 1024;
 
-/// Size of the guard region behind each memory if address space is scarce, in bytes: the largest default page size of
-/// processors.
+/// Size of the guard region behind each memory if address space is scarce, in bytes: the largest
+/// default page size of processors.
 const GUARD_SMALL_BYTES: u64 = 64 * 1024;
 
-/// The allowed features of WebAssembly: only what rustc and clang use for `wasm32-unknown-unknown`, without newer
-/// additions. A feature that adds state to an instance also needs a rule in `reset.rs`.
+/// The allowed features of WebAssembly: only what rustc and clang use for `wasm32-unknown-unknown`,
+/// without newer additions. A feature that adds state to an instance also needs a rule in
+/// `reset.rs`.
 pub(crate) fn features() -> WasmFeatures {
     WasmFeatures::FLOATS
         | WasmFeatures::MUTABLE_GLOBAL
@@ -52,18 +55,19 @@ pub(crate) fn features() -> WasmFeatures {
         | WasmFeatures::COMPONENT_MODEL
 }
 
-/// How much address space the engine reserves for the memories of all runs. It doesn't influence what a run does and
-/// how much fuel it needs.
+/// How much address space the engine reserves for the memories of all runs. It doesn't influence
+/// what a run does and how much fuel it needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reserve {
-    /// 4 GiB for each memory, about 320 GiB in total, so that memory accesses need no checks. This is only address
-    /// space, not memory.
+    /// 4 GiB for each memory, about 320 GiB in total, so that memory accesses need no checks. This
+    /// is only address space, not memory.
     Ample,
     /// The maximum size of each memory, 1.2 GiB in total. Every access is checked, which is slower.
     Small,
 }
 
-/// Creates the engine. If address space is limited (`ulimit -v`, a small processor), it reserves less.
+/// Creates the engine. If address space is limited (`ulimit -v`, a small processor), it reserves
+/// less.
 ///
 /// Errors: this machine can't run the engine.
 pub(crate) fn engine() -> Result<Engine> {
@@ -91,23 +95,26 @@ fn config(reserve: Reserve) -> Config {
     let mut config = Config::new();
     // The bits of a NaN differ between processors, so a fixed value is used.
     config.cranelift_nan_canonicalization(true);
-    // Disables everything that isn't in the list above, including features that a newer engine enables by default:
-    // vectors and relaxed vectors (which differ between processors), tail calls, 64-bit and several memories, page
-    // sizes, wide arithmetic, exceptions, garbage collection, stack switching and all async features of components.
+    // Disables everything that isn't in the list above, including features that a newer engine
+    // enables by default: vectors and relaxed vectors (which differ between processors), tail
+    // calls, 64-bit and several memories, page sizes, wide arithmetic, exceptions, garbage
+    // collection, stack switching and all async features of components.
     config.wasm_features(WasmFeatures::all(), false);
     config.wasm_features(features(), true);
-    // Without shared memory, no result depends on scheduling. Support for threads isn't compiled in either.
+    // Without shared memory, no result depends on scheduling. Support for threads isn't compiled in
+    // either.
     config.shared_memory(false);
-    // Work is limited by fuel. The costs are in our own table, because those of the engine may change.
+    // Work is limited by fuel. The costs are in our own table, because those of the engine may
+    // change.
     config.consume_fuel(true);
     config.operator_cost(costs());
-    // The exact depth at which a native stack overflows differs between builds. So this limit is far above what modules
-    // can reach.
+    // The exact depth at which a native stack overflows differs between builds. So this limit is
+    // far above what modules can reach.
     config.max_wasm_stack(WASM_STACK_BYTES);
     // Not used without async, but the engine requires at least this value.
     config.async_stack_size(WASM_STACK_BYTES);
-    // Fuel is the same at every optimization level, but the size of native frames isn't, so all nodes use the same
-    // level.
+    // Fuel is the same at every optimization level, but the size of native frames isn't, so all
+    // nodes use the same level.
     config.cranelift_opt_level(OptLevel::Speed);
     // Memory can only grow within its reserved slot.
     config.memory_may_move(false);
@@ -129,8 +136,8 @@ fn config(reserve: Reserve) -> Config {
     pool.total_core_instances((RUNS_MAX + IDLE_MAX) * 2 * MODULES_MAX as u32);
     pool.total_memories(RUNS_MAX * 2 + IDLE_MAX);
     pool.total_tables((RUNS_MAX + IDLE_MAX) * 2 * MODULES_MAX as u32);
-    // Keeps the pages of a slot mapped between runs, and clears only those that were written. This halves the cost of a
-    // run.
+    // Keeps the pages of a slot mapped between runs, and clears only those that were written. This
+    // halves the cost of a run.
     pool.linear_memory_keep_resident(1024 * 1024);
     pool.table_keep_resident(64 * 1024);
     pool.pagemap_scan(Enabled::Auto);
@@ -138,8 +145,8 @@ fn config(reserve: Reserve) -> Config {
     config
 }
 
-/// The fuel costs: one unit for most instructions. Calls cost more because of the depth counter, and so do operations
-/// whose size is only known at run time.
+/// The fuel costs: one unit for most instructions. Calls cost more because of the depth counter,
+/// and so do operations whose size is only known at run time.
 macro_rules! cost_of {
     (Nop) => {
         0

@@ -1,8 +1,9 @@
 //! Converts errors between the WIT, the model and the engine.
 //!
-//! The most important decision is whether the guest or this node has caused an error. Errors of the guest are the same
-//! on every node and are recorded. Errors of the node are never recorded (rules.md 25): the node stops. A guest
-//! must not be able to cause one, because it would stop every node, at every restart. These are all of them:
+//! The most important decision is whether the guest or this node has caused an error. Errors of the
+//! guest are the same on every node and are recorded. Errors of the node are never recorded
+//! (rules.md 25): the node stops. A guest must not be able to cause one, because it would stop
+//! every node, at every restart. These are all of them:
 //!
 //! | fault of the node | why no guest can cause it |
 //! |---|---|
@@ -37,7 +38,8 @@ pub(crate) struct NoMemory(pub(crate) String);
 pub(crate) enum Part {
     /// Creating the instance. Only traps of its start function are caused by the guest.
     Instantiate,
-    /// Calling the export. Errors other than traps mean that the guest has returned an invalid value.
+    /// Calling the export. Errors other than traps mean that the guest has returned an invalid
+    /// value.
     Call,
 }
 
@@ -62,8 +64,9 @@ pub(crate) fn classify(error: &Error, part: Part) -> Result<Stop, NodeFault> {
             | Trap::DebugAssertPointerAligned
             | Trap::DebugAssertUpperBitsUnset),
         ) => Err(NodeFault(format!("the engine stopped: {trap}"))),
-        // This includes an overflow of the native stack. The depth counter ends ordinary recursion long before, but the
-        // compiler may keep more values in a frame than admission can count (docs/decisions/0034).
+        // This includes an overflow of the native stack. The depth counter ends ordinary recursion
+        // long before, but the compiler may keep more values in a frame than admission can count
+        // (docs/decisions/0034).
         Some(_) => Ok(Stop::Trap),
         None if part == Part::Call => Ok(Stop::Trap),
         None => Err(NodeFault(format!("the component cannot be instantiated: {error}"))),

@@ -1,8 +1,10 @@
-//! The imports of a recipe. One wrapper for all of them charges fuel, calls the [`Scope`] and converts the values.
+//! The imports of a recipe. One wrapper for all of them charges fuel, calls the [`Scope`] and
+//! converts the values.
 //!
-//! Host calls cost fuel like instructions; otherwise a listing would be almost free. The price is [`CALL_FUEL`] for
-//! each call, [`BYTE_FUEL`] for each byte of arguments and answer, and [`ENTRY_FUEL`] for each entry of a listing. It
-//! only depends on the arguments and the answer, so it is the same on every node.
+//! Host calls cost fuel like instructions; otherwise a listing would be almost free. The price is
+//! [`CALL_FUEL`] for each call, [`BYTE_FUEL`] for each byte of arguments and answer, and
+//! [`ENTRY_FUEL`] for each entry of a listing. It only depends on the arguments and the answer, so
+//! it is the same on every node.
 //!
 //! Not here: decisions. The scope decides what a run may do, and applies its effects.
 
@@ -51,7 +53,8 @@ fn call_scope<T>(
     answer_fuel: impl FnOnce(&T) -> u64,
 ) -> Result<T> {
     charge(store, CALL_FUEL + BYTE_FUEL * bytes as u64)?;
-    let answer = call_scope(store.data_mut().scope()).map_err(|OverLimit| Error::from(error::Over))?;
+    let answer =
+        call_scope(store.data_mut().scope()).map_err(|OverLimit| Error::from(error::Over))?;
     charge(store, answer_fuel(&answer))?;
     Ok(answer)
 }
@@ -114,9 +117,12 @@ pub(crate) fn link(linker: &mut Linker<Guest>) -> Result<()> {
 
 fn link_context(linker: &mut Linker<Guest>) -> Result<()> {
     let mut context = linker.instance("quorate:recipe/context@1.0.0")?;
-    context.func_wrap("now-ms", |mut store: Store<'_>, ()| Ok((call_scope(&mut store, 0, Scope::now_ms, free)?,)))?;
-    context
-        .func_wrap("current-zxid", |mut store: Store<'_>, ()| Ok((call_scope(&mut store, 0, Scope::zxid, free)?.0,)))?;
+    context.func_wrap("now-ms", |mut store: Store<'_>, ()| {
+        Ok((call_scope(&mut store, 0, Scope::now_ms, free)?,))
+    })?;
+    context.func_wrap("current-zxid", |mut store: Store<'_>, ()| {
+        Ok((call_scope(&mut store, 0, Scope::zxid, free)?.0,))
+    })?;
     context.func_wrap("get-caller", |mut store: Store<'_>, ()| {
         let caller = call_scope(&mut store, 0, Scope::caller, free)?;
         Ok((caller.map(|caller| context::Caller {
@@ -125,16 +131,20 @@ fn link_context(linker: &mut Linker<Guest>) -> Result<()> {
             cxid: caller.cxid,
         }),))
     })?;
-    context
-        .func_wrap("instance", |mut store: Store<'_>, ()| Ok((call_scope(&mut store, 0, Scope::instance, free)?,)))?;
+    context.func_wrap("instance", |mut store: Store<'_>, ()| {
+        Ok((call_scope(&mut store, 0, Scope::instance, free)?,))
+    })?;
     context.func_wrap("config", |mut store: Store<'_>, ()| {
-        let config = call_scope(&mut store, 0, Scope::config, |config| BYTE_FUEL * config.len() as u64)?;
+        let config =
+            call_scope(&mut store, 0, Scope::config, |config| BYTE_FUEL * config.len() as u64)?;
         Ok((Vec::from(config),))
     })?;
     context.func_wrap("session-alive", |mut store: Store<'_>, (session,): (u64,)| {
         Ok((call_scope(&mut store, 0, |scope| scope.session_alive(SessionId(session)), free)?,))
     })?;
-    context.func_wrap("random", |mut store: Store<'_>, ()| Ok((call_scope(&mut store, 0, Scope::random, free)?,)))?;
+    context.func_wrap("random", |mut store: Store<'_>, ()| {
+        Ok((call_scope(&mut store, 0, Scope::random, free)?,))
+    })?;
     context.func_wrap("log", |mut store: Store<'_>, (level, text): (u8, String)| {
         call_scope(&mut store, text.len(), Scope::charge_log_line, free)?;
         let text: String = text.chars().take(LOG_MAX_CHARS).collect();
@@ -158,28 +168,48 @@ fn link_tree(linker: &mut Linker<Guest>) -> Result<()> {
         let found = call_scope(&mut store, path.len(), |scope| scope.exists(&path), free)?;
         Ok((found.map(|found| found.map(stat)).map_err(error::tree),))
     })?;
-    tree.func_wrap("create", |mut store: Store<'_>, (path, data, life): (String, Vec<u8>, types::Lifetime)| {
-        let bytes = path.len() + data.len();
-        let created = call_scope(&mut store, bytes, |scope| scope.create(&path, data.into(), to_lifetime(life)), free)?;
-        Ok((created.map(stat).map_err(error::tree),))
-    })?;
-    tree.func_wrap("create-seq", |mut store: Store<'_>, (prefix, data, life): (String, Vec<u8>, types::Lifetime)| {
-        let bytes = prefix.len() + data.len();
-        let created = call_scope(
-            &mut store,
-            bytes,
-            |scope| scope.create_sequential(&prefix, data.into(), to_lifetime(life)),
-            free,
-        )?;
-        Ok((created.map_err(error::tree),))
-    })?;
-    tree.func_wrap("set", |mut store: Store<'_>, (path, data, version): (String, Vec<u8>, Option<u32>)| {
-        let bytes = path.len() + data.len();
-        let set = call_scope(&mut store, bytes, |scope| scope.set(&path, data.into(), version), free)?;
-        Ok((set.map(stat).map_err(error::tree),))
-    })?;
+    tree.func_wrap(
+        "create",
+        |mut store: Store<'_>, (path, data, life): (String, Vec<u8>, types::Lifetime)| {
+            let bytes = path.len() + data.len();
+            let created = call_scope(
+                &mut store,
+                bytes,
+                |scope| scope.create(&path, data.into(), to_lifetime(life)),
+                free,
+            )?;
+            Ok((created.map(stat).map_err(error::tree),))
+        },
+    )?;
+    tree.func_wrap(
+        "create-seq",
+        |mut store: Store<'_>, (prefix, data, life): (String, Vec<u8>, types::Lifetime)| {
+            let bytes = prefix.len() + data.len();
+            let created = call_scope(
+                &mut store,
+                bytes,
+                |scope| scope.create_sequential(&prefix, data.into(), to_lifetime(life)),
+                free,
+            )?;
+            Ok((created.map_err(error::tree),))
+        },
+    )?;
+    tree.func_wrap(
+        "set",
+        |mut store: Store<'_>, (path, data, version): (String, Vec<u8>, Option<u32>)| {
+            let bytes = path.len() + data.len();
+            let set = call_scope(
+                &mut store,
+                bytes,
+                |scope| scope.set(&path, data.into(), version),
+                free,
+            )?;
+            Ok((set.map(stat).map_err(error::tree),))
+        },
+    )?;
     tree.func_wrap("delete", |mut store: Store<'_>, (path, version): (String, Option<u32>)| {
-        let deleted = call_scope(&mut store, path.len(), |scope| scope.delete(&path, version), free)?;
+        let deleted =
+            call_scope(&mut store, path.len(), |scope| scope.delete(&path, version), free)?;
         Ok((deleted.map_err(error::tree),))
     })?;
     tree.func_wrap("delete-tree", |mut store: Store<'_>, (path,): (String,)| {
@@ -191,69 +221,101 @@ fn link_tree(linker: &mut Linker<Guest>) -> Result<()> {
         )?;
         Ok((deleted.map_err(error::tree),))
     })?;
-    tree.func_wrap("children", |mut store: Store<'_>, (path, after, limit): (String, Option<String>, u32)| {
-        let bytes = path.len() + text(after.as_ref());
-        let found = call_scope(
-            &mut store,
-            bytes,
-            |scope| scope.children(&path, after.as_deref(), limit),
-            |found| found.iter().flatten().map(|name| ENTRY_FUEL + BYTE_FUEL * name.len() as u64).sum(),
-        )?;
-        Ok((found.map_err(error::tree),))
-    })?;
-    tree.func_wrap("scan", |mut store: Store<'_>, (path, after, limit): (String, Option<String>, u32)| {
-        let bytes = path.len() + text(after.as_ref());
-        let found = call_scope(
-            &mut store,
-            bytes,
-            |scope| scope.scan(&path, after.as_deref(), limit),
-            |found| {
-                let cost = |child: &recipe::Child| {
-                    2 * ENTRY_FUEL + BYTE_FUEL * (child.name.len() + child.node.data.len()) as u64
-                };
-                found.iter().flatten().map(cost).sum()
-            },
-        )?;
-        let child = |child: recipe::Child| types::Child { name: child.name, node: node(child.node) };
-        Ok((found.map(|found| found.into_iter().map(child).collect::<Vec<_>>()).map_err(error::tree),))
-    })
+    tree.func_wrap(
+        "children",
+        |mut store: Store<'_>, (path, after, limit): (String, Option<String>, u32)| {
+            let bytes = path.len() + text(after.as_ref());
+            let found = call_scope(
+                &mut store,
+                bytes,
+                |scope| scope.children(&path, after.as_deref(), limit),
+                |found| {
+                    found
+                        .iter()
+                        .flatten()
+                        .map(|name| ENTRY_FUEL + BYTE_FUEL * name.len() as u64)
+                        .sum()
+                },
+            )?;
+            Ok((found.map_err(error::tree),))
+        },
+    )?;
+    tree.func_wrap(
+        "scan",
+        |mut store: Store<'_>, (path, after, limit): (String, Option<String>, u32)| {
+            let bytes = path.len() + text(after.as_ref());
+            let found = call_scope(
+                &mut store,
+                bytes,
+                |scope| scope.scan(&path, after.as_deref(), limit),
+                |found| {
+                    let cost = |child: &recipe::Child| {
+                        2 * ENTRY_FUEL
+                            + BYTE_FUEL * (child.name.len() + child.node.data.len()) as u64
+                    };
+                    found.iter().flatten().map(cost).sum()
+                },
+            )?;
+            let child =
+                |child: recipe::Child| types::Child { name: child.name, node: node(child.node) };
+            Ok((found
+                .map(|found| found.into_iter().map(child).collect::<Vec<_>>())
+                .map_err(error::tree),))
+        },
+    )
 }
 
 fn link_calls(linker: &mut Linker<Guest>) -> Result<()> {
     let mut calls = linker.instance("quorate:recipe/calls@1.0.0")?;
-    calls.func_wrap("complete", |mut store: Store<'_>, (id, answer): (u64, Result<Vec<u8>, types::Failure>)| {
-        let bytes = answer.as_ref().map_or_else(|failure| failure.detail.len(), Vec::len);
-        let answer = answer
-            .map(Bytes::from)
-            .map_err(|failure| Failure { code: error::code(failure.code), detail: failure.detail });
-        Ok((call_scope(&mut store, bytes, |scope| scope.complete(Zxid(id), answer), free)?,))
-    })?;
-    calls.func_wrap("list-parked", |mut store: Store<'_>, (tag, after, limit): (Option<String>, Option<u64>, u32)| {
-        let found = call_scope(
-            &mut store,
-            text(tag.as_ref()),
-            |scope| scope.parked(tag.as_deref(), after.map(Zxid), limit),
-            |found| {
-                let cost =
-                    |call: &recipe::ParkedCall| ENTRY_FUEL + BYTE_FUEL * (call.tag.len() + call.note.len()) as u64;
-                found.iter().map(cost).sum()
-            },
-        )?;
-        Ok((found.into_iter().map(parked).collect::<Vec<_>>(),))
-    })
+    calls.func_wrap(
+        "complete",
+        |mut store: Store<'_>, (id, answer): (u64, Result<Vec<u8>, types::Failure>)| {
+            let bytes = answer.as_ref().map_or_else(|failure| failure.detail.len(), Vec::len);
+            let answer = answer.map(Bytes::from).map_err(|failure| Failure {
+                code: error::code(failure.code),
+                detail: failure.detail,
+            });
+            Ok((call_scope(&mut store, bytes, |scope| scope.complete(Zxid(id), answer), free)?,))
+        },
+    )?;
+    calls.func_wrap(
+        "list-parked",
+        |mut store: Store<'_>, (tag, after, limit): (Option<String>, Option<u64>, u32)| {
+            let found = call_scope(
+                &mut store,
+                text(tag.as_ref()),
+                |scope| scope.parked(tag.as_deref(), after.map(Zxid), limit),
+                |found| {
+                    let cost = |call: &recipe::ParkedCall| {
+                        ENTRY_FUEL + BYTE_FUEL * (call.tag.len() + call.note.len()) as u64
+                    };
+                    found.iter().map(cost).sum()
+                },
+            )?;
+            Ok((found.into_iter().map(parked).collect::<Vec<_>>(),))
+        },
+    )
 }
 
 fn link_timers(linker: &mut Linker<Guest>) -> Result<()> {
     let mut timers = linker.instance("quorate:recipe/timers@1.0.0")?;
-    timers.func_wrap("set", |mut store: Store<'_>, (name, at_ms, payload): (String, u64, Vec<u8>)| {
-        let bytes = name.len() + payload.len();
-        let set = call_scope(&mut store, bytes, |scope| scope.set_timer(&name, at_ms, payload.into()), free)?;
-        Ok((set.map_err(|refused| match refused {
-            recipe::TimerError::TooMany => timers::TimerError::TooMany,
-            recipe::TimerError::TooSoon => timers::TimerError::TooSoon,
-            recipe::TimerError::TooLarge => timers::TimerError::TooLarge,
-        }),))
-    })?;
+    timers.func_wrap(
+        "set",
+        |mut store: Store<'_>, (name, at_ms, payload): (String, u64, Vec<u8>)| {
+            let bytes = name.len() + payload.len();
+            let set = call_scope(
+                &mut store,
+                bytes,
+                |scope| scope.set_timer(&name, at_ms, payload.into()),
+                free,
+            )?;
+            Ok((set.map_err(|refused| match refused {
+                recipe::TimerError::TooMany => timers::TimerError::TooMany,
+                recipe::TimerError::TooSoon => timers::TimerError::TooSoon,
+                recipe::TimerError::TooLarge => timers::TimerError::TooLarge,
+            }),))
+        },
+    )?;
     timers.func_wrap("cancel", |mut store: Store<'_>, (name,): (String,)| {
         Ok((call_scope(&mut store, name.len(), |scope| scope.cancel_timer(&name), free)?,))
     })
@@ -266,14 +328,20 @@ fn link_events(linker: &mut Linker<Guest>) -> Result<()> {
         call_scope(&mut store, bytes, |scope| scope.emit(&topic, payload.into()), free)
     })?;
     events.func_wrap("notify", |mut store: Store<'_>, (session, payload): (u64, Vec<u8>)| {
-        call_scope(&mut store, payload.len(), |scope| scope.notify(SessionId(session), payload.into()), free)
+        call_scope(
+            &mut store,
+            payload.len(),
+            |scope| scope.notify(SessionId(session), payload.into()),
+            free,
+        )
     })
 }
 
 fn link_budget(linker: &mut Linker<Guest>) -> Result<()> {
     let mut budget = linker.instance("quorate:recipe/budget@1.0.0")?;
     budget.func_wrap("left", |mut store: Store<'_>, ()| {
-        let recipe::Remaining { writes, events, completions } = call_scope(&mut store, 0, Scope::remaining, free)?;
+        let recipe::Remaining { writes, events, completions } =
+            call_scope(&mut store, 0, Scope::remaining, free)?;
         Ok((budget::Remaining { fuel: store.get_fuel()?, writes, events, completions },))
     })
 }

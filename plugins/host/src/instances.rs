@@ -1,7 +1,9 @@
-//! Instances of components: their stores with the limits, and those that were reset and wait for another run.
+//! Instances of components: their stores with the limits, and those that were reset and wait for
+//! another run.
 //!
-//! A run can't tell whether its instance is new or was reset, not even by its fuel. So it doesn't matter that nodes
-//! keep different instances. Not here: what a reset does (`reset.rs`), and the run itself (`call.rs`).
+//! A run can't tell whether its instance is new or was reset, not even by its fuel. So it doesn't
+//! matter that nodes keep different instances. Not here: what a reset does (`reset.rs`), and the
+//! run itself (`call.rs`).
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -46,8 +48,8 @@ impl Guest {
     }
 }
 
-/// Growth above the limits is a trap. If the guest got an error instead, it could behave differently on machines with
-/// less memory.
+/// Growth above the limits is a trap. If the guest got an error instead, it could behave
+/// differently on machines with less memory.
 struct Caps;
 
 impl ResourceLimiter for Caps {
@@ -68,8 +70,8 @@ impl ResourceLimiter for Caps {
     }
 }
 
-/// Refuses growth beyond the host's limit or the maximum that the module has declared. Growth that passes this check can
-/// fail only because of the machine.
+/// Refuses growth beyond the host's limit or the maximum that the module has declared. Growth that
+/// passes this check can fail only because of the machine.
 fn check_growth(desired: usize, declared: Option<usize>, limit: usize) -> Result<bool> {
     if desired > limit || declared.is_some_and(|declared| desired > declared) {
         return Err(Capped.into());
@@ -92,7 +94,8 @@ type ResetExport<'a> = TypedFunc<(&'a [u8],), (bool,)>;
 
 impl Sandbox {
     pub(crate) fn new(engine: &Engine, log: &Arc<Log>) -> Self {
-        let mut store = Store::new(engine, Guest { scope: None, caps: Caps, log: Arc::clone(log), lines: 0 });
+        let mut store =
+            Store::new(engine, Guest { scope: None, caps: Caps, log: Arc::clone(log), lines: 0 });
         store.limiter(|guest| &mut guest.caps);
         store.set_hostcall_fuel(HOST_CALL_MAX_BYTES);
         Self { store, instance: None, call: None, reset: None }
@@ -121,14 +124,20 @@ impl Sandbox {
 
     /// Ends a run, and returns its scope and the fuel that is left.
     pub(crate) fn end(&mut self) -> (Scope, u64) {
-        (self.store.data_mut().scope.take().expect("a run has begun"), self.store.get_fuel().unwrap_or_default())
+        (
+            self.store.data_mut().scope.take().expect("a run has begun"),
+            self.store.get_fuel().unwrap_or_default(),
+        )
     }
 
-    /// Restores the initial state after a run that has returned. Returns `None` if that isn't possible.
+    /// Restores the initial state after a run that has returned. Returns `None` if that isn't
+    /// possible.
     pub(crate) fn reset(mut self, export: &ComponentExportIndex, data: &[u8]) -> Option<Self> {
         let reset: ResetExport<'_> = match self.reset {
             Some(reset) => reset,
-            None => *self.reset.insert(self.instance?.0.get_typed_func(&mut self.store, export).ok()?),
+            None => {
+                *self.reset.insert(self.instance?.0.get_typed_func(&mut self.store, export).ok()?)
+            }
         };
         // The code is the host's own, and has no loop.
         self.store.set_fuel(u32::MAX.into()).ok()?;
@@ -137,12 +146,14 @@ impl Sandbox {
     }
 }
 
-/// The instances that wait for another run, at most [`IDLE_MAX`]. The one that was used last is at the front.
+/// The instances that wait for another run, at most [`IDLE_MAX`]. The one that was used last is at
+/// the front.
 #[derive(Default)]
 pub(crate) struct Idle(Mutex<VecDeque<(Component, Sandbox)>>);
 
 impl Idle {
-    /// Takes an instance of this very compilation: if the same bytes are compiled again, their exports have other indexes.
+    /// Takes an instance of this very compilation: if the same bytes are compiled again, their
+    /// exports have other indexes.
     pub(crate) fn take(&self, component: &Component) -> Option<Sandbox> {
         let mut idle = self.0.lock();
         let at = idle.iter().position(|(of, _)| of.image_range() == component.image_range())?;

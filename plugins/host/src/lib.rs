@@ -1,8 +1,9 @@
 //! Runs recipes: components of the world `quorate:recipe/recipe`, for the state machine.
 //!
-//! [`Host`] implements [`Recipes`]. It promises: within one engine epoch, the same component, export and scope give the
-//! same result, effects and fuel on every node and machine. A guest can't use more than its fuel, its memory and its
-//! turn. Errors of this node are reported as such, and never as errors of the guest.
+//! [`Host`] implements [`Recipes`]. It promises: within one engine epoch, the same component,
+//! export and scope give the same result, effects and fuel on every node and machine. A guest can't
+//! use more than its fuel, its memory and its turn. Errors of this node are reported as such, and
+//! never as errors of the guest.
 //!
 //! | to | read |
 //! |---|---|
@@ -12,8 +13,9 @@
 //! | know who is responsible for an error | `error.rs` |
 //! | see which compiled components a node stores | `cache.rs`, `user_cache.rs` |
 //!
-//! Each component is compiled once, on a separate thread, and runs wait for it. This is the only crate that uses
-//! wasmtime. Not here: the log, instances, and what effects do (`core/tree`); async, WASI, time.
+//! Each component is compiled once, on a separate thread, and runs wait for it. This is the only
+//! crate that uses wasmtime. Not here: the log, instances, and what effects do (`core/tree`);
+//! async, WASI, time.
 
 mod bindings;
 mod cache;
@@ -51,7 +53,8 @@ pub use engine::RUNS_MAX;
 pub use module::{Refused, feature_level};
 pub use user_cache::UserCache;
 
-/// The engine epochs that this build can run. The last one is defined by `engine.rs` and `module.rs`.
+/// The engine epochs that this build can run. The last one is defined by `engine.rs` and
+/// `module.rs`.
 pub const EPOCHS: RangeInclusive<u32> = EPOCH_FIRST..=EPOCH_FIRST;
 
 /// Stack size of a thread that runs recipes, in bytes: four times as much as a guest may use.
@@ -105,7 +108,8 @@ struct Inner {
     queries: Mutex<u32>,
     /// The cache for compiled components, if one was set.
     cache: OnceLock<Arc<dyn Cache>>,
-    /// The cache that is shared with the user's other processes. It is read if `cache` lacks a component.
+    /// The cache that is shared with the user's other processes. It is read if `cache` lacks a
+    /// component.
     user_cache: Option<UserCache>,
     /// Number of times that the compiler was run.
     compilations: AtomicU64,
@@ -117,12 +121,15 @@ pub struct Host(Arc<Inner>);
 
 impl std::fmt::Debug for Host {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Host").field("components", &self.0.components.lock().known.len()).finish_non_exhaustive()
+        f.debug_struct("Host")
+            .field("components", &self.0.components.lock().known.len())
+            .finish_non_exhaustive()
     }
 }
 
 impl Host {
-    /// Creates an engine without components. If [`UserCache::VARIABLE`] names a usable folder, it uses that cache.
+    /// Creates an engine without components. If [`UserCache::VARIABLE`] names a usable folder, it
+    /// uses that cache.
     ///
     /// Errors: this machine can't run it, with the engine's reason.
     pub fn new(log: Arc<Log>) -> Result<Self, NodeFault> {
@@ -130,12 +137,15 @@ impl Host {
     }
 
     /// As [`Host::new`], but with this cache or none, whatever the environment says.
-    pub fn with_user_cache(log: Arc<Log>, user_cache: Option<UserCache>) -> Result<Self, NodeFault> {
+    pub fn with_user_cache(
+        log: Arc<Log>,
+        user_cache: Option<UserCache>,
+    ) -> Result<Self, NodeFault> {
         Ok(Self(Arc::new(Inner::new(log, user_cache)?)))
     }
 
-    /// As [`Host::new`], but components are compiled as they are, and each run creates an instance. This gives the same
-    /// results more slowly; tests compare the two.
+    /// As [`Host::new`], but components are compiled as they are, and each run creates an instance.
+    /// This gives the same results more slowly; tests compare the two.
     pub fn without_reuse(log: Arc<Log>) -> Result<Self, NodeFault> {
         Ok(Self(Arc::new(Inner { reuses: false, ..Inner::new(log, configured_user_cache())? })))
     }
@@ -150,23 +160,28 @@ impl Host {
         self.0.idle.count()
     }
 
-    /// Uses this cache for compiled components from now on, and removes files of other engines from it. Only the first
-    /// call has an effect, because a process has one engine even if it runs several nodes.
+    /// Uses this cache for compiled components from now on, and removes files of other engines from
+    /// it. Only the first call has an effect, because a process has one engine even if it runs
+    /// several nodes.
     pub fn keep_compiled(&self, cache: Arc<dyn Cache>) {
         if self.0.cache.set(cache.clone()).is_ok() {
             cache.retain(&cache::suffix(&self.0.engine));
         }
     }
 
-    /// Checks and rewrites a component from an author, and reads its description. This takes as long as compiling.
+    /// Checks and rewrites a component from an author, and reads its description. This takes as
+    /// long as compiling.
     ///
     /// Errors: why the component is refused, for the person who installs it.
     pub fn admit(&self, author: &[u8]) -> Result<Admitted, Refused> {
         // The caller's stack may be too small.
         thread::scope(|scope| {
-            let admitting = thread::Builder::new().name("recipe-admission".into()).stack_size(STACK_BYTES);
+            let admitting =
+                thread::Builder::new().name("recipe-admission".into()).stack_size(STACK_BYTES);
             match admitting.spawn_scoped(scope, || self.admit_here(author)) {
-                Ok(admitting) => admitting.join().unwrap_or_else(|_| Err(Refused("admission failed here".into()))),
+                Ok(admitting) => admitting
+                    .join()
+                    .unwrap_or_else(|_| Err(Refused("admission failed here".into()))),
                 Err(error) => Err(Refused(format!("no thread to admit it: {error}"))),
             }
         })
@@ -197,15 +212,17 @@ impl Host {
     }
 }
 
-/// Compiles a component from an author for all processors of this architecture. Returns the id that it has when it is
-/// admitted, and the bytes for [`Cache::precompiled`].
+/// Compiles a component from an author for all processors of this architecture. Returns the id that
+/// it has when it is admitted, and the bytes for [`Cache::precompiled`].
 ///
 /// Errors: why the component is refused.
 pub fn precompile(author: &[u8]) -> Result<(PluginId, Vec<u8>), Refused> {
     let component = module::admit(author)?;
     let plugin = PluginId(Sha256::digest(&component).into());
-    let component = reset::add_export(&component).map_or(component, |resettable| resettable.component);
-    let compiled = engine::portable_engine().and_then(|engine| engine.precompile_component(&component));
+    let component =
+        reset::add_export(&component).map_or(component, |resettable| resettable.component);
+    let compiled =
+        engine::portable_engine().and_then(|engine| engine.precompile_component(&component));
     let compiled = compiled.map_err(|error| Refused(format!("it does not compile: {error:#}")))?;
     Ok((plugin, cache::with_checksum(&compiled)))
 }
@@ -224,17 +241,28 @@ fn check_descriptor(descriptor: &Descriptor) -> Result<(), Refused> {
     }
     let methods = descriptor.methods.iter().map(|method| &method.name);
     let wants = descriptor.wants.iter().map(|want| &want.name);
-    let names: Vec<&String> = [&descriptor.name, &descriptor.version].into_iter().chain(methods).chain(wants).collect();
+    let names: Vec<&String> =
+        [&descriptor.name, &descriptor.version].into_iter().chain(methods).chain(wants).collect();
     if let Some(long) = names.iter().find(|text| text.len() > limits::RECIPE_NAME_MAX_BYTES) {
-        return refuse(format!("a name of {} bytes, limit {}", long.len(), limits::RECIPE_NAME_MAX_BYTES));
+        return refuse(format!(
+            "a name of {} bytes, limit {}",
+            long.len(),
+            limits::RECIPE_NAME_MAX_BYTES
+        ));
     }
     if let Some(bad) = names.iter().find(|text| text.contains(char::is_control)) {
         return refuse(format!("a name with control characters: {bad:?}"));
     }
-    let docs = descriptor.methods.iter().map(|method| &method.doc).chain(descriptor.wants.iter().map(|want| &want.doc));
+    let docs = descriptor
+        .methods
+        .iter()
+        .map(|method| &method.doc)
+        .chain(descriptor.wants.iter().map(|want| &want.doc));
     let bytes: usize = docs.map(String::len).sum();
     if descriptor.methods.len() + descriptor.wants.len() > METHODS_MAX || bytes > DOCS_MAX_BYTES {
-        return refuse(format!("more than {METHODS_MAX} methods, or {DOCS_MAX_BYTES} bytes of documentation"));
+        return refuse(format!(
+            "more than {METHODS_MAX} methods, or {DOCS_MAX_BYTES} bytes of documentation"
+        ));
     }
     for (at, method) in descriptor.methods.iter().enumerate() {
         if descriptor.methods[..at].iter().any(|before| before.name == method.name) {
@@ -277,18 +305,23 @@ impl Inner {
         let component = match cache.and_then(|cache| cache::load(cache, &self.engine, plugin)) {
             Some(component) => component,
             None => {
-                // The added export can exceed a limit, or have a name that is taken. That must not refuse a component.
-                let extended = resettable.as_ref().and_then(|it| self.machine_code(&it.component).ok());
+                // The added export can exceed a limit, or have a name that is taken. That must not
+                // refuse a component.
+                let extended =
+                    resettable.as_ref().and_then(|it| self.machine_code(&it.component).ok());
                 let component = extended.map_or_else(|| self.machine_code(component), Ok);
-                let component = component.map_err(|error| format!("it does not compile: {error:#}"))?;
+                let component =
+                    component.map_err(|error| format!("it does not compile: {error:#}"))?;
                 if let Some(cache) = cache {
                     cache::store(cache, &self.engine, plugin, &component);
                 }
                 component
             }
         };
-        let pre =
-            self.linker.instantiate_pre(&component).map_err(|error| format!("it does not fit this host: {error:#}"))?;
+        let pre = self
+            .linker
+            .instantiate_pre(&component)
+            .map_err(|error| format!("it does not fit this host: {error:#}"))?;
         call::Ready::new(&component, pre, resettable.map(|resettable| resettable.data))
             .map_err(|error| format!("it does not export what a recipe exports: {error:#}"))
     }
@@ -305,7 +338,8 @@ impl Inner {
         }
     }
 
-    /// Compiles all waiting components, one after the other, because each compilation already uses all processors.
+    /// Compiles all waiting components, one after the other, because each compilation already uses
+    /// all processors.
     fn compile_all(&self) {
         loop {
             let next = {
@@ -350,7 +384,9 @@ impl Inner {
         loop {
             match components.known.get(&plugin) {
                 Some(Ready::Done(pre)) => return Ok(Arc::clone(pre)),
-                Some(Ready::Failed(why)) => return Err(NodeFault(format!("component {plugin}: {why}"))),
+                Some(Ready::Failed(why)) => {
+                    return Err(NodeFault(format!("component {plugin}: {why}")));
+                }
                 Some(Ready::Compiling) if components.compiling => self.compiled.wait(components),
                 Some(Ready::Compiling) => {
                     components.compiling = true;
@@ -379,7 +415,8 @@ impl Recipes for Host {
         }
         let inner = Arc::clone(&self.0);
         let compiler = thread::Builder::new().name("recipe-compiler".into());
-        // If the system can't start another thread, the first run that needs the component compiles it.
+        // If the system can't start another thread, the first run that needs the component compiles
+        // it.
         components.compiling = compiler.spawn(move || inner.compile_all()).is_ok();
     }
 

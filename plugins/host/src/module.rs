@@ -1,9 +1,11 @@
-//! Checks whether a component is a recipe that runs in the same way on every node, and rewrites it for the log.
+//! Checks whether a component is a recipe that runs in the same way on every node, and rewrites it
+//! for the log.
 //!
-//! The same bytes give the same result on every node. The stored component differs from what the author has sent:
-//! sections without a meaning for the machine are removed, and every call counts its depth. So a recursion ends at the
-//! same depth everywhere, long before the native stack overflows. [`SLOTS_MAX`] limits the size of frames, and
-//! [`MODULES_MAX`] the number of modules, which keeps the deepest possible stack below the engine's limit.
+//! The same bytes give the same result on every node. The stored component differs from what the
+//! author has sent: sections without a meaning for the machine are removed, and every call counts
+//! its depth. So a recursion ends at the same depth everywhere, long before the native stack
+//! overflows. [`SLOTS_MAX`] limits the size of frames, and [`MODULES_MAX`] the number of modules,
+//! which keeps the deepest possible stack below the engine's limit.
 //!
 //! Not here: the component's description (`lib.rs` reads it), compiling.
 
@@ -12,8 +14,8 @@ use std::ops::Range;
 use quorate_model::limits::PLUGIN_MAX_BYTES;
 use quorate_tree::{FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_INITIAL};
 use wasmparser::{
-    BinaryReader, FunctionBody, GlobalSectionReader, Operator, OperatorsReader, Parser, Payload, ValidPayload,
-    Validator,
+    BinaryReader, FunctionBody, GlobalSectionReader, Operator, OperatorsReader, Parser, Payload,
+    ValidPayload, Validator,
 };
 
 use crate::engine::{MODULES_MAX, features};
@@ -27,8 +29,8 @@ const FUNCTIONS_MAX: usize = 20_000;
 /// Maximum number of locals in a function, including parameters.
 const LOCALS_MAX: u32 = 100;
 
-/// Maximum number of values that a function has at the same time, including locals. Each needs 8 bytes, in at most four
-/// times [`DEPTH_MAX`] frames.
+/// Maximum number of values that a function has at the same time, including locals. Each needs 8
+/// bytes, in at most four times [`DEPTH_MAX`] frames.
 const SLOTS_MAX: u32 = 350;
 
 /// Maximum size of a function's code, in bytes.
@@ -57,7 +59,11 @@ fn refuse<T>(why: impl Into<String>) -> Result<T, Refused> {
 
 impl From<wasmparser::BinaryReaderError> for Refused {
     fn from(error: wasmparser::BinaryReaderError) -> Self {
-        Self(format!("not a component that this host takes: {} (at byte {})", error.message(), error.offset()))
+        Self(format!(
+            "not a component that this host takes: {} (at byte {})",
+            error.message(),
+            error.offset()
+        ))
     }
 }
 
@@ -82,7 +88,8 @@ pub(crate) fn admit(author: &[u8]) -> Result<Vec<u8>, Refused> {
             admitted.len()
         ));
     }
-    // The rewritten component is validated like an uploaded one, so that a bug here can't get into the log.
+    // The rewritten component is validated like an uploaded one, so that a bug here can't get into
+    // the log.
     Validator::new_with_features(features()).validate_all(&admitted)?;
     Ok(admitted)
 }
@@ -159,7 +166,9 @@ fn check_function<T: wasmparser::WasmModuleResources>(
     function.read_locals(&mut reader)?;
     let locals = function.len_locals();
     if locals > LOCALS_MAX {
-        return refuse(format!("function {index} has {locals} locals and parameters, limit {LOCALS_MAX}"));
+        return refuse(format!(
+            "function {index} has {locals} locals and parameters, limit {LOCALS_MAX}"
+        ));
     }
     let mut operators = OperatorsReader::new(reader);
     while !operators.eof() {
@@ -167,7 +176,9 @@ fn check_function<T: wasmparser::WasmModuleResources>(
         function.op(offset, &operator)?;
         let slots = locals + function.operand_stack_height();
         if slots > SLOTS_MAX {
-            return refuse(format!("function {index} has {slots} values at once, limit {SLOTS_MAX}"));
+            return refuse(format!(
+                "function {index} has {slots} values at once, limit {SLOTS_MAX}"
+            ));
         }
     }
     operators.finish()?;
@@ -179,7 +190,9 @@ fn of_package(name: &str) -> Option<&str> {
     let (interface, version) = name.strip_prefix(PACKAGE)?.split_once('@')?;
     let mut numbers = version.split('.').map(str::parse::<u64>);
     match (numbers.next()?, numbers.next()?, numbers.next()?, numbers.next()) {
-        (Ok(major), Ok(minor), Ok(_), None) if major == VERSION.0 && minor <= VERSION.1 => Some(interface),
+        (Ok(major), Ok(minor), Ok(_), None) if major == VERSION.0 && minor <= VERSION.1 => {
+            Some(interface)
+        }
         _ => None,
     }
 }
@@ -188,14 +201,17 @@ fn import_is_ours(name: &str) -> bool {
     of_package(name).is_some_and(|interface| IMPORTS.contains(&interface))
 }
 
-/// Returns the feature level from which all nodes of a cluster can run a component that was admitted.
+/// Returns the feature level from which all nodes of a cluster can run a component that was
+/// admitted.
 pub fn feature_level(component: &[u8]) -> u32 {
-    let imports_budget = Parser::new(0).parse_all(component).flatten().any(|payload| match payload {
-        Payload::ComponentImportSection(imports) => {
-            imports.into_iter().flatten().any(|import| of_package(import.name.name) == Some("budget"))
-        }
-        _ => false,
-    });
+    let imports_budget =
+        Parser::new(0).parse_all(component).flatten().any(|payload| match payload {
+            Payload::ComponentImportSection(imports) => imports
+                .into_iter()
+                .flatten()
+                .any(|import| of_package(import.name.name) == Some("budget")),
+            _ => false,
+        });
     if imports_budget { FEATURE_LEVEL_BOUNDED_HOOKS } else { FEATURE_LEVEL_INITIAL }
 }
 
@@ -234,13 +250,21 @@ fn rewrite_component(bytes: &[u8]) -> Result<Vec<u8>, Refused> {
         match &payload {
             Payload::ModuleSection { unchecked_range, .. } => {
                 if inner == 0 {
-                    section(CORE_MODULE_SECTION, &rewrite_module(&bytes[unchecked_range.clone()])?, &mut out);
+                    section(
+                        CORE_MODULE_SECTION,
+                        &rewrite_module(&bytes[unchecked_range.clone()])?,
+                        &mut out,
+                    );
                 }
                 inner += 1;
             }
             Payload::ComponentSection { unchecked_range, .. } => {
                 if inner == 0 {
-                    section(COMPONENT_SECTION, &rewrite_component(&bytes[unchecked_range.clone()])?, &mut out);
+                    section(
+                        COMPONENT_SECTION,
+                        &rewrite_component(&bytes[unchecked_range.clone()])?,
+                        &mut out,
+                    );
                 }
                 inner += 1;
             }
@@ -258,7 +282,8 @@ fn rewrite_component(bytes: &[u8]) -> Result<Vec<u8>, Refused> {
     Ok(out)
 }
 
-/// Copies a core module, and adds a counter of nested calls with code around each call that updates it.
+/// Copies a core module, and adds a counter of nested calls with code around each call that updates
+/// it.
 fn rewrite_module(bytes: &[u8]) -> Result<Vec<u8>, Refused> {
     let mut out = MODULE_HEADER.to_vec();
     let mut globals_before: u32 = 0;
@@ -270,7 +295,8 @@ fn rewrite_module(bytes: &[u8]) -> Result<Vec<u8>, Refused> {
         match &payload {
             Payload::ImportSection(imports) => {
                 for import in imports.clone().into_imports() {
-                    globals_before += u32::from(matches!(import?.ty, wasmparser::TypeRef::Global(_)));
+                    globals_before +=
+                        u32::from(matches!(import?.ty, wasmparser::TypeRef::Global(_)));
                 }
             }
             Payload::GlobalSection(globals) => {
@@ -336,7 +362,8 @@ fn signed(mut value: i32, out: &mut Vec<u8>) {
     }
 }
 
-/// Returns the global section with the counter as its last entry, so that the indexes of other globals stay the same.
+/// Returns the global section with the counter as its last entry, so that the indexes of other
+/// globals stay the same.
 fn with_counter(globals: &GlobalSectionReader<'_>, bytes: &[u8]) -> Result<Vec<u8>, Refused> {
     let range = globals.range();
     let mut reader = BinaryReader::new(&bytes[range.clone()], range.start);
@@ -349,8 +376,8 @@ fn with_counter(globals: &GlobalSectionReader<'_>, bytes: &[u8]) -> Result<Vec<u
     Ok(content)
 }
 
-/// Returns a function's code in which each call is surrounded by code for the counter: before it, "decrement, or trap
-/// at zero", and after it, "increment".
+/// Returns a function's code in which each call is surrounded by code for the counter: before it,
+/// "decrement, or trap at zero", and after it, "increment".
 fn rewrite_body(body: &FunctionBody<'_>, bytes: &[u8], counter: u32) -> Result<Vec<u8>, Refused> {
     let mut before = Vec::new();
     let mut after = Vec::new();

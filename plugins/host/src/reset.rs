@@ -1,38 +1,43 @@
-//! Adds an export to a component that puts an instance back into its initial state. That costs much less than creating
-//! the next instance (docs/decisions/0030).
+//! Adds an export to a component that puts an instance back into its initial state. That costs much
+//! less than creating the next instance (docs/decisions/0030).
 //!
-//! The export overwrites the whole memory and all mutable globals. So it is added only if the memory is small, and if
-//! there is no other state: nothing changes a table, drops a segment, has resources or runs at the start. Only new items
-//! are appended. The component's own functions keep their bytes, and therefore their fuel.
+//! The export overwrites the whole memory and all mutable globals. So it is added only if the
+//! memory is small, and if there is no other state: nothing changes a table, drops a segment, has
+//! resources or runs at the start. Only new items are appended. The component's own functions keep
+//! their bytes, and therefore their fuel.
 //!
-//! This happens on each node before compiling, and never reaches the log. Not here: calling the export (`instances.rs`).
+//! This happens on each node before compiling, and never reaches the log. Not here: calling the
+//! export (`instances.rs`).
 
 use std::ops::Range;
 
 use wasm_encoder::{
     Alias, CanonicalFunctionSection, CanonicalOption, ComponentAliasSection, ComponentExportKind,
-    ComponentExportSection, ComponentSection, ComponentSectionId, ComponentTypeSection, ComponentValType, Encode,
-    ExportKind, Function, PrimitiveValType, RawSection, SectionId, ValType,
+    ComponentExportSection, ComponentSection, ComponentSectionId, ComponentTypeSection,
+    ComponentValType, Encode, ExportKind, Function, PrimitiveValType, RawSection, SectionId,
+    ValType,
 };
 use wasmparser::{
-    BinaryReader, CanonicalFunction, DataKind, FunctionBody, Instance, Operator, Parser, Payload, TypeRef,
-    ValidPayload, Validator, types::TypesRef,
+    BinaryReader, CanonicalFunction, DataKind, FunctionBody, Instance, Operator, Parser, Payload,
+    TypeRef, ValidPayload, Validator, types::TypesRef,
 };
 
 use crate::engine::features;
 
-/// The export: `func(data: list<u8>) -> bool`. It takes [`Resettable::data`], and returns `false` if the memory has grown.
-/// Then the instance can't be used again.
+/// The export: `func(data: list<u8>) -> bool`. It takes [`Resettable::data`], and returns `false`
+/// if the memory has grown. Then the instance can't be used again.
 pub(crate) const EXPORT: &str = "quorate-reset";
 
-/// Exports of the core module: the function that allocates the argument of [`EXPORT`], and the memory.
+/// Exports of the core module: the function that allocates the argument of [`EXPORT`], and the
+/// memory.
 const CLEAR: &str = "quorate-reset-clear";
 const MEMORY: &str = "quorate-reset-memory";
 
 /// Part of the names of compiled components. Raise it when the added code changes.
 pub(crate) const VERSION: u32 = 1;
 
-/// Largest initial memory that is reset, in pages. Overwriting more takes longer than creating an instance.
+/// Largest initial memory that is reset, in pages. Overwriting more takes longer than creating an
+/// instance.
 const PAGES_MAX: u64 = 4;
 const PAGE_BYTES: usize = 64 * 1024;
 
@@ -62,8 +67,12 @@ pub(crate) fn add_export(component: &[u8]) -> Option<Resettable> {
         match payload {
             Payload::Version { .. } => depth += 1,
             Payload::End(_) => depth -= 1,
-            Payload::ModuleSection { .. } | Payload::InstanceSection(_) if depth > 1 => return None,
-            Payload::ModuleSection { unchecked_range, .. } => modules.push(Module::read(component, unchecked_range)?),
+            Payload::ModuleSection { .. } | Payload::InstanceSection(_) if depth > 1 => {
+                return None;
+            }
+            Payload::ModuleSection { unchecked_range, .. } => {
+                modules.push(Module::read(component, unchecked_range)?)
+            }
             Payload::InstanceSection(section) => {
                 for instance in section {
                     instances.push(match instance.ok()? {
@@ -73,12 +82,20 @@ pub(crate) fn add_export(component: &[u8]) -> Option<Resettable> {
                 }
             }
             Payload::ComponentCanonicalSection(functions) => {
-                let converts =
-                    |function| matches!(function, Ok(CanonicalFunction::Lift { .. } | CanonicalFunction::Lower { .. }));
+                let converts = |function| {
+                    matches!(
+                        function,
+                        Ok(CanonicalFunction::Lift { .. } | CanonicalFunction::Lower { .. })
+                    )
+                };
                 require(functions.into_iter().all(converts))?;
             }
             Payload::ComponentExportSection(exports) => {
-                require(exports.into_iter().all(|export| export.is_ok_and(|export| export.name.name != EXPORT)))?;
+                require(
+                    exports
+                        .into_iter()
+                        .all(|export| export.is_ok_and(|export| export.name.name != EXPORT)),
+                )?;
             }
             _ => {}
         }
@@ -97,7 +114,8 @@ pub(crate) fn add_export(component: &[u8]) -> Option<Resettable> {
     let mut out = component[..HEADER_BYTES].to_vec();
     for (id, range) in sections(component)? {
         let is_main = id == u8::from(ComponentSectionId::CoreModule) && range == main.range;
-        RawSection { id, data: if is_main { &extended } else { &component[range] } }.append_to_component(&mut out);
+        RawSection { id, data: if is_main { &extended } else { &component[range] } }
+            .append_to_component(&mut out);
     }
     append_export(types.as_ref(), u32::try_from(instance).ok()?, &mut out);
     Some(Resettable { component: out, data: memory[start..end].to_vec() })
@@ -113,7 +131,8 @@ fn only_position(mut flags: impl Iterator<Item = bool>) -> Option<usize> {
     flags.all(|flag| !flag).then_some(position)
 }
 
-/// Returns the id and the place of each section of a module or component, without those inside of them.
+/// Returns the id and the place of each section of a module or component, without those inside of
+/// them.
 fn sections(bytes: &[u8]) -> Option<Vec<(u8, Range<usize>)>> {
     let mut reader = BinaryReader::new(bytes.get(HEADER_BYTES..)?, HEADER_BYTES);
     let mut sections = Vec::new();
@@ -129,7 +148,9 @@ fn append_export(types: TypesRef<'_>, instance: u32, out: &mut Vec<u8>) {
     let reset = types.function_count() + 1;
     let memory = types.memory_count();
     let mut aliases = ComponentAliasSection::new();
-    for (kind, name) in [(ExportKind::Func, CLEAR), (ExportKind::Func, EXPORT), (ExportKind::Memory, MEMORY)] {
+    for (kind, name) in
+        [(ExportKind::Func, CLEAR), (ExportKind::Func, EXPORT), (ExportKind::Memory, MEMORY)]
+    {
         aliases.alias(Alias::CoreInstanceExport { instance, kind, name });
     }
     aliases.append_to_component(out);
@@ -138,13 +159,18 @@ fn append_export(types: TypesRef<'_>, instance: u32, out: &mut Vec<u8>) {
     let signature = types.component_type_count() + 1;
     let mut added = ComponentTypeSection::new();
     added.defined_type().list(PrimitiveValType::U8);
-    added.function().params([("data", ComponentValType::Type(list))]).result(Some(PrimitiveValType::Bool.into()));
+    added
+        .function()
+        .params([("data", ComponentValType::Type(list))])
+        .result(Some(PrimitiveValType::Bool.into()));
     added.append_to_component(out);
 
     let options = [CanonicalOption::Memory(memory), CanonicalOption::Realloc(clear)];
     CanonicalFunctionSection::new().lift(reset, signature, options).append_to_component(out);
     let function = types.component_function_count();
-    ComponentExportSection::new().export(EXPORT, ComponentExportKind::Func, function, None).append_to_component(out);
+    ComponentExportSection::new()
+        .export(EXPORT, ComponentExportKind::Func, function, None)
+        .append_to_component(out);
 }
 
 /// What a core module contains.
@@ -188,7 +214,8 @@ impl Module {
                     for (index, global) in (0..).zip(globals) {
                         let global = global.ok()?;
                         // The last byte ends the expression.
-                        let (_, initial) = bytes[global.init_expr.get_binary_reader().range()].split_last()?;
+                        let (_, initial) =
+                            bytes[global.init_expr.get_binary_reader().range()].split_last()?;
                         module.globals.extend(global.ty.mutable.then(|| (index, initial.to_vec())));
                     }
                 }
@@ -196,10 +223,13 @@ impl Module {
                     for segment in segments {
                         let segment = segment.ok()?;
                         let DataKind::Active { offset_expr, .. } = segment.kind else { continue };
-                        let Ok(Operator::I32Const { value }) = offset_expr.get_operators_reader().read() else {
+                        let Ok(Operator::I32Const { value }) =
+                            offset_expr.get_operators_reader().read()
+                        else {
                             return None;
                         };
-                        let place = module.memory.as_mut()?.get_mut(usize::try_from(value).ok()?..)?;
+                        let place =
+                            module.memory.as_mut()?.get_mut(usize::try_from(value).ok()?..)?;
                         place.get_mut(..segment.data.len())?.copy_from_slice(segment.data);
                     }
                 }
@@ -211,15 +241,20 @@ impl Module {
         Some(module)
     }
 
-    /// Whether a run can leave something in the module. Every module has a global that counts nested calls
-    /// (`module.rs`), which has its initial value again when a run returns.
+    /// Whether a run can leave something in the module. Every module has a global that counts
+    /// nested calls (`module.rs`), which has its initial value again when a run returns.
     fn has_state(&self) -> bool {
         self.memory.is_some() || self.globals.len() > 1
     }
 
-    /// Returns the module with two more functions. The first one clears the memory around `data`, and tells the host to
-    /// write its argument there. The second one sets the globals.
-    fn with_exports(&self, component: &[u8], memory_bytes: usize, data: Range<usize>) -> Option<Vec<u8>> {
+    /// Returns the module with two more functions. The first one clears the memory around `data`,
+    /// and tells the host to write its argument there. The second one sets the globals.
+    fn with_exports(
+        &self,
+        component: &[u8],
+        memory_bytes: usize,
+        data: Range<usize>,
+    ) -> Option<Vec<u8>> {
         let mut clear = Function::new([]);
         for zeros in [0..data.start, data.end..memory_bytes] {
             clear
@@ -234,11 +269,19 @@ impl Module {
         for (index, initial) in &self.globals {
             reset.raw(initial.iter().copied()).instructions().global_set(*index);
         }
-        reset.instructions().memory_size(0).i32_const((memory_bytes / PAGE_BYTES) as i32).i32_eq().end();
+        reset
+            .instructions()
+            .memory_size(0)
+            .i32_const((memory_bytes / PAGE_BYTES) as i32)
+            .i32_eq()
+            .end();
 
-        let signature =
-            |parameters: &[ValType]| [vec![0x60], encoded(parameters), encoded(&[ValType::I32][..])].concat();
-        let export = |name: &str, kind: ExportKind, index: u32| [encoded(name), encoded(kind), encoded(index)].concat();
+        let signature = |parameters: &[ValType]| {
+            [vec![0x60], encoded(parameters), encoded(&[ValType::I32][..])].concat()
+        };
+        let export = |name: &str, kind: ExportKind, index: u32| {
+            [encoded(name), encoded(kind), encoded(index)].concat()
+        };
         let exports = vec![
             export(CLEAR, ExportKind::Func, self.functions),
             export(EXPORT, ExportKind::Func, self.functions + 1),
@@ -258,7 +301,8 @@ impl Module {
             if let Some((_, entries)) = added.iter().find(|(section, _)| u8::from(*section) == id) {
                 let mut reader = BinaryReader::new(&data, 0);
                 let count = reader.read_var_u32().ok()? as usize + entries.len();
-                data = [&encoded(count), &data[reader.original_position()..], &entries.concat()].concat();
+                data = [&encoded(count), &data[reader.original_position()..], &entries.concat()]
+                    .concat();
                 extended += 1;
             }
             module.section(&RawSection { id, data: &data });
@@ -273,11 +317,18 @@ fn encoded(value: impl Encode) -> Vec<u8> {
     bytes
 }
 
-/// Whether a function changes only memory and globals. The list is complete for the features in `engine.rs`.
+/// Whether a function changes only memory and globals. The list is complete for the features in
+/// `engine.rs`.
 fn keeps_tables_and_segments(body: &FunctionBody<'_>) -> bool {
     use Operator::{DataDrop, ElemDrop, TableCopy, TableFill, TableGrow, TableInit, TableSet};
     let changes = |operator| match operator {
-        Ok(TableSet { .. } | TableGrow { .. } | TableFill { .. } | TableCopy { .. } | TableInit { .. }) => true,
+        Ok(
+            TableSet { .. }
+            | TableGrow { .. }
+            | TableFill { .. }
+            | TableCopy { .. }
+            | TableInit { .. },
+        ) => true,
         Ok(ElemDrop { .. } | DataDrop { .. }) | Err(_) => true,
         Ok(_) => false,
     };

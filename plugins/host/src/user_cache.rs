@@ -1,11 +1,13 @@
-//! A folder of compiled components that all processes of one user share, so that a new cluster compiles nothing that an
-//! earlier one has compiled (docs/decisions/0041).
+//! A folder of compiled components that all processes of one user share, so that a new cluster
+//! compiles nothing that an earlier one has compiled (docs/decisions/0041).
 //!
-//! Its files are executed as native code. So the folder and each file must belong to the user, and others must not be
-//! able to write to them. Both are checked after they were opened, so a change of the path can't replace them. A file
-//! begins with the SHA-256 of its name and its contents. Every failure only means that the component is compiled again.
+//! Its files are executed as native code. So the folder and each file must belong to the user, and
+//! others must not be able to write to them. Both are checked after they were opened, so a change
+//! of the path can't replace them. A file begins with the SHA-256 of its name and its contents.
+//! Every failure only means that the component is compiled again.
 //!
-//! Not here: a node's own cache and the loading of code (`cache.rs`); durability, because nothing of value can be lost.
+//! Not here: a node's own cache and the loading of code (`cache.rs`); durability, because nothing
+//! of value can be lost.
 
 use std::{
     env,
@@ -25,10 +27,12 @@ use rustix::{
 };
 use sha2::{Digest, Sha256};
 
-/// The end of file names. A node's own cache has another, so that neither removes the other's files from a common folder.
+/// The end of file names. A node's own cache has another, so that neither removes the other's files
+/// from a common folder.
 pub(crate) const EXTENSION: &str = ".cached";
 
-/// Size of all files together, in bytes. The standard recipes of one build need a few per cent of it.
+/// Size of all files together, in bytes. The standard recipes of one build need a few per cent of
+/// it.
 const MAX_BYTES: u64 = 256 * 1024 * 1024;
 
 /// Each file counts with at least this size, so that the number of files is limited too.
@@ -51,7 +55,8 @@ pub struct UserCache {
 }
 
 impl UserCache {
-    /// The environment variable that names the folder. Every [`crate::Host::new`] uses the folder if it is set.
+    /// The environment variable that names the folder. Every [`crate::Host::new`] uses the folder
+    /// if it is set.
     pub const VARIABLE: &str = "QUORATE_CACHE_DIR";
 
     /// Returns the folder that [`Self::VARIABLE`] names.
@@ -59,14 +64,17 @@ impl UserCache {
         env::var_os(Self::VARIABLE).filter(|folder| !folder.is_empty()).map(PathBuf::from)
     }
 
-    /// Returns the configured folder, or else the usual one of this system. `None` if the user has no home.
+    /// Returns the configured folder, or else the usual one of this system. `None` if the user has
+    /// no home.
     pub fn folder() -> Option<PathBuf> {
-        Self::configured_folder().or_else(|| usual_folder(env::var_os("XDG_CACHE_HOME"), env::var_os("HOME")))
+        Self::configured_folder()
+            .or_else(|| usual_folder(env::var_os("XDG_CACHE_HOME"), env::var_os("HOME")))
     }
 
     /// Opens the folder, and creates it if it is missing.
     ///
-    /// Errors: it can't be created or opened, it belongs to another user, or others can write to it.
+    /// Errors: it can't be created or opened, it belongs to another user, or others can write to
+    /// it.
     pub fn open(path: &Path) -> io::Result<Self> {
         create_folder(path)?;
 
@@ -100,18 +108,22 @@ impl UserCache {
             return None;
         }
 
-        // Marks the file as used. On a read-only disk that fails, and nothing is evicted there either.
+        // Marks the file as used. On a read-only disk that fails, and nothing is evicted there
+        // either.
         let _ = file.set_modified(SystemTime::now());
         Some(contents)
     }
 
-    /// Stores a file, either completely or not at all. Then evicts files until the folder has its size again.
+    /// Stores a file, either completely or not at all. Then evicts files until the folder has its
+    /// size again.
     pub(crate) fn store(&self, name: &str, contents: &[u8]) {
         static WRITES: AtomicU64 = AtomicU64::new(0);
-        let temporary = format!("{name}.{}-{}.new", std::process::id(), WRITES.fetch_add(1, Ordering::Relaxed));
+        let temporary =
+            format!("{name}.{}-{}.new", std::process::id(), WRITES.fetch_add(1, Ordering::Relaxed));
 
-        let written =
-            self.open_file(&temporary, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL).and_then(|mut file| {
+        let written = self
+            .open_file(&temporary, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL)
+            .and_then(|mut file| {
                 file.write_all(&checksum(name, contents))?;
                 file.write_all(contents)?;
                 Ok(renameat(&self.folder, &temporary, &self.folder, name)?)
@@ -124,8 +136,8 @@ impl UserCache {
         let _ = self.evict();
     }
 
-    /// Waits until no other process compiles the component of this name. Returns `None` if that takes too long, or if
-    /// the folder can't be written: the lock only saves work.
+    /// Waits until no other process compiles the component of this name. Returns `None` if that
+    /// takes too long, or if the folder can't be written: the lock only saves work.
     pub(crate) fn lock(&self, name: &str) -> Option<Lock<'_>> {
         let name = format!("{name}.lock");
         let file = self.open_file(&name, OFlags::RDWR | OFlags::CREATE).ok()?;
@@ -146,7 +158,8 @@ impl UserCache {
         Ok(openat(&self.folder, name, flags, Mode::RUSR | Mode::WUSR)?.into())
     }
 
-    /// Removes the files that were used least recently, including those that killed processes have left.
+    /// Removes the files that were used least recently, including those that killed processes have
+    /// left.
     fn evict(&self) -> io::Result<()> {
         let mut files = Vec::new();
         for entry in Dir::read_from(&self.folder)? {
@@ -181,25 +194,29 @@ pub(crate) struct Lock<'a> {
 
 impl Drop for Lock<'_> {
     fn drop(&mut self) {
-        // A process that still waits for the removed file gets its lock, and then finds the compiled component.
+        // A process that still waits for the removed file gets its lock, and then finds the
+        // compiled component.
         let _ = unlinkat(&self.cache.folder, &self.name, AtFlags::empty());
         let _ = self.file.unlock();
     }
 }
 
-/// Returns the system's place for the cache. Relative paths are ignored, as the XDG specification demands.
+/// Returns the system's place for the cache. Relative paths are ignored, as the XDG specification
+/// demands.
 fn usual_folder(cache_home: Option<OsString>, home: Option<OsString>) -> Option<PathBuf> {
-    let absolute = |value: Option<OsString>| value.map(PathBuf::from).filter(|path| path.is_absolute());
+    let absolute =
+        |value: Option<OsString>| value.map(PathBuf::from).filter(|path| path.is_absolute());
     let below_home = if cfg!(target_os = "macos") { "Library/Caches" } else { ".cache" };
     let caches = absolute(cache_home).or_else(|| Some(absolute(home)?.join(below_home)))?;
     Some(caches.join("quorate/recipes"))
 }
 
-/// Creates a missing folder, but not inside one of another user: `sudo` can keep `HOME`, and the user could neither use
-/// nor remove what root creates there.
+/// Creates a missing folder, but not inside one of another user: `sudo` can keep `HOME`, and the
+/// user could neither use nor remove what root creates there.
 fn create_folder(path: &Path) -> io::Result<()> {
     let path = path::absolute(path)?;
-    let owner = path.ancestors().find_map(|folder| folder.metadata().ok()).map(|metadata| metadata.uid());
+    let owner =
+        path.ancestors().find_map(|folder| folder.metadata().ok()).map(|metadata| metadata.uid());
     if owner.is_some_and(|owner| owner != 0 && owner != geteuid().as_raw()) {
         return Err(io::Error::other("it belongs to another user"));
     }
@@ -211,9 +228,11 @@ fn checksum(name: &str, contents: &[u8]) -> [u8; 32] {
     Sha256::new().chain_update(name).chain_update(contents).finalize().into()
 }
 
-/// Whether a name is that of a compiled component, of its lock or of its temporary file. The user may have named a folder
-/// that has other files, too.
+/// Whether a name is that of a compiled component, of its lock or of its temporary file. The user
+/// may have named a folder that has other files, too.
 fn is_cache_file(name: &str) -> bool {
     let hash = name.split('-').next().unwrap_or_default();
-    hash.len() == 64 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()) && name.contains(EXTENSION)
+    hash.len() == 64
+        && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
+        && name.contains(EXTENSION)
 }

@@ -1,8 +1,10 @@
-//! Tests the assignment recipe with real fuel. No call, query, hook, timer or plan may run out of it, or exceed another
-//! limit of the host. This file has the size for which the recipe is designed: a thousand members, ten thousand
-//! partitions with three replicas, and the loss of a tenth of the members at the same time. `assignment/` has the limits.
+//! Tests the assignment recipe with real fuel. No call, query, hook, timer or plan may run out of
+//! it, or exceed another limit of the host. This file has the size for which the recipe is
+//! designed: a thousand members, ten thousand partitions with three replicas, and the loss of a
+//! tenth of the members at the same time. `assignment/` has the limits.
 //!
-//! `--nocapture` prints the maximum fuel of each kind of run. Not here: the logic (plugins/recipes/assignment).
+//! `--nocapture` prints the maximum fuel of each kind of run. Not here: the logic
+//! (plugins/recipes/assignment).
 
 mod assignment;
 mod common;
@@ -49,14 +51,17 @@ fn a_thousand_members_share_ten_thousand_partitions_and_a_tenth_of_them_is_lost(
 
     // For a few partitions, all three members were lost. They get new ones only with the next plan.
     let recovered = led(&stage);
-    assert!(recovered > PARTITIONS * 99 / 100, "{recovered} are led by another replica after {entries} entries");
+    assert!(
+        recovered > PARTITIONS * 99 / 100,
+        "{recovered} are led by another replica after {entries} entries"
+    );
     stage.plan_once("g");
     assert_eq!(led(&stage), PARTITIONS);
     println!("{pieces} calls for the first plan, {entries} entries after the loss");
 }
 
-/// The first plan is made when only the first members are there. The next one has to move nearly all replicas to
-/// others.
+/// The first plan is made when only the first members are there. The next one has to move nearly
+/// all replicas to others.
 #[test]
 fn members_who_come_later_get_their_share() {
     let mut stage = group();
@@ -65,6 +70,10 @@ fn members_who_come_later_get_their_share() {
     join(&mut stage, 24..MEMBERS);
     stage.plan_once("g");
 
-    assert_eq!(led(&stage), PARTITIONS, "each is led by the first members until the others have copied it");
+    assert_eq!(
+        led(&stage),
+        PARTITIONS,
+        "each is led by the first members until the others have copied it"
+    );
     assert!(!stage.wants_plan("g"), "one plan was enough");
 }

@@ -1,5 +1,6 @@
 //! Runs seeds of a recipe, and prints their speed and the first failure, reduced to a smaller one:
-//! `cargo run --profile dist -p quorate-recipe-sim --example seeds -- COMPONENT SIM_TOML SEEDS [FIRST]`.
+//! `cargo run --profile dist -p quorate-recipe-sim --example seeds -- COMPONENT SIM_TOML SEEDS
+//! [FIRST]`.
 //!
 //! Not here: all other features of `quorate recipe sim`.
 

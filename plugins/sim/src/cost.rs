@@ -1,7 +1,7 @@
 //! [`Card`]: the costs of a recipe's exports in all runs: fuel, host calls, and microseconds on this machine.
 //!
-//! Fuel and host calls are the same on every machine. The microseconds are only for information. Not here: the runs on
-//! the second replica, which would count everything twice.
+//! Fuel and host calls are the same on every machine. The microseconds are only for information.
+//! Not here: the runs on the second replica, which would count everything twice.
 
 use std::{
     collections::BTreeMap,
@@ -34,7 +34,11 @@ pub struct Card(pub BTreeMap<String, Cost>);
 /// A table for people, with means, and maximums in parentheses.
 impl fmt::Display for Card {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{:<26} {:>9} {:>18} {:>14} {:>14}", "export", "runs", "fuel", "host calls", "us")?;
+        writeln!(
+            f,
+            "{:<26} {:>9} {:>18} {:>14} {:>14}",
+            "export", "runs", "fuel", "host calls", "us"
+        )?;
         for (name, cost) in &self.0 {
             let pair = |(sum, most): (u64, u64)| format!("{} ({most})", sum / cost.runs.max(1));
             let fuel = pair(cost.fuel);

@@ -1,10 +1,11 @@
 //! A deterministic simulator of a cluster with one recipe.
 //!
-//! The component runs unchanged on the real host (`plugins/host`), in the real state machine (`core/tree`), and is
-//! called by the real session code of the client (rules.md 21). Everything around them is simulated from a seed:
-//! clients, network, listeners, a log with changes of the leader, restarts and snapshots. After every entry, an oracle
-//! checks the rules. A run is determined by its [`Scenario`], its [`Plan`] and the component: with the same three, the
-//! log is the same on every machine, byte for byte.
+//! The component runs unchanged on the real host (`plugins/host`), in the real state machine
+//! (`core/tree`), and is called by the real session code of the client (rules.md 21). Everything
+//! around them is simulated from a seed: clients, network, listeners, a log with changes of the
+//! leader, restarts and snapshots. After every entry, an oracle checks the rules. A run is
+//! determined by its [`Scenario`], its [`Plan`] and the component: with the same three, the log is
+//! the same on every machine, byte for byte.
 //!
 //! | to | read |
 //! |---|---|
@@ -12,8 +13,8 @@
 //! | know what is checked | `oracle.rs` |
 //! | know what happens to a cluster here | `world.rs` |
 //!
-//! Not here: consensus and real listeners (`server/sim` and the server's own tests have them), threads, and clocks,
-//! except for the costs.
+//! Not here: consensus and real listeners (`server/sim` and the server's own tests have them),
+//! threads, and clocks, except for the costs.
 
 #![forbid(unsafe_code)]
 
@@ -139,8 +140,10 @@ impl std::fmt::Display for Scenario {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "--seed {} --clients {} --steps {}", self.seed, self.clients, self.steps)?;
         let mut faults = self.faults;
-        let off: Vec<&str> =
-            Faults::NAMES.into_iter().filter(|name| faults.by_name(name).is_some_and(|on| !*on)).collect();
+        let off: Vec<&str> = Faults::NAMES
+            .into_iter()
+            .filter(|name| faults.by_name(name).is_some_and(|on| !*on))
+            .collect();
         if off.is_empty() { Ok(()) } else { write!(f, " --without {}", off.join(",")) }
     }
 }
@@ -164,17 +167,25 @@ impl Subject {
     ///
     /// Errors: the component is refused, or its `init` fails.
     pub fn new(component: &[u8], plan: Plan) -> Result<Self, SimError> {
-        let host = Host::new(Arc::new(|_, _, _| {})).map_err(|fault| SimError::Node(fault.to_string()))?;
+        let host =
+            Host::new(Arc::new(|_, _, _| {})).map_err(|fault| SimError::Node(fault.to_string()))?;
         Self::on(&host, component, plan, Arc::new(host.clone()))
     }
 
-    /// Like [`Subject::new`], with an existing host. `recipes` runs the exports: it is the host itself, or a wrapper.
+    /// Like [`Subject::new`], with an existing host. `recipes` runs the exports: it is the host
+    /// itself, or a wrapper.
     ///
     /// Errors: as [`Subject::new`].
-    pub fn on(host: &Host, component: &[u8], plan: Plan, recipes: Arc<dyn Recipes>) -> Result<Self, SimError> {
+    pub fn on(
+        host: &Host,
+        component: &[u8],
+        plan: Plan,
+        recipes: Arc<dyn Recipes>,
+    ) -> Result<Self, SimError> {
         let admitted = host.admit(component).map_err(|refused| SimError::Refused(refused.0))?;
         let instance = admitted.descriptor.name.clone();
-        let has_invariant = admitted.descriptor.method("invariant").is_some_and(|method| method.read_only);
+        let has_invariant =
+            admitted.descriptor.method("invariant").is_some_and(|method| method.read_only);
         let mut subject = Self {
             meter: Meter::new(Arc::clone(&recipes)),
             instance,
@@ -193,7 +204,10 @@ impl Subject {
     fn install_component(&mut self, admitted: &Admitted) -> Result<(), SimError> {
         self.apply(Body::Init { cluster: 7, zxid_base: 0 })?;
         if self.plans() {
-            self.apply(Body::SetFeature { level: FEATURE_LEVEL_LATEST, origin: Origin::default() })?;
+            self.apply(Body::SetFeature {
+                level: FEATURE_LEVEL_LATEST,
+                origin: Origin::default(),
+            })?;
         }
         let bytes = Bytes::copy_from_slice(&admitted.component);
         for start in (0..bytes.len()).step_by(PLUGIN_CHUNK_MAX_BYTES) {
@@ -222,7 +236,8 @@ impl Subject {
     fn apply(&mut self, body: Body) -> Result<(), SimError> {
         self.index += 1;
         let stamp = Stamp { wall_ms: 1_800_000_000_000, tick_ms: TICK_MS, seed: self.index };
-        let applied = self.base.apply(Zxid(self.index), 1, &Command { stamp, body }, &*self.recipes);
+        let applied =
+            self.base.apply(Zxid(self.index), 1, &Command { stamp, body }, &*self.recipes);
         match applied.origins.into_iter().next() {
             Some((_, OriginReply::Failed(failure))) => Err(SimError::Instance(failure.to_string())),
             _ => Ok(()),
@@ -239,11 +254,17 @@ impl Subject {
         &self.descriptor
     }
 
-    /// Returns the scenario for a seed: clients and calls within the limits of the plan, and all kinds of faults.
+    /// Returns the scenario for a seed: clients and calls within the limits of the plan, and all
+    /// kinds of faults.
     pub fn scenario(&self, seed: u64) -> Scenario {
         let mut random = random::Random::new(!seed);
         let clients = random.between(1, self.plan.clients.into()) as u32;
-        Scenario { seed, clients, steps: random.between(1, self.plan.steps.into()) as u32, faults: Faults::ALL }
+        Scenario {
+            seed,
+            clients,
+            steps: random.between(1, self.plan.steps.into()) as u32,
+            faults: Faults::ALL,
+        }
     }
 
     /// Runs a scenario. With `trace`, the result contains the log as text.
@@ -256,28 +277,33 @@ impl Subject {
         self.meter.card()
     }
 
-    /// Reduces a failing scenario to a smaller one that breaks the same rule, with fewer clients, calls and kinds of
-    /// faults. `tries` limits the number of runs. A scenario that doesn't fail is returned unchanged.
+    /// Reduces a failing scenario to a smaller one that breaks the same rule, with fewer clients,
+    /// calls and kinds of faults. `tries` limits the number of runs. A scenario that doesn't fail
+    /// is returned unchanged.
     pub fn shrink(&self, scenario: Scenario, tries: u32) -> Scenario {
-        let Some(rule) = self.run(scenario, false).violation.map(|violation| violation.rule) else { return scenario };
+        let Some(rule) = self.run(scenario, false).violation.map(|violation| violation.rule) else {
+            return scenario;
+        };
         let breaks = |candidate: Scenario| {
             let run = self.run(candidate, false);
             run.violation.is_some_and(|broken| broken.rule == rule).then_some(run.begun)
         };
         let left = Cell::new(tries);
-        // A smaller run has different random numbers anyway, so other seeds are as good as the first one.
+        // A smaller run has different random numbers anyway, so other seeds are as good as the
+        // first one.
         let fails = |candidate: Scenario, seeds: u64| {
             (0..seeds).find_map(|offset| {
                 left.set(left.get().checked_sub(1)?);
                 let candidate = Scenario { seed: scenario.seed.wrapping_add(offset), ..candidate };
-                // Calls after the failure usually don't contribute to it, so they are omitted if the failure still
-                // occurs.
+                // Calls after the failure usually don't contribute to it, so they are omitted if
+                // the failure still occurs.
                 let fewer = Scenario { steps: breaks(candidate)?.max(1), ..candidate };
                 Some(if breaks(fewer).is_some() { fewer } else { candidate })
             })
         };
-        let is_same =
-            |left: &Scenario, right: &Scenario| Scenario { seed: 0, ..*left } == Scenario { seed: 0, ..*right };
+        let is_same = |left: &Scenario, right: &Scenario| {
+            Scenario { seed: 0, ..*left } == Scenario { seed: 0, ..*right }
+        };
         let mut best = scenario;
         loop {
             let before = best;

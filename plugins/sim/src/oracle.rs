@@ -1,9 +1,10 @@
 //! [`Oracle`]: checks every entry of the log when it is first applied, and reports broken rules.
 //!
-//! It identifies calls by their session and number. It knows from the plan what they grant and release, and it tracks
-//! who holds what, and who waits for what. [`Rule`] lists what it checks after each entry. It only follows the order of
-//! the log, so the result doesn't depend on when clients get their answers. Not here: the state itself, except for the
-//! information in [`StateSummary`].
+//! It identifies calls by their session and number. It knows from the plan what they grant and
+//! release, and it tracks who holds what, and who waits for what. [`Rule`] lists what it checks
+//! after each entry. It only follows the order of the log, so the result doesn't depend on when
+//! clients get their answers. Not here: the state itself, except for the information in
+//! [`StateSummary`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +23,8 @@ pub enum Rule {
     Fencing,
     /// A later call in a queue was granted before an earlier one.
     Order,
-    /// A call is still waiting although what it waits for is available; or a call is waiting or something is held after
-    /// all clients have finished.
+    /// A call is still waiting although what it waits for is available; or a call is waiting or
+    /// something is held after all clients have finished.
     LostWakeup,
     /// Something remains after all sessions have ended.
     Bounded,
@@ -142,7 +143,8 @@ impl<'a> Oracle<'a> {
     /// Returns the action of a call: the first one with this method that has all its arguments.
     fn action_of(&self, method: &str, args: &Value) -> Option<usize> {
         let has = |action: &Action| {
-            args.as_object().is_some_and(|args| args.keys().all(|name| action.args.contains_key(name)))
+            args.as_object()
+                .is_some_and(|args| args.keys().all(|name| action.args.contains_key(name)))
         };
         self.plan.actions.iter().position(|action| action.method == method && has(action))
     }
@@ -158,7 +160,10 @@ impl<'a> Oracle<'a> {
     ) -> Result<(), (Rule, String)> {
         let mut granted: Vec<(Number, usize, Value, Value)> = Vec::new();
         for (session, notice) in &applied.notices {
-            let fields = notice.payload.as_deref().and_then(|payload| serde_json::from_slice::<Value>(payload).ok());
+            let fields = notice
+                .payload
+                .as_deref()
+                .and_then(|payload| serde_json::from_slice::<Value>(payload).ok());
             if let Some(fields) = fields.filter(|fields| fields.get("lost").is_some()) {
                 for owner in ["holder", "id"].iter().filter_map(|field| text(&fields[*field])) {
                     self.remove_lost((*session, owner), &text(&fields["key"]).unwrap_or_default());
@@ -179,7 +184,10 @@ impl<'a> Oracle<'a> {
             && *result != Ok(Reply::Parked)
             && self.seen.get(&caller.session).is_some_and(|seen| *seen >= caller.seq)
         {
-            return Err((Rule::Told, format!("call {} of session {} ran twice", caller.seq, caller.session)));
+            return Err((
+                Rule::Told,
+                format!("call {} of session {} ran twice", caller.seq, caller.session),
+            ));
         }
         let mut own = None;
         if let Body::Write { caller, write } = &command.body
@@ -194,25 +202,35 @@ impl<'a> Oracle<'a> {
                 Write::Call(call) if call.instance == self.instance => {
                     let args: Value = serde_json::from_slice(&call.args).unwrap_or(Value::Null);
                     let action = self.action_of(&call.method, &args);
-                    let action = action.ok_or((Rule::Failed, format!("{} is in no plan", call.method)))?;
+                    let action =
+                        action.ok_or((Rule::Failed, format!("{} is in no plan", call.method)))?;
                     match result {
                         Ok(Reply::Parked) => self.park(number, action, args),
                         Ok(Reply::Called(answer)) => {
-                            self.undelivered_answers.entry((caller.session, *zxid)).or_default().push(answer.clone());
+                            self.undelivered_answers
+                                .entry((caller.session, *zxid))
+                                .or_default()
+                                .push(answer.clone());
                             let reply = self.reply_of_success(action, &args, answer)?;
                             if let Some(reply) = reply {
                                 self.remove_released(caller.session, action, &args, &reply);
                                 own = Some((number, action, args, reply));
                             }
                         }
-                        Ok(other) => return Err((Rule::Failed, format!("a call was answered {other:?}"))),
+                        Ok(other) => {
+                            return Err((Rule::Failed, format!("a call was answered {other:?}")));
+                        }
                         Err(refusal) => {
-                            return Err((Rule::Failed, format!("{} was refused: {}", call.method, refusal.code)));
+                            return Err((
+                                Rule::Failed,
+                                format!("{} was refused: {}", call.method, refusal.code),
+                            ));
                         }
                     }
                 }
                 Write::Cancel { seq } => {
-                    // If the call was already answered, that answer is delivered with the reply to the cancellation.
+                    // If the call was already answered, that answer is delivered with the reply to
+                    // the cancellation.
                     if let Ok(Reply::Cancelled { answer: None }) = result {
                         self.waiting.remove(&(caller.session, *seq));
                     }
@@ -223,11 +241,15 @@ impl<'a> Oracle<'a> {
         for (session, seq, zxid, answer) in &applied.completions {
             self.undelivered_answers.entry((*session, *zxid)).or_default().push(answer.clone());
             let Some(waiting) = self.waiting.remove(&(*session, *seq)) else {
-                return Err((Rule::Told, format!("call {seq} of session {session} was answered, and does not wait")));
+                return Err((
+                    Rule::Told,
+                    format!("call {seq} of session {session} was answered, and does not wait"),
+                ));
             };
             if let Some(reply) = self.reply_of_success(waiting.action, &waiting.args, answer)? {
                 let earlier = |(_, other): &(&Number, &Waiting)| {
-                    other.place < waiting.place && other.lines.iter().any(|line| waiting.lines.contains(line))
+                    other.place < waiting.place
+                        && other.lines.iter().any(|line| waiting.lines.contains(line))
                 };
                 if let Some(((passed, _), other)) = self.waiting.iter().find(earlier) {
                     return Err((
@@ -248,7 +270,10 @@ impl<'a> Oracle<'a> {
                 && !self.holdings.contains_key(&(number.0, owner))
             {
                 let lines = lines(grant, &args, &holding.keys);
-                let passed = self.waiting.values().find(|other| other.lines.iter().any(|line| lines.contains(line)));
+                let passed = self
+                    .waiting
+                    .values()
+                    .find(|other| other.lines.iter().any(|line| lines.contains(line)));
                 if let Some(passed) = passed {
                     let what = format!("{args} was granted at once, passing {}", passed.args);
                     return Err((Rule::Order, what));
@@ -262,12 +287,16 @@ impl<'a> Oracle<'a> {
             }
             let Some(grant) = &self.plan.actions[action].grant else { continue };
             let Some((owner, holding)) = holding_of(grant, &args, &reply) else { continue };
-            let before = self.holdings.get(&(session, owner.clone())).map(|holding| holding.token.clone());
+            let before =
+                self.holdings.get(&(session, owner.clone())).map(|holding| holding.token.clone());
             if !holding.token.is_null()
                 && before.as_ref() != Some(&holding.token)
                 && holding.token.as_u64() != Some(applied.zxid.0)
             {
-                let what = format!("a grant of entry {} has the token {}: {args}", applied.zxid, holding.token);
+                let what = format!(
+                    "a grant of entry {} has the token {}: {args}",
+                    applied.zxid, holding.token
+                );
                 return Err((Rule::Fencing, what));
             }
             self.holdings.insert((session, owner), holding);
@@ -279,7 +308,8 @@ impl<'a> Oracle<'a> {
         Ok(())
     }
 
-    /// Handles a notice that a session has lost something. If it holds several keys, it may have lost only one.
+    /// Handles a notice that a session has lost something. If it holds several keys, it may have
+    /// lost only one.
     fn remove_lost(&mut self, owner: (SessionId, String), key: &str) {
         let Some(holding) = self.holdings.get_mut(&owner) else { return };
         if holding.keys.len() > 1 && holding.keys.iter().any(|other| other == key) {
@@ -292,7 +322,9 @@ impl<'a> Oracle<'a> {
     fn park(&mut self, number: Number, action: usize, args: Value) {
         self.places += 1;
         let grant = self.plan.actions[action].grant.as_ref();
-        let requested = grant.and_then(|grant| holding_of(grant, &args, &Value::Null)).map(|(_, requested)| requested);
+        let requested = grant
+            .and_then(|grant| holding_of(grant, &args, &Value::Null))
+            .map(|(_, requested)| requested);
         let keys = requested.as_ref().map(|requested| requested.keys.clone()).unwrap_or_default();
         let lines = grant.map(|grant| lines(grant, &args, &keys)).unwrap_or_default();
         self.waiting.insert(number, Waiting { action, args, place: self.places, lines, requested });
@@ -349,9 +381,14 @@ impl<'a> Oracle<'a> {
                     .holdings
                     .iter()
                     .filter(|(_, holding)| holding.keys.iter().any(|other| other == key))
-                    .map(|((session, owner), holding)| format!("{owner} of session {session} ({})", holding.token))
+                    .map(|((session, owner), holding)| {
+                        format!("{owner} of session {session} ({})", holding.token)
+                    })
                     .collect();
-                return Err((Rule::Exclusion, format!("{key:?} is held by {}", holders.join(" and "))));
+                return Err((
+                    Rule::Exclusion,
+                    format!("{key:?} is held by {}", holders.join(" and ")),
+                ));
             }
         }
         Ok(())
@@ -372,11 +409,15 @@ impl<'a> Oracle<'a> {
         let used = self.used();
         for ((session, _), waiting) in &self.waiting {
             let Some(requested) = &waiting.requested else { continue };
-            let leads =
-                !waiting.lines.is_empty() && waiting.lines.iter().all(|line| first[line.as_str()] == waiting.place);
+            let leads = !waiting.lines.is_empty()
+                && waiting.lines.iter().all(|line| first[line.as_str()] == waiting.place);
             let is_free = requested.keys.iter().all(|key| {
                 let (units, _, shared) = used.get(key.as_str()).copied().unwrap_or_default();
-                if requested.shared { units == 0 } else { shared == 0 && units + requested.units <= requested.limit }
+                if requested.shared {
+                    units == 0
+                } else {
+                    shared == 0 && units + requested.units <= requested.limit
+                }
             });
             if leads && is_free && !requested.keys.is_empty() {
                 return Err((
@@ -425,7 +466,10 @@ impl<'a> Oracle<'a> {
             return Err((Rule::LostWakeup, what));
         }
         if let Some(((session, owner), holding)) = self.holdings.iter().next() {
-            let what = format!("{owner} of session {session} holds {:?} although its client has let go", holding.keys);
+            let what = format!(
+                "{owner} of session {session} holds {:?} although its client has let go",
+                holding.keys
+            );
             return Err((Rule::LostWakeup, what));
         }
         for ((session, zxid), answers) in &self.undelivered_answers {
@@ -441,13 +485,17 @@ impl<'a> Oracle<'a> {
     }
 }
 
-/// Returns the owner and what a grant gives to it, from the arguments and the reply; `None` if it has no keys.
+/// Returns the owner and what a grant gives to it, from the arguments and the reply; `None` if it
+/// has no keys.
 fn holding_of(grant: &Grant, args: &Value, reply: &Value) -> Option<(String, Holding)> {
     let variables = Variables { args, reply };
     let keys = texts(&variables.value(&grant.keys));
     let owner = text(&variables.value(&grant.owner)).unwrap_or_default();
     let number = |value: &Value| variables.value(value).as_u64().unwrap_or(1);
-    let shared = grant.shared.as_ref().is_some_and(|(left, right)| variables.value(left) == variables.value(right));
+    let shared = grant
+        .shared
+        .as_ref()
+        .is_some_and(|(left, right)| variables.value(left) == variables.value(right));
     let holding = Holding {
         keys,
         units: number(&grant.units),

@@ -1,9 +1,10 @@
 //! [`Plan`]: what clients do with a recipe, and which rules must hold. The author writes it in `sim.toml`.
 //!
-//! In arguments, strings that begin with `$` are replaced: `$key` by one of `keys`, `$id` by a new id, `$1..9` by a
-//! number, `$pick:a,b` by one of these (an empty one omits the field), `$args.x` and `$reply.x.0.y` by a part of the
-//! arguments or the reply of an earlier call. docs/recipes/simulator.md is the reference. Not here: code. Rules that a
-//! plan can't express are checked by the recipe's own query `invariant`.
+//! In arguments, strings that begin with `$` are replaced: `$key` by one of `keys`, `$id` by a new
+//! id, `$1..9` by a number, `$pick:a,b` by one of these (an empty one omits the field), `$args.x`
+//! and `$reply.x.0.y` by a part of the arguments or the reply of an earlier call.
+//! docs/recipes/simulator.md is the reference. Not here: code. Rules that a plan can't express are
+//! checked by the recipe's own query `invariant`.
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -26,8 +27,8 @@ pub struct Plan {
     /// Maximum number of calls that clients begin in a run, without those that follow from others.
     #[serde(default = "default_steps")]
     pub steps: u32,
-    /// Maximum number of znodes in the instance after all sessions have ended, including its root and status. By
-    /// default this isn't checked.
+    /// Maximum number of znodes in the instance after all sessions have ended, including its root
+    /// and status. By default this isn't checked.
     #[serde(default)]
     pub leaves: Option<usize>,
     /// The actions of clients.
@@ -59,13 +60,16 @@ pub struct Action {
     /// The arguments of the method.
     #[serde(default)]
     pub args: Map<String, Value>,
-    /// How often clients begin with this action, in proportion to others; 0: it only follows others.
+    /// How often clients begin with this action, in proportion to others; 0: it only follows
+    /// others.
     #[serde(default = "default_weight")]
     pub weight: u32,
-    /// After a successful answer, the same client continues with one of these actions some time later.
+    /// After a successful answer, the same client continues with one of these actions some time
+    /// later.
     #[serde(default)]
     pub then: Vec<String>,
-    /// After an allowed failure of an action that followed another one, the same client continues with one of these.
+    /// After an allowed failure of an action that followed another one, the same client continues
+    /// with one of these.
     #[serde(default)]
     pub otherwise: Vec<String>,
     /// Whether clients sometimes cancel the call.
@@ -106,7 +110,8 @@ pub struct Grant {
     /// Number of units that a key has; by default 1.
     #[serde(default)]
     pub limit: Value,
-    /// Two values that are equal if the grant is shared. Shared grants on a key don't exclude each other.
+    /// Two values that are equal if the grant is shared. Shared grants on a key don't exclude each
+    /// other.
     #[serde(default)]
     pub shared: Option<(Value, Value)>,
     /// The queues in which calls wait; by default one for each key. `false`: calls have no order.
@@ -143,7 +148,10 @@ impl Plan {
         for action in &plan.actions {
             let names = action.then.iter().chain(&action.otherwise);
             if let Some(unknown) = names.into_iter().find(|name| plan.action(name).is_none()) {
-                return Err(wrong(format!("action {}: no action is named {unknown:?}", action.name)));
+                return Err(wrong(format!(
+                    "action {}: no action is named {unknown:?}",
+                    action.name
+                )));
             }
         }
         Ok(plan)
@@ -249,7 +257,8 @@ fn fill_value(
             picked => serde_json::from_str(picked).unwrap_or_else(|_| picked.into()),
         };
     }
-    if let Some((Ok(least), Ok(most))) = name.split_once("..").map(|(a, b)| (a.parse::<u64>(), b.parse::<u64>()))
+    if let Some((Ok(least), Ok(most))) =
+        name.split_once("..").map(|(a, b)| (a.parse::<u64>(), b.parse::<u64>()))
         && least <= most
         && most < u64::MAX
     {
@@ -287,7 +296,10 @@ mod tests {
     fn a_plan_says_what_is_wrong_with_it() {
         let parse = |text: &str| Plan::parse(text).expect_err("it is wrong").to_string();
         assert!(parse("[[action]]\nmethod = \"m\"\nwieght = 1").contains("wieght"));
-        assert!(parse("[[action]]\nmethod = \"m\"\nthen = [\"x\"]").contains("no action is named \"x\""));
+        assert!(
+            parse("[[action]]\nmethod = \"m\"\nthen = [\"x\"]")
+                .contains("no action is named \"x\"")
+        );
         assert!(parse("[[action]]\nmethod = \"m\"\nweight = 0").contains("nothing would begin"));
         assert!(parse("keys = []\n[[action]]\nmethod = \"m\"").contains("at least one"));
     }

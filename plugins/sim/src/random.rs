@@ -1,7 +1,7 @@
 //! [`Random`]: generates all random numbers of a run from its seed (splitmix64).
 //!
-//! Not here: numbers for secrets, and other sources of randomness. A run is determined by its seed, its scenario and
-//! the component.
+//! Not here: numbers for secrets, and other sources of randomness. A run is determined by its seed,
+//! its scenario and the component.
 
 /// A stream of random numbers.
 #[derive(Clone, Debug)]

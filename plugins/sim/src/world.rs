@@ -1,14 +1,16 @@
 //! [`World`]: one run with clients, a network, two nodes and a leader, in simulated time.
 //!
-//! The clients' session code, the state machine, the host and the component are the real ones. Simulated are: the
-//! network (frames arrive in order, but late or not at all), the listener of a node (it keeps the writes of each
-//! session in order, and proposes them again after a change of the leader), the log (a proposal in flight during a
-//! change of the leader is committed late or not at all, and in both cases proposed again), and the leader's clock,
-//! timers and session expiry. Each node applies entries at its own pace. The oracle checks the result of the first node
-//! that applies an entry, and the other one must get the same digest.
+//! The clients' session code, the state machine, the host and the component are the real ones.
+//! Simulated are: the network (frames arrive in order, but late or not at all), the listener of a
+//! node (it keeps the writes of each session in order, and proposes them again after a change of
+//! the leader), the log (a proposal in flight during a change of the leader is committed late or
+//! not at all, and in both cases proposed again), and the leader's clock, timers and session
+//! expiry. Each node applies entries at its own pace. The oracle checks the result of the first
+//! node that applies an entry, and the other one must get the same digest.
 //!
-//! A run has three parts. First, clients begin calls while faults occur. Then there are no more faults, and all calls
-//! are finished. At last, all sessions are closed. Not here: consensus itself (`server/sim` has it), reads, watches.
+//! A run has three parts. First, clients begin calls while faults occur. Then there are no more
+//! faults, and all calls are finished. At last, all sessions are closed. Not here: consensus itself
+//! (`server/sim` has it), reads, watches.
 
 mod clients;
 mod faults;
@@ -86,7 +88,8 @@ struct Conn {
     /// Writes without an answer, in order: number, xid, write.
     lane: VecDeque<(u64, u64, Write)>,
     acked: u64,
-    /// When the last frame in each direction and the last proposal arrive. Later ones can't overtake them.
+    /// When the last frame in each direction and the last proposal arrive. Later ones can't
+    /// overtake them.
     up_at: u64,
     down_at: u64,
     log_at: u64,
@@ -336,8 +339,8 @@ impl<'a> World<'a> {
                 self.drive(client);
             }
             Event::Propose { term, body } => {
-                // The leader may have failed since it got the proposal. Then the proposal is either in the log of the
-                // next leader, or lost.
+                // The leader may have failed since it got the proposal. Then the proposal is either
+                // in the log of the next leader, or lost.
                 if term != self.term && (!self.has_leader || self.random.once_in(2)) {
                     return;
                 }
@@ -381,9 +384,11 @@ impl<'a> World<'a> {
             Part::Calm => {
                 let latest = self.latest();
                 let state = &self.nodes[latest].state;
-                let has_session =
-                    |client: &Client| client.session.is_some_and(|session| state.session(session).is_some());
-                let through = self.nodes.iter().all(|node| node.up && node.applied == self.log.len());
+                let has_session = |client: &Client| {
+                    client.session.is_some_and(|session| state.session(session).is_some())
+                };
+                let through =
+                    self.nodes.iter().all(|node| node.up && node.applied == self.log.len());
                 let quiet = state.next_wake().is_none_or(|due| due > state.tick_ms());
                 if idle
                     && through
@@ -405,7 +410,8 @@ impl<'a> World<'a> {
                         self.drive(client);
                     }
                 } else if self.now > self.part_since + CALM_MAX_MS {
-                    let unanswered = self.clients.iter().flat_map(|client| client.open_calls.values()).next();
+                    let unanswered =
+                        self.clients.iter().flat_map(|client| client.open_calls.values()).next();
                     let what = match unanswered {
                         Some(open_call) => format!(
                             "{} {} is not answered, {CALM_MAX_MS} ms after the last fault",
@@ -419,7 +425,8 @@ impl<'a> World<'a> {
             Part::Closing => {
                 let latest = self.latest();
                 let state = &self.nodes[latest].state;
-                let is_closed = state.sessions().next().is_none() && self.clients.iter().all(|client| client.closed);
+                let is_closed = state.sessions().next().is_none()
+                    && self.clients.iter().all(|client| client.closed);
                 let through = self.nodes.iter().all(|node| node.applied == self.log.len());
                 let quiet = state.next_wake().is_none();
                 if is_closed && through && (quiet || self.now > self.part_since + REST_MAX_MS) {
@@ -443,9 +450,14 @@ impl<'a> World<'a> {
             return self.broken((Rule::Replicas, "the last states differ".into()));
         }
         let view = state.view();
-        let Some(info) = view.instances().find(|info| info.name == self.subject.instance) else { return };
+        let Some(info) = view.instances().find(|info| info.name == self.subject.instance) else {
+            return;
+        };
         if info.parked + info.pending > 0 {
-            let what = format!("{} parked calls and {} hooks are left without a session", info.parked, info.pending);
+            let what = format!(
+                "{} parked calls and {} hooks are left without a session",
+                info.parked, info.pending
+            );
             return self.broken((Rule::Bounded, what));
         }
         let root = info.facts.root.to_string();

@@ -1,8 +1,8 @@
-//! Runs the standard recipes in the simulator, with some hundreds of seeds each. `quorate recipe sim --seeds 10000`
-//! runs more.
+//! Runs the standard recipes in the simulator, with some hundreds of seeds each.
+//! `quorate recipe sim --seeds 10000` runs more.
 //!
-//! It also tests the simulator: runs with the same seed are equal, and intentional bugs are found and reduced to
-//! smaller runs.
+//! It also tests the simulator: runs with the same seed are equal, and intentional bugs are found
+//! and reduced to smaller runs.
 
 use std::{
     fs,
@@ -31,13 +31,15 @@ fn subject_on(folder: &str, recipes: Arc<dyn Recipes>) -> Subject {
     let name = folder.file_name().expect("a name").to_string_lossy().into_owned();
     let component = fs::read(folder.join(format!("{name}.wasm"))).expect("it is committed");
     let plan = fs::read_to_string(folder.join("sim.toml")).expect("it has a plan");
-    Subject::on(&host(), &component, Plan::parse(&plan).expect("a good plan"), recipes).expect("it can be run")
+    Subject::on(&host(), &component, Plan::parse(&plan).expect("a good plan"), recipes)
+        .expect("it can be run")
 }
 
 /// Runs seeds, checks that none fails, and returns the runs.
 fn hold(folder: &str, seeds: u64) -> Vec<Run> {
     let subject = subject(folder);
-    let runs: Vec<Run> = (1..=seeds).map(|seed| subject.run(subject.scenario(seed), false)).collect();
+    let runs: Vec<Run> =
+        (1..=seeds).map(|seed| subject.run(subject.scenario(seed), false)).collect();
     if let Some(at) = runs.iter().position(|run| run.violation.is_some()) {
         let small = subject.shrink(subject.scenario(at as u64 + 1), 200);
         let run = subject.run(small, true);
@@ -79,7 +81,10 @@ fn a_run_is_its_scenario() {
         assert!(run.trace.len() > 5, "{:?}", run.trace);
         assert_eq!(run, second.run(second.scenario(seed), true), "seed {seed}");
     }
-    assert_ne!(first.run(first.scenario(1), false).digest, first.run(first.scenario(2), false).digest);
+    assert_ne!(
+        first.run(first.scenario(1), false).digest,
+        first.run(first.scenario(2), false).digest
+    );
 }
 
 #[test]
@@ -97,8 +102,8 @@ fn a_broken_lock_is_caught_and_shrunk() {
     assert_eq!(run, subject.run(small, true), "byte for byte");
 }
 
-/// A host with a bug: it doesn't run the hook for calls that were cancelled or have reached their deadline, but reports
-/// that it did.
+/// A host with a bug: it doesn't run the hook for calls that were cancelled or have reached their
+/// deadline, but reports that it did.
 struct Forgetful;
 
 impl Recipes for Forgetful {

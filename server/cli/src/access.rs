@@ -1,7 +1,8 @@
-//! `access`, `role` and `token`: grants, roles and tokens. They apply in addition to the ACLs of znodes.
+//! `access`, `role` and `token`: grants, roles and tokens. They apply in addition to the ACLs of
+//! znodes.
 //!
-//! A grant is written `PERMISSION:PATH`, or only the permission if it is valid for the whole cluster. Not here: ACLs
-//! (`acl.rs`), and the grants of this client itself (`whoami`).
+//! A grant is written `PERMISSION:PATH`, or only the permission if it is valid for the whole
+//! cluster. Not here: ACLs (`acl.rs`), and the grants of this client itself (`whoami`).
 
 use std::time::Duration;
 
@@ -31,8 +32,8 @@ pub enum Commands {
     },
     /// Allow an identity or a role to do something, at a path and below it.
     ///
-    /// The permissions read, write and call are for a path; members, backup, sessions, recipes, access and admin are
-    /// for the whole cluster.
+    /// The permissions read, write and call are for a path; members, backup, sessions, recipes,
+    /// access and admin are for the whole cluster.
     ///
     /// Example: quorate access grant x509:CN=billing write /billing
     Grant(GrantArgs),
@@ -44,7 +45,8 @@ pub enum Commands {
     ///
     /// Example: quorate access test x509:CN=billing write /orders
     Test(GrantArgs),
-    /// Set whether reading, writing and calling recipes need a grant: granted (they do) or open (they don't).
+    /// Set whether reading, writing and calling recipes need a grant: granted (they do) or open
+    /// (they don't).
     ///
     /// Example: quorate access mode granted
     Mode {
@@ -56,7 +58,8 @@ pub enum Commands {
 /// One grant of one identity or role.
 #[derive(Clone, Debug, clap::Args)]
 pub struct GrantArgs {
-    /// The identity or role: x509:SUBJECT, token:NAME, ip:ADDRESS, digest:USER:HASH, world:anyone or role:NAME.
+    /// The identity or role: x509:SUBJECT, token:NAME, ip:ADDRESS, digest:USER:HASH, world:anyone
+    /// or role:NAME.
     identity: String,
     /// The permission: read, write, call, members, backup, sessions, recipes, access or admin.
     permission: Permission,
@@ -133,7 +136,8 @@ pub enum TokenCommands {
     Create {
         /// Name of the token. A client with this token has the identity token:NAME.
         name: String,
-        /// A permission that the token gives, with a path where it needs one; repeat the flag for several.
+        /// A permission that the token gives, with a path where it needs one; repeat the flag for
+        /// several.
         #[arg(long = "grant", value_name = "PERMISSION:PATH")]
         grants: Vec<Grant>,
         /// How long the token is valid, such as 12h or 90d. By default it never expires.
@@ -169,7 +173,8 @@ pub fn with_credentials(globals: &Globals, admin: Admin) -> Outcome<Admin> {
 
 impl GrantArgs {
     fn grant(&self) -> Outcome<Grant> {
-        Grant::new(self.permission, &self.path).map_err(|error| crate::exit::Failure::usage(error.to_string()))
+        Grant::new(self.permission, &self.path)
+            .map_err(|error| crate::exit::Failure::usage(error.to_string()))
     }
 }
 
@@ -179,8 +184,8 @@ fn texts(holder: &Holder) -> Vec<String> {
 
 /// Runs an `access` command.
 ///
-/// Errors: Denied if the permission is missing, or if `test` finds no grant; NotFound, Conflict and Usage from the
-/// cluster.
+/// Errors: Denied if the permission is missing, or if `test` finds no grant; NotFound, Conflict and
+/// Usage from the cluster.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let admin = admin(globals)?;
     let output = globals.output();
@@ -188,7 +193,9 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Ls { identity } => {
             let all = admin.access().await?;
             let is_listed = |holder: &&Holder| {
-                identity.as_ref().is_none_or(|identity| *identity == identity_text(holder.identity.as_ref()))
+                identity
+                    .as_ref()
+                    .is_none_or(|identity| *identity == identity_text(holder.identity.as_ref()))
             };
             let row = |holder: &Holder| {
                 json!({
@@ -223,8 +230,10 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 );
             }
             if result.acl_refuses {
-                output
-                    .remark(&format!("Note: the ACL of {} refuses it all the same; see `quorate acl get`.", args.path));
+                output.remark(&format!(
+                    "Note: the ACL of {} refuses it all the same; see `quorate acl get`.",
+                    args.path
+                ));
             }
             if result.granted {
                 return output.show(&json!({"allowed": "yes"}));
@@ -242,7 +251,10 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             }
             // The mode is set, whether or not the node answers this.
             if required
-                && admin.status().await.is_ok_and(|status| status.warnings.iter().any(|text| text == LOOPBACK_WARNING))
+                && admin
+                    .status()
+                    .await
+                    .is_ok_and(|status| status.warnings.iter().any(|text| text == LOOPBACK_WARNING))
             {
                 output.remark(&format!("Warning: {LOOPBACK_WARNING}."));
             }
@@ -261,11 +273,14 @@ pub async fn run_role(globals: &Globals, command: RoleCommands) -> Outcome {
     match command {
         RoleCommands::Ls => {
             let all = admin.access().await?;
-            let role = |holder: &Holder| Some(holder.identity.as_ref().filter(|who| who.scheme == "role")?.id.clone());
+            let role = |holder: &Holder| {
+                Some(holder.identity.as_ref().filter(|who| who.scheme == "role")?.id.clone())
+            };
             let rows = all.holders.iter().filter_map(|holder| {
                 let name = role(holder)?;
                 let having = all.holders.iter().filter(|other| other.roles.contains(&name));
-                let having: Vec<String> = having.map(|other| identity_text(other.identity.as_ref())).collect();
+                let having: Vec<String> =
+                    having.map(|other| identity_text(other.identity.as_ref())).collect();
                 Some(json!({"role": name, "grants": texts(holder), "given_to": having}))
             });
             output.show(&rows.collect::<Vec<_>>())
@@ -291,7 +306,11 @@ pub async fn run_role(globals: &Globals, command: RoleCommands) -> Outcome {
 
 /// Returns when a token expires, as text for people.
 fn until(expires_ms: u64) -> String {
-    if expires_ms == 0 { "never".into() } else { date(i64::try_from(expires_ms / 1_000).unwrap_or(i64::MAX)) }
+    if expires_ms == 0 {
+        "never".into()
+    } else {
+        date(i64::try_from(expires_ms / 1_000).unwrap_or(i64::MAX))
+    }
 }
 
 /// Runs a `token` command.
@@ -311,8 +330,12 @@ pub async fn run_token(globals: &Globals, command: TokenCommands) -> Outcome {
         }
         TokenCommands::Create { name, grants, expires, note } => {
             let token = admin.create_token(&name, &grants, expires, &note).await?;
-            output.remark("The secret can't be shown again. Give it to the program as QUORATE_TOKEN.");
-            output.show(&json!({"token": name, "secret": token.secret, "expires": until(token.expires_ms)}))
+            output.remark(
+                "The secret can't be shown again. Give it to the program as QUORATE_TOKEN.",
+            );
+            output.show(
+                &json!({"token": name, "secret": token.secret, "expires": until(token.expires_ms)}),
+            )
         }
         TokenCommands::Revoke { name } => {
             let zxid = admin.revoke_token(&name).await?;

@@ -25,7 +25,8 @@ pub enum Commands {
     Set {
         /// Path of the znode.
         path: String,
-        /// The entries as scheme:id:cdrwa, separated by commas. Schemes are world, auth, digest, ip and x509.
+        /// The entries as scheme:id:cdrwa, separated by commas. Schemes are world, auth, digest, ip
+        /// and x509.
         acl: String,
         /// Fail unless this is the version of the ACL (aversion).
         #[arg(long, short = 'v', default_value_t = -1, allow_negative_numbers = true)]
@@ -54,9 +55,9 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     }
 }
 
-/// Parses `scheme:id:perms` entries that are separated by commas. An id may contain colons, as in digests, and commas,
-/// as in subjects of certificates: a piece between two commas that isn't a complete entry continues with the next
-/// piece.
+/// Parses `scheme:id:perms` entries that are separated by commas. An id may contain colons, as in
+/// digests, and commas, as in subjects of certificates: a piece between two commas that isn't a
+/// complete entry continues with the next piece.
 ///
 /// Errors: Usage, naming the entry.
 pub fn parse(text: &str) -> Outcome<Vec<Acl>> {
@@ -79,7 +80,10 @@ pub fn parse(text: &str) -> Outcome<Vec<Acl>> {
         }
     }
     match begun.strip_suffix(',') {
-        None => match acl.iter().find(|entry| entry.identity.scheme == "digest" && !has_hash(&entry.identity.id)) {
+        None => match acl
+            .iter()
+            .find(|entry| entry.identity.scheme == "digest" && !has_hash(&entry.identity.id))
+        {
             // No client could ever have this identity, not even with the right password.
             Some(entry) => {
                 let user = entry.identity.id.split(':').next().unwrap_or_default();
@@ -98,7 +102,8 @@ pub fn parse(text: &str) -> Outcome<Vec<Acl>> {
 
 /// Whether the id of a digest consists of a user and a hash, as `whoami` shows it.
 fn has_hash(id: &str) -> bool {
-    id.split_once(':').is_some_and(|(user, hash)| !user.is_empty() && hash.len() == 28 && hash.ends_with('='))
+    id.split_once(':')
+        .is_some_and(|(user, hash)| !user.is_empty() && hash.len() == 28 && hash.ends_with('='))
 }
 
 #[cfg(test)]
@@ -107,9 +112,12 @@ mod tests {
 
     #[test]
     fn acls_are_read_as_zkcli_writes_them() {
-        for text in
-            ["world:anyone:cdrwa", "digest:ann:3y6HFOnxQ2LX0zWp4pLcjGrCf+w=:rw", "auth::cdrwa", "ip:10.0.0.0/8:r"]
-        {
+        for text in [
+            "world:anyone:cdrwa",
+            "digest:ann:3y6HFOnxQ2LX0zWp4pLcjGrCf+w=:rw",
+            "auth::cdrwa",
+            "ip:10.0.0.0/8:r",
+        ] {
             let acl = parse(text).expect(text);
             let again: Vec<String> = acl.iter().map(ToString::to_string).collect();
             assert_eq!(parse(&again.join(",")).expect("printed"), acl);

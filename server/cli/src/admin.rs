@@ -1,8 +1,8 @@
 //! [`Admin`]: calls of the `Cluster` service, which any node of the cluster answers.
 //!
-//! Connects to the first endpoint that can be reached, in the given order. If none can be reached, the error names all
-//! of them. Errors keep the code that the server returned, so that exit codes are the same as for data. Not here:
-//! retries. The administrator decides whether to repeat a call.
+//! Connects to the first endpoint that can be reached, in the given order. If none can be reached,
+//! the error names all of them. Errors keep the code that the server returned, so that exit codes
+//! are the same as for data. Not here: retries. The administrator decides whether to repeat a call.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,12 +25,14 @@ use crate::{
 /// The connected service.
 pub type Admin = ClusterClient<Node>;
 
-/// Time limit for one host to accept a connection, so that a failed one doesn't use up the whole timeout.
+/// Time limit for one host to accept a connection, so that a failed one doesn't use up the whole
+/// timeout.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Connects to the first endpoint that answers.
 ///
-/// Errors: Unreachable, naming all endpoints that were tried; Usage for invalid endpoints or certificates.
+/// Errors: Unreachable, naming all endpoints that were tried; Usage for invalid endpoints or
+/// certificates.
 pub async fn connect(globals: &Globals) -> Outcome<Admin> {
     connect_within(globals, globals.timeout()).await
 }
@@ -64,7 +66,8 @@ pub async fn connect_as(
     limit: Duration,
 ) -> Outcome<Admin> {
     let node = node(connector, host, limit).await?;
-    let authenticated = credentials.iter().fold(node, |node, (scheme, secret)| node.credential(scheme, secret));
+    let authenticated =
+        credentials.iter().fold(node, |node, (scheme, secret)| node.credential(scheme, secret));
     if authenticated.withholds_token() {
         return Err(Failure::usage(format!("{host}: {}", hosts::UNSAFE_TOKEN)));
     }
@@ -79,7 +82,11 @@ pub fn plain() -> Arc<dyn Connect> {
 /// Connects to one node.
 ///
 /// Errors: Unreachable.
-pub async fn connect_to(connector: &Arc<dyn Connect>, host: &str, timeout: Duration) -> Outcome<Admin> {
+pub async fn connect_to(
+    connector: &Arc<dyn Connect>,
+    host: &str,
+    timeout: Duration,
+) -> Outcome<Admin> {
     node(connector, host, timeout).await.map(ClusterClient::new)
 }
 
@@ -92,7 +99,8 @@ async fn node(connector: &Arc<dyn Connect>, host: &str, timeout: Duration) -> Ou
     }
 }
 
-/// Converts an error of the server. The exit code follows from the code in its message, `Name (number): detail`.
+/// Converts an error of the server. The exit code follows from the code in its message,
+/// `Name (number): detail`.
 pub fn refused(status: Status) -> Failure {
     let text = match status.message() {
         // The message of the transport library says neither what happened nor what to do.
@@ -112,14 +120,19 @@ pub fn refused(status: Status) -> Failure {
         return Failure::coded(code, if detail.is_empty() { code.text() } else { detail });
     }
     let exit = match status.code() {
-        tonic::Code::Unavailable | tonic::Code::DeadlineExceeded | tonic::Code::Cancelled => Exit::Unreachable,
+        tonic::Code::Unavailable | tonic::Code::DeadlineExceeded | tonic::Code::Cancelled => {
+            Exit::Unreachable
+        }
         tonic::Code::PermissionDenied | tonic::Code::Unauthenticated => Exit::Denied,
         tonic::Code::NotFound => Exit::NotFound,
         tonic::Code::InvalidArgument => Exit::Usage,
         tonic::Code::Aborted | tonic::Code::AlreadyExists => Exit::Conflict,
         _ => Exit::Failed,
     };
-    Failure::new(exit, if text.is_empty() { format!("refused: {}", status.code()) } else { text.to_owned() })
+    Failure::new(
+        exit,
+        if text.is_empty() { format!("refused: {}", status.code()) } else { text.to_owned() },
+    )
 }
 
 fn root_cause(error: &dyn std::error::Error) -> String {
@@ -136,9 +149,14 @@ mod tests {
 
     #[test]
     fn refusals_keep_the_servers_code() {
-        let failure = refused(Status::unavailable("NoLeader (-1004): no quorum: node 2 and 3 do not answer"));
-        assert_eq!((failure.exit, failure.text.as_str()), (Exit::Unreachable, "no quorum: node 2 and 3 do not answer"));
-        let failure = refused(Status::failed_precondition("ReconfigInProgress (-14): wait (a bit): please"));
+        let failure =
+            refused(Status::unavailable("NoLeader (-1004): no quorum: node 2 and 3 do not answer"));
+        assert_eq!(
+            (failure.exit, failure.text.as_str()),
+            (Exit::Unreachable, "no quorum: node 2 and 3 do not answer")
+        );
+        let failure =
+            refused(Status::failed_precondition("ReconfigInProgress (-14): wait (a bit): please"));
         assert_eq!((failure.exit, failure.text.as_str()), (Exit::Conflict, "wait (a bit): please"));
         assert_eq!(refused(Status::not_found("gone")).exit, Exit::NotFound);
     }

@@ -1,6 +1,7 @@
 //! `audit`: shows the log of denied requests and of administration.
 //!
-//! Each node has its own log, so this asks all endpoints. Not here: writing the log to a file (`audit.file`).
+//! Each node has its own log, so this asks all endpoints. Not here: writing the log to a file
+//! (`audit.file`).
 
 use clap::Subcommand;
 use futures::{Stream, StreamExt, stream};
@@ -45,7 +46,8 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             Some(tls) => Admin::with_tls(&host, tls.clone())?,
             None => Admin::new(&host)?,
         };
-        match with_credentials(globals, admin)?.timeout(globals.timeout()).audit(last, follow).await {
+        match with_credentials(globals, admin)?.timeout(globals.timeout()).audit(last, follow).await
+        {
             Ok(stream) if follow => live.push(stream.boxed()),
             Ok(stream) => entries.extend(stream.collect::<Vec<_>>().await),
             Err(error) => {
@@ -67,12 +69,18 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
 
 /// Prints entries until all streams have ended.
 ///
-/// Errors: Denied if a node has ended its stream because the credential or the permission was revoked.
-async fn print(output: Output, mut live: impl Stream<Item = quorate_client::Result<String>> + Unpin) -> Outcome {
+/// Errors: Denied if a node has ended its stream because the credential or the permission was
+/// revoked.
+async fn print(
+    output: Output,
+    mut live: impl Stream<Item = quorate_client::Result<String>> + Unpin,
+) -> Outcome {
     while let Some(line) = live.next().await {
         match line {
             Ok(line) => show(output, &line)?,
-            Err(error) if matches!(error.code(), Code::NoAuth | Code::AuthFailed) => return Err(error.into()),
+            Err(error) if matches!(error.code(), Code::NoAuth | Code::AuthFailed) => {
+                return Err(error.into());
+            }
             // One node is unavailable; continue with the others.
             Err(error) => output.remark(&Failure::from(error).to_string()),
         }
@@ -84,17 +92,25 @@ fn show(output: Output, line: &str) -> Outcome {
     if output.is_json() {
         return output.line(line);
     }
-    let entry: Value = serde_json::from_str(line).map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
+    let entry: Value = serde_json::from_str(line)
+        .map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
     let text = |name: &str| entry[name].as_str().unwrap_or_default();
 
     // Any client can choose a user name and a path. Quotes keep them from passing for other fields.
     let identities = entry["identities"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let identities = identities.map(|who| if who.starts_with("digest:") { quoted(who) } else { who.to_owned() });
+    let identities =
+        identities.map(|who| if who.starts_with("digest:") { quoted(who) } else { who.to_owned() });
     let who = identities.collect::<Vec<_>>().join(",");
-    let about = if text("event") == "admin" { text("path").to_owned() } else { quoted(text("path")) };
+    let about =
+        if text("event") == "admin" { text("path").to_owned() } else { quoted(text("path")) };
 
     let what = [text("action"), &about, text("result")].join(" ").replace("  ", " ");
-    output.record(&format!("{}  node {}  {}  {who}  {what}", text("time"), text("node"), text("event")))
+    output.record(&format!(
+        "{}  node {}  {}  {who}  {what}",
+        text("time"),
+        text("node"),
+        text("event")
+    ))
 }
 
 /// Returns a text in quotes if it has a character that separates fields.

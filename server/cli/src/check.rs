@@ -1,7 +1,8 @@
 //! `check`: checks the health of the cluster, with the exit codes of Nagios.
 //!
-//! Each check has a name, a verdict and, if it is not ok, advice. The worst verdict is the exit code: 0 ok, 1 warning,
-//! 2 critical, 3 unknown (no node answered). Not here: hosts without a cluster (`before_init.rs`), and repairs.
+//! Each check has a name, a verdict and, if it is not ok, advice. The worst verdict is the exit
+//! code: 0 ok, 1 warning, 2 critical, 3 unknown (no node answered). Not here: hosts without a
+//! cluster (`before_init.rs`), and repairs.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -22,8 +23,8 @@ const LAG_WARNING: u64 = 10_000;
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Example: quorate check --endpoints db1:2281,db2:2281,db3:2281")]
 pub struct Args {
-    /// Test the hosts before you create a cluster: disks, clocks, and the connections between them. Start all nodes
-    /// first, and list all of them in --endpoints.
+    /// Test the hosts before you create a cluster: disks, clocks, and the connections between them.
+    /// Start all nodes first, and list all of them in --endpoints.
     #[arg(long)]
     before_init: bool,
 }
@@ -63,7 +64,11 @@ pub(super) fn finding(check: &'static str, verdict: Verdict, detail: impl Into<S
 ///
 /// Errors: Usage for invalid endpoints.
 pub async fn run(globals: &Globals, args: Args) -> Outcome {
-    let findings = if args.before_init { before_init::findings(globals).await? } else { of_cluster(globals).await? };
+    let findings = if args.before_init {
+        before_init::findings(globals).await?
+    } else {
+        of_cluster(globals).await?
+    };
     let worst = findings.iter().map(|finding| finding.verdict).max().unwrap_or(Verdict::Unknown);
     globals.output().show(&rows(&findings))?;
     if worst == Verdict::Ok {
@@ -88,7 +93,11 @@ pub async fn of_cluster(globals: &Globals) -> Outcome<Vec<Finding>> {
     for host in &hosts {
         let answer = async {
             let mut admin = admin::connect_to(&connector, host, globals.timeout()).await?;
-            admin.status(v1::StatusRequest {}).await.map(tonic::Response::into_inner).map_err(admin::refused)
+            admin
+                .status(v1::StatusRequest {})
+                .await
+                .map(tonic::Response::into_inner)
+                .map_err(admin::refused)
         };
         answers.push((host.clone(), answer.await.map_err(|failure| failure.text)));
     }
@@ -113,73 +122,122 @@ fn examine(answers: &[(String, Result<v1::StatusReply, String>)]) -> Vec<Finding
             Err(text) => finding("endpoint", Verdict::Warning, format!("{host}: {text}")),
         });
     }
-    let statuses: Vec<&v1::StatusReply> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
+    let statuses: Vec<&v1::StatusReply> =
+        answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
     // A node that knows the leader has better information than one that doesn't.
-    let Some(best) = statuses.iter().max_by_key(|status| (status.healthy, status.leader != 0, status.applied_zxid))
+    let Some(best) = statuses
+        .iter()
+        .max_by_key(|status| (status.healthy, status.leader != 0, status.applied_zxid))
     else {
-        findings.push(finding("quorum", Verdict::Unknown, "no endpoint answers; is the cluster running?"));
+        findings.push(finding(
+            "quorum",
+            Verdict::Unknown,
+            "no endpoint answers; is the cluster running?",
+        ));
         return findings;
     };
     if best.leader == 0 {
         findings.push(finding("quorum", Verdict::Critical, no_leader(best)));
         return findings;
     }
-    let voters: Vec<&v1::Member> = best.members.iter().filter(|member| member.role != "learner").collect();
-    let unreachable: Vec<String> =
-        best.members.iter().filter(|member| !member.reachable).map(|member| format!("node {}", member.id)).collect();
+    let voters: Vec<&v1::Member> =
+        best.members.iter().filter(|member| member.role != "learner").collect();
+    let unreachable: Vec<String> = best
+        .members
+        .iter()
+        .filter(|member| !member.reachable)
+        .map(|member| format!("node {}", member.id))
+        .collect();
     let up = voters.iter().filter(|member| member.reachable).count();
     let margin = best.fault_margin.unwrap_or(up as i64 - (voters.len() / 2 + 1) as i64);
     let spare = margin.max(0);
     findings.push(match (margin >= 0, unreachable.is_empty()) {
-        (false, _) => finding("quorum", Verdict::Critical, format!("{} cannot be reached", unreachable.join(", "))),
-        (true, _) if !best.healthy => {
-            finding("quorum", Verdict::Critical, format!("no quorum confirms that node {} leads", best.leader))
-        }
+        (false, _) => finding(
+            "quorum",
+            Verdict::Critical,
+            format!("{} cannot be reached", unreachable.join(", ")),
+        ),
+        (true, _) if !best.healthy => finding(
+            "quorum",
+            Verdict::Critical,
+            format!("no quorum confirms that node {} leads", best.leader),
+        ),
         (true, false) => {
-            let detail =
-                format!("leader {}; {} cannot be reached; can lose {spare} more", best.leader, unreachable.join(", "));
+            let detail = format!(
+                "leader {}; {} cannot be reached; can lose {spare} more",
+                best.leader,
+                unreachable.join(", ")
+            );
             finding("quorum", Verdict::Warning, detail)
         }
-        (true, true) => finding("quorum", Verdict::Ok, format!("leader {}, can lose {spare}", best.leader)),
+        (true, true) => {
+            finding("quorum", Verdict::Ok, format!("leader {}, can lose {spare}", best.leader))
+        }
     });
     if best.joint {
-        let detail =
-            "the voters are changing: the old and the new ones both need a majority; the change completes by itself";
+        let detail = "the voters are changing: the old and the new ones both need a majority; the change completes by itself";
         findings.push(finding("membership", Verdict::Warning, detail));
     }
-    let same_place = best.members.iter().filter(|member| member.digest_zxid != 0 && !member.digest.is_empty());
+    let same_place =
+        best.members.iter().filter(|member| member.digest_zxid != 0 && !member.digest.is_empty());
     let mut digests: Vec<(u64, &str, u64)> =
         same_place.map(|member| (member.digest_zxid, member.digest.as_str(), member.id)).collect();
     digests.sort_unstable();
-    findings.push(match digests.windows(2).find(|pair| pair[0].0 == pair[1].0 && pair[0].1 != pair[1].1) {
-        Some(pair) => {
-            let detail = format!(
-                "nodes {} and {} differ at zxid {}; see rules for digests in the docs",
-                pair[0].2, pair[1].2, pair[0].0
-            );
-            finding("digest", Verdict::Critical, detail)
-        }
-        None => finding("digest", Verdict::Ok, format!("{} nodes compared, none differ", digests.len())),
-    });
-    let versions: BTreeSet<&str> =
-        best.members.iter().map(|member| member.version.as_str()).filter(|version| !version.is_empty()).collect();
+    findings.push(
+        match digests.windows(2).find(|pair| pair[0].0 == pair[1].0 && pair[0].1 != pair[1].1) {
+            Some(pair) => {
+                let detail = format!(
+                    "nodes {} and {} differ at zxid {}; see rules for digests in the docs",
+                    pair[0].2, pair[1].2, pair[0].0
+                );
+                finding("digest", Verdict::Critical, detail)
+            }
+            None => finding(
+                "digest",
+                Verdict::Ok,
+                format!("{} nodes compared, none differ", digests.len()),
+            ),
+        },
+    );
+    let versions: BTreeSet<&str> = best
+        .members
+        .iter()
+        .map(|member| member.version.as_str())
+        .filter(|version| !version.is_empty())
+        .collect();
     let versions: Vec<&str> = versions.into_iter().collect();
     // A node with an older release doesn't report this, so all answers are searched.
     let releases_differ = warnings_of_kind(&statuses, RELEASES_DIFFER).pop_first();
     findings.push(match (versions.len(), releases_differ) {
-        (0 | 1, None) => finding("version", Verdict::Ok, versions.first().copied().unwrap_or(best.version.as_str())),
+        (0 | 1, None) => finding(
+            "version",
+            Verdict::Ok,
+            versions.first().copied().unwrap_or(best.version.as_str()),
+        ),
         (0 | 1, Some(warning)) => finding("version", Verdict::Warning, warning),
-        _ => finding("version", Verdict::Warning, format!("{}; finish the upgrade", versions.join(" and "))),
+        _ => finding(
+            "version",
+            Verdict::Warning,
+            format!("{}; finish the upgrade", versions.join(" and ")),
+        ),
     });
-    let low: Vec<String> =
-        best.members.iter().filter(|member| member.disk_low).map(|member| format!("node {}", member.id)).collect();
+    let low: Vec<String> = best
+        .members
+        .iter()
+        .filter(|member| member.disk_low)
+        .map(|member| format!("node {}", member.id))
+        .collect();
     findings.push(match (low.len() > voters.len() / 2, low.is_empty()) {
         (true, _) => finding(
             "disk",
             Verdict::Critical,
             format!("low on {}: only deletes are accepted; free space", low.join(", ")),
         ),
-        (false, false) => finding("disk", Verdict::Warning, format!("low on {}; free space there", low.join(", "))),
+        (false, false) => finding(
+            "disk",
+            Verdict::Warning,
+            format!("low on {}; free space there", low.join(", ")),
+        ),
         (false, true) => finding("disk", Verdict::Ok, "enough on every node"),
     });
     let slow: Vec<String> = best
@@ -198,9 +256,13 @@ fn examine(answers: &[(String, Result<v1::StatusReply, String>)]) -> Vec<Finding
     if instances.is_empty() {
         findings.push(finding("recipes", Verdict::Ok, "no instance is suspended or degraded"));
     }
-    findings.extend(instances.into_iter().map(|warning| finding("recipes", Verdict::Critical, warning)));
+    findings.extend(
+        instances.into_iter().map(|warning| finding("recipes", Verdict::Critical, warning)),
+    );
 
-    let is_judged = |warning: &str| warning.starts_with(RELEASES_DIFFER) || warning.starts_with(RECIPE_INSTANCE);
+    let is_judged = |warning: &str| {
+        warning.starts_with(RELEASES_DIFFER) || warning.starts_with(RECIPE_INSTANCE)
+    };
     let other = best.warnings.iter().filter(|warning| !is_judged(warning));
     findings.extend(other.map(|warning| match warning.as_str() {
         // This is a choice of the operator and no fault. It must not page anybody after an upgrade.
@@ -241,7 +303,8 @@ mod tests {
 
     fn worst(status: v1::StatusReply) -> (Verdict, &'static str) {
         let found = examine(&[("h:1".into(), Ok(status))]);
-        let worst = found.into_iter().max_by_key(|finding| finding.verdict).expect("there are findings");
+        let worst =
+            found.into_iter().max_by_key(|finding| finding.verdict).expect("there are findings");
         (worst.verdict, worst.check)
     }
 
@@ -270,7 +333,8 @@ mod tests {
         let mut mixed = status();
         mixed.members[1].version = "2".into();
         assert_eq!(worst(mixed), (Verdict::Warning, "version"));
-        let warned = |warning: &str| worst(v1::StatusReply { warnings: vec![warning.into()], ..status() });
+        let warned =
+            |warning: &str| worst(v1::StatusReply { warnings: vec![warning.into()], ..status() });
         assert_eq!(warned("recipe instance lock is suspended"), (Verdict::Critical, "recipes"));
         assert_eq!(warned(RELEASES_DIFFER), (Verdict::Warning, "version"));
         assert_eq!(warned(LOOPBACK_WARNING).0, Verdict::Ok);

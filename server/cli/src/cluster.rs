@@ -26,7 +26,8 @@ pub enum Commands {
         /// Create a cluster of this one node, started without --join.
         #[arg(long)]
         single: bool,
-        /// Succeed if the node belongs to a cluster already. For scripts and containers that run at every start.
+        /// Succeed if the node belongs to a cluster already. For scripts and containers that run at
+        /// every start.
         #[arg(long)]
         if_new: bool,
     },
@@ -99,18 +100,21 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     .await?;
     match command {
         Commands::Status => {
-            let status = admin.status(v1::StatusRequest {}).await.map_err(admin::refused)?.into_inner();
+            let status =
+                admin.status(v1::StatusRequest {}).await.map_err(admin::refused)?.into_inner();
             show_status(globals, &status)
         }
         Commands::Init { single, if_new } => {
             if if_new {
-                let status = admin.status(v1::StatusRequest {}).await.map_err(admin::refused)?.into_inner();
+                let status =
+                    admin.status(v1::StatusRequest {}).await.map_err(admin::refused)?.into_inner();
                 if !status.cluster.is_empty() {
                     globals.output().remark("The node belongs to a cluster already. Its members:");
                     return show_cluster(globals, &status.cluster, &status.members);
                 }
             }
-            let reply = admin.init(v1::InitRequest { single }).await.map_err(admin::refused)?.into_inner();
+            let reply =
+                admin.init(v1::InitRequest { single }).await.map_err(admin::refused)?.into_inner();
             let recipes = access::admin(globals)?.timeout(limit_of(globals, true));
             if let Err(error) = recipes.standard_recipes().await {
                 globals.output().remark(&format!(
@@ -128,8 +132,14 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             show_members(globals, admin.transfer_leader(v1::MemberRequest { id }).await)
         }
         Commands::Token => {
-            let reply = admin.join_token(v1::JoinTokenRequest {}).await.map_err(admin::refused)?.into_inner();
-            globals.output().show(&json!({"token": reply.token, "valid_seconds": reply.valid_seconds}))
+            let reply = admin
+                .join_token(v1::JoinTokenRequest {})
+                .await
+                .map_err(admin::refused)?
+                .into_inner();
+            globals
+                .output()
+                .show(&json!({"token": reply.token, "valid_seconds": reply.valid_seconds}))
         }
     }
 }
@@ -138,12 +148,18 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
 ///
 /// Errors: those of the cluster.
 pub async fn run_member(globals: &Globals, command: MemberCommands) -> Outcome {
-    let mut admin = admin::connect_within(globals, limit_of(globals, !matches!(command, MemberCommands::Ls))).await?;
+    let mut admin =
+        admin::connect_within(globals, limit_of(globals, !matches!(command, MemberCommands::Ls)))
+            .await?;
     let reply = match command {
         MemberCommands::Ls => {
-            let status = admin.status(v1::StatusRequest {}).await.map_err(admin::refused)?.into_inner();
-            let members_json =
-                if globals.output().is_json() { members(&status.members) } else { member_table(&status.members) };
+            let status =
+                admin.status(v1::StatusRequest {}).await.map_err(admin::refused)?.into_inner();
+            let members_json = if globals.output().is_json() {
+                members(&status.members)
+            } else {
+                member_table(&status.members)
+            };
             return globals.output().show(&members_json);
         }
         MemberCommands::Add { peer, voter } => {
@@ -166,8 +182,8 @@ pub async fn run_member(globals: &Globals, command: MemberCommands) -> Outcome {
     show_members(globals, reply)
 }
 
-/// Time limit for a change of the membership, which may have to wait until a node has caught up. The server gives up
-/// after a minute.
+/// Time limit for a change of the membership, which may have to wait until a node has caught up.
+/// The server gives up after a minute.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(70);
 
 /// Returns the time limit for an answer.
@@ -187,7 +203,8 @@ async fn member(admin: &mut admin::Admin, name: &str) -> Outcome<u64> {
 }
 
 fn id_of(members: &[v1::Member], name: &str) -> Outcome<u64> {
-    let found: Vec<u64> = members.iter().filter(|member| member.name == name).map(|member| member.id).collect();
+    let found: Vec<u64> =
+        members.iter().filter(|member| member.name == name).map(|member| member.id).collect();
     match found[..] {
         [id] => Ok(id),
         [] => {
@@ -196,7 +213,8 @@ fn id_of(members: &[v1::Member], name: &str) -> Outcome<u64> {
                 name => format!("{} ({name})", member.id),
             });
             let known: Vec<String> = known.collect();
-            let text = format!("no member has the name {name:?}; the members are {}", known.join(", "));
+            let text =
+                format!("no member has the name {name:?}; the members are {}", known.join(", "));
             Err(Failure::new(Exit::NotFound, text))
         }
         _ => Err(Failure::usage(format!("several members have the name {name:?}; give an id"))),
@@ -205,21 +223,28 @@ fn id_of(members: &[v1::Member], name: &str) -> Outcome<u64> {
 
 fn show_cluster(globals: &Globals, cluster: &[u8], listed: &[v1::Member]) -> Outcome {
     if globals.output().is_json() {
-        return globals.output().show(&json!({"cluster": hex(cluster), "members": members(listed)}));
+        return globals
+            .output()
+            .show(&json!({"cluster": hex(cluster), "members": members(listed)}));
     }
     globals.output().show(&member_table(listed))
 }
 
-fn show_members(globals: &Globals, reply: Result<tonic::Response<v1::MemberReply>, tonic::Status>) -> Outcome {
+fn show_members(
+    globals: &Globals,
+    reply: Result<tonic::Response<v1::MemberReply>, tonic::Status>,
+) -> Outcome {
     let reply = reply.map_err(admin::refused)?.into_inner();
     if globals.output().is_json() {
-        return globals.output().show(&json!({"leader": known(reply.leader), "members": members(&reply.members)}));
+        return globals
+            .output()
+            .show(&json!({"leader": known(reply.leader), "members": members(&reply.members)}));
     }
     globals.output().show(&member_table(&reply.members))
 }
 
-/// Returns the members as a table for people. Names appear if any member has one. An unreachable node has no numbers,
-/// because it can't have reported them.
+/// Returns the members as a table for people. Names appear if any member has one. An unreachable
+/// node has no numbers, because it can't have reported them.
 pub fn member_table(all: &[v1::Member]) -> Value {
     let has_names = all.iter().any(|member| !member.name.is_empty());
     let mut rows = members(all);
@@ -248,7 +273,10 @@ fn show_status(globals: &Globals, status: &v1::StatusReply) -> Outcome {
             head["healthy"] = "degraded".into();
         }
         let rest = head.as_object_mut().map(|fields| {
-            (fields.shift_remove("members").unwrap_or_default(), fields.shift_remove("warnings").unwrap_or_default())
+            (
+                fields.shift_remove("members").unwrap_or_default(),
+                fields.shift_remove("warnings").unwrap_or_default(),
+            )
         });
         output.show(&head)?;
         if let Some((_, warnings)) = rest {
@@ -307,12 +335,21 @@ mod tests {
 
     #[test]
     fn what_an_unreachable_member_has_not_told_is_left_out() {
-        let up = v1::Member { id: 1, name: "db1".into(), reachable: true, version: "1".into(), ..Default::default() };
+        let up = v1::Member {
+            id: 1,
+            name: "db1".into(),
+            reachable: true,
+            version: "1".into(),
+            ..Default::default()
+        };
         let table = member_table(&[up, v1::Member { id: 2, ..Default::default() }]);
         let names: Vec<&String> = table[0].as_object().expect("a row").keys().take(3).collect();
         assert_eq!(names, ["id", "name", "role"]);
         assert_eq!((&table[0]["version"], &table[1]["version"]), (&json!("1"), &Value::Null));
-        assert!(member_table(&[v1::Member::default()])[0].get("name").is_none(), "nobody has a name");
+        assert!(
+            member_table(&[v1::Member::default()])[0].get("name").is_none(),
+            "nobody has a name"
+        );
     }
 
     #[test]
@@ -322,17 +359,29 @@ mod tests {
         assert_eq!(id_of(&members, "db1").expect("one"), 1);
         assert_eq!(id_of(&members, "twin").expect_err("two").exit, Exit::Usage);
         let unknown = id_of(&members, "db9").expect_err("none");
-        assert!(unknown.text.ends_with("the members are 1 (db1), 2 (twin), 3 (twin), 4"), "{unknown}");
+        assert!(
+            unknown.text.ends_with("the members are 1 (db1), 2 (twin), 3 (twin), 4"),
+            "{unknown}"
+        );
     }
 
     #[test]
     fn a_missing_quorum_says_who_is_missing() {
-        let mut status = v1::StatusReply { cluster: vec![1; 16].into(), node: 1, ..Default::default() };
+        let mut status =
+            v1::StatusReply { cluster: vec![1; 16].into(), node: 1, ..Default::default() };
         for id in 1..=3 {
             let peer_address = format!("h{id}:2381");
-            status.members.push(v1::Member { id, peer_address, reachable: id == 1, ..Default::default() });
+            status.members.push(v1::Member {
+                id,
+                peer_address,
+                reachable: id == 1,
+                ..Default::default()
+            });
         }
-        assert_eq!(no_leader(&status), "no quorum: node 2 (h2:2381), node 3 (h3:2381) cannot be reached");
+        assert_eq!(
+            no_leader(&status),
+            "no quorum: node 2 (h2:2381), node 3 (h3:2381) cannot be reached"
+        );
         status.cluster = Vec::new().into();
         assert!(no_leader(&status).contains("cluster init"));
     }

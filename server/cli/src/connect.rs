@@ -1,7 +1,7 @@
 //! Creates the client of a command, and converts the client's errors to exit codes.
 //!
-//! Commands that only read or watch use no session. Commands that write open one, and close it when they are done. Not
-//! here: retries beyond those of the client.
+//! Commands that only read or watch use no session. Commands that write open one, and close it when
+//! they are done. Not here: retries beyond those of the client.
 
 use std::time::Duration;
 
@@ -22,7 +22,11 @@ impl From<Error> for Failure {
         if by_acl && import::is_recipe_znode(error.about()) {
             return Self::new(Exit::Denied, format!("{}: {}", error.about(), import::RECIPES_ONLY));
         }
-        let hint = if error.code() == Code::ConnectionLoss { dev_hint(error.about(), error.detail()) } else { "" };
+        let hint = if error.code() == Code::ConnectionLoss {
+            dev_hint(error.about(), error.detail())
+        } else {
+            ""
+        };
         // A recipe's error can repeat text of other clients.
         Self::coded(error.code(), format!("{}{hint}", printable::line(&error.to_string())))
     }
@@ -54,12 +58,18 @@ pub async fn writer(globals: &Globals) -> Outcome<Client> {
 pub async fn open(globals: &Globals, builder: Builder) -> Outcome<Client> {
     let endpoints = context::endpoints(globals)?;
     let limit = globals.timeout();
-    let notice = || format!("No answer yet from {}; trying for {limit:?}.", hosts::without_token(&endpoints));
+    let notice = || {
+        format!("No answer yet from {}; trying for {limit:?}.", hosts::without_token(&endpoints))
+    };
     Ok(with_notice(globals, notice, builder.connect(&endpoints)).await?)
 }
 
 /// Runs `work`, and shows `notice` if it takes longer than a second.
-pub async fn with_notice<T>(globals: &Globals, notice: impl FnOnce() -> String, work: impl Future<Output = T>) -> T {
+pub async fn with_notice<T>(
+    globals: &Globals,
+    notice: impl FnOnce() -> String,
+    work: impl Future<Output = T>,
+) -> T {
     tokio::pin!(work);
     if let Ok(done) = tokio::time::timeout(NOTICE_AFTER, &mut work).await {
         return done;
@@ -75,8 +85,8 @@ pub async fn reader(globals: &Globals) -> Outcome<Client> {
     open(globals, builder(globals, globals.timeout())?.sessionless()).await
 }
 
-/// Returns a client that isn't connected yet, with the TLS files of the endpoints and the credentials of
-/// [`credentials`].
+/// Returns a client that isn't connected yet, with the TLS files of the endpoints and the
+/// credentials of [`credentials`].
 ///
 /// Errors: Usage for invalid endpoints, and for a credential without a scheme.
 pub fn builder(globals: &Globals, timeout: Duration) -> Outcome<Builder> {
@@ -89,13 +99,15 @@ pub fn builder(globals: &Globals, timeout: Duration) -> Outcome<Builder> {
     Ok(credentials.fold(builder, |builder, (scheme, secret)| builder.credential(&scheme, secret)))
 }
 
-/// Returns the credentials of `--auth`, `QUORATE_AUTH`, `QUORATE_TOKEN` and the endpoints, each as scheme and secret.
+/// Returns the credentials of `--auth`, `QUORATE_AUTH`, `QUORATE_TOKEN` and the endpoints, each as
+/// scheme and secret.
 ///
 /// Errors: Usage for a credential without a scheme.
 pub fn credentials(globals: &Globals) -> Outcome<Vec<(String, String)>> {
     let from_flags = globals.auth.iter().map(|text| environment::credential(text));
     let endpoints = context::endpoints(globals)?;
-    let token = hosts::token_of(&endpoints).map(|token| Ok((hosts::TOKEN.to_owned(), token.to_owned())));
+    let token =
+        hosts::token_of(&endpoints).map(|token| Ok((hosts::TOKEN.to_owned(), token.to_owned())));
     let read: Result<Vec<_>, Error> =
         from_flags.chain(environment::credentials()?.into_iter().map(Ok)).chain(token).collect();
     // The message doesn't repeat the text, because it is a secret.

@@ -1,11 +1,12 @@
 //! Named contexts: the cluster that commands use when no endpoints are given.
 //!
-//! They are stored in `~/.config/quorate/contexts.toml` (or under `XDG_CONFIG_HOME`). The order of precedence is
-//! `--endpoints`, `--context`, `QUORATE_ENDPOINTS`, the context in use, and last the ports of `quorate dev` on this
-//! machine. A given context that doesn't exist is an error; there is no silent default. TLS parameters are part of the
-//! endpoints (`quorates://h1,h2?ca=FILE&cert=FILE&key=FILE`). The flags `--tls-...` override them, and the variables
-//! `QUORATE_TLS_...` are used for parameters that the endpoints leave out. Not here: credentials, which don't belong in
-//! this file.
+//! They are stored in `~/.config/quorate/contexts.toml` (or under `XDG_CONFIG_HOME`). The order of
+//! precedence is `--endpoints`, `--context`, `QUORATE_ENDPOINTS`, the context in use, and last the
+//! ports of `quorate dev` on this machine. A given context that doesn't exist is an error; there is
+//! no silent default. TLS parameters are part of the endpoints
+//! (`quorates://h1,h2?ca=FILE&cert=FILE&key=FILE`). The flags `--tls-...` override them, and the
+//! variables `QUORATE_TLS_...` are used for parameters that the endpoints leave out. Not here:
+//! credentials, which don't belong in this file.
 
 use std::{fs, io, path};
 
@@ -57,7 +58,8 @@ pub enum Commands {
 
 impl From<NoTarget> for Failure {
     fn from(why: NoTarget) -> Self {
-        let exit = if matches!(why, NoTarget::UnknownContext(_)) { Exit::NotFound } else { Exit::Usage };
+        let exit =
+            if matches!(why, NoTarget::UnknownContext(_)) { Exit::NotFound } else { Exit::Usage };
         Self::new(exit, why.to_string())
     }
 }
@@ -125,17 +127,21 @@ pub fn target(globals: &Globals) -> Outcome<Target> {
     Ok(Target::parse(&endpoints(globals)?)?)
 }
 
-/// Returns the endpoints to use, by the order of precedence, with the TLS parameters of flags and variables.
+/// Returns the endpoints to use, by the order of precedence, with the TLS parameters of flags and
+/// variables.
 ///
 /// Errors: an unknown context, an unreadable file.
 pub fn endpoints(globals: &Globals) -> Outcome<String> {
-    let endpoints = environment::without_tls_variables(globals.endpoints.as_deref(), globals.context.as_deref())?;
+    let endpoints = environment::without_tls_variables(
+        globals.endpoints.as_deref(),
+        globals.context.as_deref(),
+    )?;
     let endpoints = environment::target(Some(&endpoints), None)?;
     Ok(with_parameters(&endpoints, &flags(globals)?))
 }
 
-/// Returns the TLS parameters of the flags. Paths are absolute, because a saved context is also used in other
-/// directories.
+/// Returns the TLS parameters of the flags. Paths are absolute, because a saved context is also
+/// used in other directories.
 fn flags(globals: &Globals) -> Outcome<Vec<(&'static str, String)>> {
     let mut parameters = Vec::new();
     let files = [("ca", &globals.tls_ca), ("cert", &globals.tls_cert), ("key", &globals.tls_key)];
@@ -174,9 +180,13 @@ mod tests {
             Flags::try_parse_from(line).expect("well-formed").globals
         };
         assert_eq!(endpoints(&globals(&[])).expect("good"), "quorates://h:1/n?ca=/a");
-        let target = target(&globals(&["--tls-ca", "/b", "--tls-cert", "/c", "--tls-key", "/k"])).expect("good");
+        let target = target(&globals(&["--tls-ca", "/b", "--tls-cert", "/c", "--tls-key", "/k"]))
+            .expect("good");
         assert_eq!(target.tls, Some(Tls::new().ca_file("/b").cert_file("/c").key_file("/k")));
         assert_eq!(target.namespace, "/n");
-        assert_eq!(endpoints(&globals(&["--tls-ca", "/a&b"])).expect_err("cannot be written").exit, Exit::Usage);
+        assert_eq!(
+            endpoints(&globals(&["--tls-ca", "/a&b"])).expect_err("cannot be written").exit,
+            Exit::Usage
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! The commands for znodes: get, set, create, rm, deleteall, ls, tree, stat, sync and whoami.
 //!
-//! Names and behaviour are those of zkCli if it has the command. If `import` has stored a large file in parts, `get`
-//! returns the complete file, and listings omit the parts (`parts.rs`). Not here: editing in place, copying, searching.
+//! Names and behaviour are those of zkCli if it has the command. If `import` has stored a large
+//! file in parts, `get` returns the complete file, and listings omit the parts (`parts.rs`). Not
+//! here: editing in place, copying, searching.
 
 use std::{
     path::{Path, PathBuf},
@@ -170,7 +171,8 @@ pub struct CreateArgs {
     /// Delete the znode when this command exits. The command waits until it is interrupted.
     #[arg(long, short, conflicts_with_all = ["container", "ttl"])]
     ephemeral: bool,
-    /// With --ephemeral: how long the znode stays if this command is killed or loses its connection; 1s to 5m.
+    /// With --ephemeral: how long the znode stays if this command is killed or loses its
+    /// connection; 1s to 5m.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = recipes::session_timeout)]
     session_timeout: Duration,
     /// Append the next number of the parent to the name, with ten digits.
@@ -179,7 +181,8 @@ pub struct CreateArgs {
     /// Delete the znode automatically after its last child was deleted.
     #[arg(long, short, conflicts_with = "ttl")]
     container: bool,
-    /// Delete the znode automatically after this time without changes and children, such as 30s, 10m or 1h.
+    /// Delete the znode automatically after this time without changes and children, such as 30s,
+    /// 10m or 1h.
     #[arg(long, short, value_parser = duration)]
     ttl: Option<Duration>,
     /// The ACL as scheme:id:cdrwa, separated by commas; by default world:anyone:cdrwa.
@@ -200,7 +203,9 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let client = connect::reader(globals).await?;
             let node = read(client.get(&path), reading).await?;
             let data = match parts::Manifest::read(node.bytes()) {
-                Some(manifest) if !raw => Some(Bytes::from(parts::fetch(&client, &path, &manifest?).await?)),
+                Some(manifest) if !raw => {
+                    Some(Bytes::from(parts::fetch(&client, &path, &manifest?).await?))
+                }
                 _ => node.data,
             };
             if output.is_json() {
@@ -218,10 +223,16 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let set = client.set(&path, data).version(version).await;
             client.close().await;
             let stat = set?;
-            if output.is_json() { output.show(&json!({"path": path, "stat": output::stat(&stat)})) } else { Ok(()) }
+            if output.is_json() {
+                output.show(&json!({"path": path, "stat": output::stat(&stat)}))
+            } else {
+                Ok(())
+            }
         }
         Commands::Create(args) => create(globals, args).await,
-        Commands::Rm { path, recursive, version } => remove(globals, &path, recursive, version).await,
+        Commands::Rm { path, recursive, version } => {
+            remove(globals, &path, recursive, version).await
+        }
         Commands::Deleteall { path } => remove(globals, &path, true, -1).await,
         Commands::Ls { path, long, all, reading } => {
             let client = connect::reader(globals).await?;
@@ -257,8 +268,9 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Stat { path, reading } => {
             let client = connect::reader(globals).await?;
             let stat = read(client.exists(&path), reading).await?;
-            let stat =
-                stat.ok_or_else(|| Failure::new(crate::exit::Exit::NotFound, format!("{path}: no such znode")))?;
+            let stat = stat.ok_or_else(|| {
+                Failure::new(crate::exit::Exit::NotFound, format!("{path}: no such znode"))
+            })?;
             output.show(&output::stat(&stat))
         }
         Commands::Sync { path } => {
@@ -270,10 +282,12 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Whoami => {
             let client = connect::reader(globals).await?;
             let identities = client.who_am_i().await?;
-            let rows: Vec<_> =
-                identities.iter().map(|identity| json!({"scheme": identity.scheme, "id": identity.id})).collect();
-            // Shown as remarks, because the output for programs is only the list of identities. Older nodes don't
-            // support this call.
+            let rows: Vec<_> = identities
+                .iter()
+                .map(|identity| json!({"scheme": identity.scheme, "id": identity.id}))
+                .collect();
+            // Shown as remarks, because the output for programs is only the list of identities.
+            // Older nodes don't support this call.
             if let Ok(reply) = access::admin(globals)?.who_am_i().await {
                 let grants: Vec<String> = reply.grants.iter().map(grant_text).collect();
                 let texts = [("Roles", reply.roles.join(" ")), ("Grants", grants.join(" "))];
@@ -326,7 +340,9 @@ async fn create(globals: &Globals, args: CreateArgs) -> Outcome {
     let builder = connect::builder(globals, globals.timeout())?.timeout(args.session_timeout);
     let client = connect::open(globals, builder).await?;
     let created = async {
-        if let Some(parent) = path::parent_of(&args.path).filter(|parent| args.parents && *parent != "/") {
+        if let Some(parent) =
+            path::parent_of(&args.path).filter(|parent| args.parents && *parent != "/")
+        {
             client.ensure_path(parent).await?;
         }
         client.submit_write(Write::Create(request)).await
@@ -335,7 +351,10 @@ async fn create(globals: &Globals, args: CreateArgs) -> Outcome {
         Ok((Reply::Created { path, stat }, _)) => Ok((path, stat)),
         Ok(_) => Err(Failure::failed("the server returned an answer of another kind")),
         Err(error) if error.code() == Code::NoNode && !args.parents => {
-            let text = format!("{}: its parent doesn't exist; create that first, or add --parents", args.path);
+            let text = format!(
+                "{}: its parent doesn't exist; create that first, or add --parents",
+                args.path
+            );
             Err(Failure::coded(Code::NoNode, text))
         }
         Err(error) => Err(error.into()),
@@ -353,7 +372,11 @@ async fn create(globals: &Globals, args: CreateArgs) -> Outcome {
 
 fn show_created(globals: &Globals, path: &str, stat: &Stat) -> Outcome {
     let output = globals.output();
-    if output.is_json() { output.show(&json!({"path": path, "stat": output::stat(stat)})) } else { output.line(path) }
+    if output.is_json() {
+        output.show(&json!({"path": path, "stat": output::stat(stat)}))
+    } else {
+        output.line(path)
+    }
 }
 
 /// Waits for a signal that stops this command.
@@ -390,10 +413,21 @@ async fn remove(globals: &Globals, path: &str, recursive: bool, version: i32) ->
     let removed: Result<u64, Error> = removed.await;
     client.close().await;
     let count = removed?;
-    if globals.output().is_json() { globals.output().show(&json!({"deleted": count})) } else { Ok(()) }
+    if globals.output().is_json() {
+        globals.output().show(&json!({"deleted": count}))
+    } else {
+        Ok(())
+    }
 }
 
-async fn tree(globals: &Globals, client: &Client, top: &str, depth: u32, all: bool, reading: Reading) -> Outcome {
+async fn tree(
+    globals: &Globals,
+    client: &Client,
+    top: &str,
+    depth: u32,
+    all: bool,
+    reading: Reading,
+) -> Outcome {
     let output = globals.output();
     if !output.is_json() {
         output.line(top)?;
@@ -413,11 +447,16 @@ async fn tree(globals: &Globals, client: &Client, top: &str, depth: u32, all: bo
         let last = level.peek().is_none();
         let path = path::join(paths.last().map_or("/", String::as_str), &name);
         if output.is_json() {
-            output.line(&json!({"path": path, "depth": levels.len(), "num_children": num_children}).to_string())?;
+            output.line(
+                &json!({"path": path, "depth": levels.len(), "num_children": num_children})
+                    .to_string(),
+            )?;
         } else {
             let above = levels.len() - 1;
-            let stems: String =
-                levels[..above].iter_mut().map(|level| if level.peek().is_some() { "│   " } else { "    " }).collect();
+            let stems: String = levels[..above]
+                .iter_mut()
+                .map(|level| if level.peek().is_some() { "│   " } else { "    " })
+                .collect();
             output.line(&format!("{stems}{}{name}", if last { "└── " } else { "├── " }))?;
         }
         if num_children > 0 && levels.len() < depth as usize {
@@ -426,7 +465,8 @@ async fn tree(globals: &Globals, client: &Client, top: &str, depth: u32, all: bo
                     levels.push(below.into_iter().peekable());
                     paths.push(path);
                 }
-                // The znode was deleted in the meantime, or can't be read. Its name is shown without children.
+                // The znode was deleted in the meantime, or can't be read. Its name is shown
+                // without children.
                 Err(error) if matches!(error.code(), Code::NoNode | Code::NoAuth) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -435,7 +475,12 @@ async fn tree(globals: &Globals, client: &Client, top: &str, depth: u32, all: bo
     Ok(())
 }
 
-async fn children(client: &Client, path: &str, all: bool, reading: Reading) -> Result<Vec<(String, u32)>, Error> {
+async fn children(
+    client: &Client,
+    path: &str,
+    all: bool,
+    reading: Reading,
+) -> Result<Vec<(String, u32)>, Error> {
     let call = client.children(path).with_stat();
     let mut entries = if reading.local { call.local() } else { call }.stream();
     let mut found = Vec::new();

@@ -1,7 +1,7 @@
 //! [`Failure`]: why a command failed, with the exit code for scripts.
 //!
-//! The mapping from [`Code`] to [`Exit`] has no default case, so that every new code needs a decision. Not here: the
-//! texts of codes (in the model), retries.
+//! The mapping from [`Code`] to [`Exit`] has no default case, so that every new code needs a
+//! decision. Not here: the texts of codes (in the model), retries.
 
 use std::process::ExitCode;
 
@@ -19,7 +19,8 @@ pub enum Exit {
     Usage = 2,
     /// No node was reached in time, or there is no quorum.
     Unreachable = 3,
-    /// The state isn't the expected one: something exists already, has another version or has children.
+    /// The state isn't the expected one: something exists already, has another version or has
+    /// children.
     Conflict = 4,
     /// Access is denied.
     Denied = 5,
@@ -103,9 +104,11 @@ impl From<Exit> for ExitCode {
 /// Returns the exit code for an error code.
 pub fn exit_of(code: Code) -> Exit {
     match code {
-        Code::BadArguments | Code::InvalidAcl | Code::TooLarge | Code::UnknownMethod | Code::PluginRefused => {
-            Exit::Usage
-        }
+        Code::BadArguments
+        | Code::InvalidAcl
+        | Code::TooLarge
+        | Code::UnknownMethod
+        | Code::PluginRefused => Exit::Usage,
         Code::ConnectionLoss
         | Code::OperationTimeout
         | Code::NotReadOnly
@@ -191,8 +194,12 @@ mod tests {
     fn programs_get_failures_as_json() {
         let failure = Failure::coded(Code::NoNode, "/a: no such \u{9b}znode");
         assert_eq!(failure.to_text(Format::Table), "quorate: /a: no such \\u{9b}znode");
-        let json: serde_json::Value = serde_json::from_str(&failure.to_text(Format::Json)).expect("JSON");
-        assert_eq!(json, serde_json::json!({"error": {"code": "NoNode", "detail": "/a: no such \u{9b}znode"}}));
+        let json: serde_json::Value =
+            serde_json::from_str(&failure.to_text(Format::Json)).expect("JSON");
+        assert_eq!(
+            json,
+            serde_json::json!({"error": {"code": "NoNode", "detail": "/a: no such \u{9b}znode"}})
+        );
         assert_eq!(Failure::usage("x").name, "Usage");
     }
 

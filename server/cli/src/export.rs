@@ -1,12 +1,12 @@
 //! `export`: writes znodes to files, byte for byte.
 //!
-//! A znode with children or without data becomes a folder, any other znode a file. Files that were stored in parts are
-//! put together first. Existing files are only overwritten with `--force`. Nothing is ever written outside of the
-//! target folder: names must be single path elements, links are never followed, and a file gets its name only when it
-//! is complete.
+//! A znode with children or without data becomes a folder, any other znode a file. Files that were
+//! stored in parts are put together first. Existing files are only overwritten with `--force`.
+//! Nothing is ever written outside of the target folder: names must be single path elements, links
+//! are never followed, and a file gets its name only when it is complete.
 //!
-//! Not here: a consistent copy of a tree that changes at the same time (use `snapshot save`), ACLs, owners of ephemeral
-//! znodes, and the state of recipes, which only the recipes can use.
+//! Not here: a consistent copy of a tree that changes at the same time (use `snapshot save`), ACLs,
+//! owners of ephemeral znodes, and the state of recipes, which only the recipes can use.
 
 use std::{
     fs,
@@ -35,7 +35,8 @@ use crate::{
 pub enum Commands {
     /// Export everything below a znode as files.
     ///
-    /// The state of recipes, below /quorate/recipes, is left out. `quorate snapshot save` includes it.
+    /// The state of recipes, below /quorate/recipes, is left out. `quorate snapshot save` includes
+    /// it.
     ///
     /// Example: quorate export dir /docs ./copy
     Dir(DirArgs),
@@ -65,7 +66,8 @@ struct Done {
 
 /// Runs an `export` command.
 ///
-/// Errors: Conflict if the folder isn't empty; Failed if a znode couldn't be exported, after all others were.
+/// Errors: Conflict if the folder isn't empty; Failed if a znode couldn't be exported, after all
+/// others were.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let Commands::Dir(args) = command;
     if import::is_recipe_znode(&args.path) {
@@ -101,9 +103,9 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     } else {
         let Done { files, folders, bytes, failed, .. } = &done;
         let failed = failed.len();
-        globals
-            .output()
-            .line(&format!("{files} files and {folders} folders, {bytes} bytes in {seconds:.1} s; {failed} failed"))?;
+        globals.output().line(&format!(
+            "{files} files and {folders} folders, {bytes} bytes in {seconds:.1} s; {failed} failed"
+        ))?;
     }
     if done.failed.is_empty() {
         return Ok(());
@@ -122,7 +124,9 @@ fn prepare(dir: &Path, force: bool) -> Outcome {
             ),
         )),
         Ok(_) => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => fs::create_dir_all(dir).map_err(named),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            fs::create_dir_all(dir).map_err(named)
+        }
         Err(error) => Err(named(error)),
     }
 }
@@ -158,8 +162,8 @@ async fn walk(client: &Client, args: &DirArgs, bar: &ProgressBar) -> Outcome<Don
             };
             let mut data = entry.data;
             if data.is_none() && stat.num_children == 0 {
-                // The znode has no data, or can't be read, or its data were omitted because the page was too large.
-                // Reading it alone shows which.
+                // The znode has no data, or can't be read, or its data were omitted because the
+                // page was too large. Reading it alone shows which.
                 match client.get(&path).await {
                     Ok(node) => data = node.data,
                     Err(error) => {
@@ -180,7 +184,9 @@ async fn walk(client: &Client, args: &DirArgs, bar: &ProgressBar) -> Outcome<Don
                 }
                 data => {
                     if data.is_some_and(|data| !data.is_empty()) {
-                        done.failed.push(format!("{path}: it has children and data; a folder cannot hold its data"));
+                        done.failed.push(format!(
+                            "{path}: it has children and data; a folder cannot hold its data"
+                        ));
                     }
                     make_folder(&target).map(|()| folders.push((path.clone(), target)))
                 }
@@ -210,13 +216,22 @@ fn make_folder(target: &Path) -> Outcome {
             if fs::symlink_metadata(target).map_err(named)?.is_dir() {
                 return Ok(());
             }
-            Err(Failure::new(Exit::Conflict, format!("{}: it is there and no folder", target.display())))
+            Err(Failure::new(
+                Exit::Conflict,
+                format!("{}: it is there and no folder", target.display()),
+            ))
         }
         other => other.map_err(named),
     }
 }
 
-async fn write_file(client: &Client, path: &str, data: &[u8], target: &Path, force: bool) -> Outcome<u64> {
+async fn write_file(
+    client: &Client,
+    path: &str,
+    data: &[u8],
+    target: &Path,
+    force: bool,
+) -> Outcome<u64> {
     let named = |error: io::Error| Failure::failed(format!("{}: {error}", target.display()));
     if !force && fs::symlink_metadata(target).is_ok() {
         return Err(Failure::new(
@@ -259,7 +274,10 @@ mod tests {
     #[test]
     fn a_folder_that_is_not_empty_needs_force() {
         let dir = tempfile::tempdir().expect("a folder");
-        assert!(prepare(dir.path(), false).is_ok() && prepare(&dir.path().join("new/deep"), false).is_ok());
+        assert!(
+            prepare(dir.path(), false).is_ok()
+                && prepare(&dir.path().join("new/deep"), false).is_ok()
+        );
         assert_eq!(prepare(dir.path(), false).expect_err("not empty").exit, Exit::Conflict);
         assert!(prepare(dir.path(), true).is_ok());
     }

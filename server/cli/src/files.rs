@@ -1,7 +1,8 @@
-//! Reads and writes the files of commands. `-` is standard input or output, and pipes work like files.
+//! Reads and writes the files of commands. `-` is standard input or output, and pipes work like
+//! files.
 //!
-//! A new file has a temporary name until it is complete. If it never is, it is removed, also when a signal stops the
-//! command.
+//! A new file has a temporary name until it is complete. If it never is, it is removed, also when a
+//! signal stops the command.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -17,8 +18,11 @@ use crate::exit::{Exit, Failure, Outcome};
 /// Errors: Failed, naming the file.
 pub fn read(file: &Path) -> Outcome<Vec<u8>> {
     let mut bytes = Vec::new();
-    let whole =
-        if file.as_os_str() == "-" { io::stdin().read_to_end(&mut bytes).map(|_| bytes) } else { fs::read(file) };
+    let whole = if file.as_os_str() == "-" {
+        io::stdin().read_to_end(&mut bytes).map(|_| bytes)
+    } else {
+        fs::read(file)
+    };
     whole.map_err(named(file))
 }
 
@@ -51,7 +55,8 @@ impl NewFile {
         Err(io::ErrorKind::AlreadyExists.into())
     }
 
-    /// Renames the file to its final name. This replaces a file or link of that name; a folder is an error.
+    /// Renames the file to its final name. This replaces a file or link of that name; a folder is
+    /// an error.
     ///
     /// Errors: those of the file system.
     pub fn finish(mut self, target: &Path) -> io::Result<()> {
@@ -103,8 +108,10 @@ impl Destination {
                 return Ok(Self::Stream(Box::new(opened)));
             }
             Ok(_) if !force => {
-                let text =
-                    format!("{}: it exists; name another file, or add --force to write over it", target.display());
+                let text = format!(
+                    "{}: it exists; name another file, or add --force to write over it",
+                    target.display()
+                );
                 return Err(Failure::new(Exit::Conflict, text));
             }
             _ => {}
@@ -123,7 +130,8 @@ impl Destination {
         }
     }
 
-    /// Completes the output. A file gets its name after it was written to disk and checked by `verify`.
+    /// Completes the output. A file gets its name after it was written to disk and checked by
+    /// `verify`.
     ///
     /// Errors: those of `verify`; Failed, naming the file.
     pub fn finish(self, verify: impl FnOnce(&Path) -> Outcome) -> Outcome {
@@ -168,7 +176,10 @@ mod tests {
         let open = || Destination::open(&target, false).expect("a new file");
         drop(open());
         let refused = open().finish(|_| Err(Failure::failed("damaged"))).expect_err("damaged");
-        assert_eq!((refused.text.as_str(), fs::read_dir(dir.path()).expect("a folder").count()), ("damaged", 0));
+        assert_eq!(
+            (refused.text.as_str(), fs::read_dir(dir.path()).expect("a folder").count()),
+            ("damaged", 0)
+        );
     }
 
     #[test]
@@ -182,7 +193,9 @@ mod tests {
         });
         let mut stream = Destination::open(&pipe, false).expect("opened");
         stream.write(b"data").expect("written");
-        stream.finish(|_| Err(Failure::failed("a pipe can't be read again"))).expect("nothing is verified");
+        stream
+            .finish(|_| Err(Failure::failed("a pipe can't be read again")))
+            .expect("nothing is verified");
         assert_eq!(reader.join().expect("no panic").expect("readable"), b"data");
     }
 }

@@ -9,7 +9,8 @@
 //! | check a document against the set's JSON Schema | `schema.rs` |
 //! | evaluate a flag | `evaluate.rs` |
 //!
-//! Texts from files and from the cluster are printed without control characters, which a terminal would obey.
+//! Texts from files and from the cluster are printed without control characters, which a terminal
+//! would obey.
 //!
 //! Not here: the format of flags and its evaluation (`core/flags`), and how devices receive them.
 
@@ -50,14 +51,14 @@ use publish::{Source, publish};
 /// Maximum number of names in a message.
 const NAMES_SHOWN: usize = 20;
 
-/// No more of a file is read, in bytes. It is more than a document may have, so that a check can name the size of one
-/// that is too large, and `flags eval` can use it.
+/// No more of a file is read, in bytes. It is more than a document may have, so that a check can
+/// name the size of one that is too large, and `flags eval` can use it.
 const FILE_MAX_BYTES: usize = 16 * MAX_BYTES;
 
 /// Runs a command of `flags`.
 ///
-/// Errors: Usage for an invalid document; Conflict if another client published at the same time; NotFound for an unknown
-/// set, version or flag; Denied, with the missing grants.
+/// Errors: Usage for an invalid document; Conflict if another client published at the same time;
+/// NotFound for an unknown set, version or flag; Denied, with the missing grants.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     match command {
@@ -81,7 +82,9 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
 fn check(output: Output, file: &str) -> Outcome {
     let content = read_file(file)?;
     match quorate_flags::check(&content) {
-        Ok(flags) if output.is_json() => output.show(&json!({"valid": true, "flags": flags.names().count()})),
+        Ok(flags) if output.is_json() => {
+            output.show(&json!({"valid": true, "flags": flags.names().count()}))
+        }
         Ok(flags) if flags.names().count() == 1 => output.line(&format!("{file} is valid: 1 flag")),
         Ok(flags) => output.line(&format!("{file} is valid: {} flags", flags.names().count())),
         Err(problems) => {
@@ -105,8 +108,10 @@ fn invalid(what: &str, problems: &[impl ToString]) -> Failure {
 
 /// The failure for a document with problems, one a line.
 fn with_problems(summary: &str, problems: &[impl ToString]) -> Failure {
-    let lines: Vec<String> =
-        problems.iter().map(|problem| format!("\n  {}", printable::line(&problem.to_string()))).collect();
+    let lines: Vec<String> = problems
+        .iter()
+        .map(|problem| format!("\n  {}", printable::line(&problem.to_string())))
+        .collect();
     Failure::usage(format!("{summary}:{}", lines.concat()))
 }
 
@@ -149,8 +154,10 @@ async fn get(globals: &Globals, name: String, version: Option<u32>) -> Outcome {
         None => match set.state().await {
             Ok(state) if state.document.is_some() => {
                 remark_unrecorded(output, &set.name, &state);
-                let recorded =
-                    state.newest().filter(|_| state.unrecorded_document().is_none()).map(|newest| newest.number);
+                let recorded = state
+                    .newest()
+                    .filter(|_| state.unrecorded_document().is_none())
+                    .map(|newest| newest.number);
                 (state.document.and_then(|node| node.data).unwrap_or_default(), recorded)
             }
             // A device may read the set without its history.
@@ -164,7 +171,8 @@ async fn get(globals: &Globals, name: String, version: Option<u32>) -> Outcome {
     print_document(output, &document)
 }
 
-/// Prints a document as it is stored. On a terminal, without control characters, and with a newline at its end.
+/// Prints a document as it is stored. On a terminal, without control characters, and with a newline
+/// at its end.
 fn print_document(output: Output, document: &[u8]) -> Outcome {
     if std::io::stdout().is_terminal() {
         return output.line(String::from_utf8_lossy(document).trim_end_matches('\n'));
@@ -186,7 +194,9 @@ async fn current(set: &Set) -> Outcome<Bytes> {
 async fn unknown_set(set: &Set) -> Failure {
     // Clients without permission to list the sets only learn that this one doesn't exist.
     let known = match names(&set.client).await {
-        Ok(names) if names.is_empty() => "; there are no flag sets yet: create one with `quorate flags set`".to_owned(),
+        Ok(names) if names.is_empty() => {
+            "; there are no flag sets yet: create one with `quorate flags set`".to_owned()
+        }
         Ok(names) => format!("; there are {}", listed(&names)),
         Err(_) => String::new(),
     };
@@ -256,7 +266,8 @@ async fn diff(globals: &Globals, name: String, from: &str, to: Option<&str>) -> 
     };
     let found = differences(&old, &new);
     if output.is_json() {
-        return output.show(&found.iter().map(|difference| difference.to_json()).collect::<Value>());
+        return output
+            .show(&found.iter().map(|difference| difference.to_json()).collect::<Value>());
     }
     if found.is_empty() {
         output.remark("No flag differs.");

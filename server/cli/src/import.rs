@@ -1,15 +1,17 @@
 //! `import`: stores the files of a folder as znodes, each under its relative path.
 //!
-//! Nothing is skipped silently. Special files, such as sockets, and symbolic links that aren't followed are counted.
-//! Names that can't be path elements are reported. If a file can't be stored, the command fails. Folders become znodes
-//! without data, which distinguishes an empty folder from an empty file.
+//! Nothing is skipped silently. Special files, such as sockets, and symbolic links that aren't
+//! followed are counted. Names that can't be path elements are reported. If a file can't be stored,
+//! the command fails. Folders become znodes without data, which distinguishes an empty folder from
+//! an empty file.
 //!
-//! Many writes are in flight on one session, parents before children. Each write creates or replaces a znode, so an
-//! import can be repeated. It also continues if the leader, the connected node or the session is lost: the client finds
-//! out whether unanswered writes took place, and temporary failures are retried in rounds.
+//! Many writes are in flight on one session, parents before children. Each write creates or
+//! replaces a znode, so an import can be repeated. It also continues if the leader, the connected
+//! node or the session is lost: the client finds out whether unanswered writes took place, and
+//! temporary failures are retried in rounds.
 //!
-//! Not here: modes, owners and times of files; removing znodes whose files no longer exist; a consistent copy of files
-//! that change at the same time (only each single file is checked).
+//! Not here: modes, owners and times of files; removing znodes whose files no longer exist; a
+//! consistent copy of files that change at the same time (only each single file is checked).
 
 use std::{
     collections::VecDeque,
@@ -35,8 +37,8 @@ use crate::{
     parts::{self, Put},
 };
 
-/// Files stored at the same time. This stays below the session's limit of 128 writes in flight, which the parts of
-/// large files need as well.
+/// Files stored at the same time. This stays below the session's limit of 128 writes in flight,
+/// which the parts of large files need as well.
 const FILES_AT_ONCE: usize = 96;
 
 /// Bytes of files in memory at the same time.
@@ -56,9 +58,10 @@ const SHOWN_MAX: usize = 20;
 pub enum Commands {
     /// Import every file of a folder and its subfolders.
     ///
-    /// Files above 512 KiB are stored in parts. Symbolic links are skipped and counted, except in the volumes that
-    /// Kubernetes creates for ConfigMaps and Secrets. Run the command again to update the znodes; it never removes any.
-    /// It stores nothing below /quorate/recipes, because only recipes write there.
+    /// Files above 512 KiB are stored in parts. Symbolic links are skipped and counted, except in
+    /// the volumes that Kubernetes creates for ConfigMaps and Secrets. Run the command again to
+    /// update the znodes; it never removes any. It stores nothing below /quorate/recipes, because
+    /// only recipes write there.
     ///
     /// Example: quorate import dir /usr/share/doc --at /docs
     Dir(DirArgs),
@@ -69,7 +72,8 @@ pub enum Commands {
 pub struct DirArgs {
     /// The folder to import.
     dir: PathBuf,
-    /// Path of the znode that stands for the folder. It is created with its parents if it doesn't exist.
+    /// Path of the znode that stands for the folder. It is created with its parents if it doesn't
+    /// exist.
     #[arg(long)]
     at: String,
     /// Import the targets of symbolic links if they are in the folder, too.
@@ -113,8 +117,11 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     }
     let started = Instant::now();
     let mut found = scan(&args.dir, &args.at, args.follow_links)?;
-    let client =
-        connect::open(globals, connect::builder(globals, globals.timeout().max(CALL_TIMEOUT))?.reopen()).await?;
+    let client = connect::open(
+        globals,
+        connect::builder(globals, globals.timeout().max(CALL_TIMEOUT))?.reopen(),
+    )
+    .await?;
     let files = found.items.iter().filter(|item| !item.folder).count() as u64;
     let bytes: u64 = found.items.iter().map(|item| item.size).sum();
     let bar = bar(globals, bytes, "importing");
@@ -164,7 +171,8 @@ pub fn bar(globals: &Globals, bytes: u64, activity: &'static str) -> ProgressBar
     let visible = !globals.quiet && io::stderr().is_terminal();
     let target = if visible { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
     let template = "{prefix} {wide_bar} {bytes}/{total_bytes} {bytes_per_sec} {msg} eta {eta}";
-    let style = ProgressStyle::with_template(template).expect("the template is a constant and was tried");
+    let style =
+        ProgressStyle::with_template(template).expect("the template is a constant and was tried");
     ProgressBar::with_draw_target(Some(bytes), target).with_style(style).with_prefix(activity)
 }
 
@@ -177,12 +185,13 @@ pub(super) fn is_recipe_znode(path: &str) -> bool {
     path.strip_prefix(RECIPES_ROOT).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Marks a volume that Kubernetes has created for a ConfigMap or a Secret. It is a link to a folder, and the files of
-/// the volume are links into that folder. Other names that begin with two dots are for Kubernetes' own use.
+/// Marks a volume that Kubernetes has created for a ConfigMap or a Secret. It is a link to a
+/// folder, and the files of the volume are links into that folder. Other names that begin with two
+/// dots are for Kubernetes' own use.
 const VOLUME_MARK: &str = "..data";
 
-/// Returns the target of a symbolic link; `None` if it doesn't exist, is outside of `top`, or is a folder that contains
-/// the link. `via` are the folders to which other links have led before.
+/// Returns the target of a symbolic link; `None` if it doesn't exist, is outside of `top`, or is a
+/// folder that contains the link. `via` are the folders to which other links have led before.
 fn followed(link: &Path, top: &Path, via: &[PathBuf]) -> Option<PathBuf> {
     let target = fs::canonicalize(link).ok().filter(|target| target.starts_with(top))?;
     let folder = fs::canonicalize(link.parent()?).ok()?;
@@ -193,27 +202,38 @@ fn followed(link: &Path, top: &Path, via: &[PathBuf]) -> Option<PathBuf> {
 /// Lists a folder depth first, sorted by name.
 fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
     let mut found = Found::default();
-    let meta = fs::metadata(dir).map_err(|error| Failure::usage(format!("{}: {error}", dir.display())))?;
+    let meta =
+        fs::metadata(dir).map_err(|error| Failure::usage(format!("{}: {error}", dir.display())))?;
     if !meta.is_dir() {
         return Err(Failure::usage(format!("{}: not a folder", dir.display())));
     }
-    let top = fs::canonicalize(dir).map_err(|error| Failure::usage(format!("{}: {error}", dir.display())))?;
+    let top = fs::canonicalize(dir)
+        .map_err(|error| Failure::usage(format!("{}: {error}", dir.display())))?;
     let mut folders = vec![(dir.to_path_buf(), at.to_owned(), Vec::new())];
     while let Some((folder, znode, via)) = folders.pop() {
         let is_top = found.items.is_empty();
         if is_top || znode != at {
-            found.items.push(Item { file: folder.clone(), path: znode.clone(), folder: true, is_top, size: 0 });
+            found.items.push(Item {
+                file: folder.clone(),
+                path: znode.clone(),
+                folder: true,
+                is_top,
+                size: 0,
+            });
         }
-        let entries = match fs::read_dir(&folder).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
+        let entries = match fs::read_dir(&folder).and_then(Iterator::collect::<io::Result<Vec<_>>>)
+        {
             Ok(entries) => entries,
             Err(error) => {
                 found.bad.push(format!("{}: {error}", folder.display()));
                 continue;
             }
         };
-        let mut entries: Vec<_> = entries.into_iter().map(|entry| (entry.file_name(), entry)).collect();
+        let mut entries: Vec<_> =
+            entries.into_iter().map(|entry| (entry.file_name(), entry)).collect();
         entries.sort_by(|a, b| a.0.cmp(&b.0));
-        let is_volume = fs::symlink_metadata(folder.join(VOLUME_MARK)).is_ok_and(|found| found.is_symlink());
+        let is_volume =
+            fs::symlink_metadata(folder.join(VOLUME_MARK)).is_ok_and(|found| found.is_symlink());
         if is_volume {
             entries.retain(|(name, _)| !name.as_encoded_bytes().starts_with(b".."));
         }
@@ -229,7 +249,8 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
             };
             let mut via = via.clone();
             if meta.is_symlink() {
-                let target = if is_volume || follow_links { followed(&file, &top, &via) } else { None };
+                let target =
+                    if is_volume || follow_links { followed(&file, &top, &via) } else { None };
                 let Some((target, behind)) =
                     target.and_then(|target| fs::metadata(&target).ok().map(|meta| (target, meta)))
                 else {
@@ -248,7 +269,10 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
                 continue;
             };
             if name == parts::HIDDEN {
-                found.bad.push(format!("{}: the name is reserved for parts of large files", file.display()));
+                found.bad.push(format!(
+                    "{}: the name is reserved for parts of large files",
+                    file.display()
+                ));
                 continue;
             }
             let path = path::join(&znode, name);
@@ -259,7 +283,13 @@ fn scan(dir: &Path, at: &str, follow_links: bool) -> Outcome<Found> {
             } else if meta.is_dir() {
                 below.push((file, path, via));
             } else {
-                found.items.push(Item { file, path, folder: false, is_top: false, size: meta.len() });
+                found.items.push(Item {
+                    file,
+                    path,
+                    folder: false,
+                    is_top: false,
+                    size: meta.len(),
+                });
             }
         }
         folders.extend(below.into_iter().rev());
@@ -287,7 +317,12 @@ struct Stored {
     replaced: bool,
 }
 
-async fn import(client: &Client, items: Vec<Item>, args: &DirArgs, bar: &ProgressBar) -> Outcome<Done> {
+async fn import(
+    client: &Client,
+    items: Vec<Item>,
+    args: &DirArgs,
+    bar: &ProgressBar,
+) -> Outcome<Done> {
     let mut done = Done::default();
     let mut last_success = Instant::now();
     if let Some(parent) = path::parent_of(&args.at).filter(|parent| *parent != "/") {
@@ -302,20 +337,26 @@ async fn import(client: &Client, items: Vec<Item>, args: &DirArgs, bar: &Progres
         let mut flying = FuturesUnordered::new();
         let mut number = 0u64;
         loop {
-            while flying.len() < FILES_AT_ONCE && (bytes_in_flight < BYTES_AT_ONCE || flying.is_empty()) {
+            while flying.len() < FILES_AT_ONCE
+                && (bytes_in_flight < BYTES_AT_ONCE || flying.is_empty())
+            {
                 let Some(item) = queue.pop_front() else { break };
-                let weight =
-                    usize::try_from(item.size).unwrap_or(usize::MAX).min(parts::PART_BYTES * parts::PARTS_AT_ONCE);
+                let weight = usize::try_from(item.size)
+                    .unwrap_or(usize::MAX)
+                    .min(parts::PART_BYTES * parts::PARTS_AT_ONCE);
                 (bytes_in_flight, number) = (bytes_in_flight + weight, number + 1);
                 cost.insert(number, weight);
                 let tag = number;
                 let mut storing = Box::pin(async move { (tag, store(client, &item).await, item) });
-                // Polling it here sends the first write now, after that of its parent and before those of its children.
+                // Polling it here sends the first write now, after that of its parent and before
+                // those of its children.
                 match futures::poll!(&mut storing) {
                     std::task::Poll::Ready(ready) => {
                         flying.push(futures::future::Either::Left(std::future::ready(ready)))
                     }
-                    std::task::Poll::Pending => flying.push(futures::future::Either::Right(storing)),
+                    std::task::Poll::Pending => {
+                        flying.push(futures::future::Either::Right(storing))
+                    }
                 }
             }
             let Some((tag, stored, item)) = flying.next().await else { break };
@@ -338,7 +379,8 @@ async fn import(client: &Client, items: Vec<Item>, args: &DirArgs, bar: &Progres
                 Err(trouble) => done.fail(&item, &trouble),
             }
         }
-        // If every failure is a missing parent, another round can't help, because no parent is being retried.
+        // If every failure is a missing parent, another round can't help, because no parent is
+        // being retried.
         let hope = again.iter().any(|(_, trouble)| !trouble.is_missing_parent());
         let patient = last_success.elapsed() < args.patience;
         for (item, trouble) in again {
@@ -377,13 +419,16 @@ enum ItemError {
 }
 
 impl ItemError {
-    /// Whether a retry may succeed. All writes create or replace, so they can be repeated even if their outcome is
-    /// unknown.
+    /// Whether a retry may succeed. All writes create or replace, so they can be repeated even if
+    /// their outcome is unknown.
     fn passes(&self) -> bool {
         match self {
             ItemError::Cluster(error) => {
                 matches!(error.retry(), Retry::Safe | Retry::Unknown)
-                    || matches!(error.code(), Code::SessionExpired | Code::UnknownSession | Code::NoNode)
+                    || matches!(
+                        error.code(),
+                        Code::SessionExpired | Code::UnknownSession | Code::NoNode
+                    )
             }
             ItemError::Local(failure) => failure.exit == Exit::Unreachable,
         }
@@ -410,11 +455,13 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
     let path = &item.path;
     let file = &item.file;
     if item.folder {
-        let folder = Create { path: path.clone(), acl: quorate_model::Acl::open(), ..Create::default() };
+        let folder =
+            Create { path: path.clone(), acl: quorate_model::Acl::open(), ..Create::default() };
         let steps = client.multi(vec![Step::CreateIfAbsent(folder)]).await?;
-        // An earlier import has stored a file here. The topmost znode is excluded: its data may come from another
-        // client.
-        let was_file = matches!(steps[..], [StepReply::Existed { stat }] if stat.data_length > 0) && !item.is_top;
+        // An earlier import has stored a file here. The topmost znode is excluded: its data may
+        // come from another client.
+        let was_file = matches!(steps[..], [StepReply::Existed { stat }] if stat.data_length > 0)
+            && !item.is_top;
         if was_file {
             client.submit_write(Write::Set { path: path.clone(), data: None, version: -1 }).await?;
             parts::sweep(client, path, None).await?;
@@ -422,7 +469,11 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
         return Ok(Stored { bytes: 0, in_parts: false, replaced: was_file });
     }
     let local = |error: io::Error| Failure::failed(format!("{}: {error}", file.display()));
-    let small = if item.size <= parts::PART_BYTES as u64 { Some(fs::read(file).map_err(local)?) } else { None };
+    let small = if item.size <= parts::PART_BYTES as u64 {
+        Some(fs::read(file).map_err(local)?)
+    } else {
+        None
+    };
     if let Some(data) = small.filter(|data| !parts::needed(data)) {
         let bytes = data.len() as u64;
         let replaced = put(client, item, data.into()).await?;
@@ -435,15 +486,19 @@ async fn store(client: &Client, item: &Item) -> Result<Stored, ItemError> {
     let open = File::open(file).map_err(local)?;
     let part = |number: u64| {
         let from = number * manifest.part_bytes;
-        let mut data =
-            vec![0; usize::try_from(manifest.part_bytes.min(manifest.size - from)).unwrap_or(parts::PART_BYTES)];
+        let mut data = vec![
+            0;
+            usize::try_from(manifest.part_bytes.min(manifest.size - from))
+                .unwrap_or(parts::PART_BYTES)
+        ];
         open.read_exact_at(&mut data, from).map_err(local)?;
         Ok(Bytes::from(data))
     };
     let stored = async {
-        parts::store(client, path, &manifest, part)
-            .await
-            .map_err(|failure| Failure { text: format!("{}: {}", file.display(), failure.text), ..failure })?;
+        parts::store(client, path, &manifest, part).await.map_err(|failure| Failure {
+            text: format!("{}: {}", file.display(), failure.text),
+            ..failure
+        })?;
         // If the file was changed between the two readings, its parts don't match its hash.
         if measure(file).map_err(local)? != manifest {
             let text = format!("{}: it changed while it was read; import it again", file.display());
@@ -518,10 +573,17 @@ mod tests {
         fs::write(top.join(std::ffi::OsStr::from_bytes(&[0x66, 0xff])), b"").expect("a file");
         std::os::unix::fs::symlink("/etc", top.join("link")).expect("a link");
         let found = scan(top, "/docs", false).expect("readable");
-        let listed: Vec<(&str, bool)> = found.items.iter().map(|item| (item.path.as_str(), item.folder)).collect();
+        let listed: Vec<(&str, bool)> =
+            found.items.iter().map(|item| (item.path.as_str(), item.folder)).collect();
         assert_eq!(
             listed,
-            [("/docs", true), ("/docs/a", false), ("/docs/b", true), ("/docs/b/c", false), ("/docs/b/empty", true)]
+            [
+                ("/docs", true),
+                ("/docs/a", false),
+                ("/docs/b", true),
+                ("/docs/b/c", false),
+                ("/docs/b/empty", true)
+            ]
         );
         assert_eq!((found.links, found.special, found.bad.len()), (1, 0, 3), "{:?}", found.bad);
         assert_eq!(scan(top, "/", false).expect("readable").items[1].path, "/a");
@@ -530,8 +592,10 @@ mod tests {
         let found = scan(top, "/quorate", false).expect("readable");
         assert!(found.items.iter().all(|item| !is_recipe_znode(&item.path)), "{:?}", found.items);
         assert!(found.items.iter().any(|item| item.path == "/quorate/recipes-of-ours"));
-        let messages =
-            found.bad.iter().filter(|bad| bad.contains("/quorate/recipes: what is there belongs to the recipes"));
+        let messages = found
+            .bad
+            .iter()
+            .filter(|bad| bad.contains("/quorate/recipes: what is there belongs to the recipes"));
         assert_eq!(messages.count(), 1, "said once, and not for each file: {:?}", found.bad);
         assert_eq!(scan(&top.join("a"), "/docs", false).expect_err("a file").exit, Exit::Usage);
     }
@@ -540,7 +604,9 @@ mod tests {
     fn links_are_followed_within_the_folder_and_never_in_circles() {
         let dir = tempfile::tempdir().expect("a folder");
         let top = dir.path().join("top");
-        let link = |target: &str, name: &str| std::os::unix::fs::symlink(target, top.join(name)).expect("a link");
+        let link = |target: &str, name: &str| {
+            std::os::unix::fs::symlink(target, top.join(name)).expect("a link")
+        };
         fs::create_dir_all(top.join("a/b")).expect("folders");
         fs::write(top.join("a/file"), b"x").expect("a file");
         fs::write(dir.path().join("secret"), b"x").expect("a file");
@@ -551,7 +617,10 @@ mod tests {
         link("nowhere", "broken");
         let found = scan(&top, "/t", true).expect("readable");
         let listed: Vec<&str> = found.items.iter().map(|item| item.path.as_str()).collect();
-        assert_eq!(listed, ["/t", "/t/copy", "/t/a", "/t/a/file", "/t/a/b", "/t/c", "/t/c/file", "/t/c/b"]);
+        assert_eq!(
+            listed,
+            ["/t", "/t/copy", "/t/a", "/t/a/file", "/t/a/b", "/t/c", "/t/c/file", "/t/c/b"]
+        );
         assert_eq!(found.links, 4, "outside, broken, and twice up");
         assert_eq!(scan(&top, "/t", false).expect("readable").links, 5);
     }
@@ -559,8 +628,9 @@ mod tests {
     #[test]
     fn a_volume_of_kubernetes_has_the_files_of_its_config_map() {
         let dir = tempfile::tempdir().expect("a folder");
-        let link =
-            |target: &str, name: &str| std::os::unix::fs::symlink(target, dir.path().join(name)).expect("a link");
+        let link = |target: &str, name: &str| {
+            std::os::unix::fs::symlink(target, dir.path().join(name)).expect("a link")
+        };
         fs::create_dir(dir.path().join("..2026_12_18")).expect("a folder");
         fs::write(dir.path().join("..2026_12_18/app.conf"), b"port=80").expect("a file");
         link("..2026_12_18", "..data");

@@ -1,14 +1,17 @@
 //! The commands that only need a client, with one module for each group of commands.
 //!
-//! Results go to standard output (`-o table|json`), other messages to standard error. The exit code says what happened
-//! (see [`exit`]): 0 ok, 1 failed, 2 usage, 3 no quorum or unreachable, 4 conflict, 5 denied, 6 not found. A command
-//! that runs another program exits with the code of that program. Commands have zkCli's names if zkCli has them.
+//! Results go to standard output (`-o table|json`), other messages to standard error. The exit code
+//! says what happened (see [`exit`]): 0 ok, 1 failed, 2 usage, 3 no quorum or unreachable, 4
+//! conflict, 5 denied, 6 not found. A command that runs another program exits with the code of that
+//! program. Commands have zkCli's names if zkCli has them.
 //!
-//! Not here: the list of all commands, and those that start nodes or read their files (`server/src/cli`); special
-//! access to a node. These commands only use APIs that are open to every program.
+//! Not here: the list of all commands, and those that start nodes or read their files
+//! (`server/src/cli`); special access to a node. These commands only use APIs that are open to
+//! every program.
 
 #![forbid(unsafe_code)]
-// The types of nested futures are deep, and how deep the compiler recurses into them depends on what it has cached.
+// The types of nested futures are deep, and how deep the compiler recurses into them depends on
+// what it has cached.
 #![recursion_limit = "256"]
 
 pub mod access;
@@ -60,8 +63,8 @@ pub struct Globals {
     /// Output format: table or json. In JSON, ids and zxids are strings.
     #[arg(short, long, global = true, hide = true, value_enum, default_value_t)]
     pub output: Format,
-    /// Time limit for answers of the cluster, such as 500ms, 10s or 2m; by default 10s. Commands that wait for their
-    /// turn, such as `lock run`, have no limit by default.
+    /// Time limit for answers of the cluster, such as 500ms, 10s or 2m; by default 10s. Commands
+    /// that wait for their turn, such as `lock run`, have no limit by default.
     #[arg(long, global = true, hide = true, value_name = "TIME", value_parser = duration)]
     pub timeout: Option<Duration>,
     /// Print only results and errors, without hints and progress.
@@ -76,11 +79,12 @@ pub struct Globals {
     /// TLS: the private key of the certificate (PEM file) [env: QUORATE_TLS_KEY].
     #[arg(long, global = true, hide = true, value_name = "FILE")]
     pub tls_key: Option<PathBuf>,
-    /// TLS: the name in the nodes' certificates, if it differs from the endpoints [env: QUORATE_TLS_SERVER_NAME].
+    /// TLS: the name in the nodes' certificates, if it differs from the endpoints [env:
+    /// QUORATE_TLS_SERVER_NAME].
     #[arg(long, global = true, hide = true, value_name = "NAME")]
     pub tls_server_name: Option<String>,
-    /// Credential: digest:USER:PASSWORD or token:SECRET; repeat the flag for several [env: QUORATE_AUTH,
-    /// QUORATE_TOKEN].
+    /// Credential: digest:USER:PASSWORD or token:SECRET; repeat the flag for several [env:
+    /// QUORATE_AUTH, QUORATE_TOKEN].
     #[arg(long, global = true, hide = true, value_name = "SCHEME:CREDENTIAL")]
     pub auth: Vec<String>,
 }
@@ -114,7 +118,9 @@ pub fn duration(text: &str) -> Result<Duration, String> {
         "d" => 86_400_000,
         _ => return Err("expected a number with its unit, such as 500ms, 10s, 2m".into()),
     };
-    let number: u64 = digits.parse().map_err(|_| "expected a whole number with its unit, such as 10s".to_owned())?;
+    let number: u64 = digits
+        .parse()
+        .map_err(|_| "expected a whole number with its unit, such as 10s".to_owned())?;
     number.checked_mul(unit).map(Duration::from_millis).ok_or_else(|| "too long".into())
 }
 
@@ -126,7 +132,11 @@ mod tests {
     fn durations_need_a_unit() {
         assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(duration("2m"), Ok(Duration::from_secs(120)));
-        assert!(duration("10").is_err() && duration("s").is_err() && duration("99999999999999999999s").is_err());
+        assert!(
+            duration("10").is_err()
+                && duration("s").is_err()
+                && duration("99999999999999999999s").is_err()
+        );
         assert!(duration("18446744073709551615h").is_err());
     }
 }

@@ -1,9 +1,10 @@
 //! [`Output`]: prints the results of all commands, as JSON or as a table.
 //!
-//! A command builds a serializable value. JSON output has it unchanged. A table has the same fields: two columns for an
-//! object, and a row per object for a list. Ids and zxids are strings ([`id`]), because JSON numbers lose digits beyond
-//! 2^53. Results go to standard output, everything else to standard error, where `--quiet` suppresses it. Control
-//! characters are escaped everywhere, except in data that was requested unchanged ([`Output::raw`]).
+//! A command builds a serializable value. JSON output has it unchanged. A table has the same
+//! fields: two columns for an object, and a row per object for a list. Ids and zxids are strings
+//! ([`id`]), because JSON numbers lose digits beyond 2^53. Results go to standard output,
+//! everything else to standard error, where `--quiet` suppresses it. Control characters are escaped
+//! everywhere, except in data that was requested unchanged ([`Output::raw`]).
 //!
 //! Not here: colours.
 
@@ -71,7 +72,8 @@ impl Output {
         if self.is_json() { self.line(text) } else { self.line(&printable::line(text)) }
     }
 
-    /// Prints data of a user: unchanged into files and pipes; on a terminal escaped, and with a newline at the end.
+    /// Prints data of a user: unchanged into files and pipes; on a terminal escaped, and with a
+    /// newline at the end.
     ///
     /// Errors: standard output is closed.
     pub fn data(self, bytes: &[u8]) -> Outcome {
@@ -85,7 +87,8 @@ impl Output {
 
     /// Prints bytes unchanged.
     ///
-    /// Errors: standard output is closed. But if a pipe was closed by its reader, the process exits without an error.
+    /// Errors: standard output is closed. But if a pipe was closed by its reader, the process exits
+    /// without an error.
     pub fn raw(self, bytes: &[u8]) -> Outcome {
         let mut out = io::stdout().lock();
         match out.write_all(bytes).and_then(|()| out.flush()) {
@@ -123,8 +126,11 @@ fn table(value: &Value) -> String {
             };
             table.set_header(first.keys().map(|name| heading(name).to_uppercase()));
             for row in rows {
-                table
-                    .add_row(first.keys().map(|name| row.get(name).map_or_else(String::new, |cell| field(name, cell))));
+                table.add_row(
+                    first.keys().map(|name| {
+                        row.get(name).map_or_else(String::new, |cell| field(name, cell))
+                    }),
+                );
             }
             for (name, column) in first.keys().zip(0..) {
                 if !is_time(name)
@@ -181,12 +187,15 @@ mod tests {
 
     #[test]
     fn tables_show_the_same_fields_as_json() {
-        let rows = json!([{"name": "a", "size": 5, "up": true}, {"name": "bb", "size": 12, "up": false}]);
+        let rows =
+            json!([{"name": "a", "size": 5, "up": true}, {"name": "bb", "size": 12, "up": false}]);
         let text = table(&rows);
-        let lines: Vec<Vec<&str>> = text.lines().map(|line| line.split_whitespace().collect()).collect();
+        let lines: Vec<Vec<&str>> =
+            text.lines().map(|line| line.split_whitespace().collect()).collect();
         assert_eq!(lines, [["NAME", "SIZE", "UP"], ["a", "5", "yes"], ["bb", "12", "no"]]);
         let one = table(&json!({"leader": "2", "members": ["1", "2"], "none": null}));
-        let lines: Vec<Vec<&str>> = one.lines().map(|line| line.split_whitespace().collect()).collect();
+        let lines: Vec<Vec<&str>> =
+            one.lines().map(|line| line.split_whitespace().collect()).collect();
         assert_eq!(lines, [["leader", "2"], ["members", "1,2"], ["none", "-"]]);
     }
 
@@ -198,8 +207,12 @@ mod tests {
 
     #[test]
     fn cells_have_dates_and_no_control_characters() {
-        let stat = json!({"ctime_ms": 1_797_783_849_692_i64, "mtime_ms": 0, "name": "a\u{1b}[31m\nb"});
+        let stat =
+            json!({"ctime_ms": 1_797_783_849_692_i64, "mtime_ms": 0, "name": "a\u{1b}[31m\nb"});
         let lines: Vec<String> = table(&stat).lines().map(str::to_owned).collect();
-        assert_eq!(lines, ["ctime  2026-12-20 16:24:09 UTC", "mtime  -", "name   a\\u{1b}[31m\\nb"]);
+        assert_eq!(
+            lines,
+            ["ctime  2026-12-20 16:24:09 UTC", "mtime  -", "name   a\\u{1b}[31m\\nb"]
+        );
     }
 }

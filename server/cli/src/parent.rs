@@ -1,6 +1,7 @@
 //! Ends a process together with the one that started it, even if that one is killed.
 //!
-//! The parent asks for it by setting [`PARENT_VARIABLE`]. `dev` does so for its nodes, and `lock run` for its keeper.
+//! The parent asks for it by setting [`PARENT_VARIABLE`]. `dev` does so for its nodes, and
+//! `lock run` for its keeper.
 
 use rustix::process::Signal;
 
@@ -9,7 +10,8 @@ use crate::exit::{Failure, Outcome};
 /// The id of the process with which this one must exit.
 pub const PARENT_VARIABLE: &str = "QUORATE_PARENT";
 
-/// Has the system kill this process when its parent exits, if the parent asked for that. `serve` calls this first.
+/// Has the system kill this process when its parent exits, if the parent asked for that. `serve`
+/// calls this first.
 ///
 /// Errors: Failed if the parent has exited already.
 pub fn die_with_parent() -> Outcome {
@@ -23,7 +25,11 @@ pub(crate) fn signal_on_parent_exit(signal: Signal) -> Outcome {
     rustix::process::set_parent_process_death_signal(parent().map(|_| signal))
         .map_err(|error| Failure::failed(error.to_string()))?;
     // The parent may have exited before the call above.
-    if parent_is_gone() { Err(Failure::failed("the process that started this one is gone")) } else { Ok(()) }
+    if parent_is_gone() {
+        Err(Failure::failed("the process that started this one is gone"))
+    } else {
+        Ok(())
+    }
 }
 
 /// Whether the process that set [`PARENT_VARIABLE`] has exited.

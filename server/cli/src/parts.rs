@@ -1,12 +1,13 @@
-//! Files above the size limit of a value: how `import` stores them in parts, and how `get` and `export` put them
-//! together again.
+//! Files above the size limit of a value: how `import` stores them in parts, and how `get` and
+//! `export` put them together again.
 //!
-//! The znode of the file contains a [`Manifest`]: a marker line, and the size, hash and location of the parts. The
-//! parts are in znodes beside it, below `<parent>/.quorate-parts/<name>/<hash>.<part size>/`, numbered from 00000000.
-//! They are written before the manifest, so that readers see either the old file or the new one, but never a mixture.
-//! Their location depends on their content, so that an interrupted import can continue. A small file that begins with
-//! the marker is stored in parts, too, because everything that begins with the marker is a manifest. See
-//! docs/import.md.
+//! The znode of the file contains a [`Manifest`]: a marker line, and the size, hash and location of
+//! the parts. The parts are in znodes beside it, below
+//! `<parent>/.quorate-parts/<name>/<hash>.<part size>/`, numbered from 00000000. They are written
+//! before the manifest, so that readers see either the old file or the new one, but never a
+//! mixture. Their location depends on their content, so that an interrupted import can continue. A
+//! small file that begins with the marker is stored in parts, too, because everything that begins
+//! with the marker is a manifest. See docs/import.md.
 //!
 //! Not here: compression, sharing parts between files.
 
@@ -22,7 +23,8 @@ use crate::exit::{Failure, Outcome};
 /// The hidden znode beside a file, below which its parts are.
 pub const HIDDEN: &str = ".quorate-parts";
 
-/// Size of one part, in bytes: half of the limit, so that small writes never have to wait long for a part.
+/// Size of one part, in bytes: half of the limit, so that small writes never have to wait long for
+/// a part.
 pub const PART_BYTES: usize = limits::DATA_MAX_BYTES / 2;
 
 /// Parts of one file that are read or written at the same time.
@@ -57,7 +59,9 @@ impl Manifest {
                 && manifest.sha256.bytes().all(|byte| byte.is_ascii_hexdigit())
         });
         Some(read.ok_or_else(|| {
-            Failure::failed("it begins as a manifest of parts, but is none; see it with `quorate get --raw`")
+            Failure::failed(
+                "it begins as a manifest of parts, but is none; see it with `quorate get --raw`",
+            )
         }))
     }
 
@@ -95,11 +99,16 @@ fn place(file: &str) -> String {
     path::join(&path::join(parent, HIDDEN), path::name_of(file))
 }
 
-/// Writes the parts, but not the manifest. `part(n)` reads the n-th part; it isn't called for parts that are already
-/// stored.
+/// Writes the parts, but not the manifest. `part(n)` reads the n-th part; it isn't called for parts
+/// that are already stored.
 ///
 /// Errors: those of the cluster and those of `part`.
-pub async fn store(client: &Client, path: &str, manifest: &Manifest, part: impl Fn(u64) -> Outcome<Bytes>) -> Outcome {
+pub async fn store(
+    client: &Client,
+    path: &str,
+    manifest: &Manifest,
+    part: impl Fn(u64) -> Outcome<Bytes>,
+) -> Outcome {
     let place = place(path);
     let folder = format!("{place}/{}", manifest.folder());
     let hidden = path::parent_of(&place).unwrap_or("/").to_owned();
@@ -108,7 +117,8 @@ pub async fn store(client: &Client, path: &str, manifest: &Manifest, part: impl 
         Step::CreateIfAbsent(create)
     };
     client.multi(vec![empty(&hidden), empty(&place), empty(&folder)]).await?;
-    let there: std::collections::BTreeSet<String> = client.children(&folder).await?.into_iter().collect();
+    let there: std::collections::BTreeSet<String> =
+        client.children(&folder).await?.into_iter().collect();
     let missing = (0..manifest.count()).filter(|number| !there.contains(&format!("{number:08}")));
     stream::iter(missing.map(Ok::<u64, Failure>))
         .try_for_each_concurrent(PARTS_AT_ONCE, |number| {
@@ -138,8 +148,9 @@ pub async fn fetch_into(
 ) -> Outcome {
     let mut hash = Sha256::new();
     let mut size = 0;
-    let mut nodes =
-        stream::iter(0..manifest.count()).map(|number| client.get(manifest.part(path, number))).buffered(PARTS_AT_ONCE);
+    let mut nodes = stream::iter(0..manifest.count())
+        .map(|number| client.get(manifest.part(path, number)))
+        .buffered(PARTS_AT_ONCE);
     while let Some(node) = nodes.next().await {
         let node = node.map_err(|error| Failure {
             text: format!("{path}: a part is missing; import it again: {error}"),
@@ -172,7 +183,8 @@ pub async fn fetch(client: &Client, path: &str, manifest: &Manifest) -> Outcome<
     Ok(whole)
 }
 
-/// Deletes the parts of the file at `path`, except those of `keep`. It is no error if there are none.
+/// Deletes the parts of the file at `path`, except those of `keep`. It is no error if there are
+/// none.
 ///
 /// Errors: those of the cluster.
 pub async fn sweep(client: &Client, path: &str, keep: Option<&Manifest>) -> Result<(), Error> {
@@ -180,13 +192,15 @@ pub async fn sweep(client: &Client, path: &str, keep: Option<&Manifest>) -> Resu
         return Ok(());
     }
     let place = place(path);
-    let ignore_missing = |error: Error| if error.code() == Code::NoNode { Ok(()) } else { Err(error) };
+    let ignore_missing =
+        |error: Error| if error.code() == Code::NoNode { Ok(()) } else { Err(error) };
     let Some(keep) = keep else {
         if client.exists(&place).await?.is_none() {
             return Ok(());
         }
         client.delete_tree(&place).await.map(|_| ()).or_else(ignore_missing)?;
-        // If this was the last file in parts, its hidden parent is deleted, too. That fails if another import uses it.
+        // If this was the last file in parts, its hidden parent is deleted, too. That fails if
+        // another import uses it.
         let hidden = path::parent_of(&place).unwrap_or("/").to_owned();
         return match client.delete(hidden).await {
             Err(error) if matches!(error.code(), Code::NotEmpty | Code::NoNode) => Ok(()),
@@ -195,7 +209,11 @@ pub async fn sweep(client: &Client, path: &str, keep: Option<&Manifest>) -> Resu
     };
     for name in client.children(&place).await? {
         if name != keep.folder() {
-            client.delete_tree(format!("{place}/{name}")).await.map(|_| ()).or_else(ignore_missing)?;
+            client
+                .delete_tree(format!("{place}/{name}"))
+                .await
+                .map(|_| ())
+                .or_else(ignore_missing)?;
         }
     }
     Ok(())
@@ -212,13 +230,13 @@ pub enum Put {
     HasChildren,
 }
 
-/// Creates a znode, or replaces the data of an existing one. The first write is sent when the future is first polled,
-/// which determines its order.
+/// Creates a znode, or replaces the data of an existing one. The first write is sent when the
+/// future is first polled, which determines its order.
 ///
 /// Errors: those of the cluster.
 pub async fn put(client: &Client, path: &str, data: Bytes) -> Result<Put, Error> {
-    // Tries to create first, instead of a transaction for both cases: the data are sent only once, and most imports are
-    // first imports.
+    // Tries to create first, instead of a transaction for both cases: the data are sent only once,
+    // and most imports are first imports.
     loop {
         match client.create(path, data.clone()).await {
             Ok(_) => return Ok(Put::Created),
@@ -243,7 +261,8 @@ pub async fn put(client: &Client, path: &str, data: Bytes) -> Result<Put, Error>
     }
 }
 
-/// Deletes the parts of a file whose manifest couldn't be stored. Parts of an earlier version are kept.
+/// Deletes the parts of a file whose manifest couldn't be stored. Parts of an earlier version are
+/// kept.
 ///
 /// Errors: those of the cluster.
 pub async fn discard(client: &Client, path: &str, manifest: &Manifest) -> Result<(), Error> {
@@ -253,7 +272,11 @@ pub async fn discard(client: &Client, path: &str, manifest: &Manifest) -> Result
         Code::NoNode | Code::NotEmpty => Ok(()),
         _ => Err(error),
     };
-    client.delete_tree(format!("{place}/{}", manifest.folder())).await.map(drop).or_else(ignore_missing)?;
+    client
+        .delete_tree(format!("{place}/{}", manifest.folder()))
+        .await
+        .map(drop)
+        .or_else(ignore_missing)?;
     client.delete(place).await.or_else(ignore_missing)?;
     client.delete(hidden).await.or_else(ignore_missing)
 }
@@ -270,9 +293,15 @@ mod tests {
     fn a_manifest_is_read_as_it_was_written() {
         let manifest = Manifest::new(3 * PART_BYTES as u64 + 1, &Sha256::digest(b"x"));
         assert_eq!(manifest.count(), 4);
-        assert_eq!(Manifest::read(&manifest.bytes()).expect("a manifest").expect("sound"), manifest);
+        assert_eq!(
+            Manifest::read(&manifest.bytes()).expect("a manifest").expect("sound"),
+            manifest
+        );
         let part = manifest.part("/docs/big.tar", 3);
-        assert_eq!(part, format!("/docs/.quorate-parts/big.tar/{}.{PART_BYTES}/00000003", manifest.sha256));
+        assert_eq!(
+            part,
+            format!("/docs/.quorate-parts/big.tar/{}.{PART_BYTES}/00000003", manifest.sha256)
+        );
         assert!(manifest.part("/top", 0).starts_with("/.quorate-parts/top/"));
         quorate_model::path::validate(&part).expect("a valid path");
     }

@@ -54,13 +54,17 @@ pub enum Commands {
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let (path, limits) = match command {
         Commands::Ls { path } => {
-            let quota = connect::reader(globals).await?.quota(&path).await.map_err(|error| match error.code() {
-                // This means that there is no quota. The path itself may exist.
-                Code::NoNode => {
-                    Failure::new(Exit::NotFound, format!("{path}: it has no quota; `quorate quota set` gives it one"))
-                }
-                _ => error.into(),
-            })?;
+            let quota =
+                connect::reader(globals).await?.quota(&path).await.map_err(|error| match error
+                    .code()
+                {
+                    // This means that there is no quota. The path itself may exist.
+                    Code::NoNode => Failure::new(
+                        Exit::NotFound,
+                        format!("{path}: it has no quota; `quorate quota set` gives it one"),
+                    ),
+                    _ => error.into(),
+                })?;
             return globals.output().show(&json!({
                 "path": path,
                 "count": quota.count,
@@ -74,7 +78,9 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Set { path, count, bytes, count_hard, bytes_hard } => {
             let limits = QuotaLimits { count, bytes, count_hard, bytes_hard };
             if limits == QuotaLimits::default() {
-                return Err(Failure::usage("no limit is named; to lift all limits use `quorate quota rm`"));
+                return Err(Failure::usage(
+                    "no limit is named; to lift all limits use `quorate quota rm`",
+                ));
             }
             (path, limits)
         }

@@ -28,7 +28,8 @@ pub enum Commands {
         /// Id of the session.
         id: u64,
     },
-    /// Close a session. Its ephemeral znodes are deleted, and its client is notified that it has expired.
+    /// Close a session. Its ephemeral znodes are deleted, and its client is notified that it has
+    /// expired.
     ///
     /// Example: quorate session close 1042
     Close {
@@ -62,13 +63,20 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let page = admin.list_sessions(request).await.map_err(admin::refused)?.into_inner();
             match page.sessions.iter().find(|session| session.id == id) {
                 Some(found) => globals.output().show(&session(found)),
-                None => Err(Failure::new(Exit::NotFound, format!("session {id}: no such session; it may have ended"))),
+                None => Err(Failure::new(
+                    Exit::NotFound,
+                    format!("session {id}: no such session; it may have ended"),
+                )),
             }
         }
         Commands::Close { id: closed } => {
-            let reply =
-                admin.close_session(v1::CloseSessionRequest { session: closed }).await.map_err(admin::refused)?;
-            globals.output().show(&json!({"session": id(closed), "zxid": id(reply.into_inner().zxid)}))
+            let reply = admin
+                .close_session(v1::CloseSessionRequest { session: closed })
+                .await
+                .map_err(admin::refused)?;
+            globals
+                .output()
+                .show(&json!({"session": id(closed), "zxid": id(reply.into_inner().zxid)}))
         }
     }
 }

@@ -1,7 +1,8 @@
 //! `txn`: several changes that all take place or none of them.
 //!
-//! `quorate txn --if 'version /a 3' 'set /a x' 'create /b' --else 'delete /b'`. Each argument is a comparison or a
-//! step: an operation, a path, and the rest of the argument as its value. Not here: reads within a transaction.
+//! `quorate txn --if 'version /a 3' 'set /a x' 'create /b' --else 'delete /b'`. Each argument is a
+//! comparison or a step: an operation, a path, and the rest of the argument as its value. Not here:
+//! reads within a transaction.
 
 use bytes::Bytes;
 use clap::Args;
@@ -16,10 +17,12 @@ use crate::{
 
 /// Arguments of `txn`.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Comparisons: exists P, absent P, version P N, mzxid P Z, czxid P Z, data P TEXT, children P N.
+#[command(
+    after_help = "Comparisons: exists P, absent P, version P N, mzxid P Z, czxid P Z, data P TEXT, children P N.
 Steps: create P [TEXT], ensure P [TEXT], set P TEXT, delete P [VERSION], check P VERSION, absent P, guard P TOKEN,
 raise P COUNTER (of sequential children).
-Example: quorate txn --if 'version /a 3' 'set /a x' 'delete /b' --else 'set /c lost'")]
+Example: quorate txn --if 'version /a 3' 'set /a x' 'delete /b' --else 'set /c lost'"
+)]
 pub struct TxnArgs {
     /// Steps to do if all comparisons are true.
     steps: Vec<String>,
@@ -40,7 +43,9 @@ pub async fn run(globals: &Globals, args: TxnArgs) -> Outcome {
     let or_else = all(&args.or_else)?;
     let compare = args.compare.iter().map(|text| comparison(text)).collect::<Outcome<Vec<_>>>()?;
     if then.is_empty() && or_else.is_empty() {
-        return Err(Failure::usage("there is nothing to do; name at least one step, for example 'set /a x'"));
+        return Err(Failure::usage(
+            "there is nothing to do; name at least one step, for example 'set /a x'",
+        ));
     }
     let client = connect::writer(globals).await?;
     let done = client.submit_write(Write::Txn { compare, then, or_else }).await;
@@ -51,11 +56,17 @@ pub async fn run(globals: &Globals, args: TxnArgs) -> Outcome {
     };
     let steps: Vec<Value> = steps.iter().map(reply).collect();
     if globals.output().is_json() {
-        globals.output().show(&json!({"succeeded": succeeded, "zxid": id(zxid.0), "steps": steps}))?;
+        globals
+            .output()
+            .show(&json!({"succeeded": succeeded, "zxid": id(zxid.0), "steps": steps}))?;
     } else {
         globals.output().show(&steps)?;
     }
-    if succeeded { Ok(()) } else { Err(Failure::new(Exit::Conflict, "the comparisons did not hold")) }
+    if succeeded {
+        Ok(())
+    } else {
+        Err(Failure::new(Exit::Conflict, "the comparisons did not hold"))
+    }
 }
 
 fn reply(reply: &StepReply) -> Value {
@@ -96,7 +107,9 @@ fn comparison(text: &str) -> Outcome<Compare> {
         "children" => Compare::NumChildren(path, number(text, value)?),
         _ => {
             let known = "exists, absent, version, mzxid, czxid, data or children";
-            return Err(Failure::usage(format!("{text:?} is no comparison; it begins with {known}")));
+            return Err(Failure::usage(format!(
+                "{text:?} is no comparison; it begins with {known}"
+            )));
         }
     })
 }
@@ -104,7 +117,8 @@ fn comparison(text: &str) -> Outcome<Compare> {
 fn step(text: &str) -> Outcome<Step> {
     let (operation, path, value) = split_argument(text);
     let data = |value: Option<&str>| value.map(|value| Bytes::copy_from_slice(value.as_bytes()));
-    let znode = |path, value| Create { path, data: data(value), acl: Acl::open(), ..Create::default() };
+    let znode =
+        |path, value| Create { path, data: data(value), acl: Acl::open(), ..Create::default() };
     Ok(match operation {
         "create" => Step::Create(znode(path, value)),
         "ensure" => Step::CreateIfAbsent(znode(path, value)),
@@ -129,15 +143,30 @@ mod tests {
     #[test]
     fn arguments_are_read_word_by_word() {
         assert_eq!(comparison("version /a 3").expect("one"), Compare::Version("/a".into(), 3));
-        assert_eq!(comparison("data /a two words").expect("one"), Compare::Data("/a".into(), "two words".into()));
+        assert_eq!(
+            comparison("data /a two words").expect("one"),
+            Compare::Data("/a".into(), "two words".into())
+        );
         assert_eq!(
             step("set /a x = 1").expect("one"),
             Step::Set { path: "/a".into(), data: Some("x = 1".into()), version: -1 }
         );
-        assert_eq!(step("delete /a").expect("one"), Step::Delete { path: "/a".into(), version: -1 });
-        assert_eq!(step("delete /a 4").expect("one"), Step::Delete { path: "/a".into(), version: 4 });
-        assert_eq!(step("raise /l 9").expect("one"), Step::RaiseCounter { path: "/l".into(), created: 9 });
-        assert_eq!(step("guard /l 77").expect("one"), Step::Guard { path: "/l".into(), token: Zxid(77) });
+        assert_eq!(
+            step("delete /a").expect("one"),
+            Step::Delete { path: "/a".into(), version: -1 }
+        );
+        assert_eq!(
+            step("delete /a 4").expect("one"),
+            Step::Delete { path: "/a".into(), version: 4 }
+        );
+        assert_eq!(
+            step("raise /l 9").expect("one"),
+            Step::RaiseCounter { path: "/l".into(), created: 9 }
+        );
+        assert_eq!(
+            step("guard /l 77").expect("one"),
+            Step::Guard { path: "/l".into(), token: Zxid(77) }
+        );
         for wrong in ["", "sit /a", "check /a", "guard /a x"] {
             assert_eq!(step(wrong).expect_err(wrong).exit, Exit::Usage);
         }

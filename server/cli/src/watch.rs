@@ -1,8 +1,9 @@
 //! `watch`: prints every change of a znode, or of all znodes below it, in order, until interrupted.
 //!
-//! Reconnects and failed nodes cause no missing and no duplicate changes. If the cluster's history doesn't go back far
-//! enough, a line says so (`resync`). In JSON, each change is an object on its own line. Its `zxid` and `index` can be
-//! passed to `--from` to continue a watch later. Not here: a session, because a watch holds nothing in the cluster.
+//! Reconnects and failed nodes cause no missing and no duplicate changes. If the cluster's history
+//! doesn't go back far enough, a line says so (`resync`). In JSON, each change is an object on its
+//! own line. Its `zxid` and `index` can be passed to `--from` to continue a watch later. Not here:
+//! a session, because a watch holds nothing in the cluster.
 
 use clap::Args;
 use quorate_client::WatchItem;
@@ -41,7 +42,9 @@ pub struct WatchArgs {
 fn position(text: &str) -> Result<(Zxid, Option<u32>), String> {
     let wrong = |_| "expected a zxid, or zxid.index as an event shows them".to_owned();
     match text.split_once('.') {
-        Some((zxid, index)) => Ok((Zxid(zxid.parse().map_err(wrong)?), Some(index.parse().map_err(wrong)?))),
+        Some((zxid, index)) => {
+            Ok((Zxid(zxid.parse().map_err(wrong)?), Some(index.parse().map_err(wrong)?)))
+        }
         None => Ok((Zxid(text.parse().map_err(wrong)?), None)),
     }
 }
@@ -68,7 +71,8 @@ pub async fn run(globals: &Globals, args: WatchArgs) -> Outcome {
     }
     let mut watch = watching.await?;
     let after = args.from.map_or_else(|| watch.established(), |(zxid, _)| zxid);
-    output.remark(&format!("watching {} for changes after zxid {after}; Ctrl-C ends it", args.path));
+    output
+        .remark(&format!("watching {} for changes after zxid {after}; Ctrl-C ends it", args.path));
     let mut left = args.count;
     while left != Some(0) {
         let item = tokio::select! {
@@ -81,7 +85,9 @@ pub async fn run(globals: &Globals, args: WatchArgs) -> Outcome {
                 if output.is_json() {
                     output.line(&json!({"kind": "resync", "zxid": id(zxid.0)}).to_string())?;
                 } else {
-                    output.line(&format!("{zxid}  RESYNC   changes up to here may have been missed: read again"))?;
+                    output.line(&format!(
+                        "{zxid}  RESYNC   changes up to here may have been missed: read again"
+                    ))?;
                 }
                 continue;
             }
@@ -104,9 +110,16 @@ pub async fn run(globals: &Globals, args: WatchArgs) -> Outcome {
             }
             output.line(&line.to_string())?;
         } else {
-            let text = value.flatten().map(|data| format!("  {}", String::from_utf8_lossy(&data).escape_debug()));
+            let text = value
+                .flatten()
+                .map(|data| format!("  {}", String::from_utf8_lossy(&data).escape_debug()));
             let place = format!("{}.{}", event.zxid, event.index);
-            output.record(&format!("{place}  {:<8} {}{}", kind(event.kind), event.path, text.unwrap_or_default()))?;
+            output.record(&format!(
+                "{place}  {:<8} {}{}",
+                kind(event.kind),
+                event.path,
+                text.unwrap_or_default()
+            ))?;
         }
         left = left.map(|left| left - 1);
     }

@@ -1,8 +1,9 @@
-//! Commands with the names that zkCli uses. Most are hidden alternatives for `acl` and `quota`; two have no other name.
+//! Commands with the names that zkCli uses. Most are hidden alternatives for `acl` and `quota`; two
+//! have no other name.
 //!
-//! They accept zkCli's arguments and behave like zkCli: the limits of a quota are changed one by one. Not here: zkCli's
-//! flags for watching and for stats (use `watch` and `stat`), and commands that are only useful at a prompt (`connect`,
-//! `history`).
+//! They accept zkCli's arguments and behave like zkCli: the limits of a quota are changed one by
+//! one. Not here: zkCli's flags for watching and for stats (use `watch` and `stat`), and commands
+//! that are only useful at a prompt (`connect`, `history`).
 
 use clap::Subcommand;
 use futures::StreamExt;
@@ -120,7 +121,9 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             globals.output().show(&json!({"path": path, "count": count}))
         }
         Commands::GetAcl { path } => acl::run(globals, acl::Commands::Get { path }).await,
-        Commands::SetAcl { path, acl, version } => acl::run(globals, acl::Commands::Set { path, acl, version }).await,
+        Commands::SetAcl { path, acl, version } => {
+            acl::run(globals, acl::Commands::Set { path, acl, version }).await
+        }
         Commands::ListQuota { path } => quota::run(globals, quota::Commands::Ls { path }).await,
         Commands::SetQuota { count, bytes, count_hard, bytes_hard, path } => {
             change(globals, &path, |now| QuotaLimits {
@@ -146,7 +149,11 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
 }
 
 /// Changes the current limits of a path.
-async fn change(globals: &Globals, path: &str, new: impl FnOnce(QuotaLimits) -> QuotaLimits) -> Outcome {
+async fn change(
+    globals: &Globals,
+    path: &str,
+    new: impl FnOnce(QuotaLimits) -> QuotaLimits,
+) -> Outcome {
     let client = connect::writer(globals).await?;
     let changed = async {
         let now = match client.quota(path).await {
@@ -170,7 +177,11 @@ async fn ephemerals(client: &Client, top: String) -> Outcome<Vec<Value>> {
             let entry = match entry {
                 Ok(entry) => entry,
                 // The znode was deleted in the meantime, or can't be read.
-                Err(error) if parent != top && matches!(error.code(), Code::NoNode | Code::NoAuth) => break,
+                Err(error)
+                    if parent != top && matches!(error.code(), Code::NoNode | Code::NoAuth) =>
+                {
+                    break;
+                }
                 Err(error) => return Err(error.into()),
             };
             let path = path::join(&parent, &entry.name);
@@ -183,5 +194,8 @@ async fn ephemerals(client: &Client, top: String) -> Outcome<Vec<Value>> {
         }
     }
     found.sort();
-    Ok(found.into_iter().map(|(path, session)| json!({"path": path, "session": id(session.0)})).collect())
+    Ok(found
+        .into_iter()
+        .map(|(path, session)| json!({"path": path, "session": id(session.0)}))
+        .collect())
 }

@@ -1,16 +1,16 @@
 //! [`Administrators`]: the clients that may administrate because of this node's configuration, and the text of
 //! refusals.
 //!
-//! Administration is everything that changes the cluster or reads past the ACLs of znodes: members, join tokens,
-//! backups, recordings, sessions, installing and activating recipes, and access itself. Each has a permission, which
-//! can be granted to an identity or a role. The super user, an identity of `access.admins` and a client on the Unix
-//! socket in the data directory need no grant. No client needs one where only this machine reaches the node (unless its
-//! request was forwarded, or `access.trust_loopback` is off), or where `listen.insecure` says that the network is
-//! trusted.
+//! Administration is everything that changes the cluster or reads past the ACLs of znodes: members,
+//! join tokens, backups, recordings, sessions, installing and activating recipes, and access
+//! itself. Each has a permission, which can be granted to an identity or a role. The super user, an
+//! identity of `access.admins` and a client on the Unix socket in the data directory need no grant.
+//! No client needs one where only this machine reaches the node (unless its request was forwarded,
+//! or `access.trust_loopback` is off), or where `listen.insecure` says that the network is trusted.
 //!
 //! Not here: grants (core/tree `access.rs`), which call needs which permission
-//! (`server/node/src/cluster/admin/guard.rs`, `server/node/src/http/mod.rs`), and `reconfig` on the ZooKeeper port,
-//! which also accepts clients that may write `/zookeeper/config`.
+//! (`server/node/src/cluster/admin/guard.rs`, `server/node/src/http/mod.rs`), and `reconfig` on the
+//! ZooKeeper port, which also accepts clients that may write `/zookeeper/config`.
 
 use std::path::PathBuf;
 
@@ -24,7 +24,8 @@ use crate::{audit::without_secret, auth::Caller, error::RequestError};
 /// The name of the Unix socket in the data directory.
 pub const SOCKET: &str = "admin.sock";
 
-/// The warning of a node whose cluster requires grants, and whose local clients need none for administration.
+/// The warning of a node whose cluster requires grants, and whose local clients need none for
+/// administration.
 pub const LOOPBACK_WARNING: &str = "grants are required, but every client on this node's machine can administer the \
     cluster, and so can everyone behind a local proxy or tunnel that doesn't mark its requests as forwarded; set \
     access.trust_loopback = false on every node";
@@ -36,7 +37,8 @@ pub struct Administrators {
     pub everybody: bool,
     /// Identities that may administrate, including the super user's.
     pub identities: Vec<Identity>,
-    /// The admin socket: every client that can open it may administrate. Refusals name it as a next step.
+    /// The admin socket: every client that can open it may administrate. Refusals name it as a next
+    /// step.
     pub socket: PathBuf,
 }
 
@@ -51,7 +53,8 @@ impl Administrators {
         caller.operator || identities.iter().any(|identity| self.identities.contains(identity))
     }
 
-    /// Returns the error for a client without this permission. It lists every way to get the permission.
+    /// Returns the error for a client without this permission. It lists every way to get the
+    /// permission.
     pub fn refusal(&self, identities: &[Identity], permission: Permission) -> RequestError {
         let who = best_identity(identities);
         let detail = format!(
@@ -64,14 +67,16 @@ impl Administrators {
     }
 }
 
-/// Returns the identity that describes a client best: the last one that it proved, else its address.
+/// Returns the identity that describes a client best: the last one that it proved, else its
+/// address.
 fn best_identity(identities: &[Identity]) -> String {
-    let proven = identities.iter().rfind(|who| !matches!(who.scheme.as_str(), "ip" | "world" | "super"));
+    let proven =
+        identities.iter().rfind(|who| !matches!(who.scheme.as_str(), "ip" | "world" | "super"));
     proven.or(identities.first()).map_or_else(|| "world:anyone".into(), without_secret)
 }
 
-/// Returns why a request was refused. `missing` is the grant that it lacks; `None` means that the ACL of `path` refuses
-/// it.
+/// Returns why a request was refused. `missing` is the grant that it lacks; `None` means that the
+/// ACL of `path` refuses it.
 pub fn explain(identities: &[Identity], missing: Option<&Grant>, path: &str) -> String {
     let who = best_identity(identities);
     match missing {
@@ -113,7 +118,12 @@ mod tests {
     fn a_refusal_names_the_caller_the_permission_and_every_way_in() {
         let identities = [Identity::new("ip", "10.0.0.1"), Identity::new("x509", "CN=billing")];
         let refused = administrators().refusal(&identities, Permission::Backup);
-        for part in ["access grant x509:CN=billing backup", "access.admins", "--auth", "unix:/data/admin.sock"] {
+        for part in [
+            "access grant x509:CN=billing backup",
+            "access.admins",
+            "--auth",
+            "unix:/data/admin.sock",
+        ] {
             assert!(refused.detail.contains(part), "{part} is missing: {refused}");
         }
         let missing = Grant::new(Permission::Write, "/orders").expect("well-formed");

@@ -8,9 +8,9 @@
 //! | `action`, `path` | the requested action and its object |
 //! | `result`, `zxid` | `Ok` or the name of an error code; the zxid of the log entry, if there is one |
 //!
-//! Data and secrets are never logged. The last entries are kept in memory for `quorate audit tail`. If a file is set, a
-//! thread appends to it. It opens the file for each batch, so that other programs may rename it at any time. Not here:
-//! who may read the log.
+//! Data and secrets are never logged. The last entries are kept in memory for `quorate audit tail`.
+//! If a file is set, a thread appends to it. It opens the file for each batch, so that other
+//! programs may rename it at any time. Not here: who may read the log.
 
 use std::{
     collections::VecDeque,
@@ -154,10 +154,15 @@ pub fn without_secret(identity: &Identity) -> String {
 }
 
 impl Audit {
-    /// Starts writing to the configured sink. `failed` is called with the reason if a required log can't be written.
+    /// Starts writing to the configured sink. `failed` is called with the reason if a required log
+    /// can't be written.
     ///
     /// Errors: the file can't be written, or no thread can be started for it.
-    pub fn open(&self, settings: &Settings, failed: impl Fn(String) + Send + 'static) -> io::Result<()> {
+    pub fn open(
+        &self,
+        settings: &Settings,
+        failed: impl Fn(String) + Send + 'static,
+    ) -> io::Result<()> {
         self.writes.store(settings.writes, Ordering::Relaxed);
         if settings.sink == Sink::None {
             return Ok(());
@@ -222,13 +227,16 @@ impl Audit {
             last.pop_front();
         }
         last.push_back(line.clone());
-        // Sent under the lock, so that a new follower misses no entry. It fails if there are no followers.
+        // Sent under the lock, so that a new follower misses no entry. It fails if there are no
+        // followers.
         let _ = self.live.send(line.clone());
         drop(last);
         if let Some(file) = self.file.get()
             && file.lines.try_send(line).is_err()
         {
-            let why = format!("more than {WAITING_MAX} entries of the audit log wait to be written: some are lost");
+            let why = format!(
+                "more than {WAITING_MAX} entries of the audit log wait to be written: some are lost"
+            );
             *file.trouble.lock() = Some(why);
         }
     }
@@ -244,7 +252,8 @@ impl Audit {
 /// Writes entries until the log is dropped. Calls `report` with the error of each batch, or `None`.
 fn write_all(sink: &Sink, waiting: &Receiver<Arc<str>>, report: impl Fn(Option<&str>)) {
     while let Ok(first) = waiting.recv() {
-        let lines: Vec<Arc<str>> = std::iter::once(first).chain(waiting.try_iter().take(WAITING_MAX)).collect();
+        let lines: Vec<Arc<str>> =
+            std::iter::once(first).chain(waiting.try_iter().take(WAITING_MAX)).collect();
         match write(sink, &lines) {
             Ok(()) => report(None),
             Err(error) => report(Some(&format!("the audit log can't be written: {error}"))),
@@ -259,7 +268,9 @@ fn write(sink: &Sink, lines: &[Arc<str>]) -> io::Result<()> {
         Sink::Stderr => io::stderr().write_all(text.as_bytes()),
         Sink::File(path) => {
             let file = OpenOptions::new().append(true).create(true).mode(0o600).open(path);
-            let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
+            let named = |error: io::Error| {
+                io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+            };
             file.map_err(named)?.write_all(text.as_bytes()).map_err(named)
         }
     }
@@ -278,7 +289,15 @@ mod tests {
     fn entry<'a>(identities: &'a [Identity], path: &'a str) -> Entry<'a> {
         let event = Event::Denied;
         let refused = Some(Code::NoAuth);
-        Entry { event, identities, address: "10.0.0.1:5", action: "set", path, refused, zxid: Zxid(7) }
+        Entry {
+            event,
+            identities,
+            address: "10.0.0.1:5",
+            action: "set",
+            path,
+            refused,
+            zxid: Zxid(7),
+        }
     }
 
     fn eventually(what: &str, done: impl Fn() -> bool) {
@@ -293,14 +312,23 @@ mod tests {
     fn entries_are_lines_of_json_without_secrets() {
         let audit = Audit::default();
         audit.set_node(3);
-        let who = [Identity::new("digest", "ann:xQJmxLMiHGwaqBvst5y6rkB6HQs="), Identity::new("ip", "10.0.0.1")];
+        let who = [
+            Identity::new("digest", "ann:xQJmxLMiHGwaqBvst5y6rkB6HQs="),
+            Identity::new("ip", "10.0.0.1"),
+        ];
         audit.log(entry(&who, "/a"));
         audit.log(entry(&who, "/b"));
         let (last, mut live) = audit.follow(1);
         let value: serde_json::Value = serde_json::from_str(&last[0]).expect("JSON");
-        assert_eq!((last.len(), value["path"].as_str(), value["node"].as_str()), (1, Some("/b"), Some("3")));
+        assert_eq!(
+            (last.len(), value["path"].as_str(), value["node"].as_str()),
+            (1, Some("/b"), Some("3"))
+        );
         assert_eq!(value["identities"], json!(["digest:ann", "ip:10.0.0.1"]));
-        assert_eq!((value["result"].as_str(), value["event"].as_str()), (Some("NoAuth"), Some("denied")));
+        assert_eq!(
+            (value["result"].as_str(), value["event"].as_str()),
+            (Some("NoAuth"), Some("denied"))
+        );
         audit.log(entry(&who, "/c"));
         assert!(live.try_recv().expect("follows").contains("/c"));
     }
@@ -315,19 +343,24 @@ mod tests {
         let settings = Settings { sink: Sink::File(path.clone()), writes: true, required: true };
         audit.open(&settings, move |why| drop(failed.send(why))).expect("writable");
         assert!(audit.has_writes());
-        let has = |path: &PathBuf, text: &str| fs::read_to_string(path).is_ok_and(|found| found.contains(text));
+        let has = |path: &PathBuf, text: &str| {
+            fs::read_to_string(path).is_ok_and(|found| found.contains(text))
+        };
         audit.log(entry(&[], "/first"));
         eventually("the first entry is there", || has(&path, "/first"));
         fs::rename(&path, &renamed).expect("renamed");
         audit.log(entry(&[], "/second"));
-        eventually("the second entry is in a new file", || has(&path, "/second") && !has(&path, "/first"));
+        eventually("the second entry is in a new file", || {
+            has(&path, "/second") && !has(&path, "/first")
+        });
         fs::remove_file(&path).expect("there");
         fs::create_dir(&path).expect("free");
         audit.log(entry(&[], "/third"));
         let why = failures.recv_timeout(Duration::from_secs(20)).expect("the node hears of it");
         assert!(why.contains("audit.log") && why.contains("audit.required"), "{why}");
         eventually("it is shown", || audit.trouble().is_some());
-        let nowhere = Settings { sink: Sink::File(dir.path().join("no/such/audit.log")), ..settings };
+        let nowhere =
+            Settings { sink: Sink::File(dir.path().join("no/such/audit.log")), ..settings };
         assert!(Audit::default().open(&nowhere, drop).is_err());
     }
 }

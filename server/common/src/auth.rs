@@ -1,9 +1,10 @@
 //! The identities that a connection gets from its address and its credentials.
 //!
-//! Every connection has `ip`, unless a proxy on this machine has forwarded the request. `digest` comes from
-//! `user:password`, hashed as ZooKeeper hashes it (marked weak in the docs: it exists for compatibility). `x509` is the
-//! subject of the client's certificate. A wrong password is just another identity, as in ZooKeeper; permissions are
-//! checked at apply. Not here: whether a certificate is trusted (`tls/`), and roles.
+//! Every connection has `ip`, unless a proxy on this machine has forwarded the request. `digest`
+//! comes from `user:password`, hashed as ZooKeeper hashes it (marked weak in the docs: it exists
+//! for compatibility). `x509` is the subject of the client's certificate. A wrong password is just
+//! another identity, as in ZooKeeper; permissions are checked at apply. Not here: whether a
+//! certificate is trusted (`tls/`), and roles.
 //!
 //! Source: ZooKeeper server/auth/DigestAuthenticationProvider.java `generateDigest`.
 
@@ -17,9 +18,17 @@ use sha1::{Digest, Sha1};
 use crate::error::RequestError;
 pub use crate::tls::Certificate;
 
-/// Headers by which proxies show that they have forwarded a request, besides all that begin with `x-forwarded-`.
-const PROXY_HEADERS: &[&str] =
-    &["forwarded", "via", "x-real-ip", "x-client-ip", "true-client-ip", "cf-connecting-ip", "x-envoy-external-address"];
+/// Headers by which proxies show that they have forwarded a request, besides all that begin with
+/// `x-forwarded-`.
+const PROXY_HEADERS: &[&str] = &[
+    "forwarded",
+    "via",
+    "x-real-ip",
+    "x-client-ip",
+    "true-client-ip",
+    "cf-connecting-ip",
+    "x-envoy-external-address",
+];
 
 /// Follows the address of a proxy on this machine, whose client is somewhere else.
 const FORWARDED: &str = " (forwarded)";
@@ -31,23 +40,27 @@ pub struct Caller {
     pub address: String,
     /// The client's certificate, if it has one.
     pub certificate: Option<Arc<Certificate>>,
-    /// Whether the connection uses the Unix socket in the data directory: a client that can open it has every
-    /// permission.
+    /// Whether the connection uses the Unix socket in the data directory: a client that can open it
+    /// has every permission.
     pub operator: bool,
 }
 
 impl Caller {
-    /// Returns the sender of one HTTP or gRPC request on this connection. A request from this machine counts as
-    /// forwarded if it has a proxy's header, or names another host.
+    /// Returns the sender of one HTTP or gRPC request on this connection. A request from this
+    /// machine counts as forwarded if it has a proxy's header, or names another host.
     #[must_use]
     pub fn of_request(mut self, uri: &Uri, headers: &HeaderMap) -> Self {
-        if !self.operator && self.is_on_loopback() && (has_proxy_header(headers) || names_other_host(uri, headers)) {
+        if !self.operator
+            && self.is_on_loopback()
+            && (has_proxy_header(headers) || names_other_host(uri, headers))
+        {
             self.address += FORWARDED;
         }
         self
     }
 
-    /// Whether a proxy on this machine has sent the request, so that the client's address is unknown.
+    /// Whether a proxy on this machine has sent the request, so that the client's address is
+    /// unknown.
     pub fn is_forwarded(&self) -> bool {
         self.address.ends_with(FORWARDED)
     }
@@ -57,11 +70,13 @@ impl Caller {
         !self.is_forwarded() && address.is_ok_and(|address| address.to_canonical().is_loopback())
     }
 
-    /// Returns the identities that need no credential: `ip`, and `x509` for a client with a certificate.
+    /// Returns the identities that need no credential: `ip`, and `x509` for a client with a
+    /// certificate.
     ///
     /// Errors: `AuthFailed` for a certificate that no ACL could name.
     pub fn identities(&self) -> Result<Vec<Identity>, RequestError> {
-        let mut identities = Vec::from_iter((!self.is_forwarded()).then(|| of_address(&self.address)));
+        let mut identities =
+            Vec::from_iter((!self.is_forwarded()).then(|| of_address(&self.address)));
         if self.operator {
             identities.push(Identity::new("super", ""));
         }
@@ -74,7 +89,9 @@ impl Caller {
 
 /// Whether a request has a header that proxies add.
 pub fn has_proxy_header(headers: &HeaderMap) -> bool {
-    headers.keys().any(|name| name.as_str().starts_with("x-forwarded-") || PROXY_HEADERS.contains(&name.as_str()))
+    headers.keys().any(|name| {
+        name.as_str().starts_with("x-forwarded-") || PROXY_HEADERS.contains(&name.as_str())
+    })
 }
 
 /// Whether a request is addressed to a host that doesn't mean this machine.
@@ -130,15 +147,20 @@ pub fn of_credential(scheme: &str, auth: &[u8]) -> Result<Identity, RequestError
     let user_end = auth.iter().position(|&byte| byte == b':').filter(|&at| at > 0);
     let user = user_end.and_then(|at| std::str::from_utf8(&auth[..at]).ok());
     let Some(user) = user.filter(|user| user.len() <= limits::ACL_ID_MAX_BYTES / 2) else {
-        return Err(RequestError::new(Code::AuthFailed, "a digest credential has the form user:password"));
+        return Err(RequestError::new(
+            Code::AuthFailed,
+            "a digest credential has the form user:password",
+        ));
     };
     Ok(Identity::new("digest", format!("{user}:{}", STANDARD.encode(Sha1::digest(auth)))))
 }
 
-/// Returns the identity that a credential gives on the ZooKeeper port. ZooKeeper's own rules are laxer: a digest
-/// credential needs no colon, and `ip` and `x509` use the connection's own address and certificate.
+/// Returns the identity that a credential gives on the ZooKeeper port. ZooKeeper's own rules are
+/// laxer: a digest credential needs no colon, and `ip` and `x509` use the connection's own address
+/// and certificate.
 ///
-/// Errors: `AuthFailed` for an unknown scheme, a user of more than half an ACL id, or `x509` without a certificate.
+/// Errors: `AuthFailed` for an unknown scheme, a user of more than half an ACL id, or `x509`
+/// without a certificate.
 pub fn of_zookeeper(scheme: &str, auth: &[u8], caller: &Caller) -> Result<Identity, RequestError> {
     match scheme {
         "ip" => Ok(of_address(&caller.address)),
@@ -150,13 +172,21 @@ pub fn of_zookeeper(scheme: &str, auth: &[u8], caller: &Caller) -> Result<Identi
             let text = String::from_utf8_lossy(auth);
             let user = text.split(':').next().unwrap_or_default();
             if user.len() > limits::ACL_ID_MAX_BYTES / 2 {
-                return Err(RequestError::new(Code::AuthFailed, format!("user name too long: {} bytes", user.len())));
+                return Err(RequestError::new(
+                    Code::AuthFailed,
+                    format!("user name too long: {} bytes", user.len()),
+                ));
             }
-            Ok(Identity::new("digest", format!("{user}:{}", STANDARD.encode(Sha1::digest(text.as_bytes())))))
+            Ok(Identity::new(
+                "digest",
+                format!("{user}:{}", STANDARD.encode(Sha1::digest(text.as_bytes()))),
+            ))
         }
         _ => Err(RequestError::new(
             Code::AuthFailed,
-            format!("authentication scheme {scheme:?} is not supported here; supported: token, digest, ip, x509"),
+            format!(
+                "authentication scheme {scheme:?} is not supported here; supported: token, digest, ip, x509"
+            ),
         )),
     }
 }
@@ -177,11 +207,22 @@ mod tests {
     #[test]
     fn zookeepers_rules_are_laxer() {
         let caller = Caller { address: "10.0.0.1:5".into(), ..Caller::default() };
-        let of = |scheme: &str, auth: &[u8]| of_zookeeper(scheme, auth, &caller).map_err(|trouble| trouble.code);
-        assert_eq!(of("digest", b"super:admin"), of_credential("digest", b"super:admin").map_err(|t| t.code));
-        assert_eq!(of("digest", b"nobody").map(|who| who.id), Ok("nobody:Nl7BemdfMnO8FsdHYa2D8s8HxZo=".into()));
+        let of = |scheme: &str, auth: &[u8]| {
+            of_zookeeper(scheme, auth, &caller).map_err(|trouble| trouble.code)
+        };
+        assert_eq!(
+            of("digest", b"super:admin"),
+            of_credential("digest", b"super:admin").map_err(|t| t.code)
+        );
+        assert_eq!(
+            of("digest", b"nobody").map(|who| who.id),
+            Ok("nobody:Nl7BemdfMnO8FsdHYa2D8s8HxZo=".into())
+        );
         assert_eq!(of("ip", b"ignored"), Ok(Identity::new("ip", "10.0.0.1")));
-        assert_eq!((of("sasl", b""), of("x509", b"")), (Err(Code::AuthFailed), Err(Code::AuthFailed)));
+        assert_eq!(
+            (of("sasl", b""), of("x509", b"")),
+            (Err(Code::AuthFailed), Err(Code::AuthFailed))
+        );
         let subject = Certificate { subject: "CN=app".into(), ..Certificate::default() };
         let with_certificate = Caller { certificate: Some(Arc::new(subject)), ..caller.clone() };
         assert_eq!(
@@ -194,10 +235,18 @@ mod tests {
     fn a_certificate_is_an_identity_that_an_acl_can_name() {
         let with = |subject: &str| {
             let certificate = Certificate { subject: subject.into(), ..Certificate::default() };
-            Caller { address: "10.0.0.1:9".into(), certificate: Some(Arc::new(certificate)), operator: false }
-                .identities()
+            Caller {
+                address: "10.0.0.1:9".into(),
+                certificate: Some(Arc::new(certificate)),
+                operator: false,
+            }
+            .identities()
         };
-        let names = with("CN=app,O=Example").expect("fits").iter().map(ToString::to_string).collect::<Vec<_>>();
+        let names = with("CN=app,O=Example")
+            .expect("fits")
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>();
         assert_eq!(names, ["ip:10.0.0.1", "x509:CN=app,O=Example"]);
         for unfit in [String::new(), "x".repeat(limits::ACL_ID_MAX_BYTES + 1)] {
             assert_eq!(with(&unfit).map_err(|trouble| trouble.code), Err(Code::AuthFailed));
@@ -207,13 +256,20 @@ mod tests {
     #[test]
     fn only_a_proxy_on_this_machine_loses_its_address() {
         let addresses = |address: &str, name: &'static str, value: &str| {
-            let headers =
-                HeaderMap::from_iter([(http::HeaderName::from_static(name), value.parse().expect("a value"))]);
+            let headers = HeaderMap::from_iter([(
+                http::HeaderName::from_static(name),
+                value.parse().expect("a value"),
+            )]);
             let caller = Caller { address: address.into(), ..Caller::default() };
-            caller.of_request(&Uri::from_static("/"), &headers).identities().expect("no certificate").len()
+            caller
+                .of_request(&Uri::from_static("/"), &headers)
+                .identities()
+                .expect("no certificate")
+                .len()
         };
         for local in ["127.0.0.1:9", "[::1]:9", "[::ffff:127.0.0.1]:9"] {
-            for host in ["localhost", "LocalHost:9181", "127.0.0.2:1", "[::1]:9181", "0.0.0.0:9181"] {
+            for host in ["localhost", "LocalHost:9181", "127.0.0.2:1", "[::1]:9181", "0.0.0.0:9181"]
+            {
                 assert_eq!(addresses(local, "host", host), 1, "{host}");
             }
             for host in ["db1", "10.0.0.1:9181", "localhost.example.org", ""] {

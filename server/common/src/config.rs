@@ -1,4 +1,5 @@
-//! The parts of a node's configuration that other crates need: the settings of TLS, and [`ConfigError`].
+//! The parts of a node's configuration that other crates need: the settings of TLS, and
+//! [`ConfigError`].
 //!
 //! Not here: the other settings, and how they are read (`server/node/src/config.rs`).
 
@@ -58,17 +59,25 @@ pub struct TlsPeer {
 
 impl Default for Tls {
     fn default() -> Self {
-        Self { client: TlsClient::default(), peer: TlsPeer::default(), http: false, reload_ms: 10_000 }
+        Self {
+            client: TlsClient::default(),
+            peer: TlsPeer::default(),
+            http: false,
+            reload_ms: 10_000,
+        }
     }
 }
 
 impl Tls {
-    /// Uses files from `folder`, the directory of the configuration file, if they are not in the working directory.
+    /// Uses files from `folder`, the directory of the configuration file, if they are not in the
+    /// working directory.
     pub fn look_in(&mut self, folder: &Path) {
         let client = &mut self.client;
         let peer = &mut self.peer;
         let files = [&mut client.cert, &mut client.key, &mut client.ca, &mut client.crl];
-        for file in files.into_iter().chain([&mut peer.cert, &mut peer.key, &mut peer.ca, &mut peer.crl]) {
+        for file in
+            files.into_iter().chain([&mut peer.cert, &mut peer.key, &mut peer.ca, &mut peer.crl])
+        {
             let beside = folder.join(&*file);
             if !file.as_os_str().is_empty() && !file.exists() && beside.exists() {
                 *file = beside;
@@ -87,17 +96,25 @@ impl Tls {
             return fail("tls.client.cert and tls.client.key belong together; set both or none");
         }
         if !is_set(cert) && (is_set(ca) || *require_client_cert || *plain_too || self.http) {
-            return fail("TLS for clients needs a certificate; set tls.client.cert and tls.client.key");
+            return fail(
+                "TLS for clients needs a certificate; set tls.client.cert and tls.client.key",
+            );
         }
         if !is_set(ca) && is_set(&self.client.crl) {
-            return fail("tls.client.crl revokes clients' certificates, and none are asked for; set tls.client.ca");
+            return fail(
+                "tls.client.crl revokes clients' certificates, and none are asked for; set tls.client.ca",
+            );
         }
         if *require_client_cert && !is_set(ca) {
-            return fail("tls.client.require_client_cert needs the CA of the clients' certificates; set tls.client.ca");
+            return fail(
+                "tls.client.require_client_cert needs the CA of the clients' certificates; set tls.client.ca",
+            );
         }
         let TlsPeer { cert, key, ca, .. } = &self.peer;
         if is_set(cert) != is_set(key) || is_set(cert) != is_set(ca) {
-            return fail("tls.peer.cert, tls.peer.key and tls.peer.ca belong together; set all of them or none");
+            return fail(
+                "tls.peer.cert, tls.peer.key and tls.peer.ca belong together; set all of them or none",
+            );
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! The JSON forms that the command line and the HTTP API return. They are defined in the client, so that its SDKs use
-//! the same. Those that only operators see are here.
+//! The JSON forms that the command line and the HTTP API return. They are defined in the client, so
+//! that its SDKs use the same. Those that only operators see are here.
 //!
 //! Not here: tables (`server/cli/src/output.rs`), HTTP codes (`server/node/src/http/mod.rs`).
 

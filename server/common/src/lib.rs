@@ -1,7 +1,8 @@
-//! What consensus, the node and the command line share: TLS, listeners, callers and their errors, counters, traces,
-//! the audit log, and the forms in which results are printed.
+//! What consensus, the node and the command line share: TLS, listeners, callers and their errors,
+//! counters, traces, the audit log, and the forms in which results are printed.
 //!
-//! Not here: the state machine, consensus and the engine for recipes. This crate depends on none of them.
+//! Not here: the state machine, consensus and the engine for recipes. This crate depends on none of
+//! them.
 
 #![forbid(unsafe_code)]
 

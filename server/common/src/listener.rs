@@ -1,12 +1,12 @@
 //! [`connections`]: accepts client connections, enforces the limits that apply before there is a request, and does the
-//! TLS handshake if the listener has a certificate. [`part`]: splits the connections of a port that serves two
-//! protocols.
+//! TLS handshake if the listener has a certificate. [`part`]: splits the connections of a port that
+//! serves two protocols.
 //!
-//! A TLS handshake runs beside the accept loop and may take ten seconds. So may the first byte and the preface of
-//! HTTP/2: half-open and very slow connections cost no more than a socket. The number of connections of one source is
-//! bounded, including those in the handshake. When the process has few file descriptors left, new connections are
-//! closed at once, so that the log and the other nodes can always open one. Not here: certificates (`tls/`) and the
-//! protocols.
+//! A TLS handshake runs beside the accept loop and may take ten seconds. So may the first byte and
+//! the preface of HTTP/2: half-open and very slow connections cost no more than a socket. The
+//! number of connections of one source is bounded, including those in the handshake. When the
+//! process has few file descriptors left, new connections are closed at once, so that the log and
+//! the other nodes can always open one. Not here: certificates (`tls/`) and the protocols.
 
 use std::{
     collections::HashMap,
@@ -91,8 +91,9 @@ impl Accepted {
     }
 }
 
-/// Accepts connections until the listener is dropped. With TLS, they are returned in the order in which their
-/// handshakes finish. Connections leave `reserved` file descriptors of the process free.
+/// Accepts connections until the listener is dropped. With TLS, they are returned in the order in
+/// which their handshakes finish. Connections leave `reserved` file descriptors of the process
+/// free.
 pub fn connections(
     mut listener: Box<dyn Listener>,
     tls_endpoint: Option<Arc<TlsEndpoint>>,
@@ -124,7 +125,8 @@ pub fn connections(
                             handshakes.begin(stream, address.clone(), (address, place));
                             continue;
                         }
-                        let accepted = Accepted::new(Secured { stream, certificate: None }, address, place);
+                        let accepted =
+                            Accepted::new(Secured { stream, certificate: None }, address, place);
                         return Some((Ok(accepted), (listener, handshakes, sources, meters)));
                     }
                     Err(error) if error.kind() == io::ErrorKind::QuotaExceeded => {
@@ -132,7 +134,8 @@ pub fn connections(
                         tracing::warn!(target: LOG_TARGET, %error, "too many open files: a new connection was closed");
                     }
                     Err(error) => {
-                        // The client closed the connection before it was accepted, or the system lacks a resource.
+                        // The client closed the connection before it was accepted, or the system
+                        // lacks a resource.
                         tracing::warn!(target: LOG_TARGET, %error, "a connection could not be accepted");
                         tokio::time::sleep(Duration::from_millis(50)).await;
                     }
@@ -150,7 +153,8 @@ pub struct SplitConnections {
     pub others: ReceiverStream<io::Result<Accepted>>,
 }
 
-/// Splits connections by protocol. The returned future does the work and runs until the listener is dropped.
+/// Splits connections by protocol. The returned future does the work and runs until the listener is
+/// dropped.
 pub fn part(
     accepted: impl futures::Stream<Item = io::Result<Accepted>>,
 ) -> (SplitConnections, impl Future<Output = ()>) {
@@ -168,12 +172,15 @@ pub fn part(
             let to_frames = to_frames.clone();
             let to_others = to_others.clone();
             waiting.spawn(async move {
-                connection.preface = Some((0, Box::pin(sleep_until(Instant::now() + PREFACE_DEADLINE))));
+                connection.preface =
+                    Some((0, Box::pin(sleep_until(Instant::now() + PREFACE_DEADLINE))));
                 // A failed send can be ignored: neither receiver is dropped before this task ends.
                 match connection.read_u8().await {
                     Ok(FIRST_BYTE) => {
-                        connection = Accepted { first: Some(FIRST_BYTE), preface: None, ..connection };
-                        let _ = to_frames.send((connection.caller.clone(), Box::new(connection))).await;
+                        connection =
+                            Accepted { first: Some(FIRST_BYTE), preface: None, ..connection };
+                        let _ =
+                            to_frames.send((connection.caller.clone(), Box::new(connection))).await;
                     }
                     Ok(byte) => {
                         connection.first = Some(byte);
@@ -184,7 +191,13 @@ pub fn part(
             });
         }
     };
-    (SplitConnections { frames: ReceiverStream::new(frames), others: ReceiverStream::new(others) }, parting)
+    (
+        SplitConnections {
+            frames: ReceiverStream::new(frames),
+            others: ReceiverStream::new(others),
+        },
+        parting,
+    )
 }
 
 /// Counts a connection from this address. Returns `None` if its source has too many.
@@ -221,7 +234,11 @@ impl Connected for Accepted {
 }
 
 impl AsyncRead for Accepted {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let this = &mut *self;
         if buf.remaining() > 0
             && let Some(first) = this.first.take()
@@ -236,7 +253,10 @@ impl AsyncRead for Accepted {
             if *seen >= PREFACE_BYTES {
                 this.preface = None;
             } else if deadline.as_mut().poll(cx).is_ready() {
-                return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "no known protocol within 10 s")));
+                return Poll::Ready(Err(io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    "no known protocol within 10 s",
+                )));
             }
         }
         polled
@@ -244,7 +264,11 @@ impl AsyncRead for Accepted {
 }
 
 impl AsyncWrite for Accepted {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.io).poll_write(cx, buf)
     }
     fn poll_write_vectored(

@@ -1,11 +1,13 @@
 //! [`Meters`]: the counters and timings of a node; `server/node/src/metrics.rs` exports them.
 //!
-//! They are a fixed number of plain atomics: a request needs no lock, no allocation and no label. A [`Histogram`] has
-//! buckets of doubling width, starting at a microsecond (or a byte), so that counting leading zeros finds the bucket.
-//! Each node has its own set, even if a test runs several nodes in one process. Counters are not read atomically
-//! together: a scrape may see a request in one series and not yet in the next.
+//! They are a fixed number of plain atomics: a request needs no lock, no allocation and no label. A
+//! [`Histogram`] has buckets of doubling width, starting at a microsecond (or a byte), so that
+//! counting leading zeros finds the bucket. Each node has its own set, even if a test runs several
+//! nodes in one process. Counters are not read atomically together: a scrape may see a request in
+//! one series and not yet in the next.
 //!
-//! Not here: names, units and text (`server/node/src/metrics.rs`), and values that are computed only when metrics are read.
+//! Not here: names, units and text (`server/node/src/metrics.rs`), and values that are computed
+//! only when metrics are read.
 
 use std::{
     sync::{
@@ -31,7 +33,8 @@ pub struct LogReplay {
 }
 
 impl LogReplay {
-    /// Called when the log has been read: the entries after the newest snapshot are applied next, at most up to `last`.
+    /// Called when the log has been read: the entries after the newest snapshot are applied next,
+    /// at most up to `last`.
     pub fn begin(&self, snapshot: u64, last: u64) {
         self.first.store(snapshot, Relaxed);
         self.applied.fetch_max(snapshot, Relaxed);
@@ -62,8 +65,8 @@ pub struct Histogram {
 /// A copy of a [`Histogram`]'s content.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Distribution {
-    /// Number of values per bucket: bucket `n` counts values below 2^n that fit in no earlier bucket; the last has no
-    /// bound.
+    /// Number of values per bucket: bucket `n` counts values below 2^n that fit in no earlier
+    /// bucket; the last has no bound.
     pub buckets: [u64; BUCKETS],
     /// Sum of all values.
     pub sum: u64,
@@ -84,7 +87,10 @@ impl Histogram {
 
     /// Returns the current content.
     pub fn read(&self) -> Distribution {
-        Distribution { buckets: self.buckets.each_ref().map(|n| n.load(Relaxed)), sum: self.sum.load(Relaxed) }
+        Distribution {
+            buckets: self.buckets.each_ref().map(|n| n.load(Relaxed)),
+            sum: self.sum.load(Relaxed),
+        }
     }
 }
 
@@ -188,7 +194,8 @@ impl From<&Read> for Op {
 }
 
 kinds! {
-    /// The outcome of a request: done, refused by the state machine, or failed for an operational reason.
+    /// The outcome of a request: done, refused by the state machine, or failed for an operational
+    /// reason.
     Outcome { Done = "done", Refused = "refused", RequestError = "trouble", }
 }
 
@@ -233,7 +240,8 @@ pub struct Meters {
     pub log_replay: LogReplay,
     /// Encoded sizes of admitted writes.
     pub write_bytes: Histogram,
-    /// From the hand-over of a batch of proposals to consensus on the leader until they are applied there.
+    /// From the hand-over of a batch of proposals to consensus on the leader until they are applied
+    /// there.
     pub propose: Histogram,
     /// From passing a batch of proposals to consensus on the leader until they are applied there.
     pub quorum_ack: Histogram,
@@ -241,7 +249,8 @@ pub struct Meters {
     pub apply: Histogram,
     /// Making a plan for a recipe and proposing it.
     pub plan: Histogram,
-    /// From noticing a change until all partitions of a group have the members that the plan gives them.
+    /// From noticing a change until all partitions of a group have the members that the plan gives
+    /// them.
     pub part_settle: Histogram,
     /// Number of partitions that plans moved to other members.
     pub part_moves: AtomicU64,
@@ -255,7 +264,8 @@ pub struct Meters {
     pub leader_changes: AtomicU64,
     /// Number of batches of proposals that consensus refused or lost.
     pub proposals_failed: AtomicU64,
-    /// From a change until its event is passed to the connection's writer; the longest of each batch.
+    /// From a change until its event is passed to the connection's writer; the longest of each
+    /// batch.
     pub delivery: Histogram,
     /// Number of events sent to watches.
     pub events: AtomicU64,
@@ -314,9 +324,17 @@ impl Default for Meters {
 
 impl Meters {
     /// Counts a finished request; `code` is `None` for success.
-    pub fn request(&self, proto: Proto, op: Op, outcome: Outcome, code: Option<Code>, took: Duration) {
+    pub fn request(
+        &self,
+        proto: Proto,
+        op: Op,
+        outcome: Outcome,
+        code: Option<Code>,
+        took: Duration,
+    ) {
         let requests = &self.by_proto[proto as usize];
-        requests.counts[op as usize][code.map_or(CODES, |code| code as usize)].fetch_add(1, Relaxed);
+        requests.counts[op as usize][code.map_or(CODES, |code| code as usize)]
+            .fetch_add(1, Relaxed);
         requests.times[op as usize][outcome as usize].time(took);
     }
 
@@ -340,7 +358,9 @@ impl Meters {
             for (&op, counts) in Op::ALL.iter().zip(&requests.counts) {
                 let names = Code::ALL.iter().map(|code| code.name()).chain(["Ok"]);
                 let counts = counts.iter().map(|count| count.load(Relaxed));
-                all.extend(names.zip(counts).filter(|(_, n)| *n > 0).map(|(name, n)| (proto, op, name, n)));
+                all.extend(
+                    names.zip(counts).filter(|(_, n)| *n > 0).map(|(name, n)| (proto, op, name, n)),
+                );
             }
         }
         all
@@ -351,7 +371,10 @@ impl Meters {
         let mut all = Vec::new();
         for (&proto, requests) in Proto::ALL.iter().zip(&self.by_proto) {
             for (&op, times) in Op::ALL.iter().zip(&requests.times) {
-                let times = Outcome::ALL.iter().zip(times).map(|(&how, times)| (proto, op, how, times.read()));
+                let times = Outcome::ALL
+                    .iter()
+                    .zip(times)
+                    .map(|(&how, times)| (proto, op, how, times.read()));
                 all.extend(times.filter(|(.., times)| times.count() > 0));
             }
         }
@@ -381,7 +404,10 @@ mod tests {
             histogram.add(value);
         }
         let read = histogram.read();
-        assert_eq!((read.buckets[0], read.buckets[1], read.buckets[2], read.buckets[3]), (1, 1, 2, 1));
+        assert_eq!(
+            (read.buckets[0], read.buckets[1], read.buckets[2], read.buckets[3]),
+            (1, 1, 2, 1)
+        );
         assert_eq!((read.buckets[10], read.buckets[11], read.buckets[BUCKETS - 1]), (1, 1, 1));
         assert_eq!(read.count(), 8);
         histogram.time(Duration::from_millis(2));
@@ -407,7 +433,13 @@ mod tests {
         let meters = Meters::default();
         let op = Op::from(&Write::Set { path: "/a".into(), data: None, version: -1 });
         meters.request(Proto::Native, op, Outcome::Done, None, Duration::from_micros(5));
-        meters.request(Proto::Native, op, Outcome::Refused, Some(Code::BadVersion), Duration::from_micros(5));
+        meters.request(
+            Proto::Native,
+            op,
+            Outcome::Refused,
+            Some(Code::BadVersion),
+            Duration::from_micros(5),
+        );
         meters.request(
             Proto::ZooKeeper,
             Op::from(&Read::Sync),
@@ -415,14 +447,24 @@ mod tests {
             Some(Code::NoLeader),
             Duration::ZERO,
         );
-        let seen: Vec<_> =
-            meters.requests().into_iter().map(|(by, op, code, n)| (by.label(), op.label(), code, n)).collect();
+        let seen: Vec<_> = meters
+            .requests()
+            .into_iter()
+            .map(|(by, op, code, n)| (by.label(), op.label(), code, n))
+            .collect();
         assert_eq!(
             seen,
-            [("native", "set", "BadVersion", 1), ("native", "set", "Ok", 1), ("zookeeper", "sync", "NoLeader", 1)]
+            [
+                ("native", "set", "BadVersion", 1),
+                ("native", "set", "Ok", 1),
+                ("zookeeper", "sync", "NoLeader", 1)
+            ]
         );
-        let times: Vec<_> =
-            meters.request_times().into_iter().map(|(_, op, how, _)| (op.label(), how.label())).collect();
+        let times: Vec<_> = meters
+            .request_times()
+            .into_iter()
+            .map(|(_, op, how, _)| (op.label(), how.label()))
+            .collect();
         assert_eq!(times, [("set", "done"), ("set", "refused"), ("sync", "trouble")]);
     }
 }

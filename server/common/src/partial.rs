@@ -1,10 +1,11 @@
 //! [`PartialFrames`]: limits the memory of all requests of a node that have only partly arrived.
 //!
-//! A frame may have 4 MiB, and each of thousands of clients may send all but the last byte of one. So large frames
-//! share one limit: in the order in which they came, each is read to its end once its whole length fits. The others
-//! wait, which TCP passes on to their clients. If a client stops sending within its frame while other frames wait for
-//! memory, the frame is dropped after a moment. Frames of ordinary size never wait. Not here: enforcing
-//! [`FRAME_DEADLINE`] (the protocol adapters), and frames that are complete (`server/node/src/replication/propose.rs`).
+//! A frame may have 4 MiB, and each of thousands of clients may send all but the last byte of one.
+//! So large frames share one limit: in the order in which they came, each is read to its end once
+//! its whole length fits. The others wait, which TCP passes on to their clients. If a client stops
+//! sending within its frame while other frames wait for memory, the frame is dropped after a
+//! moment. Frames of ordinary size never wait. Not here: enforcing [`FRAME_DEADLINE`] (the protocol
+//! adapters), and frames that are complete (`server/node/src/replication/propose.rs`).
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +22,8 @@ use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// A frame is not counted before more than this has arrived: most requests are smaller, and so always get through.
+/// A frame is not counted before more than this has arrived: most requests are smaller, and so
+/// always get through.
 pub const SMALL_BYTES: usize = 64 * 1024;
 
 /// Maximum time from a frame's first byte to its last.
@@ -86,7 +88,12 @@ impl PartialFrames {
         let mut all = self.all.lock();
         let number = all.next;
         all.next += 1;
-        let arriving = Arriving { length, arrived: 0, last_progress: Some(Instant::now()), reader: reader.clone() };
+        let arriving = Arriving {
+            length,
+            arrived: 0,
+            last_progress: Some(Instant::now()),
+            reader: reader.clone(),
+        };
         all.frames.insert(number, arriving);
         PartialFrame { account: self.clone(), number, reader, look_again: None }
     }
@@ -102,16 +109,23 @@ impl All {
 
     /// Drops all frames whose clients have stopped sending for too long.
     fn give_up_stale(&mut self, now: Instant) {
-        let is_stale = |frame: &Arriving| frame.last_progress.is_some_and(|last_progress| now - last_progress >= STALE);
-        let stale: Vec<u64> =
-            self.frames.iter().filter(|(_, frame)| is_stale(frame)).map(|(number, _)| *number).collect();
+        let is_stale = |frame: &Arriving| {
+            frame.last_progress.is_some_and(|last_progress| now - last_progress >= STALE)
+        };
+        let stale: Vec<u64> = self
+            .frames
+            .iter()
+            .filter(|(_, frame)| is_stale(frame))
+            .map(|(number, _)| *number)
+            .collect();
         for removed in stale.into_iter().filter_map(|number| self.remove(number)) {
             removed.reader.given_up.store(true, Ordering::Release);
             removed.reader.waker.wake();
         }
     }
 
-    /// Whether a frame may be read to its end: it fits together with the older ones, or is the oldest.
+    /// Whether a frame may be read to its end: it fits together with the older ones, or is the
+    /// oldest.
     fn has_room(&self, number: u64, limit: usize) -> bool {
         let mut sum = 0;
         for (&other, frame) in &self.frames {
@@ -139,18 +153,24 @@ pub struct PartialFrame {
 }
 
 impl PartialFrame {
-    /// Returns whether more of the frame may be read, now that `arrived` bytes have arrived. Wakes the task when that
-    /// changes.
+    /// Returns whether more of the frame may be read, now that `arrived` bytes have arrived. Wakes
+    /// the task when that changes.
     ///
     /// Errors: the frame was dropped; the caller has to discard what has arrived.
-    pub fn poll_more(&mut self, cx: &mut Context<'_>, arrived: usize) -> Poll<Result<(), FrameDropped>> {
+    pub fn poll_more(
+        &mut self,
+        cx: &mut Context<'_>,
+        arrived: usize,
+    ) -> Poll<Result<(), FrameDropped>> {
         self.reader.waker.register(cx.waker());
         if self.reader.given_up.load(Ordering::Acquire) {
             return Poll::Ready(Err(FrameDropped));
         }
         let now = Instant::now();
         let mut all = self.account.all.lock();
-        let Some(frame) = all.frames.get_mut(&self.number) else { return Poll::Ready(Err(FrameDropped)) };
+        let Some(frame) = all.frames.get_mut(&self.number) else {
+            return Poll::Ready(Err(FrameDropped));
+        };
         if frame.arrived != arrived || frame.last_progress.is_none() {
             (frame.arrived, frame.last_progress) = (arrived, Some(now));
         }
@@ -162,7 +182,9 @@ impl PartialFrame {
             self.look_again = None;
             return Poll::Ready(Ok(()));
         }
-        let Some(frame) = all.frames.get_mut(&self.number) else { return Poll::Ready(Err(FrameDropped)) };
+        let Some(frame) = all.frames.get_mut(&self.number) else {
+            return Poll::Ready(Err(FrameDropped));
+        };
         frame.last_progress = None;
         drop(all);
         let again = self.look_again.insert(Box::pin(sleep_until(now + STALE)));

@@ -1,15 +1,18 @@
 //! Makes text from clients and recipes safe for terminals and logs.
 //!
-//! A name or a value can hold control characters that change what an operator sees, or that begin a new line of the
-//! log. Everything that the command line prints passes through here, except data that the user requested unchanged.
+//! A name or a value can hold control characters that change what an operator sees, or that begin a
+//! new line of the log. Everything that the command line prints passes through here, except data
+//! that the user requested unchanged.
 
 use std::borrow::Cow;
 
 use x509_parser::time::ASN1Time;
 
-/// Whether a terminal interprets this character instead of showing it; some change the order of others.
+/// Whether a terminal interprets this character instead of showing it; some change the order of
+/// others.
 fn is_obeyed(letter: char) -> bool {
-    letter.is_control() || matches!(letter, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    letter.is_control()
+        || matches!(letter, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 fn escaped(text: &str, is_kept: fn(char) -> bool) -> Cow<'_, str> {
@@ -24,7 +27,8 @@ fn escaped(text: &str, is_kept: fn(char) -> bool) -> Cow<'_, str> {
     out.into()
 }
 
-/// Escapes text that may have several lines: newlines and tabs stay, other control characters are escaped.
+/// Escapes text that may have several lines: newlines and tabs stay, other control characters are
+/// escaped.
 pub fn lines(text: &str) -> Cow<'_, str> {
     escaped(text, |letter| matches!(letter, '\n' | '\t'))
 }
@@ -34,19 +38,24 @@ pub fn line(text: &str) -> Cow<'_, str> {
     escaped(text, |_| false)
 }
 
-/// Escapes the remaining control characters in JSON as JSON does: its writers only escape those below U+0020.
+/// Escapes the remaining control characters in JSON as JSON does: its writers only escape those
+/// below U+0020.
 pub fn json(text: &str) -> Cow<'_, str> {
     let is_unsafe = |letter: char| is_obeyed(letter) && letter != '\n';
     if !text.contains(is_unsafe) {
         return text.into();
     }
-    let escaped = |letter| if is_unsafe(letter) { format!("\\u{:04x}", letter as u32) } else { letter.into() };
+    let escaped = |letter| {
+        if is_unsafe(letter) { format!("\\u{:04x}", letter as u32) } else { letter.into() }
+    };
     text.chars().map(escaped).collect::<String>().into()
 }
 
 /// Formats a time in ms since 1970, such as `2026-12-20 16:24:09 UTC`.
 pub fn time(ms: i64) -> String {
-    let Ok(time) = ASN1Time::from_timestamp(ms.div_euclid(1_000)) else { return format!("{ms} ms after 1970") };
+    let Ok(time) = ASN1Time::from_timestamp(ms.div_euclid(1_000)) else {
+        return format!("{ms} ms after 1970");
+    };
     let time = time.to_datetime();
     format!("{} {:02}:{:02}:{:02} UTC", time.date(), time.hour(), time.minute(), time.second())
 }

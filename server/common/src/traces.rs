@@ -1,8 +1,9 @@
 //! [`Traces`]: sends a span for each write to an OpenTelemetry collector, over gRPC.
 //!
-//! A request that carries a trace context continues that trace; reads are only traced if they carry one. Other writes
-//! begin a trace of their own. While no collector is set, this costs one comparison per request. If the collector is
-//! slow or down, spans are dropped and counted, and requests are not delayed.
+//! A request that carries a trace context continues that trace; reads are only traced if they carry
+//! one. Other writes begin a trace of their own. While no collector is set, this costs one
+//! comparison per request. If the collector is slow or down, spans are dropped and counted, and
+//! requests are not delayed.
 //!
 //! Not here: spans of the client program, which its own libraries create.
 
@@ -99,15 +100,16 @@ struct Queue {
 }
 
 impl Traces {
-    /// Begins to record, and returns the task that sends spans to the collector. Returns `None` if there is no
-    /// collector.
+    /// Begins to record, and returns the task that sends spans to the collector. Returns `None` if
+    /// there is no collector.
     ///
     /// Errors: an invalid address.
     pub fn start(&self, settings: &Settings, node: String) -> Result<Option<Exporter>, String> {
         if settings.endpoint.is_empty() {
             return Ok(None);
         }
-        let endpoint = Endpoint::from_shared(settings.endpoint.clone()).map_err(|error| error.to_string())?;
+        let endpoint =
+            Endpoint::from_shared(settings.endpoint.clone()).map_err(|error| error.to_string())?;
         if endpoint.uri().scheme_str() != Some("http") {
             return Err("expected an address such as http://127.0.0.1:4317".into());
         }
@@ -134,7 +136,8 @@ impl Traces {
         self.queue.get().is_some()
     }
 
-    /// Returns the number of spans that were dropped since the last call, because the collector was too slow.
+    /// Returns the number of spans that were dropped since the last call, because the collector was
+    /// too slow.
     pub fn dropped(&self) -> u64 {
         self.queue.get().map_or(0, |queue| queue.dropped.swap(0, Ordering::Relaxed))
     }
@@ -152,16 +155,22 @@ impl Traces {
         let context = contexts.0.lock().remove(&request.xid);
         let (trace, parent) = match &context {
             Some(context) if context[TRACE_ID + SPAN_ID] & SAMPLED == 0 => return,
-            Some(context) => (context[..TRACE_ID].to_vec(), context[TRACE_ID..TRACE_ID + SPAN_ID].to_vec()),
+            Some(context) => {
+                (context[..TRACE_ID].to_vec(), context[TRACE_ID..TRACE_ID + SPAN_ID].to_vec())
+            }
             None if !request.op.is_write() || !queue.begins_trace() => return,
             None => ([queue.id(), queue.id()].concat(), Vec::new()),
         };
         let end = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let nanoseconds = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-        let mut attributes =
-            vec![text("quorate.session", request.session.to_string()), text("quorate.zxid", request.zxid.to_string())];
+        let mut attributes = vec![
+            text("quorate.session", request.session.to_string()),
+            text("quorate.zxid", request.zxid.to_string()),
+        ];
         attributes.extend(request.code.map(|code| text("quorate.code", code.name())));
-        let failed = request.code.map(|code| Status { message: code.text().into(), code: StatusCode::Error.into() });
+        let failed = request
+            .code
+            .map(|code| Status { message: code.text().into(), code: StatusCode::Error.into() });
         let span = Span {
             trace_id: trace,
             span_id: queue.id(),
@@ -181,7 +190,8 @@ impl Traces {
 }
 
 impl Queue {
-    /// Whether the next write without a context begins a trace: evenly distributed, so that the percentage is right.
+    /// Whether the next write without a context begins a trace: evenly distributed, so that the
+    /// percentage is right.
     fn begins_trace(&self) -> bool {
         let number = self.writes.fetch_add(1, Ordering::Relaxed);
         (number * self.percent) % 100 < self.percent
@@ -231,15 +241,20 @@ impl Exporter {
                     spans.push(span);
                 }
             }
-            let scope = InstrumentationScope { name: "quorate".into(), ..InstrumentationScope::default() };
-            let scoped =
-                ScopeSpans { scope: Some(scope), spans: std::mem::take(&mut spans), schema_url: String::new() };
+            let scope =
+                InstrumentationScope { name: "quorate".into(), ..InstrumentationScope::default() };
+            let scoped = ScopeSpans {
+                scope: Some(scope),
+                spans: std::mem::take(&mut spans),
+                schema_url: String::new(),
+            };
             let message = ResourceSpans {
                 resource: Some(resource.clone()),
                 scope_spans: vec![scoped],
                 schema_url: String::new(),
             };
-            let sent = collector.export(ExportTraceServiceRequest { resource_spans: vec![message] }).await;
+            let sent =
+                collector.export(ExportTraceServiceRequest { resource_spans: vec![message] }).await;
             match &sent {
                 Err(status) if was_reached => {
                     let error = status.message();
@@ -265,13 +280,21 @@ mod tests {
     use super::*;
 
     fn request(op: Op) -> Request {
-        Request { xid: 7, op, session: SessionId(1), zxid: Zxid(2), code: None, took: Duration::from_millis(1) }
+        Request {
+            xid: 7,
+            op,
+            session: SessionId(1),
+            zxid: Zxid(2),
+            code: None,
+            took: Duration::from_millis(1),
+        }
     }
 
     fn started(percent: u32) -> (Traces, Exporter) {
         let traces = Traces::default();
         let settings = Settings { endpoint: "http://127.0.0.1:1".into(), percent };
-        let exporter = traces.start(&settings, "n".into()).expect("a valid address").expect("an address");
+        let exporter =
+            traces.start(&settings, "n".into()).expect("a valid address").expect("an address");
         (traces, exporter)
     }
 
@@ -318,6 +341,8 @@ mod tests {
             let settings = Settings { endpoint: endpoint.into(), percent: 100 };
             assert!(Traces::default().start(&settings, String::new()).is_err(), "{endpoint}");
         }
-        assert!(Traces::default().start(&Settings::default(), String::new()).expect("none").is_none());
+        assert!(
+            Traces::default().start(&Settings::default(), String::new()).expect("none").is_none()
+        );
     }
 }

@@ -1,13 +1,15 @@
 //! [`Config`]: all settings of a node, read once at the start.
 //!
 //! There are five layers, of which the later ones win: default, a ZooKeeper server's `zoo.cfg`
-//! (`server/src/zoo_cfg.rs`), TOML file, environment (`QUORATE_SECTION__KEY`), flags. [`KEYS`] is the one table of
-//! keys: type, unit, default, limits, and why one would change it; the file, the environment, the flags and the manual
-//! all follow it. An unknown key is an error that names its place and the nearest key, so that a typo never leaves the
-//! default in force unnoticed. Every error is one sentence that ends with what to do.
+//! (`server/src/zoo_cfg.rs`), TOML file, environment (`QUORATE_SECTION__KEY`), flags. [`KEYS`] is
+//! the one table of keys: type, unit, default, limits, and why one would change it; the file, the
+//! environment, the flags and the manual all follow it. An unknown key is an error that names its
+//! place and the nearest key, so that a typo never leaves the default in force unnoticed. Every
+//! error is one sentence that ends with what to do.
 //!
-//! Not here: limits that decide whether a command is accepted (core/model limits.rs; they must be the same on every
-//! node), and reloading (except of certificates, `server/common/src/tls/`). There is no option to turn off fsync.
+//! Not here: limits that decide whether a command is accepted (core/model limits.rs; they must be
+//! the same on every node), and reloading (except of certificates, `server/common/src/tls/`). There
+//! is no option to turn off fsync.
 
 mod check;
 mod keys;
@@ -54,8 +56,8 @@ pub struct Listen {
     pub advertise_peer: String,
     /// Address that is shown for health and metrics; empty: the one that is bound.
     pub advertise_http: String,
-    /// Address that `/zookeeper/config` shows; empty: the one that is bound, with the host of the peer address if it is
-    /// bound to all addresses.
+    /// Address that `/zookeeper/config` shows; empty: the one that is bound, with the host of the
+    /// peer address if it is bound to all addresses.
     pub advertise_zookeeper: String,
     /// Whether unencrypted connections from other machines are accepted.
     pub insecure: bool,
@@ -157,7 +159,8 @@ pub struct Recipes {
     pub standard: bool,
     /// Shortest time between two plans, in ms.
     pub planning_ms: u64,
-    /// Public keys, separated by commas, of which one must have signed a component; empty: no signature is needed.
+    /// Public keys, separated by commas, of which one must have signed a component; empty: no
+    /// signature is needed.
     pub trusted_keys: String,
     /// Directory of compiled recipes; empty: `compiled` in the data directory.
     pub compiled_dir: PathBuf,
@@ -239,8 +242,8 @@ pub struct Layers {
     pub zoo: Vec<(&'static str, String, String)>,
     /// A TOML file: its name and text.
     pub file: Option<(String, String)>,
-    /// The environment. Names that are not `QUORATE_SECTION__KEY` are ignored, but a key with too few underscores is an
-    /// error.
+    /// The environment. Names that are not `QUORATE_SECTION__KEY` are ignored, but a key with too
+    /// few underscores is an error.
     pub environment: Vec<(String, String)>,
     /// Flags: key, value, and the flag as the user typed it.
     pub flags: Vec<(String, String, String)>,
@@ -258,7 +261,8 @@ pub struct Setting {
 impl Layers {
     /// Returns every key with its value and origin, each checked by itself.
     ///
-    /// Errors: an unknown key, a value of another type or beyond its limits, a file that is not TOML.
+    /// Errors: an unknown key, a value of another type or beyond its limits, a file that is not
+    /// TOML.
     pub fn settings(&self) -> Result<BTreeMap<&'static str, Setting>, ConfigError> {
         let mut settings = BTreeMap::new();
         for key in KEYS {
@@ -267,7 +271,10 @@ impl Layers {
         }
         for (name, text, origin) in &self.zoo {
             let key = find(name, origin, str::to_owned)?;
-            settings.insert(key.name, Setting { value: from_text(key, text, origin)?, origin: origin.clone() });
+            settings.insert(
+                key.name,
+                Setting { value: from_text(key, text, origin)?, origin: origin.clone() },
+            );
         }
         if let Some((name, text)) = &self.file {
             read_file(name, text, &mut settings)?;
@@ -275,10 +282,15 @@ impl Layers {
         for (name, text) in &self.environment {
             let Some(rest) = name.strip_prefix("QUORATE_") else { continue };
             if !rest.contains("__") {
-                // Other variables have this prefix too (QUORATE_ENDPOINTS), but none of them looks like a key.
-                match KEYS.iter().find(|key| key.name.replace('.', "_").eq_ignore_ascii_case(rest)) {
+                // Other variables have this prefix too (QUORATE_ENDPOINTS), but none of them looks
+                // like a key.
+                match KEYS.iter().find(|key| key.name.replace('.', "_").eq_ignore_ascii_case(rest))
+                {
                     Some(key) => {
-                        return Err(ConfigError(format!("unknown key {name}; did you mean {}?", variable(key.name))));
+                        return Err(ConfigError(format!(
+                            "unknown key {name}; did you mean {}?",
+                            variable(key.name)
+                        )));
                     }
                     None => continue,
                 }
@@ -289,7 +301,10 @@ impl Layers {
         }
         for (name, text, flag) in &self.flags {
             let key = find(name, flag, str::to_owned)?;
-            settings.insert(key.name, Setting { value: from_text(key, text, flag)?, origin: flag.clone() });
+            settings.insert(
+                key.name,
+                Setting { value: from_text(key, text, flag)?, origin: flag.clone() },
+            );
         }
         Ok(settings)
     }
@@ -300,7 +315,8 @@ impl Layers {
     pub fn load(&self) -> Result<Config, ConfigError> {
         let mut table = Table::new();
         for (name, setting) in self.settings()? {
-            let (sections, key) = name.rsplit_once('.').expect("every key of the table has a section");
+            let (sections, key) =
+                name.rsplit_once('.').expect("every key of the table has a section");
             let mut table = &mut table;
             for section in sections.split('.') {
                 let inner = table.entry(section).or_insert_with(|| Value::Table(Table::new()));
@@ -308,7 +324,9 @@ impl Layers {
             }
             table.insert(key.into(), setting.value);
         }
-        let config: Config = table.try_into().map_err(|error: toml::de::Error| ConfigError(error.message().into()))?;
+        let config: Config = table
+            .try_into()
+            .map_err(|error: toml::de::Error| ConfigError(error.message().into()))?;
         config.check()?;
         Ok(config)
     }

@@ -10,7 +10,10 @@ fn file(text: &str) -> Layers {
 }
 
 fn flags(pairs: &[(&str, &str)]) -> Layers {
-    let flags = pairs.iter().map(|(key, value)| (key.to_string(), value.to_string(), format!("--set {key}"))).collect();
+    let flags = pairs
+        .iter()
+        .map(|(key, value)| (key.to_string(), value.to_string(), format!("--set {key}")))
+        .collect();
     Layers { flags, ..Layers::default() }
 }
 
@@ -23,13 +26,17 @@ fn defaults_are_valid_and_on_loopback() {
     let config = Layers::default().load().expect("defaults");
     assert_eq!(config.listen.client, "127.0.0.1:2281");
     assert_eq!(config.raft.log_bytes, 64 << 20);
-    assert_eq!((config.raft.heartbeat_ms, config.raft.election_min_ms, config.raft.election_max_ms), (150, 600, 1200));
+    assert_eq!(
+        (config.raft.heartbeat_ms, config.raft.election_min_ms, config.raft.election_max_ms),
+        (150, 600, 1200)
+    );
     assert!(config.cluster.join.is_empty() && !config.listen.insecure);
 }
 
 #[test]
 fn later_layers_win_and_say_where_they_come_from() {
-    let mut layers = file("[raft]\nheartbeat_ms = 100\nsnapshot_entries = 2000\nkeep_entries = 7\n");
+    let mut layers =
+        file("[raft]\nheartbeat_ms = 100\nsnapshot_entries = 2000\nkeep_entries = 7\n");
     layers.environment = vec![
         ("QUORATE_RAFT__HEARTBEAT_MS".into(), "120".into()),
         ("QUORATE_RAFT__KEEP_ENTRIES".into(), "8".into()),
@@ -62,9 +69,18 @@ fn unknown_keys_name_their_place_and_the_nearest_key() {
         error(&file("[node]\nheartbeat_ms = 200\n")),
         "q.toml:2: unknown key node.heartbeat_ms; did you mean raft.heartbeat_ms?"
     );
-    assert_eq!(error(&file("\nzzz = 1\n")), "q.toml:2: unknown key zzz; see `quorate options` for all keys");
-    let layers = Layers { environment: vec![("QUORATE_RAFT__HEARTBEAT".into(), "1".into())], ..Layers::default() };
-    assert_eq!(error(&layers), "unknown key QUORATE_RAFT__HEARTBEAT; did you mean QUORATE_RAFT__HEARTBEAT_MS?");
+    assert_eq!(
+        error(&file("\nzzz = 1\n")),
+        "q.toml:2: unknown key zzz; see `quorate options` for all keys"
+    );
+    let layers = Layers {
+        environment: vec![("QUORATE_RAFT__HEARTBEAT".into(), "1".into())],
+        ..Layers::default()
+    };
+    assert_eq!(
+        error(&layers),
+        "unknown key QUORATE_RAFT__HEARTBEAT; did you mean QUORATE_RAFT__HEARTBEAT_MS?"
+    );
     assert_eq!(
         error(&flags(&[("rat.log_bytes", "1")])),
         "--set rat.log_bytes: unknown key rat.log_bytes; did you mean raft.log_bytes?"
@@ -74,14 +90,18 @@ fn unknown_keys_name_their_place_and_the_nearest_key() {
 /// With one underscore instead of two, the default would stay in force unnoticed.
 #[test]
 fn variables_with_too_few_underscores_are_refused() {
-    let with = |name: &str| Layers { environment: vec![(name.into(), "1".into())], ..Layers::default() };
+    let with =
+        |name: &str| Layers { environment: vec![(name.into(), "1".into())], ..Layers::default() };
     assert_eq!(
         error(&with("QUORATE_RAFT_HEARTBEAT_MS")),
         "unknown key QUORATE_RAFT_HEARTBEAT_MS; did you mean QUORATE_RAFT__HEARTBEAT_MS?"
     );
     for key in KEYS {
         let slip = format!("QUORATE_{}", key.name.replace('.', "_").to_uppercase());
-        assert!(error(&with(&slip)).ends_with(&format!("; did you mean {}?", variable(key.name))), "{slip}");
+        assert!(
+            error(&with(&slip)).ends_with(&format!("; did you mean {}?", variable(key.name))),
+            "{slip}"
+        );
     }
     // Variables of the command line, of `dev`, and of commands that run under a lock.
     for other in [
@@ -115,14 +135,19 @@ fn wrong_values_say_what_was_expected() {
     assert!(error(&file("[listen]\ninsecure = 3\n")).ends_with("expected true or false"));
     for wrong in ["app.example", "https://app.example/", "https://App.example", "https://"] {
         let text = error(&file(&format!("[flags]\norigins = [\"{wrong}\"]\n")));
-        assert!(text.ends_with("expected a list of origins, such as https://app.example, or *"), "{text}");
+        assert!(
+            text.ends_with("expected a list of origins, such as https://app.example, or *"),
+            "{text}"
+        );
     }
     assert!(error(&file("a = [\n")).starts_with("q.toml:"), "{}", error(&file("a = [\n")));
 }
 
 #[test]
 fn sizes_take_binary_units() {
-    let config = flags(&[("raft.log_bytes", "16 MiB"), ("limits.outstanding_bytes", "8388608")]).load().expect("valid");
+    let config = flags(&[("raft.log_bytes", "16 MiB"), ("limits.outstanding_bytes", "8388608")])
+        .load()
+        .expect("valid");
     assert_eq!((config.raft.log_bytes, config.limits.outstanding_bytes), (16 << 20, 8 << 20));
     assert!(error(&flags(&[("raft.log_bytes", "16 MB")])).contains("expected a number of bytes"));
 }
@@ -157,27 +182,41 @@ fn sections_may_lie_in_others() {
         error(&file("[tls.client]\ncrt = \"c\"\n")),
         "q.toml:2: unknown key tls.client.crt; did you mean tls.client.cert?"
     );
-    assert!(error(&file("[tls.other]\nzzz = \"c\"\n")).starts_with("q.toml:2: unknown key tls.other.zzz"));
+    assert!(
+        error(&file("[tls.other]\nzzz = \"c\"\n"))
+            .starts_with("q.toml:2: unknown key tls.other.zzz")
+    );
     layers.environment = vec![("QUORATE_TLS__CLIENT__CRT".into(), "ca".into())];
-    assert_eq!(error(&layers), "unknown key QUORATE_TLS__CLIENT__CRT; did you mean QUORATE_TLS__CLIENT__CERT?");
+    assert_eq!(
+        error(&layers),
+        "unknown key QUORATE_TLS__CLIENT__CRT; did you mean QUORATE_TLS__CLIENT__CERT?"
+    );
 }
 
 #[test]
 fn certificates_make_other_addresses_safe() {
     let client = [("tls.client.cert", "c"), ("tls.client.key", "k")];
     let peer = [("tls.peer.cert", "c"), ("tls.peer.key", "k"), ("tls.peer.ca", "a")];
-    let open = [("listen.client", "10.0.0.1:1"), ("listen.peer", "10.0.0.1:2"), ("listen.http", "10.0.0.1:3")];
+    let open = [
+        ("listen.client", "10.0.0.1:1"),
+        ("listen.peer", "10.0.0.1:2"),
+        ("listen.http", "10.0.0.1:3"),
+    ];
     let all = [&client[..], &peer, &open, &[("tls.http", "true")]].concat();
     let config = flags(&all).load().expect("all of them encrypted");
     assert_eq!(NodeOptions::from(&config).warnings, Vec::<String>::new());
-    let without = |key: &str| all.iter().copied().filter(|(name, _)| !name.starts_with(key)).collect::<Vec<_>>();
+    let without = |key: &str| {
+        all.iter().copied().filter(|(name, _)| !name.starts_with(key)).collect::<Vec<_>>()
+    };
     assert!(error(&flags(&without("tls.peer"))).contains("give it certificates in [tls.peer]"));
     assert!(error(&flags(&without("tls.http"))).contains("set tls.http"));
     let both = [&all[..], &[("tls.client.plain_too", "true")]].concat();
     assert!(error(&flags(&both)).contains("leave tls.client.plain_too out"));
     assert!(flags(&[&both[..], &[("listen.insecure", "true")]].concat()).load().is_ok());
 
-    assert!(error(&flags(&without("tls.client"))).contains("set tls.client.cert and tls.client.key"));
+    assert!(
+        error(&flags(&without("tls.client"))).contains("set tls.client.cert and tls.client.key")
+    );
     assert!(error(&flags(&without("tls.client.key"))).contains("belong together"));
     assert!(error(&flags(&without("tls.peer.ca"))).contains("belong together"));
     let required = [&all[..], &[("tls.client.require_client_cert", "true")]].concat();
@@ -187,16 +226,26 @@ fn certificates_make_other_addresses_safe() {
 #[test]
 fn defaults_are_those_of_the_rooms() {
     let options = NodeOptions::from(&Layers::default().load().expect("defaults"));
-    assert_eq!((options.timing, options.snapshots), (raft::Timing::default(), raft::SnapshotPolicy::default()));
+    assert_eq!(
+        (options.timing, options.snapshots),
+        (raft::Timing::default(), raft::SnapshotPolicy::default())
+    );
     assert!(options.warnings.is_empty());
-    let open = flags(&[("listen.http", "10.0.0.1:80"), ("listen.insecure", "true")]).load().expect("said aloud");
-    assert_eq!(NodeOptions::from(&open).warnings, ["insecure: http connections on 10.0.0.1:80 are not encrypted"]);
+    let open = flags(&[("listen.http", "10.0.0.1:80"), ("listen.insecure", "true")])
+        .load()
+        .expect("said aloud");
+    assert_eq!(
+        NodeOptions::from(&open).warnings,
+        ["insecure: http connections on 10.0.0.1:80 are not encrypted"]
+    );
 }
 
 #[test]
 fn files_are_read_as_people_save_them() {
     let config =
-        file("[limits]\nconnections = \"5000\"\n[log]\nlevel = \"info, openraft=error\"\n").load().expect("good");
+        file("[limits]\nconnections = \"5000\"\n[log]\nlevel = \"info, openraft=error\"\n")
+            .load()
+            .expect("good");
     assert_eq!(config.limits.connections, 5_000, "a number in quotes is a number");
     assert!(error(&file("```toml\n[node]\n")).contains("remove the Markdown fence"));
     assert!(error(&file("[node]\nname\u{a0}= \"a\"\n")).contains("U+00A0"));
@@ -214,7 +263,10 @@ fn certificates_are_looked_for_beside_the_configuration_too() {
     let mut tls = Tls::default();
     (tls.client.cert, tls.client.key) = ("beside.crt".into(), "nowhere.key".into());
     tls.look_in(dir.path());
-    assert_eq!((tls.client.cert, tls.client.key), (dir.path().join("beside.crt"), "nowhere.key".into()));
+    assert_eq!(
+        (tls.client.cert, tls.client.key),
+        (dir.path().join("beside.crt"), "nowhere.key".into())
+    );
     assert_eq!(tls.client.ca, PathBuf::new());
 }
 
@@ -228,13 +280,20 @@ fn contradictions_are_refused() {
     assert!(error(&flags(&[("auth.super_digest", "super:secret")])).contains("whoami"));
     assert!(error(&flags(&[("recipes.trusted_keys", "abc")])).contains("\"abc\" is no public key"));
     let digest = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
-    let superuser = NodeOptions::from(&flags(&[("auth.super_digest", digest)]).load().expect("a hash")).superuser;
-    assert_eq!(superuser.map(|who| who.to_string()).as_deref(), Some("digest:super:lK75jTNcA+U9vtVEw5vB51mj/w4="));
-    assert!(flags(&[("listen.peer", "127.0.0.1:0"), ("listen.client", "127.0.0.1:0")]).load().is_ok());
+    let superuser =
+        NodeOptions::from(&flags(&[("auth.super_digest", digest)]).load().expect("a hash"))
+            .superuser;
+    assert_eq!(
+        superuser.map(|who| who.to_string()).as_deref(),
+        Some("digest:super:lK75jTNcA+U9vtVEw5vB51mj/w4=")
+    );
+    assert!(
+        flags(&[("listen.peer", "127.0.0.1:0"), ("listen.client", "127.0.0.1:0")]).load().is_ok()
+    );
 }
 
-/// Configuration files from the corpus, unchanged and damaged: each is loaded, or refused with one sentence that names
-/// the file.
+/// Configuration files from the corpus, unchanged and damaged: each is loaded, or refused with one
+/// sentence that names the file.
 #[test]
 fn damaged_files_are_loaded_or_refused_with_a_sentence() {
     let corpus = [
@@ -259,7 +318,8 @@ fn damaged_files_are_loaded_or_refused_with_a_sentence() {
 
 #[test]
 fn local_clients_are_administrators_unless_that_is_turned_off() {
-    let everybody = |pairs: &[(&str, &str)]| flags(pairs).load().expect("valid").administrators().everybody;
+    let everybody =
+        |pairs: &[(&str, &str)]| flags(pairs).load().expect("valid").administrators().everybody;
     assert!(everybody(&[]));
     assert!(!everybody(&[("access.trust_loopback", "false")]));
     assert!(everybody(&[("access.trust_loopback", "false"), ("listen.insecure", "true")]));

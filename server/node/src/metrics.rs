@@ -1,8 +1,10 @@
-//! Every metric: its name with the unit, its help text and its value. docs/reference/http.md lists them.
+//! Every metric: its name with the unit, its help text and its value. docs/reference/http.md lists
+//! them.
 //!
-//! Values are collected when `/metrics` is read: from the state of the node ([`Numbers`]) and from its counters and
-//! histograms (`server/common/src/meters.rs`). A node that belongs to no cluster yet reports only its process. Labels
-//! have a bounded number of values. Not here: how anything is measured.
+//! Values are collected when `/metrics` is read: from the state of the node ([`Numbers`]) and from
+//! its counters and histograms (`server/common/src/meters.rs`). A node that belongs to no cluster
+//! yet reports only its process. Labels have a bounded number of values. Not here: how anything is
+//! measured.
 
 use std::{
     fmt,
@@ -106,7 +108,8 @@ pub fn resident_bytes() -> Option<u64> {
     Some(pages * rustix::param::page_size() as u64)
 }
 
-/// The number of open files of this process, and its limit; `None` if the system doesn't report them.
+/// The number of open files of this process, and its limit; `None` if the system doesn't report
+/// them.
 pub fn open_files() -> Option<(u64, u64)> {
     let open = std::fs::read_dir("/proc/self/fd").ok()?.count() as u64;
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
@@ -116,7 +119,8 @@ pub fn open_files() -> Option<(u64, u64)> {
 /// CPU time of this process in seconds; `None` if the system doesn't report it.
 fn cpu_seconds() -> Option<f64> {
     let text = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The second field is the program's name and can contain spaces; it ends with the last parenthesis.
+    // The second field is the program's name and can contain spaces; it ends with the last
+    // parenthesis.
     let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
     let ticks = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
     Some(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
@@ -127,33 +131,49 @@ type GroupGauge = (&'static str, &'static str, fn(&GroupCount) -> u64);
 
 const GROUP_GAUGES: [GroupGauge; 6] = [
     ("part_members", "Connected members of a group that shares partitions", |group| group.members),
-    ("part_members_away", "Disconnected members of a group that may come back within their grace period", |group| {
-        group.members_away
-    }),
+    (
+        "part_members_away",
+        "Disconnected members of a group that may come back within their grace period",
+        |group| group.members_away,
+    ),
     ("part_partitions", "Partitions of a group", |group| group.partitions),
-    ("part_unowned_partitions", "Partitions without an owner; alert if this stays above 0", |group| group.unowned),
-    ("part_moving_partitions", "Partitions that are still being moved to other members", |group| group.moving),
-    ("part_plan_failing", "On the leader: 1 while plans for a group fail, and its status has the reason", |group| {
-        u64::from(group.is_plan_failing)
+    (
+        "part_unowned_partitions",
+        "Partitions without an owner; alert if this stays above 0",
+        |group| group.unowned,
+    ),
+    ("part_moving_partitions", "Partitions that are still being moved to other members", |group| {
+        group.moving
     }),
+    (
+        "part_plan_failing",
+        "On the leader: 1 while plans for a group fail, and its status has the reason",
+        |group| u64::from(group.is_plan_failing),
+    ),
 ];
 
-/// The metrics in OpenMetrics format. Without `numbers`, for a node that belongs to no cluster yet, only those of the
-/// process.
+/// The metrics in OpenMetrics format. Without `numbers`, for a node that belongs to no cluster yet,
+/// only those of the process.
 pub fn encode(numbers: Option<Numbers>, meters: Arc<Meters>) -> String {
     let mut registry = Registry::with_prefix("quorate");
-    registry.register("build", "Version of the server", Info::new([("version", env!("CARGO_PKG_VERSION"))]));
+    registry.register(
+        "build",
+        "Version of the server",
+        Info::new([("version", env!("CARGO_PKG_VERSION"))]),
+    );
     registry.register_collector(Box::new(NodeMetrics(numbers, meters)));
     let mut text = String::new();
     text::encode(&mut text, &registry).expect("writing into memory cannot fail");
     text
 }
 
-/// Converts OpenMetrics to Prometheus' older text format, in which the type of a counter belongs to its full name, and
-/// an info is a gauge.
+/// Converts OpenMetrics to Prometheus' older text format, in which the type of a counter belongs to
+/// its full name, and an info is a gauge.
 pub fn to_text_format(open: &str) -> String {
     let kind = |name: &str| {
-        let line = open.lines().find_map(|line| line.strip_prefix("# TYPE ")?.strip_prefix(name)?.strip_prefix(' '));
+        let line = open
+            .lines()
+            .find_map(|line| line.strip_prefix("# TYPE ")?.strip_prefix(name)?.strip_prefix(' '));
         line.unwrap_or_default()
     };
     let mut text = String::with_capacity(open.len());
@@ -183,7 +203,8 @@ pub fn to_text_format(open: &str) -> String {
 #[derive(Debug)]
 struct NodeMetrics(Option<Numbers>, Arc<Meters>);
 
-/// One histogram as the encoder needs it: upper bounds in seconds or bytes, each with the count since the bound before.
+/// One histogram as the encoder needs it: upper bounds in seconds or bytes, each with the count
+/// since the bound before.
 struct HistogramValues {
     sum: f64,
     count: u64,
@@ -191,20 +212,22 @@ struct HistogramValues {
 }
 
 impl HistogramValues {
-    /// `scale`: the value of one unit of the distribution. Buckets with bounds below 2^`first` units are merged into
-    /// one.
+    /// `scale`: the value of one unit of the distribution. Buckets with bounds below 2^`first`
+    /// units are merged into one.
     fn new(read: &Distribution, scale: f64, first: usize) -> Self {
         let (lowest, rest) = read.buckets.split_at(first + 1);
         let mut buckets = vec![((1_u64 << first) as f64 * scale, lowest.iter().sum())];
         for (at, &count) in rest.iter().enumerate() {
             let power = first + 1 + at;
-            let bound = if power + 1 == BUCKETS { f64::INFINITY } else { (1_u64 << power) as f64 * scale };
+            let bound =
+                if power + 1 == BUCKETS { f64::INFINITY } else { (1_u64 << power) as f64 * scale };
             buckets.push((bound, count));
         }
         Self { sum: read.sum as f64 * scale, count: read.count(), buckets }
     }
 
-    /// A histogram in seconds of a distribution in microseconds. Everything below 16 us is in the first bucket.
+    /// A histogram in seconds of a distribution in microseconds. Everything below 16 us is in the
+    /// first bucket.
     fn seconds(read: &Distribution) -> Self {
         Self::new(read, 1e-6, 4)
     }
@@ -222,13 +245,23 @@ impl Collector for NodeMetrics {
         };
         gauge("up", "1 while the process is running", None, 1)?;
         if let Some(bytes) = resident_bytes() {
-            gauge("process_resident_memory", "Resident memory of the process", Some(&Unit::Bytes), bytes)?;
+            gauge(
+                "process_resident_memory",
+                "Resident memory of the process",
+                Some(&Unit::Bytes),
+                bytes,
+            )?;
         }
         if let Some(seconds) = cpu_seconds() {
             let value = ConstCounter::new(seconds);
             let name = "process_cpu";
             let help = "CPU time of the process";
-            value.encode(out.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Counter)?)?;
+            value.encode(out.encode_descriptor(
+                name,
+                help,
+                Some(&Unit::Seconds),
+                MetricType::Counter,
+            )?)?;
         }
         let Some(now) = &self.0 else { return Ok(()) };
         let mut gauge = |name: &str, help: &str, unit: Option<&Unit>, value: u64| {
@@ -250,11 +283,24 @@ impl Collector for NodeMetrics {
             None,
             now.commit_index,
         )?;
-        gauge("raft_applied_index", "Index of the last log entry that this node has applied", None, now.applied_index)?;
-        gauge("raft_proposals_pending", "Log entries that are not known to be committed yet", None, {
-            now.last_index.saturating_sub(now.commit_index)
-        })?;
-        gauge("raft_snapshot_index", "Index of the last log entry in the newest snapshot", None, now.snapshot_index)?;
+        gauge(
+            "raft_applied_index",
+            "Index of the last log entry that this node has applied",
+            None,
+            now.applied_index,
+        )?;
+        gauge(
+            "raft_proposals_pending",
+            "Log entries that are not known to be committed yet",
+            None,
+            { now.last_index.saturating_sub(now.commit_index) },
+        )?;
+        gauge(
+            "raft_snapshot_index",
+            "Index of the last log entry in the newest snapshot",
+            None,
+            now.snapshot_index,
+        )?;
         if let Some(seconds) = now.snapshot_age_seconds {
             gauge(
                 "snapshot_age",
@@ -268,20 +314,45 @@ impl Collector for NodeMetrics {
         gauge("znodes", "Number of znodes", None, now.znodes)?;
         gauge("data", "Size of the data of all znodes", Some(&Unit::Bytes), now.data_bytes)?;
         gauge("sessions", "Open sessions in the cluster", None, now.sessions)?;
-        gauge("sessions_attached", "Sessions whose clients are connected to this node", None, now.attached)?;
-        gauge("requests_inflight", "Requests that this node has accepted and not yet answered", None, now.inflight)?;
+        gauge(
+            "sessions_attached",
+            "Sessions whose clients are connected to this node",
+            None,
+            now.attached,
+        )?;
+        gauge(
+            "requests_inflight",
+            "Requests that this node has accepted and not yet answered",
+            None,
+            now.inflight,
+        )?;
         gauge(
             "watch_slow_consumers",
             "Connections that read their watch events too slowly; their events are held back",
             None,
             now.slow_readers,
         )?;
-        gauge("db_size", "Size of the log and the snapshots on disk", Some(&Unit::Bytes), now.stored_bytes)?;
+        gauge(
+            "db_size",
+            "Size of the log and the snapshots on disk",
+            Some(&Unit::Bytes),
+            now.stored_bytes,
+        )?;
         gauge("ephemerals", "Number of ephemeral znodes", None, now.ephemerals)?;
         gauge("connections", "Client connections to this node", None, now.connections)?;
-        gauge("disk_low", "1 if the disk of this node is nearly full; alert on 1", None, now.disk_low.into())?;
+        gauge(
+            "disk_low",
+            "1 if the disk of this node is nearly full; alert on 1",
+            None,
+            now.disk_low.into(),
+        )?;
         if let Some(bytes) = now.disk_free_bytes {
-            gauge("disk_free", "Free space of the file system with the data directory", Some(&Unit::Bytes), bytes)?;
+            gauge(
+                "disk_free",
+                "Free space of the file system with the data directory",
+                Some(&Unit::Bytes),
+                bytes,
+            )?;
         }
         let margin = ConstGauge::new(now.fault_margin);
         let name = "raft_fault_margin";
@@ -291,9 +362,11 @@ impl Collector for NodeMetrics {
         if !now.peers.is_empty() {
             let name = "raft_peer_rtt";
             let help = "Time that each other member took for its last answer";
-            let mut family = out.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Gauge)?;
+            let mut family =
+                out.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Gauge)?;
             for (peer, seconds) in &now.peers {
-                ConstGauge::new(*seconds).encode(family.encode_family(&[("peer", peer.to_string())])?)?;
+                ConstGauge::new(*seconds)
+                    .encode(family.encode_family(&[("peer", peer.to_string())])?)?;
             }
         }
         if !now.lag.is_empty() {
@@ -334,7 +407,8 @@ impl Collector for NodeMetrics {
             let mut family = out.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for group in &now.groups {
                 let gauge = ConstGauge::new(i64::try_from(value(group)).unwrap_or(i64::MAX));
-                let labels = [("instance", group.instance.as_str()), ("group", group.group.as_str())];
+                let labels =
+                    [("instance", group.instance.as_str()), ("group", group.group.as_str())];
                 gauge.encode(family.encode_family(&labels)?)?;
             }
         }
@@ -346,7 +420,12 @@ impl Collector for NodeMetrics {
             self.1.part_moves.load(Relaxed) as f64
         })?;
         counter("wal_fsyncs", "Syncs of the log to the disk", None, now.syncs as f64)?;
-        counter("wal_written", "Bytes written to the log", Some(&Unit::Bytes), now.written_bytes as f64)?;
+        counter(
+            "wal_written",
+            "Bytes written to the log",
+            Some(&Unit::Bytes),
+            now.written_bytes as f64,
+        )?;
         let meters = &*self.1;
         let load = |counter: &std::sync::atomic::AtomicU64| counter.load(Relaxed) as f64;
         counter(
@@ -362,7 +441,12 @@ impl Collector for NodeMetrics {
             None,
             now.commit_index as f64,
         )?;
-        counter("raft_proposals_applied", "Log entries that this node has applied", None, now.applied_index as f64)?;
+        counter(
+            "raft_proposals_applied",
+            "Log entries that this node has applied",
+            None,
+            now.applied_index as f64,
+        )?;
         counter(
             "raft_proposals_failed",
             "Batches of writes that were lost with a leader or refused, and sent again",
@@ -375,8 +459,18 @@ impl Collector for NodeMetrics {
             None,
             load(&meters.sessions_expired),
         )?;
-        counter("session_moves", "Sessions whose clients have connected again", None, load(&meters.sessions_moved))?;
-        counter("auth_failures", "Refused passwords, tokens and session secrets", None, load(&meters.auth_failures))?;
+        counter(
+            "session_moves",
+            "Sessions whose clients have connected again",
+            None,
+            load(&meters.sessions_moved),
+        )?;
+        counter(
+            "auth_failures",
+            "Refused passwords, tokens and session secrets",
+            None,
+            load(&meters.auth_failures),
+        )?;
         counter("watch_events", "Events sent to watches of this node", None, load(&meters.events))?;
         let longest = ConstGauge::new(now.sync_max_seconds);
         longest.encode(out.encode_descriptor(
@@ -389,15 +483,23 @@ impl Collector for NodeMetrics {
     }
 }
 
-fn encode_failing_recipes(out: &mut DescriptorEncoder<'_>, recipes: &[FailingRecipe]) -> fmt::Result {
+fn encode_failing_recipes(
+    out: &mut DescriptorEncoder<'_>,
+    recipes: &[FailingRecipe],
+) -> fmt::Result {
     if recipes.is_empty() {
         return Ok(());
     }
 
-    let help = "1 for each recipe instance that is suspended or degraded, with the reason; alert on any";
+    let help =
+        "1 for each recipe instance that is suspended or degraded, with the reason; alert on any";
     let mut family = out.encode_descriptor("recipe_failing", help, None, MetricType::Gauge)?;
     for recipe in recipes {
-        let labels = [("recipe", recipe.name.as_str()), ("status", recipe.status), ("reason", recipe.reason)];
+        let labels = [
+            ("recipe", recipe.name.as_str()),
+            ("status", recipe.status),
+            ("reason", recipe.reason),
+        ];
         ConstGauge::new(1_i64).encode(family.encode_family(&labels)?)?;
     }
     Ok(())
@@ -405,7 +507,11 @@ fn encode_failing_recipes(out: &mut DescriptorEncoder<'_>, recipes: &[FailingRec
 
 fn encode_meters(out: &mut DescriptorEncoder<'_>, now: &Numbers, meters: &Meters) -> fmt::Result {
     for (name, help, read) in [
-        ("wal_fsync", "Time of each sync of the log; alert if the 99th percentile is above 0.5 s", now.sync_us),
+        (
+            "wal_fsync",
+            "Time of each sync of the log; alert if the 99th percentile is above 0.5 s",
+            now.sync_us,
+        ),
         (
             "raft_propose_duration",
             "On the leader: time from proposing a batch of writes until it is applied",
@@ -416,7 +522,11 @@ fn encode_meters(out: &mut DescriptorEncoder<'_>, now: &Numbers, meters: &Meters
             "On the leader: time from logging a batch until a majority has it",
             meters.quorum_ack.read(),
         ),
-        ("raft_election", "Time without a leader, each time that one was lost", meters.election.read()),
+        (
+            "raft_election",
+            "Time without a leader, each time that one was lost",
+            meters.election.read(),
+        ),
         (
             "raft_snapshot_install",
             "Time to install a snapshot received from another node",
@@ -430,16 +540,27 @@ fn encode_meters(out: &mut DescriptorEncoder<'_>, now: &Numbers, meters: &Meters
         ),
         ("snapshot_write", "Time to write a snapshot", meters.snapshot.read()),
         ("apply", "Time to apply a batch of log entries", meters.apply.read()),
-        ("watch_delivery", "Time from a change until its event is sent to a watch", meters.delivery.read()),
+        (
+            "watch_delivery",
+            "Time from a change until its event is sent to a watch",
+            meters.delivery.read(),
+        ),
     ] {
-        let family = out.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Histogram)?;
+        let family =
+            out.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Histogram)?;
         HistogramValues::seconds(&read).encode(family)?;
     }
-    let family = out.encode_descriptor("request", "Size of writes", Some(&Unit::Bytes), MetricType::Histogram)?;
+    let family = out.encode_descriptor(
+        "request",
+        "Size of writes",
+        Some(&Unit::Bytes),
+        MetricType::Histogram,
+    )?;
     HistogramValues::new(&meters.write_bytes.read(), 1.0, 4).encode(family)?;
     let help = "Time of each request. The outcome is done, refused (for example no such znode) or trouble (for example no \
                 leader)";
-    let mut family = out.encode_descriptor("request", help, Some(&Unit::Seconds), MetricType::Histogram)?;
+    let mut family =
+        out.encode_descriptor("request", help, Some(&Unit::Seconds), MetricType::Histogram)?;
     for (proto, op, outcome, read) in meters.request_times() {
         let labels = [("op", op.label()), ("proto", proto.label()), ("outcome", outcome.label())];
         HistogramValues::seconds(&read).encode(family.encode_family(&labels)?)?;
@@ -455,12 +576,17 @@ fn encode_meters(out: &mut DescriptorEncoder<'_>, now: &Numbers, meters: &Meters
         ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
     }
     let help = "Requests and connections refused because of a limit";
-    let mut family = out.encode_descriptor("requests_throttled", help, None, MetricType::Counter)?;
+    let mut family =
+        out.encode_descriptor("requests_throttled", help, None, MetricType::Counter)?;
     for (bound, count) in meters.throttled() {
         ConstCounter::new(count).encode(family.encode_family(&[("reason", bound.label())])?)?;
     }
-    let mut family =
-        out.encode_descriptor("connections_refused", "Refused connections, by error code", None, MetricType::Counter)?;
+    let mut family = out.encode_descriptor(
+        "connections_refused",
+        "Refused connections, by error code",
+        None,
+        MetricType::Counter,
+    )?;
     for (code, count) in meters.refused_connections() {
         ConstCounter::new(count).encode(family.encode_family(&[("code", code.name())])?)?;
     }
@@ -471,7 +597,8 @@ fn encode_meters(out: &mut DescriptorEncoder<'_>, now: &Numbers, meters: &Meters
         MetricType::Counter,
     )?;
     for (result, count) in [("delta", &meters.resumed), ("gap", &meters.resyncs)] {
-        ConstCounter::new(count.load(Relaxed)).encode(family.encode_family(&[("result", result)])?)?;
+        ConstCounter::new(count.load(Relaxed))
+            .encode(family.encode_family(&[("result", result)])?)?;
     }
     Ok(())
 }
@@ -497,8 +624,20 @@ mod tests {
     #[test]
     fn every_metric_has_its_prefix_and_unit() {
         let meters = Arc::new(Meters::default());
-        meters.request(Proto::Native, Op::Set, Outcome::Refused, Some(Code::BadVersion), Duration::from_micros(20));
-        meters.request(Proto::Native, Op::Set, Outcome::Refused, Some(Code::BadVersion), Duration::from_micros(40));
+        meters.request(
+            Proto::Native,
+            Op::Set,
+            Outcome::Refused,
+            Some(Code::BadVersion),
+            Duration::from_micros(20),
+        );
+        meters.request(
+            Proto::Native,
+            Op::Set,
+            Outcome::Refused,
+            Some(Code::BadVersion),
+            Duration::from_micros(40),
+        );
         meters.throttle(Bound::Connections);
         meters.refuse_connection(Code::AuthFailed);
         meters.refuse_connection(Code::NoLeader);
@@ -554,7 +693,10 @@ mod tests {
         ] {
             assert!(text.lines().any(|found| found == line), "{line} is missing in\n{text}");
         }
-        assert!(text.lines().all(|line| line.starts_with('#') || line.starts_with("quorate_")), "{text}");
+        assert!(
+            text.lines().all(|line| line.starts_with('#') || line.starts_with("quorate_")),
+            "{text}"
+        );
         let dormant = encode(None, Arc::default());
         assert!(dormant.contains("quorate_up 1") && !dormant.contains("raft"), "{dormant}");
     }

@@ -1,10 +1,10 @@
 //! [`Node`]: starts, drains and stops a node. It only creates the services and keeps the order.
 //!
-//! A node starts dormant: its ports are bound, it answers who it is and can promise to belong to a cluster (rules.md
-//! 6). With an identity it becomes active (`node/active.rs`): log and state are opened and checked before any client is
-//! served. Until then, clients get an error at once and connect to another node. A node stops by draining (it hands
-//! leadership over, sends clients to other nodes and closes the log), or because of an error after which it must not go
-//! on.
+//! A node starts dormant: its ports are bound, it answers who it is and can promise to belong to a
+//! cluster (rules.md 6). With an identity it becomes active (`node/active.rs`): log and state are
+//! opened and checked before any client is served. Until then, clients get an error at once and
+//! connect to another node. A node stops by draining (it hands leadership over, sends clients to
+//! other nodes and closes the log), or because of an error after which it must not go on.
 //!
 //! Not here: what the services do, and the options of the start (`node/options.rs`).
 
@@ -49,7 +49,8 @@ use tokio_util::sync::CancellationToken;
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::node";
 
-/// A process that runs only this node calls this before the start, so that clients can't guess the state's hash keys.
+/// A process that runs only this node calls this before the start, so that clients can't guess the
+/// state's hash keys.
 pub use quorate_tree::set_key_seed;
 
 pub use active::{Active, Neighbours};
@@ -63,8 +64,8 @@ use crate::{
 use directory::{DATA, Directory};
 use identity::{Identity, IdentityStore, set_aside};
 
-/// Handing leadership over takes a round trip and an election without waiting. If it takes longer, no other node can
-/// take it over.
+/// Handing leadership over takes a round trip and an election without waiting. If it takes longer,
+/// no other node can take it over.
 const HAND_OVER_MAX: Duration = Duration::from_secs(1);
 
 /// Why a node does not start, or stops by itself; one sentence with the next step.
@@ -78,8 +79,8 @@ pub enum StartError {
     Damaged(String),
 }
 
-/// The parts of a node that exist before it belongs to a cluster, and stay when it becomes active or gives up its
-/// identity.
+/// The parts of a node that exist before it belongs to a cluster, and stay when it becomes active
+/// or gives up its identity.
 pub struct NodeContext {
     options: NodeOptions,
     seams: Seams,
@@ -132,7 +133,8 @@ impl Starting {
         self.context()
     }
 
-    /// Opens log and state if the node has an identity, and then accepts connections of other nodes.
+    /// Opens log and state if the node has an identity, and then accepts connections of other
+    /// nodes.
     ///
     /// Errors: an unusable directory, damage: each in one sentence.
     pub async fn run(self) -> Result<Node, StartError> {
@@ -157,7 +159,8 @@ impl Starting {
     }
 }
 
-/// A running node. Dropping it stops its tasks at once, as a crash would; [`Node::drain`] stops it cleanly.
+/// A running node. Dropping it stops its tasks at once, as a crash would; [`Node::drain`] stops it
+/// cleanly.
 #[derive(Debug)]
 pub struct Node {
     context: Arc<NodeContext>,
@@ -171,12 +174,15 @@ impl Node {
         Self::bind(options, seams).await?.run().await
     }
 
-    /// Binds the ports. From then on the node answers clients with the reason why it can't serve them yet.
+    /// Binds the ports. From then on the node answers clients with the reason why it can't serve
+    /// them yet.
     ///
     /// Errors: a busy port, an unusable directory: each in one sentence.
     pub async fn bind(options: NodeOptions, seams: Seams) -> Result<Starting, StartError> {
-        let unusable = |what: String| move |error: io::Error| StartError::Unusable(format!("{what}: {error}"));
-        let tls = Tls::load(&options.tls).map_err(|error| StartError::Unusable(error.to_string()))?;
+        let unusable =
+            |what: String| move |error: io::Error| StartError::Unusable(format!("{what}: {error}"));
+        let tls =
+            Tls::load(&options.tls).map_err(|error| StartError::Unusable(error.to_string()))?;
         let own = [&options.listen_peer, &options.advertise.peer];
         let others = options.join.iter().any(|peer| !own.contains(&peer));
         let disk = seams.disk.clone();
@@ -187,11 +193,10 @@ impl Node {
             "client address {} cannot be bound; is the port taken?",
             options.listen_client
         )))?;
-        let mut peers = seams
-            .net
-            .listen(&options.listen_peer)
-            .await
-            .map_err(unusable(format!("peer address {} cannot be bound; is the port taken?", options.listen_peer)))?;
+        let mut peers = seams.net.listen(&options.listen_peer).await.map_err(unusable(format!(
+            "peer address {} cannot be bound; is the port taken?",
+            options.listen_peer
+        )))?;
         peers.keep_free(descriptors::reserved_from_peers(&options));
         let old = match options.listen_zookeeper.as_str() {
             "" => None,
@@ -205,16 +210,19 @@ impl Node {
             client: advertised_or_bound(&options.advertise.client, clients.local_addr()),
             http: options.advertise.http.clone(),
         };
-        let link = identity.as_ref().map_or(raft::Identity { cluster: 0, id: NodeId(0) }, |identity| raft::Identity {
-            cluster: identity.cluster,
-            id: identity.node,
-        });
+        let link =
+            identity.as_ref().map_or(raft::Identity { cluster: 0, id: NodeId(0) }, |identity| {
+                raft::Identity { cluster: identity.cluster, id: identity.node }
+            });
         if let Some(identity) = identity.as_ref().filter(|identity| identity.lost.is_none()) {
             certified(&tls, identity.node).map_err(StartError::Unusable)?;
         }
         let context = Arc::new_cyclic(|context: &std::sync::Weak<NodeContext>| NodeContext {
-            service: PeerService::new(Arc::new(admin::service::PeerCalls::new(context.clone())), tls.peer())
-                .only_from(&options.peer_sources),
+            service: PeerService::new(
+                Arc::new(admin::service::PeerCalls::new(context.clone())),
+                tls.peer(),
+            )
+            .only_from(&options.peer_sources),
             peers: Peers::new(link, seams.net.clone(), tls.peer()),
             tls,
             options,
@@ -241,9 +249,10 @@ impl Node {
         };
         let audit = context.meters.audit.open(&context.options.audit, failed);
         audit.map_err(unusable("the audit log can't be written (audit.file)".into()))?;
-        let traces = context.meters.traces.start(&context.options.traces, context.address.client.clone());
-        if let Some(exporter) =
-            traces.map_err(|why| StartError::Unusable(format!("traces.endpoint can't be used: {why}")))?
+        let traces =
+            context.meters.traces.start(&context.options.traces, context.address.client.clone());
+        if let Some(exporter) = traces
+            .map_err(|why| StartError::Unusable(format!("traces.endpoint can't be used: {why}")))?
         {
             context.spawn(exporter.run());
         }
@@ -257,11 +266,15 @@ impl Node {
         );
         let socket = context.options.data.join(access::SOCKET);
         let operators = match context.seams.net.listen_local(&socket).await {
-            Ok(operators) => {
-                listener::connections(operators, None, tls::ApplicationProtocol::Http2, context.meters.clone(), 0)
-                    .map(|accepted| accepted.map(Accepted::from_admin_socket))
-                    .boxed()
-            }
+            Ok(operators) => listener::connections(
+                operators,
+                None,
+                tls::ApplicationProtocol::Http2,
+                context.meters.clone(),
+                0,
+            )
+            .map(|accepted| accepted.map(Accepted::from_admin_socket))
+            .boxed(),
             Err(error) => {
                 tracing::warn!(
                     target: LOG_TARGET,
@@ -272,7 +285,8 @@ impl Node {
                 futures::stream::empty().boxed()
             }
         };
-        let (parted, parting) = listener::part(futures::stream::select(Box::pin(accepted), operators));
+        let (parted, parting) =
+            listener::part(futures::stream::select(Box::pin(accepted), operators));
         context.spawn(parting);
         let shell_of = Arc::downgrade(&context);
         context.spawn(plain::serve(parted.frames, move || {
@@ -291,7 +305,8 @@ impl Node {
                 context.meters.clone(),
                 reserved,
             );
-            let accepted = accepted.map(|accepted| accepted.map(|one| (one.caller.clone(), Box::new(one) as Stream)));
+            let accepted = accepted
+                .map(|accepted| accepted.map(|one| (one.caller.clone(), Box::new(one) as Stream)));
             context.spawn(zookeeper::serve(accepted, limit, service));
         }
         if context.tls.is_on() {
@@ -312,7 +327,8 @@ impl Node {
         self.context()
     }
 
-    /// Resolves with a sentence when the node must not go on: the process then exits with a failure.
+    /// Resolves with a sentence when the node must not go on: the process then exits with a
+    /// failure.
     pub async fn failed(&self) -> String {
         next_sentence(self.context.fatal.subscribe()).await
     }
@@ -322,7 +338,8 @@ impl Node {
         next_sentence(self.context.removed.subscribe()).await
     }
 
-    /// Stops the node cleanly: it hands leadership over, sends clients to other nodes, and flushes the log.
+    /// Stops the node cleanly: it hands leadership over, sends clients to other nodes, and flushes
+    /// the log.
     pub async fn drain(self, limit: Duration) {
         let deadline = Instant::now() + limit;
         if let Some(active) = self.context.active() {
@@ -339,7 +356,8 @@ impl Node {
                 .await;
             }
             self.context.closing.cancel();
-            // Each connection is notified and closes itself; wait for them, but not beyond the deadline.
+            // Each connection is notified and closes itself; wait for them, but not beyond the
+            // deadline.
             while active.registry.count() > 0 && Instant::now() < deadline {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
@@ -350,8 +368,8 @@ impl Node {
 }
 
 impl Node {
-    /// Stops the node at once: leadership is not handed over, and connections are cut. For tests, and for a process
-    /// that must not go on.
+    /// Stops the node at once: leadership is not handed over, and connections are cut. For tests,
+    /// and for a process that must not go on.
     pub async fn stop(self) {
         self.context.end().await;
         if let Some(active) = self.context.active() {
@@ -386,9 +404,12 @@ enum Withdrawal {
     NotAMember,
 }
 
-/// Checks that the other nodes will accept this node's certificate for that member. The error says why not.
+/// Checks that the other nodes will accept this node's certificate for that member. The error says
+/// why not.
 fn certified(tls: &Tls, node: NodeId) -> Result<(), String> {
-    let Some(certificate) = tls.peer().map(|endpoint| endpoint.certificate()) else { return Ok(()) };
+    let Some(certificate) = tls.peer().map(|endpoint| endpoint.certificate()) else {
+        return Ok(());
+    };
     if certificate.is_valid_for(node) {
         return Ok(());
     }
@@ -403,8 +424,8 @@ fn advertised_or_bound(advertised: &str, bound: String) -> String {
     if advertised.is_empty() { bound } else { advertised.to_owned() }
 }
 
-/// Returns the address that others can use: `advertised` if it is set, else the bound address. If that is unspecified
-/// (such as 0.0.0.0), the host of `reached` replaces it.
+/// Returns the address that others can use: `advertised` if it is set, else the bound address. If
+/// that is unspecified (such as 0.0.0.0), the host of `reached` replaces it.
 fn reachable_address(advertised: &str, bound: &str, reached: &str) -> String {
     let nowhere = bound.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
     match (nowhere, bound.rsplit_once(':'), reached.rsplit_once(':')) {
@@ -458,8 +479,8 @@ impl NodeContext {
 
     /// Returns the node's services.
     ///
-    /// Errors: `NotInitialized` for a node that belongs to no cluster; `Behind` for one that is starting or waits to be
-    /// added: its clients connect to another node meanwhile.
+    /// Errors: `NotInitialized` for a node that belongs to no cluster; `Behind` for one that is
+    /// starting or waits to be added: its clients connect to another node meanwhile.
     pub fn require_active(&self) -> Result<Arc<Active>, RequestError> {
         self.active().ok_or_else(|| match self.waits_for() {
             Some(what) => RequestError::new(Code::Behind, what),
@@ -505,16 +526,23 @@ impl NodeContext {
     ///
     /// Errors: `DataInconsistency` if it cannot be read.
     pub fn identity(&self) -> Result<Option<Identity>, RequestError> {
-        self.store.load().map_err(|error| RequestError::new(Code::DataInconsistency, format!("identity: {error}")))
+        self.store.load().map_err(|error| {
+            RequestError::new(Code::DataInconsistency, format!("identity: {error}"))
+        })
     }
 
     /// Stores an identity and becomes active with it.
     ///
-    /// Errors: disk I/O; `BadArguments` if the node's certificate is for another member. Then nothing was promised.
+    /// Errors: disk I/O; `BadArguments` if the node's certificate is for another member. Then
+    /// nothing was promised.
     pub async fn promise(self: &Arc<Self>, identity: Identity) -> Result<(), RequestError> {
-        certified(&self.tls, identity.node).map_err(|why| RequestError::new(Code::BadArguments, why))?;
+        certified(&self.tls, identity.node)
+            .map_err(|why| RequestError::new(Code::BadArguments, why))?;
         self.save(&identity).await.map_err(|error| {
-            RequestError::new(Code::DataInconsistency, format!("the membership could not be stored: {error}"))
+            RequestError::new(
+                Code::DataInconsistency,
+                format!("the membership could not be stored: {error}"),
+            )
         })?;
         self.clone()
             .activate(identity)
@@ -543,7 +571,8 @@ impl NodeContext {
         &self.becoming
     }
 
-    /// Runs work that must not be left half done, even if the caller stops waiting. Only the end of the node stops it.
+    /// Runs work that must not be left half done, even if the caller stops waiting. Only the end of
+    /// the node stops it.
     ///
     /// Errors: those of the work; `Closing` if the node stopped first.
     pub async fn run_to_completion<T: Send + 'static>(
@@ -557,9 +586,12 @@ impl NodeContext {
         outcome.await.unwrap_or_else(|_| Err(Code::Closing.into()))
     }
 
-    /// Runs work on the data directory on another thread than the network's. The directory stays locked until it is
-    /// done.
-    async fn on_disk<T: Send + 'static>(self: &Arc<Self>, work: impl FnOnce(&Self) -> T + Send + 'static) -> T {
+    /// Runs work on the data directory on another thread than the network's. The directory stays
+    /// locked until it is done.
+    async fn on_disk<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> T {
         let context = self.clone();
         self.seams.lanes.blocking(move || work(&context)).await
     }
@@ -572,12 +604,16 @@ impl NodeContext {
     /// Stores the current members: the node asks them to add it again if its own data are lost.
     ///
     /// Errors: disk I/O.
-    pub async fn keep_members(self: &Arc<Self>, node: NodeId, members: Vec<(NodeId, Member)>) -> io::Result<()> {
+    pub async fn keep_members(
+        self: &Arc<Self>,
+        node: NodeId,
+        members: Vec<(NodeId, Member)>,
+    ) -> io::Result<()> {
         self.on_disk(move |context| context.store.keep_members(node, members)).await
     }
 
-    /// Starts with a stored identity. The node becomes active, or stays dormant if its data are marked as lost or turn
-    /// out to be damaged (rules.md 1).
+    /// Starts with a stored identity. The node becomes active, or stays dormant if its data are
+    /// marked as lost or turn out to be damaged (rules.md 1).
     ///
     /// Errors: all that is not damage; damage of a node that knows no other member.
     async fn resume(self: Arc<Self>, identity: Identity) -> Result<(), StartError> {
@@ -585,7 +621,9 @@ impl NodeContext {
             return self.lose(identity).await;
         }
         match self.clone().activate(identity.clone()).await {
-            Err(StartError::Damaged(why)) if identity.members.iter().any(|(node, _)| *node != identity.node) => {
+            Err(StartError::Damaged(why))
+                if identity.members.iter().any(|(node, _)| *node != identity.node) =>
+            {
                 self.lose(Identity { lost: Some(why), ..identity }).await
             }
             Err(StartError::Damaged(why)) => Err(StartError::Damaged(format!(
@@ -595,8 +633,8 @@ impl NodeContext {
         }
     }
 
-    /// Marks the identity as lost, then sets the files aside: in this order, so that no crash leaves a node that votes
-    /// without its log.
+    /// Marks the identity as lost, then sets the files aside: in this order, so that no crash
+    /// leaves a node that votes without its log.
     async fn lose(self: &Arc<Self>, identity: Identity) -> Result<(), StartError> {
         let unusable = |error: io::Error| {
             StartError::Unusable(format!(
@@ -607,14 +645,16 @@ impl NodeContext {
             ))
         };
         self.save(&identity).await.map_err(unusable)?;
-        let aside = |context: &Self| set_aside(&*context.seams.disk, &context.options.data, "damaged", &DATA[1..]);
+        let aside = |context: &Self| {
+            set_aside(&*context.seams.disk, &context.options.data, "damaged", &DATA[1..])
+        };
         self.on_disk(aside).await.map_err(unusable)?;
         self.set_notice(Some(membership::joining::waiting(&identity)));
         Ok(())
     }
 
-    /// Returns the zxid at which the nodes' states were found to differ without a majority. It is stored until they
-    /// agree again, also over restarts (rules.md 26).
+    /// Returns the zxid at which the nodes' states were found to differ without a majority. It is
+    /// stored until they agree again, also over restarts (rules.md 26).
     ///
     /// Errors: disk I/O.
     pub fn split(&self) -> io::Result<Option<u64>> {
@@ -633,13 +673,15 @@ impl NodeContext {
         self.removed.send_replace(Some(sentence));
     }
 
-    /// Stops the services and gives the identity up, because this node's state differs from that of the others
-    /// (rules.md 26). The node then waits until the cluster adds it under a new id; after the second time it stops.
+    /// Stops the services and gives the identity up, because this node's state differs from that of
+    /// the others (rules.md 26). The node then waits until the cluster adds it under a new id;
+    /// after the second time it stops.
     pub async fn give_up(self: &Arc<Self>, why: String) {
         self.withdraw(why, Withdrawal::StateDiffers).await;
     }
 
-    /// Stops the services and gives the identity up, because the cluster that this node was to join does not know it.
+    /// Stops the services and gives the identity up, because the cluster that this node was to join
+    /// does not know it.
     pub async fn abandon_join(self: &Arc<Self>, why: String) {
         self.withdraw(why, Withdrawal::NotAMember).await;
     }
@@ -691,11 +733,17 @@ impl NodeContext {
     pub async fn info(&self) -> Info {
         let identity = self.identity().ok().flatten();
         let active = self.active();
-        let alive = active
-            .as_ref()
-            .is_some_and(|active| active.handle.leadership().borrow().leader.is_some() || active.handle.zxid().0 > 0);
+        let alive = active.as_ref().is_some_and(|active| {
+            active.handle.leadership().borrow().leader.is_some() || active.handle.zxid().0 > 0
+        });
         let known: Vec<_> = active.as_ref().map_or_else(Vec::new, |active| {
-            active.handle.membership().members.into_iter().map(|seen| (seen.id, seen.member)).collect()
+            active
+                .handle
+                .membership()
+                .members
+                .into_iter()
+                .map(|seen| (seen.id, seen.member))
+                .collect()
         });
         let promised = identity.as_ref().map_or_else(Vec::new, |identity| identity.members.clone());
         Info {
@@ -715,8 +763,8 @@ impl NodeContext {
         self.tasks.lock().spawn(self.fail_on_panic(task));
     }
 
-    /// Wraps a task that the node needs. If it panics, the node stops, because it could otherwise lead or look healthy
-    /// without doing anything.
+    /// Wraps a task that the node needs. If it panics, the node stops, because it could otherwise
+    /// lead or look healthy without doing anything.
     fn fail_on_panic<T: Future<Output = ()> + Send + 'static>(
         self: &Arc<Self>,
         task: T,

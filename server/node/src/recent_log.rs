@@ -1,7 +1,7 @@
 //! The newest events of the log, kept in memory for `quorate debug bundle`.
 //!
-//! Warnings and errors are also kept separately, so that ordinary events don't displace them. Not here: which events are
-//! logged (`server/src/cli/logs.rs`).
+//! Warnings and errors are also kept separately, so that ordinary events don't displace them. Not
+//! here: which events are logged (`server/src/cli/logs.rs`).
 
 use std::{
     collections::VecDeque,
@@ -31,7 +31,8 @@ impl RecentLog {
         self.all.text()
     }
 
-    /// Returns the newest warnings and errors, the oldest of them first. Slow requests are among them.
+    /// Returns the newest warnings and errors, the oldest of them first. Slow requests are among
+    /// them.
     pub fn warnings(&self) -> String {
         self.warnings.text()
     }
@@ -119,7 +120,11 @@ mod tests {
         for _ in 0..BYTES_MAX / 1_000 + 1 {
             log.make_writer().write_all(event.as_bytes()).expect("in memory");
         }
-        assert!(log.all().len() <= BYTES_MAX && !log.all().contains("slow"), "{} bytes", log.all().len());
+        assert!(
+            log.all().len() <= BYTES_MAX && !log.all().contains("slow"),
+            "{} bytes",
+            log.all().len()
+        );
         assert_eq!(log.warnings(), "disk is slow\n");
     }
 }

@@ -1,8 +1,9 @@
 //! [`LocalCluster`]: real nodes inside the test's own process, on loopback ports that the system chose.
 //!
-//! For tests of programs that need a cluster: they need no binary and no fixed port, and nothing keeps running after
-//! the test. A stopped node is silent at once, as after a crash; its directory stays, and it can be started again.
-//! [`Certificates`] are like those of `quorate cert`. Behind the feature `testing`.
+//! For tests of programs that need a cluster: they need no binary and no fixed port, and nothing
+//! keeps running after the test. A stopped node is silent at once, as after a crash; its directory
+//! stays, and it can be started again. [`Certificates`] are like those of `quorate cert`. Behind
+//! the feature `testing`.
 //!
 //! Not here: faults of disk, network and clock (server/sim has them), processes (server/tests).
 
@@ -21,20 +22,26 @@ use crate::{
 
 pub use quorate_common::tls::testing::Certificates;
 
-/// An election on a busy machine takes seconds; if a test waits longer than this, it has found a bug.
+/// An election on a busy machine takes seconds; if a test waits longer than this, it has found a
+/// bug.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The first start compiles all standard recipes, which takes a busy machine long.
 const RECIPES_PATIENCE: Duration = Duration::from_secs(120);
 
-/// Large enough for the largest command, and fast to create: a node writes its first segments before it answers.
+/// Large enough for the largest command, and fast to create: a node writes its first segments
+/// before it answers.
 const LOG_SEGMENT_BYTES: u64 = 8 << 20;
 
 /// If `QUORATE_TEST_LOG` has a filter such as `info`, writes the nodes' log to the test's output.
 fn log_if_asked() {
     if let Ok(filter) = std::env::var("QUORATE_TEST_LOG") {
         // This fails if the process has a log already.
-        let _ = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_test_writer().try_init();
+        let _ = tracing_subscriber::fmt()
+            .with_env_filter(filter)
+            .with_ansi(false)
+            .with_test_writer()
+            .try_init();
     }
 }
 
@@ -57,7 +64,8 @@ impl LocalCluster {
         Self::start_with(count, |_| {}).await
     }
 
-    /// As [`LocalCluster::start`], with options that `set` has changed; ports and directories can't be changed.
+    /// As [`LocalCluster::start`], with options that `set` has changed; ports and directories can't
+    /// be changed.
     ///
     /// Errors: a node does not start.
     pub async fn start_with(count: usize, set: fn(&mut NodeOptions)) -> Result<Self> {
@@ -82,13 +90,18 @@ impl LocalCluster {
         Self::make(count, set, tls).await
     }
 
-    async fn make(count: usize, set: fn(&mut NodeOptions), tls: impl Fn(usize) -> config::Tls) -> Result<Self> {
+    async fn make(
+        count: usize,
+        set: fn(&mut NodeOptions),
+        tls: impl Fn(usize) -> config::Tls,
+    ) -> Result<Self> {
         log_if_asked();
         let dirs = (0..count).map(|_| TempDir::new()).collect::<std::io::Result<Vec<_>>>()?;
         let peers = free_addresses(count)?;
         let clients = free_addresses(count)?;
         let tls = (0..count).map(tls).collect();
-        let mut cluster = Self { nodes: (0..count).map(|_| None).collect(), dirs, peers, clients, set, tls };
+        let mut cluster =
+            Self { nodes: (0..count).map(|_| None).collect(), dirs, peers, clients, set, tls };
         for at in 0..count {
             cluster.restart(at).await?;
         }
@@ -123,10 +136,15 @@ impl LocalCluster {
         }
     }
 
-    /// Replaces the directory of a stopped node by a new one. `make` fills it for a node with this peer address.
+    /// Replaces the directory of a stopped node by a new one. `make` fills it for a node with this
+    /// peer address.
     ///
     /// Errors: those of `make`.
-    pub fn replace_dir(&mut self, at: usize, make: impl FnOnce(&Path, Member) -> Result<()>) -> Result<()> {
+    pub fn replace_dir(
+        &mut self,
+        at: usize,
+        make: impl FnOnce(&Path, Member) -> Result<()>,
+    ) -> Result<()> {
         let dir = TempDir::new()?;
         make(dir.path(), Member { peer: self.peers[at].clone(), ..Member::default() })?;
         self.dirs[at] = dir;
@@ -176,7 +194,10 @@ impl LocalCluster {
     ///
     /// Errors: they are not within two minutes.
     pub async fn standard_recipes(&self) -> Result<()> {
-        Ok(quorate_client::admin::Admin::new(&self.target())?.timeout(RECIPES_PATIENCE).standard_recipes().await?)
+        Ok(quorate_client::admin::Admin::new(&self.target())?
+            .timeout(RECIPES_PATIENCE)
+            .standard_recipes()
+            .await?)
     }
 
     /// Waits for a leader and returns its number.

@@ -1,10 +1,10 @@
 //! [`Acknowledgements`]: when a quorum last accepted this node as the leader.
 //!
-//! Reads and the answers to pings depend on it (rules.md 13, 14). What counts is the time when the answered request was
-//! sent: even if the peer has voted for another node since, it had not done so when the request arrived. openraft keeps
-//! such times, too, but it takes an answer as one to all requests so far that end at the same entry, including those
-//! that the peer had not received when it answered. So a delayed answer could confirm a read that came after another
-//! leader's writes.
+//! Reads and the answers to pings depend on it (rules.md 13, 14). What counts is the time when the
+//! answered request was sent: even if the peer has voted for another node since, it had not done so
+//! when the request arrived. openraft keeps such times, too, but it takes an answer as one to all
+//! requests so far that end at the same entry, including those that the peer had not received when
+//! it answered. So a delayed answer could confirm a read that came after another leader's writes.
 //!
 //! Not here: the requests themselves; openraft decides when they are sent.
 
@@ -33,15 +33,17 @@ impl Acknowledgements {
         });
     }
 
-    /// Returns the latest time at which a quorum of each of these groups accepted this node as the leader of `term`.
+    /// Returns the latest time at which a quorum of each of these groups accepted this node as the
+    /// leader of `term`.
     pub(super) fn since(&self, term: u64, groups: &[BTreeSet<NodeId>]) -> Option<Instant> {
         since(&self.peers.borrow(), self.me, term, groups)
     }
 
     /// Waits until that time is not before `earliest`.
     pub(super) async fn wait(&self, term: u64, groups: &[BTreeSet<NodeId>], earliest: Instant) {
-        let confirmed =
-            |peers: &BTreeMap<_, _>| since(peers, self.me, term, groups).is_some_and(|moment| moment >= earliest);
+        let confirmed = |peers: &BTreeMap<_, _>| {
+            since(peers, self.me, term, groups).is_some_and(|moment| moment >= earliest)
+        };
         // This can't fail: `self` keeps the sender.
         let _ = self.peers.subscribe().wait_for(confirmed).await;
     }
@@ -81,7 +83,10 @@ mod tests {
         let at = |ms| begun + Duration::from_millis(ms);
         let three = group(&[1, 2, 3]);
         let five = group(&[1, 2, 3, 4, 5]);
-        assert!(acknowledgements.since(7, &[group(&[1])]) >= Some(begun), "alone it is its own quorum");
+        assert!(
+            acknowledgements.since(7, &[group(&[1])]) >= Some(begun),
+            "alone it is its own quorum"
+        );
         assert_eq!(acknowledgements.since(7, std::slice::from_ref(&three)), None);
         acknowledgements.note(NodeId(2), 7, at(20));
         acknowledgements.note(NodeId(2), 7, at(10));
@@ -95,7 +100,11 @@ mod tests {
         acknowledgements.note(NodeId(4), 7, at(5));
         assert_eq!(acknowledgements.since(7, &[three.clone(), five]), Some(at(5)));
         acknowledgements.note(NodeId(2), 6, at(90));
-        assert_eq!(acknowledgements.since(7, &[three]), Some(at(20)), "what came of an older term is older");
+        assert_eq!(
+            acknowledgements.since(7, &[three]),
+            Some(at(20)),
+            "what came of an older term is older"
+        );
         assert_eq!(
             acknowledgements.since(7, &[group(&[2, 3, 4])]),
             Some(at(5)),

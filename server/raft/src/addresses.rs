@@ -1,14 +1,16 @@
 //! [`Addresses`]: the address of each member.
 //!
-//! Addresses are in the membership in the log. A member that was started at another address reports the new one itself,
-//! and this node connects to the reported address until the membership has it, too. Otherwise a cluster whose nodes
-//! have all moved could never elect the leader that has to record the new addresses. A report applies only to the entry
-//! that it corrects, so a later membership always wins.
+//! Addresses are in the membership in the log. A member that was started at another address reports
+//! the new one itself, and this node connects to the reported address until the membership has it,
+//! too. Otherwise a cluster whose nodes have all moved could never elect the leader that has to
+//! record the new addresses. A report applies only to the entry that it corrects, so a later
+//! membership always wins.
 //!
-//! A node that catches up passes through old memberships, in which the leader may have another address. [`LeaderAddress`]
-//! records at which address the leader was really found.
+//! A node that catches up passes through old memberships, in which the leader may have another
+//! address. [`LeaderAddress`] records at which address the leader was really found.
 //!
-//! Not here: which reports are accepted (`cluster/membership/moving.rs` of the node), connections (`network.rs`).
+//! Not here: which reports are accepted (`cluster/membership/moving.rs` of the node), connections
+//! (`network.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -81,7 +83,9 @@ impl Addresses {
         change(&mut sources);
         let Sources { recorded, reported } = &mut *sources;
         reported.retain(|id, report| {
-            recorded.get(id).is_some_and(|known| *known == report.instead_of && *known != report.reached)
+            recorded
+                .get(id)
+                .is_some_and(|known| *known == report.instead_of && *known != report.reached)
         });
         let mut all = recorded.clone();
         all.extend(reported.iter().map(|(id, report)| (*id, report.reached.clone())));
@@ -89,8 +93,8 @@ impl Addresses {
     }
 }
 
-/// The address at which the leader has accepted a connection of this node. Only there does a refused connection show
-/// that the leader has failed.
+/// The address at which the leader has accepted a connection of this node. Only there does a
+/// refused connection show that the leader has failed.
 #[derive(Default)]
 pub(super) struct LeaderAddress(Mutex<Option<Probe>>);
 
@@ -111,14 +115,21 @@ impl LeaderAddress {
             last.term > term || is_same && (last.is_accepted || last.began.elapsed() < PROBE_PAUSE)
         });
         if !is_needless {
-            *last = Some(Probe { term, address: address.to_owned(), began: Instant::now(), is_accepted: false });
+            *last = Some(Probe {
+                term,
+                address: address.to_owned(),
+                began: Instant::now(),
+                is_accepted: false,
+            });
         }
         !is_needless
     }
 
     /// Records that the leader of a term has accepted a connection.
     pub(super) fn confirm(&self, term: u64, address: &str) {
-        if let Some(probe) = self.0.lock().as_mut().filter(|probe| probe.term == term && probe.address == address) {
+        if let Some(probe) =
+            self.0.lock().as_mut().filter(|probe| probe.term == term && probe.address == address)
+        {
             probe.is_accepted = true;
         }
     }
@@ -126,7 +137,9 @@ impl LeaderAddress {
     /// Returns the address at which the leader of a term was found.
     pub(super) fn confirmed(&self, term: u64) -> Option<String> {
         let last = self.0.lock();
-        last.as_ref().filter(|probe| probe.term == term && probe.is_accepted).map(|probe| probe.address.clone())
+        last.as_ref()
+            .filter(|probe| probe.term == term && probe.is_accepted)
+            .map(|probe| probe.address.clone())
     }
 }
 
@@ -153,7 +166,11 @@ mod tests {
         assert_eq!(peer().as_deref(), Some("b:1"), "the membership says nothing new of it");
         addresses.record_all([(node, at("b:1"))].into());
         addresses.record_all([(node, at("a:1"))].into());
-        assert_eq!(peer().as_deref(), Some("a:1"), "it went back, and an old report does not come back to life");
+        assert_eq!(
+            peer().as_deref(),
+            Some("a:1"),
+            "it went back, and an old report does not come back to life"
+        );
         addresses.report(node, at("b:1"));
         addresses.report(node, at("a:1"));
         assert_eq!(peer().as_deref(), Some("a:1"), "it took its report back");

@@ -1,9 +1,10 @@
-//! Encodings of openraft's data for disk and network: the server's own versioned structs in postcard (rules.md 3).
+//! Encodings of openraft's data for disk and network: the server's own versioned structs in
+//! postcard (rules.md 3).
 //!
-//! Guarantees: a value begins with [`VERSION`]; unknown versions, unknown tags and trailing bytes are refused with a
-//! sentence; the payload of a command is the same bytes in memory, on disk and on the wire. The entries of a decoded
-//! batch share one buffer. It was copied out of the socket's buffer, which they would otherwise keep in memory as a
-//! whole.
+//! Guarantees: a value begins with [`VERSION`]; unknown versions, unknown tags and trailing bytes
+//! are refused with a sentence; the payload of a command is the same bytes in memory, on disk and
+//! on the wire. The entries of a decoded batch share one buffer. It was copied out of the socket's
+//! buffer, which they would otherwise keep in memory as a whole.
 //!
 //! Not here: the command's own encoding (core/tree), records of the log (server/wal), transport.
 
@@ -15,18 +16,23 @@ use quorate_model::NodeId;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::types::{
-    AppendError, AppendRequest, AppendResult, Entry, EntryPayload, LogId, Member, Membership, Payload, SnapshotMeta,
-    StoredMembership, TransferRequest, TransferResponse, Vote, VoteRequest, VoteResponse, log_id, term_of,
+    AppendError, AppendRequest, AppendResult, Entry, EntryPayload, LogId, Member, Membership,
+    Payload, SnapshotMeta, StoredMembership, TransferRequest, TransferResponse, Vote, VoteRequest,
+    VoteResponse, log_id, term_of,
 };
 
 /// Version of every encoding in this file.
 pub(super) const VERSION: u8 = 1;
 
-/// First byte of a membership entry. A blank entry has no bytes, and a command begins with its own version, which stays
-/// below 128. So a command needs no tag in front of it, and is never copied to add one.
+/// First byte of a membership entry. A blank entry has no bytes, and a command begins with its own
+/// version, which stays below 128. So a command needs no tag in front of it, and is never copied to
+/// add one.
 const MEMBERSHIP: u8 = 0xf0;
 
-const _: () = assert!(quorate_tree::command::COMMAND_VERSION < 0x80, "a command must not look like a membership");
+const _: () = assert!(
+    quorate_tree::command::COMMAND_VERSION < 0x80,
+    "a command must not look like a membership"
+);
 
 /// Why bytes can't be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -81,7 +87,11 @@ impl From<&Vote> for Ballot {
 
 impl From<Ballot> for Vote {
     fn from(b: Ballot) -> Self {
-        if b.committed { Vote::new_committed(b.term, NodeId(b.node)) } else { Vote::new(b.term, NodeId(b.node)) }
+        if b.committed {
+            Vote::new_committed(b.term, NodeId(b.node))
+        } else {
+            Vote::new(b.term, NodeId(b.node))
+        }
     }
 }
 
@@ -94,7 +104,11 @@ struct Group {
 impl From<&Membership> for Group {
     fn from(m: &Membership) -> Self {
         Self {
-            configs: m.get_joint_config().iter().map(|c| c.iter().map(|id| id.0).collect()).collect(),
+            configs: m
+                .get_joint_config()
+                .iter()
+                .map(|c| c.iter().map(|id| id.0).collect())
+                .collect(),
             nodes: m.nodes().map(|(id, node)| (id.0, node.clone())).collect(),
         }
     }
@@ -102,12 +116,15 @@ impl From<&Membership> for Group {
 
 impl Group {
     fn open(self, what: &'static str) -> Result<Membership, DecodeError> {
-        // The initial membership of a log that has none is empty, which openraft's checked constructor refuses.
+        // The initial membership of a log that has none is empty, which openraft's checked
+        // constructor refuses.
         if self.configs.is_empty() && self.nodes.is_empty() {
             return Ok(Membership::default());
         }
-        let configs = self.configs.into_iter().map(|c| c.into_iter().map(NodeId).collect()).collect();
-        let nodes: BTreeMap<NodeId, Member> = self.nodes.into_iter().map(|(id, m)| (NodeId(id), m)).collect();
+        let configs =
+            self.configs.into_iter().map(|c| c.into_iter().map(NodeId).collect()).collect();
+        let nodes: BTreeMap<NodeId, Member> =
+            self.nodes.into_iter().map(|(id, m)| (NodeId(id), m)).collect();
         Membership::new(configs, nodes).map_err(|_| DecodeError::Body(what))
     }
 }
@@ -131,7 +148,8 @@ pub(super) struct Hello {
     pub(super) to: u64,
 }
 
-/// Sent before a snapshot: describes the file, so that the receiver can refuse it or resume a transfer.
+/// Sent before a snapshot: describes the file, so that the receiver can refuse it or resume a
+/// transfer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Offer {
     pub(super) vote: Ballot,
@@ -168,7 +186,10 @@ fn write<T: Serialize>(out: &mut BytesMut, value: &T) {
 }
 
 /// Decodes a value; trailing bytes are an error.
-pub(super) fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, DecodeError> {
+pub(super) fn decode<T: DeserializeOwned>(
+    what: &'static str,
+    bytes: &[u8],
+) -> Result<T, DecodeError> {
     let (value, rest) = decode_front(what, bytes)?;
     check_end(what, rest)?;
     Ok(value)
@@ -181,7 +202,9 @@ pub(super) fn decode_front<'a, T: DeserializeOwned>(
 ) -> Result<(T, &'a [u8]), DecodeError> {
     match bytes.split_first() {
         None => Err(DecodeError::Empty(what)),
-        Some((&VERSION, rest)) => postcard::take_from_bytes(rest).map_err(|_| DecodeError::Body(what)),
+        Some((&VERSION, rest)) => {
+            postcard::take_from_bytes(rest).map_err(|_| DecodeError::Body(what))
+        }
         Some((&other, _)) => Err(DecodeError::Version(what, other)),
     }
 }
@@ -195,7 +218,8 @@ pub(super) fn looks_like_command(bytes: &[u8]) -> bool {
     bytes.first().is_some_and(|&b| b < 0x80)
 }
 
-/// Returns the bytes of an entry in the log, without term and index. A command's bytes are shared, not copied.
+/// Returns the bytes of an entry in the log, without term and index. A command's bytes are shared,
+/// not copied.
 pub(super) fn entry_bytes(entry: &Entry) -> Bytes {
     match &entry.payload {
         EntryPayload::Blank => Bytes::new(),
@@ -213,7 +237,9 @@ pub(super) fn entry_bytes(entry: &Entry) -> Bytes {
 pub(super) fn entry(at: Position, bytes: Bytes) -> Result<Entry, DecodeError> {
     let payload = match bytes.first() {
         None => EntryPayload::Blank,
-        Some(&MEMBERSHIP) => EntryPayload::Membership(decode::<Group>("membership", &bytes[1..])?.open("membership")?),
+        Some(&MEMBERSHIP) => EntryPayload::Membership(
+            decode::<Group>("membership", &bytes[1..])?.open("membership")?,
+        ),
         Some(0..0x80) => EntryPayload::Normal(Payload(bytes)),
         Some(_) => return Err(DecodeError::Body("entry")),
     };
@@ -259,7 +285,8 @@ const ENTRY_HEAD_MAX: usize = 10 + 5;
 pub(super) fn encode_append(request: &AppendRequest) -> Bytes {
     let bytes: usize = request.entries.iter().map(|e| ENTRY_HEAD_MAX + payload_len(e)).sum();
     let mut out = BytesMut::with_capacity(64 + bytes);
-    let count = u32::try_from(request.entries.len()).expect("max_payload_entries is far below 2^32");
+    let count =
+        u32::try_from(request.entries.len()).expect("max_payload_entries is far below 2^32");
     let head = AppendHead {
         vote: Ballot::from(&request.vote),
         prev: request.prev_log_id.as_ref().map(Position::from),
@@ -383,7 +410,11 @@ pub(super) fn encode_vote_reply(reply: &VoteResponse) -> Bytes {
 
 pub(super) fn decode_vote_reply(bytes: &[u8]) -> Result<VoteResponse, DecodeError> {
     let body: VoteReplyBody = decode("vote reply", bytes)?;
-    Ok(VoteResponse { vote: body.vote.into(), vote_granted: body.granted, last_log_id: body.last.map(LogId::from) })
+    Ok(VoteResponse {
+        vote: body.vote.into(),
+        vote_granted: body.granted,
+        last_log_id: body.last.map(LogId::from),
+    })
 }
 
 #[derive(Serialize, Deserialize)]
@@ -418,8 +449,12 @@ pub(super) fn encode_transfer_reply(reply: &TransferResponse) -> Bytes {
     let position = |id: &Option<LogId>| id.as_ref().map(Position::from);
     encode(&match reply {
         Ok(()) => Transferred::Done,
-        Err(VoteChanged { expected, actual }) => Transferred::VoteChanged(expected.into(), actual.into()),
-        Err(LogNotFlushed { expected, actual }) => Transferred::NotFlushed(position(expected), position(actual)),
+        Err(VoteChanged { expected, actual }) => {
+            Transferred::VoteChanged(expected.into(), actual.into())
+        }
+        Err(LogNotFlushed { expected, actual }) => {
+            Transferred::NotFlushed(position(expected), position(actual))
+        }
     })
 }
 
@@ -430,9 +465,10 @@ pub(super) fn decode_transfer_reply(bytes: &[u8]) -> Result<TransferResponse, De
         Transferred::VoteChanged(expected, actual) => {
             Err(VoteChanged { expected: expected.into(), actual: actual.into() })
         }
-        Transferred::NotFlushed(expected, actual) => {
-            Err(LogNotFlushed { expected: expected.map(LogId::from), actual: actual.map(LogId::from) })
-        }
+        Transferred::NotFlushed(expected, actual) => Err(LogNotFlushed {
+            expected: expected.map(LogId::from),
+            actual: actual.map(LogId::from),
+        }),
     })
 }
 
@@ -449,7 +485,8 @@ mod tests {
     }
 
     fn membership() -> Membership {
-        let joint = vec![BTreeSet::from([NodeId(1), NodeId(2)]), BTreeSet::from([NodeId(2), NodeId(3)])];
+        let joint =
+            vec![BTreeSet::from([NodeId(1), NodeId(2)]), BTreeSet::from([NodeId(2), NodeId(3)])];
         let nodes: BTreeMap<_, _> = (1..=4).map(|n| (NodeId(n), member(n as u16))).collect();
         Membership::new(joint, nodes).unwrap()
     }
@@ -460,7 +497,10 @@ mod tests {
             prev_log_id: Some(log_id(6, 299)),
             entries: vec![
                 Entry::new(log_id(6, 300), EntryPayload::Blank),
-                Entry::new(log_id(7, 301), EntryPayload::Normal(Payload(Bytes::from_static(b"\x01bc")))),
+                Entry::new(
+                    log_id(7, 301),
+                    EntryPayload::Normal(Payload(Bytes::from_static(b"\x01bc"))),
+                ),
                 Entry::new(log_id(7, 302), EntryPayload::Membership(membership())),
             ],
             leader_commit: Some(log_id(6, 290)),
@@ -468,7 +508,10 @@ mod tests {
     }
 
     fn same(a: &AppendRequest, b: &AppendRequest) {
-        assert_eq!((a.vote, a.prev_log_id, a.leader_commit), (b.vote, b.prev_log_id, b.leader_commit));
+        assert_eq!(
+            (a.vote, a.prev_log_id, a.leader_commit),
+            (b.vote, b.prev_log_id, b.leader_commit)
+        );
         assert_eq!(a.entries, b.entries);
     }
 
@@ -491,7 +534,10 @@ mod tests {
         assert_eq!(hex(&encode(&Ballot { term: 300, node: 5, committed: true })), "01ac020501");
         assert_eq!(hex(&encode(&Hello { cluster: 9, from: 1, to: 2 })), "01090102");
         assert_eq!(hex(&encode_append_reply(&Ok(Some(log_id(1, 2))))), "0100010102");
-        assert_eq!(hex(&encode_append_reply(&Err(AppendError::Conflict(log_id(1, 2))))), "01010102");
+        assert_eq!(
+            hex(&encode_append_reply(&Err(AppendError::Conflict(log_id(1, 2))))),
+            "01010102"
+        );
         let vote = VoteRequest::new(Vote::new(3, NodeId(1)), Some(log_id(2, 9)));
         assert_eq!(hex(&encode_vote(&vote)), "0103010001020900");
         let reply = VoteResponse::new(Vote::new(3, NodeId(1)), None, true);
@@ -507,7 +553,11 @@ mod tests {
     #[test]
     fn everything_comes_back() {
         same(&decode_append(&encode_append(&append())).unwrap(), &append());
-        for result in [Ok(None), Err(AppendError::HigherVote(Vote::new(3, NodeId(4)))), Ok(Some(log_id(1, 1)))] {
+        for result in [
+            Ok(None),
+            Err(AppendError::HigherVote(Vote::new(3, NodeId(4)))),
+            Ok(Some(log_id(1, 1))),
+        ] {
             assert_eq!(decode_append_reply(&encode_append_reply(&result)).unwrap(), result);
         }
         let mut vote = VoteRequest::new(Vote::new(3, NodeId(1)), None);
@@ -515,10 +565,13 @@ mod tests {
         assert_eq!(decode_vote(&encode_vote(&vote)).unwrap(), vote);
         let reply = VoteResponse::new(Vote::new_committed(3, NodeId(1)), Some(log_id(1, 1)), false);
         assert_eq!(decode_vote_reply(&encode_vote_reply(&reply)).unwrap(), reply);
-        let transfer = TransferRequest::new(Vote::new_committed(3, NodeId(1)), NodeId(2), Some(log_id(3, 4)));
+        let transfer =
+            TransferRequest::new(Vote::new_committed(3, NodeId(1)), NodeId(2), Some(log_id(3, 4)));
         assert_eq!(decode_transfer(&encode_transfer(&transfer)).unwrap(), transfer);
-        let refused =
-            Err(openraft::raft::TransferLeaderError::LogNotFlushed { expected: Some(log_id(1, 2)), actual: None });
+        let refused = Err(openraft::raft::TransferLeaderError::LogNotFlushed {
+            expected: Some(log_id(1, 2)),
+            actual: None,
+        });
         assert_eq!(decode_transfer_reply(&encode_transfer_reply(&refused)).unwrap(), refused);
         let last_membership = StoredMembership::new(Some(log_id(1, 2)), membership());
         let meta = SnapshotMeta { last_log_id: Some(log_id(4, 5)), last_membership };
@@ -539,8 +592,14 @@ mod tests {
         assert_eq!(decode_append(&unknown).err(), Some(DecodeError::Version("append request", 2)));
         let at = Position { term: 1, index: 1 };
         assert_eq!(entry(at, Bytes::from_static(b"\x80")).err(), Some(DecodeError::Body("entry")));
-        assert_eq!(entry(at, Bytes::from_static(b"\xf0\x02")).err(), Some(DecodeError::Version("membership", 2)));
-        assert_eq!(decode_append_reply(&[VERSION, 3]).err(), Some(DecodeError::Body("append reply")));
+        assert_eq!(
+            entry(at, Bytes::from_static(b"\xf0\x02")).err(),
+            Some(DecodeError::Version("membership", 2))
+        );
+        assert_eq!(
+            decode_append_reply(&[VERSION, 3]).err(),
+            Some(DecodeError::Body("append reply"))
+        );
         assert_eq!(decode::<Hello>("hello", &[]).err(), Some(DecodeError::Empty("hello")));
         // A huge claimed count must not allocate.
         let head = AppendHead {
@@ -552,8 +611,9 @@ mod tests {
         assert_eq!(decode_append(&encode(&head)).err(), Some(DecodeError::Body("append request")));
     }
 
-    /// Flips bits in the frozen frames. A frame has no checksum of its own (the transport and the log have), so a
-    /// damaged one may decode to another value; then that value must encode and decode unchanged.
+    /// Flips bits in the frozen frames. A frame has no checksum of its own (the transport and the
+    /// log have), so a damaged one may decode to another value; then that value must encode and
+    /// decode unchanged.
     #[test]
     fn damaged_frames_are_refused_or_mean_something() {
         let random = quorate_seam::sim::SimRandom::new(11);
@@ -566,7 +626,11 @@ mod tests {
             encode_append_reply(&Err(AppendError::Conflict(log_id(1, 2)))),
             encode_vote(&VoteRequest::new(Vote::new(3, NodeId(1)), Some(log_id(2, 9)))),
             encode_vote_reply(&VoteResponse::new(Vote::new(3, NodeId(1)), None, true)),
-            encode_transfer(&TransferRequest::new(Vote::new_committed(3, NodeId(1)), NodeId(2), None)),
+            encode_transfer(&TransferRequest::new(
+                Vote::new_committed(3, NodeId(1)),
+                NodeId(2),
+                None,
+            )),
             encode_transfer_reply(&Ok(())),
             encode_meta(8, &meta),
             encode(&Hello { cluster: 9, from: 1, to: 2 }),
@@ -574,7 +638,8 @@ mod tests {
         let mut decoded = 0;
         for good in corpus.iter().cycle().take(8 * 3_000) {
             let bytes = quorate_seam::sim::mutated(good, &random);
-            // Every decoder gets every frame, because a peer may send another kind than the one expected.
+            // Every decoder gets every frame, because a peer may send another kind than the one
+            // expected.
             if let Ok(read) = decode_append(&bytes) {
                 same(&decode_append(&encode_append(&read)).unwrap(), &read);
                 decoded += 1;
@@ -599,14 +664,19 @@ mod tests {
             }
             let _ = decode::<Hello>("hello", &bytes);
         }
-        assert!(decoded > 0, "some damage is not seen: else this test would look at refusals alone");
+        assert!(
+            decoded > 0,
+            "some damage is not seen: else this test would look at refusals alone"
+        );
     }
 
     #[test]
     fn decoded_commands_do_not_pin_the_received_frame() {
         let frame = encode_append(&append());
         let request = decode_append(&frame).unwrap();
-        let EntryPayload::Normal(Payload(bytes)) = &request.entries[1].payload else { panic!("not a command") };
+        let EntryPayload::Normal(Payload(bytes)) = &request.entries[1].payload else {
+            panic!("not a command")
+        };
         let range = frame.as_ptr_range();
         assert!(!range.contains(&bytes.as_ptr()), "the command points into the received frame");
     }

@@ -1,8 +1,8 @@
 //! Finds leaders that lack entries which this node knows to be committed.
 //!
-//! That happens only after a majority of the nodes was started on old copies of its data. openraft takes it for granted
-//! that every leader has the committed entries. Without this check it would confirm entries that this node does not
-//! store, or stop the node.
+//! That happens only after a majority of the nodes was started on old copies of its data. openraft
+//! takes it for granted that every leader has the committed entries. Without this check it would
+//! confirm entries that this node does not store, or stop the node.
 //!
 //! Not here: the reaction to such a leader (`server/node/src/cluster/health/rounds.rs`).
 
@@ -13,7 +13,8 @@ use crate::types::{AppendRequest, LogId, Vote};
 pub(super) struct Committed(Option<(Vote, Option<LogId>)>);
 
 impl Committed {
-    /// Returns the entry for a leader's vote, if it was set. What is committed later comes from that leader itself.
+    /// Returns the entry for a leader's vote, if it was set. What is committed later comes from
+    /// that leader itself.
     pub(super) fn of(&self, vote: &Vote) -> Option<Option<&LogId>> {
         self.0.as_ref().filter(|(known, _)| known == vote).map(|(_, committed)| committed.as_ref())
     }
@@ -23,7 +24,8 @@ impl Committed {
     }
 }
 
-/// Returns whether a log that contains the entry `id` lacks the entry `committed`: terms never decrease within a log.
+/// Returns whether a log that contains the entry `id` lacks the entry `committed`: terms never
+/// decrease within a log.
 pub(super) fn lacks(id: &LogId, committed: &LogId) -> bool {
     id.index <= committed.index && id > committed
 }
@@ -31,7 +33,8 @@ pub(super) fn lacks(id: &LogId, committed: &LogId) -> bool {
 /// Returns whether the log of a request's sender lacks the entry `committed`.
 pub(super) fn sender_lacks(request: &AppendRequest, committed: &LogId) -> bool {
     let up_to = request.entries.partition_point(|entry| entry.log_id.index <= committed.index);
-    let last = request.entries[..up_to].last().map(|entry| &entry.log_id).or(request.prev_log_id.as_ref());
+    let last =
+        request.entries[..up_to].last().map(|entry| &entry.log_id).or(request.prev_log_id.as_ref());
     last.is_some_and(|last| lacks(last, committed))
 }
 
@@ -68,7 +71,11 @@ mod tests {
             (Some((2, 8)), &[(2, 9), (3, 10), (3, 11)][..], true),
             (None, &[(1, 0), (3, 1)][..], true),
         ] {
-            assert_eq!(sender_lacks(&request(prev, entries), &committed), expected, "{prev:?} {entries:?}");
+            assert_eq!(
+                sender_lacks(&request(prev, entries), &committed),
+                expected,
+                "{prev:?} {entries:?}"
+            );
         }
     }
 

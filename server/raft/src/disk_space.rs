@@ -1,9 +1,9 @@
 //! [`DiskSpace`]: decides whether the disk has enough space for a snapshot.
 //!
-//! A snapshot takes about as much as the state, so it can fill a disk that looks healthy. Snapshots are the only large
-//! files that can wait: they leave the log what it needs for its next segment, because a log that cannot be written
-//! stops the node. Not here: the files (`snapshot_store.rs`), when the disk counts as low
-//! (`server/node/src/cluster/health/disk.rs`).
+//! A snapshot takes about as much as the state, so it can fill a disk that looks healthy. Snapshots
+//! are the only large files that can wait: they leave the log what it needs for its next segment,
+//! because a log that cannot be written stops the node. Not here: the files (`snapshot_store.rs`),
+//! when the disk counts as low (`server/node/src/cluster/health/disk.rs`).
 
 use std::io;
 use std::path::PathBuf;
@@ -18,7 +18,8 @@ use tokio::time::Instant;
 /// After this time, a refused snapshot no longer counts: the leader would have offered it again.
 const OFFERED_AGAIN: Duration = Duration::from_secs(60);
 
-/// While the disk is low, snapshots leave the log only this fraction (1/n) of what it needs otherwise.
+/// While the disk is low, snapshots leave the log only this fraction (1/n) of what it needs
+/// otherwise.
 const FOR_LOG_LOW: u64 = 8;
 
 /// The disk that snapshots share with the log.
@@ -35,7 +36,13 @@ pub(super) struct DiskSpace {
 impl DiskSpace {
     /// Snapshots may use the whole disk until [`DiskSpace::set_log_reserve`] is called.
     pub(super) fn new(disk: Arc<dyn Disk>, dir: PathBuf) -> Self {
-        Self { disk, dir, for_log: AtomicU64::new(0), low: AtomicBool::new(false), refused: Mutex::default() }
+        Self {
+            disk,
+            dir,
+            for_log: AtomicU64::new(0),
+            low: AtomicBool::new(false),
+            refused: Mutex::default(),
+        }
     }
 
     /// Sets how many free bytes snapshots must leave to the log.
@@ -43,8 +50,8 @@ impl DiskSpace {
         self.for_log.store(bytes, Relaxed);
     }
 
-    /// Sets whether the disk is low. While it is, only the newest snapshot is kept, and no part of the log that it
-    /// covers.
+    /// Sets whether the disk is low. While it is, only the newest snapshot is kept, and no part of
+    /// the log that it covers.
     pub(super) fn set_low(&self, low: bool) {
         self.low.store(low, Relaxed);
     }
@@ -58,7 +65,8 @@ impl DiskSpace {
     ///
     /// Errors: `StorageFull` if they would take what the log needs; disk I/O.
     pub(super) fn check(&self, bytes: u64) -> io::Result<()> {
-        // While the disk is low hardly anything is written, and a snapshot allows the log to be purged.
+        // While the disk is low hardly anything is written, and a snapshot allows the log to be
+        // purged.
         let for_log = self.for_log.load(Relaxed) / if self.is_low() { FOR_LOG_LOW } else { 1 };
         if for_log == 0 {
             return Ok(());

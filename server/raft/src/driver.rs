@@ -1,12 +1,13 @@
-//! Decides when to take a snapshot and what to purge. openraft's own policy is switched off, because it purges without
-//! regard to what is applied here, and counts only entries, never bytes.
+//! Decides when to take a snapshot and what to purge. openraft's own policy is switched off,
+//! because it purges without regard to what is applied here, and counts only entries, never bytes.
 //!
-//! Guarantees: a purge reaches neither beyond what this node has applied nor beyond its newest snapshot, so that no
-//! queued apply can meet a purged entry (openraft issue 2116). The log stays bounded by entries and by bytes, or by
-//! half the size of the state if that is more: a snapshot costs in proportion to the state, so its share of the cost of
-//! a write stays the same however large the state grows. An idle node takes a snapshot after fewer entries, so that a
-//! restart has little to replay. A node whose disk is low takes one as soon as that frees space, and keeps no log that
-//! it covers.
+//! Guarantees: a purge reaches neither beyond what this node has applied nor beyond its newest
+//! snapshot, so that no queued apply can meet a purged entry (openraft issue 2116). The log stays
+//! bounded by entries and by bytes, or by half the size of the state if that is more: a snapshot
+//! costs in proportion to the state, so its share of the cost of a write stays the same however
+//! large the state grows. An idle node takes a snapshot after fewer entries, so that a restart has
+//! little to replay. A node whose disk is low takes one as soon as that frees space, and keeps no
+//! log that it covers.
 //!
 //! Not here: how snapshots and purges are done.
 
@@ -32,7 +33,8 @@ const PERIOD: Duration = Duration::from_millis(200);
 /// A node is quiet when it has applied next to nothing for this many periods: 5 s.
 const QUIET_PERIODS: u32 = 25;
 
-/// Maximum number of entries per period that count as next to nothing: the ticks and expiries of an idle cluster.
+/// Maximum number of entries per period that count as next to nothing: the ticks and expiries of an
+/// idle cluster.
 const QUIET_ENTRIES: u64 = 20;
 
 /// The values on which the decisions are based. Indexes are 0 if there is no such entry.
@@ -63,14 +65,17 @@ fn snapshot_is_due(facts: Facts, policy: SnapshotPolicy) -> bool {
     let entries = if facts.quiet { entries / 10 } else { entries };
     let state_bytes = facts.data_bytes + ZNODE_BYTES * facts.znodes;
     let frees = facts.low && facts.fresh_bytes + facts.shrunk_bytes >= policy.bytes / 4;
-    fresh >= entries || (fresh > 0 && (frees || facts.fresh_bytes >= policy.bytes.max(state_bytes / 2)))
+    fresh >= entries
+        || (fresh > 0 && (frees || facts.fresh_bytes >= policy.bytes.max(state_bytes / 2)))
 }
 
 /// Returns the last index to purge, if any entry may be purged.
 fn purge_upto(facts: Facts, policy: SnapshotPolicy) -> Option<u64> {
     let entries = facts.last.saturating_sub(facts.purged);
-    // Assumes that the entries of a log have similar sizes: keeps as many as fit into the bytes on average.
-    let fit = (u128::from(entries) * u128::from(policy.keep_bytes) / u128::from(facts.log_bytes.max(1))) as u64;
+    // Assumes that the entries of a log have similar sizes: keeps as many as fit into the bytes on
+    // average.
+    let fit = (u128::from(entries) * u128::from(policy.keep_bytes)
+        / u128::from(facts.log_bytes.max(1))) as u64;
     let keep = if facts.low { 0 } else { policy.keep_entries.min(fit) };
     let upto = facts.last.saturating_sub(keep).min(facts.applied).min(facts.snapshot);
     (upto > facts.purged).then_some(upto)
@@ -133,7 +138,9 @@ pub(super) async fn run(
                         "the log waits for its next segment"
                     )
                 }
-                None => tracing::warn!(target: LOG_TARGET, node = %published.node, "the log continues"),
+                None => {
+                    tracing::warn!(target: LOG_TARGET, node = %published.node, "the log continues")
+                }
             }
         }
         if facts.low && store.older_bytes() + log.wal.spare_bytes() > 0 {
@@ -142,13 +149,15 @@ pub(super) async fn run(
             drop(log);
         }
         let trigger = raft.trigger();
-        // Both in the same round: under load a snapshot is always due, and must not delay the purge.
+        // Both in the same round: under load a snapshot is always due, and must not delay the
+        // purge.
         if let Some(upto) = purge_upto(facts, policy) {
             if trigger.purge_log(upto).await.is_err() {
                 return;
             }
             let node = published.node;
-            // Under load there is something to purge in each round, so only larger steps are logged at `info`.
+            // Under load there is something to purge in each round, so only larger steps are logged
+            // at `info`.
             if upto >= last_logged + policy.entries {
                 last_logged = upto;
                 tracing::info!(target: LOG_TARGET, %node, upto, snapshot = facts.snapshot, "log purged");
@@ -171,8 +180,13 @@ pub(super) async fn run(
 mod tests {
     use super::*;
 
-    const POLICY: SnapshotPolicy =
-        SnapshotPolicy { entries: 100, bytes: 1000, keep_entries: 50, keep_bytes: 2000, keep_snapshots: 2 };
+    const POLICY: SnapshotPolicy = SnapshotPolicy {
+        entries: 100,
+        bytes: 1000,
+        keep_entries: 50,
+        keep_bytes: 2000,
+        keep_snapshots: 2,
+    };
     const FACTS: Facts = Facts {
         applied: 500,
         snapshot: 450,
@@ -214,7 +228,11 @@ mod tests {
         assert!(snapshot_is_due(shrunk, POLICY), "data that were deleted since the last one");
         assert!(!snapshot_is_due(Facts { low: false, ..shrunk }, POLICY));
         assert!(!snapshot_is_due(Facts { applied: 450, ..shrunk }, POLICY), "nothing is new");
-        assert_eq!(purge_upto(Facts { purged: 440, ..low }, POLICY), Some(450), "nothing is kept behind it");
+        assert_eq!(
+            purge_upto(Facts { purged: 440, ..low }, POLICY),
+            Some(450),
+            "nothing is kept behind it"
+        );
     }
 
     #[test]

@@ -21,7 +21,8 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::{
-    Consensus, Error, Identity, PAYLOAD_MAX_BYTES, Payload, PeerService, Peers, StoredSnapshot, codec,
+    Consensus, Error, Identity, PAYLOAD_MAX_BYTES, Payload, PeerService, Peers, StoredSnapshot,
+    codec,
     log_store::Log,
     recorded::{RECORD_TRIES, Recorded, entries_of},
     snapshot_store::{SnapshotFile, Store},
@@ -92,8 +93,8 @@ impl Handle {
         Duration::from_millis(self.inner.raft.config().election_timeout_max)
     }
 
-    /// Returns a view of the state at `zxid` or later. `None`: there is none yet; wait for [`Handle::viewed`] to
-    /// change.
+    /// Returns a view of the state at `zxid` or later. `None`: there is none yet; wait for
+    /// [`Handle::viewed`] to change.
     pub fn view(&self, zxid: Zxid) -> Option<Guard<Arc<View>>> {
         self.inner.lane.view(zxid)
     }
@@ -103,7 +104,8 @@ impl Handle {
         self.inner.lane.newest_view()
     }
 
-    /// Returns the zxid of the newest view, and its changes. Views are created only when a reader requests one.
+    /// Returns the zxid of the newest view, and its changes. Views are created only when a reader
+    /// requests one.
     pub fn viewed(&self) -> watch::Receiver<Zxid> {
         self.inner.lane.viewed()
     }
@@ -118,8 +120,8 @@ impl Handle {
         self.inner.published.zxid()
     }
 
-    /// Returns whether a leader lacked entries that this node knows to be committed. This node accepts nothing from such
-    /// a leader.
+    /// Returns whether a leader lacked entries that this node knows to be committed. This node
+    /// accepts nothing from such a leader.
     pub fn is_in_conflict(&self) -> bool {
         self.inner.published.conflict.load(Relaxed)
     }
@@ -134,12 +136,14 @@ impl Handle {
         self.inner.lane.on_state(f);
     }
 
-    /// Returns the feature level of what this node has applied. The cluster's level may be higher, but never lower.
+    /// Returns the feature level of what this node has applied. The cluster's level may be higher,
+    /// but never lower.
     pub fn feature_level(&self) -> u32 {
         self.inner.published.feature_level.load(Acquire)
     }
 
-    /// Checks that all members understand a command (rules.md 5). Every command passes here on its way into the log.
+    /// Checks that all members understand a command (rules.md 5). Every command passes here on its
+    /// way into the log.
     ///
     /// Errors: a sentence with the level that the command needs.
     fn check_feature_level(&self, bytes: &[u8]) -> Result<(), String> {
@@ -149,24 +153,24 @@ impl Handle {
         }
 
         match Command::decode(bytes).map(|command| command.body.feature_level()) {
-            Ok(needed) if needed > reached => {
-                Err(format!("the command needs feature level {needed}, and the cluster has {reached}"))
-            }
+            Ok(needed) if needed > reached => Err(format!(
+                "the command needs feature level {needed}, and the cluster has {reached}"
+            )),
             _ => Ok(()),
         }
     }
 
-    /// Proposes commands, in order, as the leader of `term`. The replies come when this node applies them. Does not
-    /// block.
+    /// Proposes commands, in order, as the leader of `term`. The replies come when this node
+    /// applies them. Does not block.
     ///
-    /// Commands may be refused (another term, no quorum for a lease, a full queue, a stopping node) or be lost later by
-    /// a change of leader. [`Handle::lost`] and [`Handle::leadership`] report that; it is then unknown whether they
-    /// were committed.
+    /// Commands may be refused (another term, no quorum for a lease, a full queue, a stopping node)
+    /// or be lost later by a change of leader. [`Handle::lost`] and [`Handle::leadership`] report
+    /// that; it is then unknown whether they were committed.
     pub fn propose(&self, batch: Vec<Bytes>, term: u64) {
         let last = batch.len();
         for (n, bytes) in batch.into_iter().enumerate() {
-            // Forwarded bytes may come from a broken peer. Bytes that would stop every node at apply, or the log at
-            // append, must not enter the log.
+            // Forwarded bytes may come from a broken peer. Bytes that would stop every node at
+            // apply, or the log at append, must not enter the log.
             if !codec::looks_like_command(&bytes) || bytes.len() > PAYLOAD_MAX_BYTES {
                 tracing::error!(target: LOG_TARGET, bytes = bytes.len(), "a proposal is not a command; it is dropped");
                 continue;
@@ -184,17 +188,19 @@ impl Handle {
                 let lost = self.inner.lost.clone();
                 let meters = self.inner.published.meters.clone();
                 let started = Instant::now();
-                write = write.responder(Report(Box::new(move |result: openraft::raft::ClientWriteResult<Types>| {
-                    if result.is_err() {
-                        meters.proposals_failed.fetch_add(1, Relaxed);
-                        lost.send_modify(|n| *n += 1);
-                    } else {
-                        meters.propose.time(started.elapsed());
-                    }
-                })));
+                write = write.responder(Report(Box::new(
+                    move |result: openraft::raft::ClientWriteResult<Types>| {
+                        if result.is_err() {
+                            meters.proposals_failed.fetch_add(1, Relaxed);
+                            lost.send_modify(|n| *n += 1);
+                        } else {
+                            meters.propose.time(started.elapsed());
+                        }
+                    },
+                )));
             }
-            // Sending is ready at once unless the queue is full. `unconstrained`, because a task that has used up its
-            // budget would look the same.
+            // Sending is ready at once unless the queue is full. `unconstrained`, because a task
+            // that has used up its budget would look the same.
             let sent = tokio::task::unconstrained(write.into_future()).now_or_never();
             if !matches!(sent, Some(Ok(()))) {
                 self.inner.published.meters.proposals_failed.fetch_add(1, Relaxed);
@@ -204,16 +210,17 @@ impl Handle {
         }
     }
 
-    /// Returns the number of batches of [`Handle::propose`] that were refused or lost: then waiting requests propose
-    /// again.
+    /// Returns the number of batches of [`Handle::propose`] that were refused or lost: then waiting
+    /// requests propose again.
     pub fn lost(&self) -> watch::Receiver<u64> {
         self.inner.lost.subscribe()
     }
 
-    /// Proposes one command as the leader and waits until it is applied here. For rare administrative commands.
+    /// Proposes one command as the leader and waits until it is applied here. For rare
+    /// administrative commands.
     ///
-    /// Errors: `NotLeader` (if it was proposed before, its outcome is unknown), `Refused` for bytes that are not a
-    /// command or need a higher feature level, `Closed`.
+    /// Errors: `NotLeader` (if it was proposed before, its outcome is unknown), `Refused` for bytes
+    /// that are not a command or need a higher feature level, `Closed`.
     pub async fn propose_wait(&self, bytes: Bytes) -> Result<u64, Error> {
         if !codec::looks_like_command(&bytes) {
             return Err(Error::Refused("these bytes are no command".into()));
@@ -223,8 +230,8 @@ impl Handle {
         Ok(response.log_id.index)
     }
 
-    /// Returns the index that must be applied before a read that begins now. A quorum round that began after the call
-    /// has confirmed it.
+    /// Returns the index that must be applied before a read that begins now. A quorum round that
+    /// began after the call has confirmed it.
     ///
     /// Errors: `NotLeader`, `NoQuorum`, `Closed`.
     pub async fn read_index(&self) -> Result<u64, Error> {
@@ -245,8 +252,8 @@ impl Handle {
         if acknowledgements.since(term, &groups) >= Some(started) {
             return Ok(index);
         }
-        // Rare: the answers that openraft counted as the quorum are older than the read (`heard.rs`). Wait for the next
-        // heartbeat.
+        // Rare: the answers that openraft counted as the quorum are older than the read
+        // (`heard.rs`). Wait for the next heartbeat.
         let limit = self.longest_election();
         let mut leadership = self.leadership();
         tokio::select! { biased;
@@ -259,8 +266,8 @@ impl Handle {
         }
     }
 
-    /// Returns the time since this node sent the newest request that a quorum has acknowledged; `None` if it does not
-    /// lead.
+    /// Returns the time since this node sent the newest request that a quorum has acknowledged;
+    /// `None` if it does not lead.
     pub fn quorum_ack_age(&self) -> Option<Duration> {
         let term = {
             let server = self.inner.raft.server_metrics();
@@ -270,20 +277,28 @@ impl Handle {
         Some(self.inner.peers.acknowledgements().since(term, &self.voter_groups())?.elapsed())
     }
 
-    /// Resolves when this node has applied everything that the cluster had committed when the node started: before
-    /// that, local reads could show a state older than this node showed before it stopped.
+    /// Resolves when this node has applied everything that the cluster had committed when the node
+    /// started: before that, local reads could show a state older than this node showed before it
+    /// stopped.
     ///
     /// Errors: `Closed`.
     pub async fn recovered(&self) -> Result<(), Error> {
-        // Wait until the leader reports a commit index that covers the log as it was at the start, or what is left of
-        // it if a part had no quorum. Later entries do not matter: under load there are always some in progress.
+        // Wait until the leader reports a commit index that covers the log as it was at the start,
+        // or what is left of it if a part had no quorum. Later entries do not matter: under load
+        // there are always some in progress.
         let tail = self.inner.tail;
-        let committed = |now: &openraft::RaftMetrics<Types>| now.cluster_committed.map(|id| id.index);
-        let is_recovered = |now: &_| committed(now).is_some() && committed(now) >= now.last_log_index.min(tail);
+        let committed =
+            |now: &openraft::RaftMetrics<Types>| now.cluster_committed.map(|id| id.index);
+        let is_recovered =
+            |now: &_| committed(now).is_some() && committed(now) >= now.last_log_index.min(tail);
         let now = self.inner.raft.wait(None).metrics(is_recovered, "recovered").await;
         let target = committed(&now.map_err(|e| Error::Closed(e.to_string()))?);
         let mut applied = self.applied();
-        applied.wait_for(|&now| Some(now) >= target).await.map(drop).map_err(|e| Error::Closed(e.to_string()))
+        applied
+            .wait_for(|&now| Some(now) >= target)
+            .await
+            .map(drop)
+            .map_err(|e| Error::Closed(e.to_string()))
     }
 
     /// Returns the client addresses of all members that have one.
@@ -320,10 +335,11 @@ impl Handle {
         self.inner.store.catalogue()
     }
 
-    /// Returns the longest sequence of applied entries that this node still has without gaps, and the snapshot (or the
-    /// empty state) before it. The entries share their bytes with the log.
+    /// Returns the longest sequence of applied entries that this node still has without gaps, and
+    /// the snapshot (or the empty state) before it. The entries share their bytes with the log.
     ///
-    /// Errors: `Refused` if nothing was applied yet, or the log is purged faster than it is read; `Closed`.
+    /// Errors: `Refused` if nothing was applied yet, or the log is purged faster than it is read;
+    /// `Closed`.
     pub async fn recorded(&self) -> Result<Recorded, Error> {
         let closed = || Error::Closed("while its log was read".into());
         for _ in 0..RECORD_TRIES {
@@ -336,12 +352,15 @@ impl Handle {
             }));
             let (zxid, base, digest) = receiver.await.map_err(|_| closed())?;
             let Some(last) = zxid.0.checked_sub(base).filter(|last| *last > 0) else {
-                return Err(Error::Refused("nothing was applied yet, so there is nothing to record".into()));
+                return Err(Error::Refused(
+                    "nothing was applied yet, so there is nothing to record".into(),
+                ));
             };
             let log = self.inner.log.upgrade().ok_or_else(closed)?;
             for snapshot in starts {
                 let first = snapshot.as_ref().map_or(0, |snapshot| snapshot.index() + 1);
-                let entries = entries_of(&log.wal, first, last).map_err(|error| Error::Closed(error.to_string()))?;
+                let entries = entries_of(&log.wal, first, last)
+                    .map_err(|error| Error::Closed(error.to_string()))?;
                 if let Some(entries) = entries {
                     return Ok(Recorded { snapshot, entries, zxid, digest });
                 }
@@ -350,7 +369,8 @@ impl Handle {
         Err(Error::Refused("the log is purged faster than it can be read; try again".into()))
     }
 
-    /// Purges the log up to an index, but not beyond what this node has applied and its newest snapshot covers.
+    /// Purges the log up to an index, but not beyond what this node has applied and its newest
+    /// snapshot covers.
     ///
     /// Errors: `Closed`.
     pub async fn purge(&self, upto: u64) -> Result<(), Error> {
@@ -359,8 +379,8 @@ impl Handle {
         self.inner.raft.trigger().purge_log(upto).await.map_err(closed)
     }
 
-    /// Becomes a sentence when the node must exit at once: the log failed, an entry can't be applied, or consensus
-    /// panicked.
+    /// Becomes a sentence when the node must exit at once: the log failed, an entry can't be
+    /// applied, or consensus panicked.
     pub fn fatal(&self) -> watch::Receiver<Option<String>> {
         self.inner.published.fatal.subscribe()
     }
@@ -371,7 +391,8 @@ impl Handle {
         self.inner.lane.tamper(f);
     }
 
-    /// Stops this node because of an error that another module found (a digest that differs from the majority's).
+    /// Stops this node because of an error that another module found (a digest that differs from
+    /// the majority's).
     pub fn fail(&self, sentence: String) {
         self.inner.published.fail(sentence);
     }
@@ -398,14 +419,16 @@ pub(super) fn closed(fatal: Fatal<Types>) -> Error {
 
 pub(super) fn write_error(error: RaftError<Types, ClientWriteError<Types>>) -> Error {
     match error {
-        RaftError::APIError(ClientWriteError::ForwardToLeader(to) | ClientWriteError::LogEntryDiscarded(to)) => {
-            Error::NotLeader(to.leader_id)
-        }
+        RaftError::APIError(
+            ClientWriteError::ForwardToLeader(to) | ClientWriteError::LogEntryDiscarded(to),
+        ) => Error::NotLeader(to.leader_id),
         RaftError::APIError(other) => Error::Refused(other.to_string()),
         RaftError::Fatal(fatal) => closed(fatal),
     }
 }
 
-pub(super) fn as_snapshot(file: SnapshotFile) -> openraft::type_config::alias::SnapshotOf<Types, SnapshotFile> {
+pub(super) fn as_snapshot(
+    file: SnapshotFile,
+) -> openraft::type_config::alias::SnapshotOf<Types, SnapshotFile> {
     openraft::Snapshot { meta: file.meta().clone(), snapshot: file }
 }

@@ -1,10 +1,11 @@
-//! openraft's log storage on [`quorate_wal`]: entries, vote, committed mark, truncation and purge in one ordered
-//! stream.
+//! openraft's log storage on [`quorate_wal`]: entries, vote, committed mark, truncation and purge
+//! in one ordered stream.
 //!
-//! Guarantees: an appended entry is readable when `append` returns and durable when its callback says so, with one
-//! fdatasync for all that is queued; votes and truncations are waited for, while committed marks and purges are written
-//! with the next batch; the purged position is stored exactly, never derived from a snapshot (the log may reach further
-//! back); a read for replication ends at [`READ_BYTES`].
+//! Guarantees: an appended entry is readable when `append` returns and durable when its callback
+//! says so, with one fdatasync for all that is queued; votes and truncations are waited for, while
+//! committed marks and purges are written with the next batch; the purged position is stored
+//! exactly, never derived from a snapshot (the log may reach further back); a read for replication
+//! ends at [`READ_BYTES`].
 //!
 //! Not here: recovery and damage (server/wal), when to purge (`driver.rs`).
 
@@ -33,8 +34,8 @@ const READ_BYTES: usize = 1024 * 1024;
 /// An append that takes at least this long to become durable is logged.
 const SLOW: Duration = Duration::from_secs(1);
 
-/// The log, and a signal for its end: fields are dropped in order, so `_closed` is dropped after the log's files are
-/// closed.
+/// The log, and a signal for its end: fields are dropped in order, so `_closed` is dropped after
+/// the log's files are closed.
 pub(super) struct Log {
     pub(super) wal: Wal,
     pub(super) _closed: watch::Sender<()>,
@@ -58,8 +59,16 @@ impl LogStore {
     }
 
     fn read(&self, range: Range<u64>, bytes: usize) -> io::Result<Vec<Entry>> {
-        let entry = |e: quorate_wal::Entry| codec::entry(Position { term: e.term, index: e.index }, e.payload);
-        self.log.wal.read(range, bytes)?.into_iter().map(entry).collect::<Result<_, _>>().map_err(damaged)
+        let entry = |e: quorate_wal::Entry| {
+            codec::entry(Position { term: e.term, index: e.index }, e.payload)
+        };
+        self.log
+            .wal
+            .read(range, bytes)?
+            .into_iter()
+            .map(entry)
+            .collect::<Result<_, _>>()
+            .map_err(damaged)
     }
 
     async fn wait(&self, change: impl FnOnce(quorate_wal::Done)) -> io::Result<()> {
@@ -67,7 +76,10 @@ impl LogStore {
         change(Box::new(move |result| {
             let _ = done.send(result);
         }));
-        report_failure(&self.published, result.await.unwrap_or_else(|_| Err(io::Error::other("the log has stopped"))))
+        report_failure(
+            &self.published,
+            result.await.unwrap_or_else(|_| Err(io::Error::other("the log has stopped"))),
+        )
     }
 }
 
@@ -81,7 +93,8 @@ fn damaged(e: codec::DecodeError) -> io::Error {
 }
 
 fn position(what: &'static str, bytes: Option<bytes::Bytes>) -> io::Result<Option<LogId>> {
-    let position: Option<Position> = bytes.map(|b| codec::decode(what, &b)).transpose().map_err(damaged)?;
+    let position: Option<Position> =
+        bytes.map(|b| codec::decode(what, &b)).transpose().map_err(damaged)?;
     Ok(position.map(LogId::from))
 }
 

@@ -1,14 +1,16 @@
 //! Changes of the membership and of the leader, and the state of the members.
 //!
-//! A change of voters takes two entries of the log: first a joint membership, in which the old and the new voters must
-//! both have a majority, then the new one alone. This module guarantees that no joint membership stays: a change runs
-//! in a task of the node, so that it continues when the client that requested it has disconnected, and a leader that
-//! finds a joint membership of an earlier leader completes it ([`complete_joint_memberships`]).
+//! A change of voters takes two entries of the log: first a joint membership, in which the old and
+//! the new voters must both have a majority, then the new one alone. This module guarantees that no
+//! joint membership stays: a change runs in a task of the node, so that it continues when the
+//! client that requested it has disconnected, and a leader that finds a joint membership of an
+//! earlier leader completes it ([`complete_joint_memberships`]).
 //!
-//! A leader that hands over accepts no writes meanwhile. If the other voter does not take over in time, this node
-//! starts an election, since openraft never cancels a transfer.
+//! A leader that hands over accepts no writes meanwhile. If the other voter does not take over in
+//! time, this node starts an election, since openraft never cancels a transfer.
 //!
-//! Not here: which nodes may be added or removed, and when (`server/node/src/cluster/membership/members.rs`).
+//! Not here: which nodes may be added or removed, and when
+//! (`server/node/src/cluster/membership/members.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,9 +47,9 @@ impl Handle {
     /// Errors: `Refused` if the log already has entries, or this node is not among the voters.
     pub async fn initialize(&self, members: BTreeMap<NodeId, Member>) -> Result<(), Error> {
         self.inner.raft.initialize(members).await.map_err(|e| match e {
-            RaftError::APIError(InitializeError::NotAllowed(_)) => {
-                Error::Refused("this node has a log already, so it cannot create a new cluster".into())
-            }
+            RaftError::APIError(InitializeError::NotAllowed(_)) => Error::Refused(
+                "this node has a log already, so it cannot create a new cluster".into(),
+            ),
             RaftError::APIError(InitializeError::NotInMembers(_)) => {
                 Error::Refused("this node is not among the members of the new cluster".into())
             }
@@ -76,20 +78,27 @@ impl Handle {
         let voter = self.membership().members.iter().any(|m| m.id == id && m.voter);
         let ids = BTreeSet::from([id]);
         // A voter that loses its vote is also removed from the membership.
-        let change = if voter { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) };
+        let change =
+            if voter { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) };
         self.change(change, false, None).await
     }
 
-    /// Gives the vote of `old` to the learner `new` in one joint change, so that no quorum is ever counted with both or
-    /// neither (rules.md 1). With `expected`, only while the membership of that log index is in force.
+    /// Gives the vote of `old` to the learner `new` in one joint change, so that no quorum is ever
+    /// counted with both or neither (rules.md 1). With `expected`, only while the membership of
+    /// that log index is in force.
     ///
     /// Errors: as [`Handle::promote`].
-    pub async fn replace(&self, old: NodeId, new: NodeId, expected: Option<u64>) -> Result<u64, Error> {
+    pub async fn replace(
+        &self,
+        old: NodeId,
+        new: NodeId,
+        expected: Option<u64>,
+    ) -> Result<u64, Error> {
         self.exchange(BTreeSet::from([old]), BTreeSet::from([new]), expected).await
     }
 
-    /// As [`Handle::replace`], for several nodes: some voters leave, and some learners become voters; one of the two
-    /// sets may be empty.
+    /// As [`Handle::replace`], for several nodes: some voters leave, and some learners become
+    /// voters; one of the two sets may be empty.
     ///
     /// Errors: as [`Handle::replace`].
     pub async fn exchange(
@@ -100,7 +109,8 @@ impl Handle {
     ) -> Result<u64, Error> {
         let come = (!new.is_empty()).then_some(ChangeMembers::AddVoterIds(new));
         let go = (!old.is_empty()).then_some(ChangeMembers::RemoveVoters(old));
-        self.change(ChangeMembers::Batch(come.into_iter().chain(go).collect()), false, expected).await
+        self.change(ChangeMembers::Batch(come.into_iter().chain(go).collect()), false, expected)
+            .await
     }
 
     async fn change(
@@ -117,11 +127,14 @@ impl Handle {
                     "the membership has changed since log index {expected}; look again"
                 )));
             }
-            request = request.with_preconditions([Precondition::LastMembershipLogId { last_membership_log_id: at }]);
+            request = request.with_preconditions([Precondition::LastMembershipLogId {
+                last_membership_log_id: at,
+            }]);
         }
         let raft = self.inner.raft.clone();
         let under_way = ChangeInProgress::begin(&self.inner.changes);
-        // openraft proposes the second entry from this future, so it must continue when the caller stops waiting.
+        // openraft proposes the second entry from this future, so it must continue when the caller
+        // stops waiting.
         let running = tokio::spawn(async move {
             let _under_way = under_way;
             raft.change_membership_with_payload(request).await
@@ -131,23 +144,27 @@ impl Handle {
         let index = outcome.uniform.log_id.index;
         let mut server = self.inner.raft.server_metrics();
         let metrics_caught_up = async {
-            while server.borrow_and_update().membership_config.log_id().map(|id| id.index) < Some(index)
+            while server.borrow_and_update().membership_config.log_id().map(|id| id.index)
+                < Some(index)
                 && server.changed().await.is_ok()
             {}
         };
-        // The change is committed; [`Handle::membership`] shows it after the next round of consensus.
+        // The change is committed; [`Handle::membership`] shows it after the next round of
+        // consensus.
         let _ = tokio::time::timeout(METRICS_DEADLINE, metrics_caught_up).await;
         Ok(index)
     }
 
-    /// Hands the leadership to a voter and waits until it leads, for two of the longest election timeouts at most. If
-    /// it does not take over in time, the voters elect a leader: this node or another one.
+    /// Hands the leadership to a voter and waits until it leads, for two of the longest election
+    /// timeouts at most. If it does not take over in time, the voters elect a leader: this node or
+    /// another one.
     ///
-    /// Errors: `NotLeader`; `Timeout` if another node than `to` leads afterwards, which may be this one.
+    /// Errors: `NotLeader`; `Timeout` if another node than `to` leads afterwards, which may be this
+    /// one.
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(), Error> {
         let handle = self.clone();
-        // A leader that is handing over accepts no writes. So the transfer must be finished or ended even if the client
-        // that requested it has disconnected.
+        // A leader that is handing over accepts no writes. So the transfer must be finished or
+        // ended even if the client that requested it has disconnected.
         let running = tokio::spawn(async move { handle.hand_over(to).await });
         running.await.map_err(|_| Error::Closed("while the leadership was handed over".into()))?
     }
@@ -184,8 +201,9 @@ impl Handle {
 
     /// Ends a leadership of this node that is stuck in a transfer, and starts an election.
     ///
-    /// openraft has no call for it. So this node votes for `to` in the next term, as if `to` had requested that: a vote
-    /// is a promise not to vote for another node in that term, which is always allowed.
+    /// openraft has no call for it. So this node votes for `to` in the next term, as if `to` had
+    /// requested that: a vote is a promise not to vote for another node in that term, which is
+    /// always allowed.
     async fn end_transfer(&self, term: u64, to: NodeId) -> Result<(), Error> {
         let raft = &self.inner.raft;
         tracing::warn!(
@@ -195,12 +213,20 @@ impl Handle {
             %to,
             "the leadership was not taken over; the voters elect again"
         );
-        while self.leadership().borrow().leader == Some(self.id()) && self.leadership().borrow().term == term {
-            // Nothing is appended during a transfer, so the metrics soon show the last entry; a vote needs it.
+        while self.leadership().borrow().leader == Some(self.id())
+            && self.leadership().borrow().term == term
+        {
+            // Nothing is appended during a transfer, so the metrics soon show the last entry; a
+            // vote needs it.
             let last = raft.data_metrics().borrow_watched().last_log;
             let mut request = VoteRequest::new(Vote::new(term + 1, to), last);
             request.leadership_transfer = true;
-            if raft.vote(request).await.map_err(|error| Error::Closed(error.to_string()))?.vote_granted {
+            if raft
+                .vote(request)
+                .await
+                .map_err(|error| Error::Closed(error.to_string()))?
+                .vote_granted
+            {
                 break;
             }
             tokio::time::sleep(VOTE_PAUSE).await;
@@ -209,9 +235,17 @@ impl Handle {
         raft.trigger().elect(true).await.map_err(closed)
     }
 
-    /// Returns the groups of voters that must each have a majority: two while the voters change, else one.
+    /// Returns the groups of voters that must each have a majority: two while the voters change,
+    /// else one.
     pub fn voter_groups(&self) -> Vec<BTreeSet<NodeId>> {
-        self.inner.raft.server_metrics().borrow_watched().membership_config.membership().get_joint_config().clone()
+        self.inner
+            .raft
+            .server_metrics()
+            .borrow_watched()
+            .membership_config
+            .membership()
+            .get_joint_config()
+            .clone()
     }
 
     /// Returns the membership in force here. Only the leader knows the progress of the members.
@@ -256,14 +290,20 @@ impl Drop for ChangeInProgress {
     }
 }
 
-/// Completes joint memberships when this node leads and has no change of its own in progress. A joint membership
-/// remains if the leader that began the change failed in the middle. Ends when consensus stops.
-pub(super) async fn complete_joint_memberships(raft: Consensus, id: NodeId, changes: Arc<AtomicUsize>) {
+/// Completes joint memberships when this node leads and has no change of its own in progress. A
+/// joint membership remains if the leader that began the change failed in the middle. Ends when
+/// consensus stops.
+pub(super) async fn complete_joint_memberships(
+    raft: Consensus,
+    id: NodeId,
+    changes: Arc<AtomicUsize>,
+) {
     let mut server = raft.server_metrics();
     loop {
         let joint = {
             let now = server.borrow_and_update();
-            let found = now.state == ServerState::Leader && now.membership_config.get_joint_config().len() > 1;
+            let found = now.state == ServerState::Leader
+                && now.membership_config.get_joint_config().len() > 1;
             found.then(|| *now.membership_config.log_id())
         };
         let Some(found) = joint else {
@@ -280,10 +320,13 @@ pub(super) async fn complete_joint_memberships(raft: Consensus, id: NodeId, chan
             }
             continue;
         }
-        // Adding no voter to a joint membership results in the new voters alone. Nodes that lost their vote are
-        // removed, too, as in every change that removes a vote.
-        let request = ChangeMembershipRequest::new(ChangeMembers::AddVoterIds(BTreeSet::new()), false)
-            .with_preconditions([Precondition::LastMembershipLogId { last_membership_log_id: found }]);
+        // Adding no voter to a joint membership results in the new voters alone. Nodes that lost
+        // their vote are removed, too, as in every change that removes a vote.
+        let request =
+            ChangeMembershipRequest::new(ChangeMembers::AddVoterIds(BTreeSet::new()), false)
+                .with_preconditions([Precondition::LastMembershipLogId {
+                    last_membership_log_id: found,
+                }]);
         match raft.change_membership_with_payload(request).await {
             Ok(_) => {
                 tracing::info!(

@@ -45,7 +45,9 @@ async fn a_failed_peer_is_tried_a_few_times_a_second() {
     let mut nodes = Vec::new();
     for id in 1..=3 {
         let at = dir.path().join(id.to_string());
-        nodes.push(Node::start(&world, id, at, Arc::new(SystemDisk), net.clone(), "127.0.0.1:0").await);
+        nodes.push(
+            Node::start(&world, id, at, Arc::new(SystemDisk), net.clone(), "127.0.0.1:0").await,
+        );
     }
     crate::tests::begin(&nodes).await;
     let first = leader(&nodes).await.id;
@@ -60,7 +62,8 @@ async fn a_failed_peer_is_tried_a_few_times_a_second() {
         nonce += 1;
     }
     let tried = net.refused.load(Ordering::Relaxed) - before;
-    // Two nodes with two connections each, at most one attempt of each per heartbeat (50 ms) or pause (20 to 200 ms).
+    // Two nodes with two connections each, at most one attempt of each per heartbeat (50 ms) or
+    // pause (20 to 200 ms).
     assert!(tried < 200, "{tried} attempts in 2 s");
 }
 
@@ -75,7 +78,13 @@ async fn wait_for_members(handle: &Handle, voters: &[u64], learners: &[u64]) {
         loop {
             server.borrow_and_update();
             let now = handle.membership();
-            let of = |votes| now.members.iter().filter(|m| m.voter == votes).map(|m| m.id).collect::<BTreeSet<_>>();
+            let of = |votes| {
+                now.members
+                    .iter()
+                    .filter(|m| m.voter == votes)
+                    .map(|m| m.id)
+                    .collect::<BTreeSet<_>>()
+            };
             if !now.joint && of(true) == expected(true) && of(false) == expected(false) {
                 return;
             }
@@ -95,7 +104,8 @@ async fn a_change_of_voters_is_completed_when_the_client_has_gone() {
     first.add_learner(second.id, second.member()).await.unwrap();
     let last = write(&nodes[0], 0..10).await;
     second.wait_applied(last).await;
-    // The first poll proposes the joint membership; then the future is dropped, as when a client disconnects.
+    // The first poll proposes the joint membership; then the future is dropped, as when a client
+    // disconnects.
     assert!(first.promote(BTreeSet::from([second.id])).now_or_never().is_none());
     wait_for_members(first, &[1, 2], &[]).await;
 }
@@ -107,9 +117,13 @@ async fn a_leader_completes_a_joint_membership_that_it_finds() {
     let first = leader(&nodes).await;
     let stopped = nodes.iter().find(|node| node.id != first.id).unwrap().id;
     // The first half of a change, as a leader leaves it that fails between the two entries.
-    let half = ChangeMembershipRequest::new(ChangeMembers::RemoveVoters(BTreeSet::from([stopped])), false);
-    assert!(first.handle().inner.raft.change_membership_with_payload(half).now_or_never().is_none());
-    let remaining: Vec<u64> = nodes.iter().map(|node| node.id.0).filter(|id| *id != stopped.0).collect();
+    let half =
+        ChangeMembershipRequest::new(ChangeMembers::RemoveVoters(BTreeSet::from([stopped])), false);
+    assert!(
+        first.handle().inner.raft.change_membership_with_payload(half).now_or_never().is_none()
+    );
+    let remaining: Vec<u64> =
+        nodes.iter().map(|node| node.id.0).filter(|id| *id != stopped.0).collect();
     wait_for_members(first.handle(), &remaining, &[]).await;
 }
 
@@ -129,7 +143,8 @@ async fn a_transfer_that_fails_leaves_a_cluster_that_elects_again() {
     let failed = first.handle().transfer_leader(second.id).await;
     assert!(matches!(failed, Err(Error::Timeout(_))), "{failed:?}");
     let mut leadership = first.handle().leadership();
-    let again = timeout(PATIENCE, leadership.wait_for(|now| now.is_leader && now.term > term)).await;
+    let again =
+        timeout(PATIENCE, leadership.wait_for(|now| now.is_leader && now.term > term)).await;
     again.expect("it leads again").unwrap();
     write(&first, 10..20).await;
 }

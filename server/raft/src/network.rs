@@ -1,13 +1,15 @@
-//! Connections to peers: replication and forwards over lines (`line.rs`); votes, snapshots and the server's own calls
-//! over gRPC.
+//! Connections to peers: replication and forwards over lines (`line.rs`); votes, snapshots and the
+//! server's own calls over gRPC.
 //!
-//! Guarantees: a peer is identified by its id; its address is looked up in the membership at each connect. Every line
-//! and every call begins with a [`Hello`] naming cluster, sender and receiver, so that a node of another cluster is
-//! refused. With TLS, nothing is sent before the peer's certificate was checked for its id. Log replication is one line
-//! per peer with at most [`WINDOW`] unanswered batches and its own idle limit; heartbeats, votes, forwards and
-//! snapshots each have a connection of their own.
+//! Guarantees: a peer is identified by its id; its address is looked up in the membership at each
+//! connect. Every line and every call begins with a [`Hello`] naming cluster, sender and receiver,
+//! so that a node of another cluster is refused. With TLS, nothing is sent before the peer's
+//! certificate was checked for its id. Log replication is one line per peer with at most [`WINDOW`]
+//! unanswered batches and its own idle limit; heartbeats, votes, forwards and snapshots each have a
+//! connection of their own.
 //!
-//! Not here: retries (openraft's, or the caller's), the receiving side (`server.rs`), encodings (`codec.rs`).
+//! Not here: retries (openraft's, or the caller's), the receiving side (`server.rs`), encodings
+//! (`codec.rs`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -40,8 +42,8 @@ use crate::{
     reachable::Reachable,
     snapshot_store::SnapshotFile,
     types::{
-        AppendRequest, AppendResult, Member, RpcError, TransferRequest, TransferResponse, Types, Vote, VoteRequest,
-        VoteResponse,
+        AppendRequest, AppendResult, Member, RpcError, TransferRequest, TransferResponse, Types,
+        Vote, VoteRequest, VoteResponse,
     },
 };
 
@@ -73,21 +75,23 @@ pub const FIRST_FREE_KIND: u32 = 100;
 /// Maximum number of unanswered replication batches: with more, the batches would be smaller.
 const WINDOW: usize = 3;
 
-/// A replication line without an answer for this long is closed, so that a peer that hangs does not delay a purge.
+/// A replication line without an answer for this long is closed, so that a peer that hangs does not
+/// delay a purge.
 const IDLE_LIMIT: Duration = Duration::from_secs(2);
 
-/// If a peer accepts no further chunk of a snapshot for this long, its disk hangs. After the last chunk it has the same
-/// time to sync the file and load the state.
+/// If a peer accepts no further chunk of a snapshot for this long, its disk hangs. After the last
+/// chunk it has the same time to sync the file and load the state.
 const SNAPSHOT_IDLE_LIMIT: Duration = Duration::from_secs(120);
 
 /// Maximum time to connect, once the address is resolved.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 
-/// Maximum size of a message from a peer: a batch of at most 1 MiB and one entry of the greatest size fit easily.
+/// Maximum size of a message from a peer: a batch of at most 1 MiB and one entry of the greatest
+/// size fit easily.
 pub(super) const MESSAGE_MAX_BYTES: usize = 16 * 1024 * 1024;
 
-/// Maximum rate at which snapshots are sent, in bytes per second, so that catching up one node does not delay
-/// replication to the others.
+/// Maximum rate at which snapshots are sent, in bytes per second, so that catching up one node does
+/// not delay replication to the others.
 const SNAPSHOT_BYTES_PER_SECOND: u64 = 128 * 1024 * 1024;
 
 /// The ids of this node, as its peers and its own files know them.
@@ -131,7 +135,8 @@ pub enum PeerError {
     },
 }
 
-/// Purpose of a gRPC connection: each purpose has its own, so that a busy one does not delay the others.
+/// Purpose of a gRPC connection: each purpose has its own, so that a busy one does not delay the
+/// others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Purpose {
     Control,
@@ -161,21 +166,39 @@ impl std::fmt::Debug for Peers {
 }
 
 impl Peers {
-    /// Connections are opened when they are needed; with TLS if `tls_endpoint` is set. Must be called inside a tokio
-    /// runtime.
-    pub fn new(identity: Identity, net: Arc<dyn Net>, tls_endpoint: Option<Arc<TlsEndpoint>>) -> Self {
+    /// Connections are opened when they are needed; with TLS if `tls_endpoint` is set. Must be
+    /// called inside a tokio runtime.
+    pub fn new(
+        identity: Identity,
+        net: Arc<dyn Net>,
+        tls_endpoint: Option<Arc<TlsEndpoint>>,
+    ) -> Self {
         let acknowledgements = Acknowledgements::new(identity.id);
         let addresses = Addresses::default();
         let channels = Mutex::default();
         let reachable = Reachable::default();
-        let shared = Shared { identity, acknowledgements, reachable, net, tls_endpoint, addresses, channels };
+        let shared = Shared {
+            identity,
+            acknowledgements,
+            reachable,
+            net,
+            tls_endpoint,
+            addresses,
+            channels,
+        };
         Self { shared: Arc::new(shared) }
     }
 
     /// Calls a member; kinds below [`FIRST_FREE_KIND`] belong to this module.
     ///
     /// Errors: see [`PeerError`]; after all but `Unknown` and `Refused` the outcome is unknown.
-    pub async fn call(&self, to: NodeId, kind: u32, data: Bytes, limit: Duration) -> Result<Bytes, PeerError> {
+    pub async fn call(
+        &self,
+        to: NodeId,
+        kind: u32,
+        data: Bytes,
+        limit: Duration,
+    ) -> Result<Bytes, PeerError> {
         if self.shared.addresses.peer(to).is_none() {
             return Err(PeerError::Unknown(to));
         }
@@ -183,8 +206,8 @@ impl Peers {
         self.call_with(client, format!("node {to}"), to, kind, data, limit).await
     }
 
-    /// Calls the node at an address, for nodes that are not members yet. With TLS, its certificate must be for the
-    /// address's host. The connection is closed afterwards.
+    /// Calls the node at an address, for nodes that are not members yet. With TLS, its certificate
+    /// must be for the address's host. The connection is closed afterwards.
     pub async fn call_address(
         &self,
         address: &str,
@@ -195,8 +218,8 @@ impl Peers {
         self.call_at(address, None, kind, data, limit).await
     }
 
-    /// As [`Peers::call_address`], but with an expected member: then the certificate must be for that member, whatever
-    /// the host is.
+    /// As [`Peers::call_address`], but with an expected member: then the certificate must be for
+    /// that member, whatever the host is.
     pub async fn call_at(
         &self,
         address: &str,
@@ -206,7 +229,10 @@ impl Peers {
         limit: Duration,
     ) -> Result<Bytes, PeerError> {
         if let Err(error) = self.shared.net.resolve(address).await {
-            return Err(PeerError::Unreachable { peer: address.to_owned(), reason: error.to_string() });
+            return Err(PeerError::Unreachable {
+                peer: address.to_owned(),
+                reason: error.to_string(),
+            });
         }
         let shared = self.shared.clone();
         let at = address.to_owned();
@@ -218,22 +244,28 @@ impl Peers {
         self.call_with(client, address.to_owned(), NodeId(0), kind, data, limit).await
     }
 
-    /// Returns the certificate of the node at an address; `None` without TLS. `member` is the expected member, as for
-    /// [`Peers::call_at`].
+    /// Returns the certificate of the node at an address; `None` without TLS. `member` is the
+    /// expected member, as for [`Peers::call_at`].
     ///
     /// Errors: `Unreachable`, also if the certificate is not trusted.
-    pub async fn certificate(&self, address: &str, member: Option<NodeId>) -> Result<Option<Certificate>, PeerError> {
+    pub async fn certificate(
+        &self,
+        address: &str,
+        member: Option<NodeId>,
+    ) -> Result<Option<Certificate>, PeerError> {
         if self.shared.tls_endpoint.is_none() {
             return Ok(None);
         }
         match self.shared.in_time(address, self.shared.dial(address, member)).await {
             Ok((_, certificate)) => Ok(certificate),
-            Err(error) => Err(PeerError::Unreachable { peer: address.to_owned(), reason: error.to_string() }),
+            Err(error) => {
+                Err(PeerError::Unreachable { peer: address.to_owned(), reason: error.to_string() })
+            }
         }
     }
 
-    /// Opens a line to a member's `PeerHandler`. Sends `outgoing` and returns the answers, which end with the
-    /// connection. Data are sent only while the answers are polled.
+    /// Opens a line to a member's `PeerHandler`. Sends `outgoing` and returns the answers, which
+    /// end with the connection. Data are sent only while the answers are polled.
     ///
     /// Errors: see [`PeerError`].
     pub async fn forward(
@@ -242,7 +274,9 @@ impl Peers {
         outgoing: impl Stream<Item = Bytes> + Send + 'static,
     ) -> Result<BoxStream<'static, Bytes>, PeerError> {
         let (out, incoming) = self.line(to, kind::FORWARD).await?.split();
-        let answers = tokio_stream::StreamExt::map_while(incoming, |frame| frame.ok().map(|frame| frame.data));
+        let answers = tokio_stream::StreamExt::map_while(incoming, |frame| {
+            frame.ok().map(|frame| frame.data)
+        });
         // If sending fails, receiving fails, too.
         let sending = outgoing.map(|data| Ok(frame(kind::FORWARD, data))).forward(out);
         let sending = stream::once(sending).filter_map(|_| future::ready(None));
@@ -257,7 +291,9 @@ impl Peers {
         };
         let peer = format!("node {to}");
         self.shared.in_time(&address, opening).await.map_err(|error| match error.kind() {
-            io::ErrorKind::PermissionDenied => PeerError::Refused { peer, reason: error.to_string() },
+            io::ErrorKind::PermissionDenied => {
+                PeerError::Refused { peer, reason: error.to_string() }
+            }
             io::ErrorKind::TimedOut => timeout_error(peer, CONNECT_LIMIT),
             _ => PeerError::Unreachable { peer, reason: error.to_string() },
         })
@@ -285,8 +321,11 @@ impl Peers {
         let before = addresses.all();
         change(addresses);
         let after = addresses.all();
-        let stays =
-            |id: &NodeId| after.get(id).is_some_and(|now| before.get(id).is_some_and(|then| then.peer == now.peer));
+        let stays = |id: &NodeId| {
+            after
+                .get(id)
+                .is_some_and(|now| before.get(id).is_some_and(|then| then.peer == now.peer))
+        };
         self.shared.channels.lock().retain(|(id, _), _| stays(id));
     }
 
@@ -320,7 +359,8 @@ impl Peers {
         }
     }
 
-    /// Whether an address accepts a connection; with TLS, also whether its certificate is that of the member.
+    /// Whether an address accepts a connection; with TLS, also whether its certificate is that of
+    /// the member.
     pub(super) async fn is_listening_at(&self, id: NodeId, address: &str) -> bool {
         self.shared.in_time(address, self.shared.dial(address, Some(id))).await.is_ok()
     }
@@ -340,9 +380,16 @@ impl Peers {
         connect(move || {
             let shared = shared.upgrade();
             async move {
-                let shared = shared.ok_or_else(|| io::Error::other("this node is shutting down"))?;
-                let address = shared.addresses.peer(to).ok_or_else(|| io::Error::other(PeerError::Unknown(to)))?;
-                shared.in_time(&address, shared.dial(&address, Some(to))).await.map(|(stream, _)| stream)
+                let shared =
+                    shared.ok_or_else(|| io::Error::other("this node is shutting down"))?;
+                let address = shared
+                    .addresses
+                    .peer(to)
+                    .ok_or_else(|| io::Error::other(PeerError::Unknown(to)))?;
+                shared
+                    .in_time(&address, shared.dial(&address, Some(to)))
+                    .await
+                    .map(|(stream, _)| stream)
             }
         })
     }
@@ -367,8 +414,13 @@ impl Peers {
 }
 
 impl Shared {
-    /// Limits the time of connecting to [`CONNECT_LIMIT`], without the time for resolving the address.
-    async fn in_time<T>(&self, address: &str, connecting: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    /// Limits the time of connecting to [`CONNECT_LIMIT`], without the time for resolving the
+    /// address.
+    async fn in_time<T>(
+        &self,
+        address: &str,
+        connecting: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
         self.net.resolve(address).await?;
         match timeout(CONNECT_LIMIT, connecting).await {
             Ok(connected) => connected,
@@ -377,13 +429,18 @@ impl Shared {
     }
 
     /// Connects to an address, and checks that the expected node is there.
-    async fn dial(&self, address: &str, to: Option<NodeId>) -> io::Result<(quorate_seam::Stream, Option<Certificate>)> {
+    async fn dial(
+        &self,
+        address: &str,
+        to: Option<NodeId>,
+    ) -> io::Result<(quorate_seam::Stream, Option<Certificate>)> {
         let stream = self.net.connect(address).await?;
         match &self.tls_endpoint {
             None => Ok((stream, None)),
-            Some(tls_endpoint) => {
-                tls_endpoint.dial(stream, address, to).await.map(|(stream, certificate)| (stream, Some(certificate)))
-            }
+            Some(tls_endpoint) => tls_endpoint
+                .dial(stream, address, to)
+                .await
+                .map(|(stream, certificate)| (stream, Some(certificate))),
         }
     }
 }
@@ -396,14 +453,16 @@ fn failed(peer: &str, status: &Status) -> PeerError {
     let peer = peer.to_owned();
     let reason = sentence(status);
     match status.code() {
-        tonic::Code::Unavailable | tonic::Code::Unknown | tonic::Code::Cancelled | tonic::Code::Internal => {
-            PeerError::Unreachable { peer, reason }
-        }
+        tonic::Code::Unavailable
+        | tonic::Code::Unknown
+        | tonic::Code::Cancelled
+        | tonic::Code::Internal => PeerError::Unreachable { peer, reason },
         _ => PeerError::Refused { peer, reason },
     }
 }
 
-/// Returns the innermost cause: tonic's own message for a refused connection is only "transport error".
+/// Returns the innermost cause: tonic's own message for a refused connection is only "transport
+/// error".
 fn sentence(status: &Status) -> String {
     let mut cause: &dyn std::error::Error = status;
     while let Some(next) = cause.source() {
@@ -431,7 +490,9 @@ where
         .keep_alive_timeout(Duration::from_secs(2))
         .keep_alive_while_idle(true)
         .connect_with_connector_lazy(connector);
-    PeerClient::new(channel).max_decoding_message_size(MESSAGE_MAX_BYTES).max_encoding_message_size(MESSAGE_MAX_BYTES)
+    PeerClient::new(channel)
+        .max_decoding_message_size(MESSAGE_MAX_BYTES)
+        .max_encoding_message_size(MESSAGE_MAX_BYTES)
 }
 
 /// Creates one [`Connection`] per peer and purpose, as openraft requests them.
@@ -463,36 +524,42 @@ impl Factory {
     }
 }
 
-/// openraft's connection to one peer for one purpose: it requests a separate one for each kind of traffic that must not
-/// delay the others.
+/// openraft's connection to one peer for one purpose: it requests a separate one for each kind of
+/// traffic that must not delay the others.
 pub(super) struct Connection {
     peers: Peers,
     to: NodeId,
     link: Option<Link>,
 }
 
-/// An open replication line. It is kept between openraft's sessions: otherwise each heartbeat would open a new one.
+/// An open replication line. It is kept between openraft's sessions: otherwise each heartbeat would
+/// open a new one.
 struct Link {
     line: Line,
     /// Requests without an answer yet, in order: the term of each, and when it was sent.
     unanswered: VecDeque<(u64, Instant)>,
-    /// Whether the peer has closed the line while no answer was expected: the next request then fails.
+    /// Whether the peer has closed the line while no answer was expected: the next request then
+    /// fails.
     ended: bool,
 }
 
 impl Connection {
     async fn link(&mut self) -> Result<&mut Link, PeerError> {
         let usable = self.link.take().and_then(|mut link| {
-            // Answers to an abandoned session would be mistaken for answers to the next one. If anything arrives while
-            // no answer is expected, it is the end of the line.
-            let spent = !link.unanswered.is_empty() || link.ended || link.line.next().now_or_never().is_some();
+            // Answers to an abandoned session would be mistaken for answers to the next one. If
+            // anything arrives while no answer is expected, it is the end of the line.
+            let spent = !link.unanswered.is_empty()
+                || link.ended
+                || link.line.next().now_or_never().is_some();
             (!spent).then_some(link)
         });
         let link = match usable {
             Some(link) => link,
-            None => {
-                Link { line: self.peers.line(self.to, kind::APPEND).await?, unanswered: VecDeque::new(), ended: false }
-            }
+            None => Link {
+                line: self.peers.line(self.to, kind::APPEND).await?,
+                unanswered: VecDeque::new(),
+                ended: false,
+            },
         };
         Ok(self.link.insert(link))
     }
@@ -501,10 +568,18 @@ impl Connection {
         self.peers.call(self.to, kind, data, limit).await.map_err(rpc_error)
     }
 
-    async fn send_snapshot(&mut self, vote: Vote, file: SnapshotFile) -> Result<SnapshotResponse<Types>, RpcError> {
+    async fn send_snapshot(
+        &mut self,
+        vote: Vote,
+        file: SnapshotFile,
+    ) -> Result<SnapshotResponse<Types>, RpcError> {
         let last = codec::Position::from(&file.last());
-        let offer =
-            Offer { vote: (&vote).into(), last, length: file.length(), hash: file.hash().await.map_err(local)? };
+        let offer = Offer {
+            vote: (&vote).into(),
+            last,
+            length: file.length(),
+            hash: file.hash().await.map_err(local)?,
+        };
         let data = self.call(kind::OFFER, codec::encode(&offer), IDLE_LIMIT).await?;
         let from = match codec::decode("snapshot offer's answer", &data).map_err(local)? {
             Offered::From(from) => from,
@@ -515,8 +590,8 @@ impl Connection {
         let progress = Arc::new(Mutex::new(Instant::now()));
         let last_read = progress.clone();
         let chunks = stream::unfold((file, from), move |(file, at)| {
-            // The peer accepts the next chunk when it has buffer space, which it has once earlier chunks are on its
-            // disk.
+            // The peer accepts the next chunk when it has buffer space, which it has once earlier
+            // chunks are on its disk.
             *last_read.lock() = Instant::now();
             async move {
                 let chunk = file.read(at).await.ok()?;
@@ -545,7 +620,8 @@ impl Connection {
                 return Err(rpc_error(PeerError::Timeout { peer, limit_ms }));
             }
         };
-        let vote: codec::Ballot = codec::decode("snapshot reply", &reply.into_inner().data).map_err(local)?;
+        let vote: codec::Ballot =
+            codec::decode("snapshot reply", &reply.into_inner().data).map_err(local)?;
         Ok(SnapshotResponse::new(vote.into()))
     }
 }
@@ -592,13 +668,17 @@ impl RaftNetworkV2<Types> for Connection {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> openraft::base::BoxFuture<'s, Result<openraft::base::BoxStream<'s, Result<AppendResult, RpcError>>, RpcError>>
+    ) -> openraft::base::BoxFuture<
+        's,
+        Result<openraft::base::BoxStream<'s, Result<AppendResult, RpcError>>, RpcError>,
+    >
     where
         S: Stream<Item = AppendRequest> + openraft::OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            // openraft waits between two attempts inside `input`: connecting before the first request is taken from it
-            // would try a failed peer again at once, thousands of times a second.
+            // openraft waits between two attempts inside `input`: connecting before the first
+            // request is taken from it would try a failed peer again at once, thousands of times a
+            // second.
             let mut input = input;
             let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
             if let Err(error) = self.link().await {
@@ -623,13 +703,22 @@ impl RaftNetworkV2<Types> for Connection {
         })
     }
 
-    async fn vote(&mut self, request: VoteRequest, option: RPCOption) -> Result<VoteResponse, RpcError> {
+    async fn vote(
+        &mut self,
+        request: VoteRequest,
+        option: RPCOption,
+    ) -> Result<VoteResponse, RpcError> {
         let data = self.call(kind::VOTE, codec::encode_vote(&request), option.soft_ttl()).await?;
         codec::decode_vote_reply(&data).map_err(local)
     }
 
-    async fn pre_vote(&mut self, request: VoteRequest, option: RPCOption) -> Result<VoteResponse, RpcError> {
-        let data = self.call(kind::PRE_VOTE, codec::encode_vote(&request), option.soft_ttl()).await?;
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest,
+        option: RPCOption,
+    ) -> Result<VoteResponse, RpcError> {
+        let data =
+            self.call(kind::PRE_VOTE, codec::encode_vote(&request), option.soft_ttl()).await?;
         codec::decode_vote_reply(&data).map_err(local)
     }
 
@@ -657,26 +746,32 @@ impl RaftNetworkV2<Types> for Connection {
         request: TransferRequest,
         option: RPCOption,
     ) -> Result<TransferResponse, RpcError> {
-        let data = self.call(kind::TRANSFER, codec::encode_transfer(&request), option.soft_ttl()).await?;
+        let data =
+            self.call(kind::TRANSFER, codec::encode_transfer(&request), option.soft_ttl()).await?;
         codec::decode_transfer_reply(&data).map_err(local)
     }
 
     fn backoff(&self) -> Option<Backoff> {
         // A peer that restarts should be reached again within one election timeout.
-        Some(Backoff::new([20, 50, 100].into_iter().chain(std::iter::repeat(200)).map(Duration::from_millis)))
+        Some(Backoff::new(
+            [20, 50, 100].into_iter().chain(std::iter::repeat(200)).map(Duration::from_millis),
+        ))
     }
 }
 
-/// One call of `stream_append`: requests are sent while the window allows it, and answers come back in order.
+/// One call of `stream_append`: requests are sent while the window allows it, and answers come back
+/// in order.
 ///
-/// A request without entries only reports how far the log is committed. Once the peer has confirmed a position in this
-/// session, its answer to such a request would contain nothing new, and an answer costs both sides more than the
-/// request. So the request is marked as quiet, and the peer answers only to refuse it.
+/// A request without entries only reports how far the log is committed. Once the peer has confirmed
+/// a position in this session, its answer to such a request would contain nothing new, and an
+/// answer costs both sides more than the request. So the request is marked as quiet, and the peer
+/// answers only to refuse it.
 struct Session<'s, S> {
     connection: &'s mut Connection,
     /// `None` once openraft has no more requests.
     input: Option<S>,
-    /// Whether the peer has confirmed a position: the following requests then continue a log that it has.
+    /// Whether the peer has confirmed a position: the following requests then continue a log that
+    /// it has.
     matches: bool,
 }
 
@@ -728,8 +823,8 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Session<'_, S> {
                     }
                     let quiet = self.matches && request.entries.is_empty();
                     let frame = Frame { quiet, ..frame(kind::APPEND, codec::encode_append(&request)) };
-                    // Recorded before it is sent: if the caller gives up while sending, an answer may still arrive on
-                    // this line.
+                    // Recorded before it is sent: if the caller gives up while sending, an answer
+                    // may still arrive on this line.
                     if !quiet {
                         link.unanswered.push_back((request.vote.leader_id().term, Instant::now()));
                     }

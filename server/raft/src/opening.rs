@@ -30,14 +30,25 @@ use crate::{
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::raft::opening";
 
-/// Creates the log of a new node, durably, and closes it again; an existing one is not changed. Before the node first
-/// votes, the caller can record that its log exists: from then on, [`Options::log_expected`] distinguishes a deleted
-/// log from a new one.
+/// Creates the log of a new node, durably, and closes it again; an existing one is not changed.
+/// Before the node first votes, the caller can record that its log exists: from then on,
+/// [`Options::log_expected`] distinguishes a deleted log from a new one.
 ///
 /// Errors: as [`open`].
-pub fn prepare(disk: Arc<dyn Disk>, dir: &Path, random: Arc<dyn Random>, segment_bytes: u64) -> Result<(), OpenError> {
-    // A thread also in a simulation: this function waits for it, so the log is closed when it returns.
-    let options = quorate_wal::Options { segment_bytes, lane: WorkerKind::Thread, random, ..Default::default() };
+pub fn prepare(
+    disk: Arc<dyn Disk>,
+    dir: &Path,
+    random: Arc<dyn Random>,
+    segment_bytes: u64,
+) -> Result<(), OpenError> {
+    // A thread also in a simulation: this function waits for it, so the log is closed when it
+    // returns.
+    let options = quorate_wal::Options {
+        segment_bytes,
+        lane: WorkerKind::Thread,
+        random,
+        ..Default::default()
+    };
     Wal::open(disk, &dir.join("log"), options).map(drop).map_err(log_refused)
 }
 
@@ -54,7 +65,9 @@ fn log_refused(error: quorate_wal::OpenError) -> OpenError {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Acknowledged data are missing: the node must not be used again (rules.md 1).
-    #[error("{0}; this node must not use its id again: remove its data and let it join as a new node")]
+    #[error(
+        "{0}; this node must not use its id again: remove its data and let it join as a new node"
+    )]
     Damaged(String),
     /// The data belongs to another cluster.
     #[error("{0}")]
@@ -73,11 +86,12 @@ pub enum OpenError {
     Io(#[from] io::Error),
 }
 
-/// Opens the node's data and starts consensus. When it returns, everything that the node knew to be committed is
-/// applied; what the cluster has committed since follows (see [`Handle::recovered`]). A new node waits for
-/// [`Handle::initialize`] or for a leader.
+/// Opens the node's data and starts consensus. When it returns, everything that the node knew to be
+/// committed is applied; what the cluster has committed since follows (see [`Handle::recovered`]).
+/// A new node waits for [`Handle::initialize`] or for a leader.
 pub async fn open(options: Options) -> Result<Handle, OpenError> {
-    let Options { identity, dir, disk, random, net, timing, snapshots: policy, service, .. } = options;
+    let Options { identity, dir, disk, random, net, timing, snapshots: policy, service, .. } =
+        options;
     let config = Arc::new(config(timing).map_err(|e| OpenError::Options(e.to_string()))?);
     if identity.cluster == 0 || identity.id.0 == 0 {
         return Err(OpenError::Options(format!("identity {identity:?}; neither number may be 0")));
@@ -90,14 +104,23 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
         random: random.clone(),
         ..quorate_wal::Options::default()
     };
-    // A restart waits only for these two, and neither depends on the other. They do not block the network's thread.
+    // A restart waits only for these two, and neither depends on the other. They do not block the
+    // network's thread.
     let lane = options.background_lane.clone();
     let files = disk.clone();
     let wal_dir = log.clone();
     let read = move || {
         lane.both(
             || Wal::open(files.clone(), &wal_dir, wal_options),
-            || Store::open(files.clone(), snapshots, identity.cluster, policy.keep_snapshots, &lane),
+            || {
+                Store::open(
+                    files.clone(),
+                    snapshots,
+                    identity.cluster,
+                    policy.keep_snapshots,
+                    &lane,
+                )
+            },
         )
     };
     let (wal, found) = options.background_lane.blocking(read).await;
@@ -130,12 +153,23 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
     let published = Published::new(identity.id, options.meters);
     let deliver = options.deliver;
     let recipes = options.recipes;
-    let lane = ApplyLane::spawn(&options.apply_lane, identity, published.clone(), deliver, recipes, store.clone())?;
+    let lane = ApplyLane::spawn(
+        &options.apply_lane,
+        identity,
+        published.clone(),
+        deliver,
+        recipes,
+        store.clone(),
+    )?;
     let peers = Peers::new(identity, net, service.tls_endpoint());
     let log = LogStore::new(log, published.clone());
     let machine = StateMachine::new(lane.clone(), store.clone(), published.clone());
     let factory = network::Factory { peers: peers.clone() };
-    let raft = Seeded::scope(random.next_u64(), Consensus::new(identity.id, config, factory, log, machine)).await;
+    let raft = Seeded::scope(
+        random.next_u64(),
+        Consensus::new(identity.id, config, factory, log, machine),
+    )
+    .await;
     let raft = match raft {
         Ok(raft) => raft,
         Err(fatal) => return Err(refused_to_start(&published, &found.damaged, fatal)),
@@ -144,16 +178,38 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
     for sentence in found.damaged {
         tracing::error!(target: LOG_TARGET, "{sentence}; an older snapshot and the log were sufficient");
     }
-    service.attach(server::Node::new(raft.clone(), peers.clone(), store.clone(), published.clone(), random.next_u64()));
+    service.attach(server::Node::new(
+        raft.clone(),
+        peers.clone(),
+        store.clone(),
+        published.clone(),
+        random.next_u64(),
+    ));
     let (leadership_tx, leadership) = watch::channel(Leadership::default());
     let lost = watch::Sender::new(0);
     let changes = Arc::default();
     let snapshots = Snapshots::new(raft.clone(), store.clone(), published.clone());
     let tasks = vec![
-        tokio::spawn(follow(raft.clone(), identity.id, published.clone(), peers.clone(), leadership_tx)),
-        tokio::spawn(driver::run(raft.clone(), weak.clone(), store.clone(), snapshots.clone(), policy)),
+        tokio::spawn(follow(
+            raft.clone(),
+            identity.id,
+            published.clone(),
+            peers.clone(),
+            leadership_tx,
+        )),
+        tokio::spawn(driver::run(
+            raft.clone(),
+            weak.clone(),
+            store.clone(),
+            snapshots.clone(),
+            policy,
+        )),
         tokio::spawn(snapshots.clone().run()),
-        tokio::spawn(membership::complete_joint_memberships(raft.clone(), identity.id, Arc::clone(&changes))),
+        tokio::spawn(membership::complete_joint_memberships(
+            raft.clone(),
+            identity.id,
+            Arc::clone(&changes),
+        )),
     ];
     let inner = Inner {
         identity,
@@ -180,12 +236,16 @@ fn refused_to_start(published: &Published, damaged: &[String], fatal: Fatal<Type
     if cause.contains(state_machine::WRONG_CLUSTER) {
         return OpenError::WrongCluster(cause);
     }
-    // openraft has no error code for purged entries that are needed, or for a snapshot that contradicts the log.
-    let contradiction = ["Cannot re-apply logs", "inverted log order"].iter().any(|text| cause.contains(text));
+    // openraft has no error code for purged entries that are needed, or for a snapshot that
+    // contradicts the log.
+    let contradiction =
+        ["Cannot re-apply logs", "inverted log order"].iter().any(|text| cause.contains(text));
     if damaged.is_empty() && !contradiction {
         return OpenError::Stopped(cause);
     }
-    OpenError::Damaged(damaged.iter().map(String::as_str).chain([cause.as_str()]).collect::<Vec<_>>().join("; "))
+    OpenError::Damaged(
+        damaged.iter().map(String::as_str).chain([cause.as_str()]).collect::<Vec<_>>().join("; "),
+    )
 }
 
 fn config(timing: Timing) -> Result<openraft::Config, openraft::ConfigError> {
@@ -201,8 +261,8 @@ fn config(timing: Timing) -> Result<openraft::Config, openraft::ConfigError> {
         snapshot_policy: openraft::SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         enable_pre_vote: Some(true),
-        // A restarted leader must be elected again like any other node: its state may be older than what it had
-        // confirmed.
+        // A restarted leader must be elected again like any other node: its state may be older than
+        // what it had confirmed.
         enable_leader_restore: Some(false),
         ..openraft::Config::default()
     }

@@ -1,7 +1,8 @@
 //! [`Reachable`]: the peers that replication cannot reach. It logs one line when a peer is lost and one when it answers
 //! again, however often replication tries in between.
 //!
-//! Not here: when a peer is tried (openraft's backoff), and which peers count as alive (`heard.rs`).
+//! Not here: when a peer is tried (openraft's backoff), and which peers count as alive
+//! (`heard.rs`).
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,13 @@ pub(super) struct Reachable {
 
 impl Reachable {
     /// Records that a peer could not be reached; logs only the first failure in a row.
-    pub(super) fn note_failure(&self, me: NodeId, peer: NodeId, address: &str, reason: &dyn std::fmt::Display) {
+    pub(super) fn note_failure(
+        &self,
+        me: NodeId,
+        peer: NodeId,
+        address: &str,
+        reason: &dyn std::fmt::Display,
+    ) {
         let mut lost = self.lost.lock();
         if lost.contains_key(&peer) {
             return;

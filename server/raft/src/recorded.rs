@@ -42,7 +42,11 @@ pub struct RecordedEntry {
 /// Returns all entries from `first` to `last`; `None` if one of them is purged.
 ///
 /// Errors: the log has failed.
-pub(super) fn entries_of(wal: &Wal, first: u64, last: u64) -> io::Result<Option<Vec<RecordedEntry>>> {
+pub(super) fn entries_of(
+    wal: &Wal,
+    first: u64,
+    last: u64,
+) -> io::Result<Option<Vec<RecordedEntry>>> {
     let mut entries: Vec<RecordedEntry> = Vec::new();
     let mut next = first;
     while next <= last {
@@ -51,7 +55,11 @@ pub(super) fn entries_of(wal: &Wal, first: u64, last: u64) -> io::Result<Option<
             return Ok(None);
         }
         for entry in batch {
-            let command = if codec::looks_like_command(&entry.payload) { entry.payload } else { Bytes::new() };
+            let command = if codec::looks_like_command(&entry.payload) {
+                entry.payload
+            } else {
+                Bytes::new()
+            };
             entries.push(RecordedEntry { index: entry.index, term: entry.term, command });
             next = entry.index + 1;
         }

@@ -1,11 +1,12 @@
-//! Connections from peers: lines (`line.rs`) and the gRPC service `Peer` on one port. This module serves consensus and
-//! passes other requests on to [`PeerHandler`].
+//! Connections from peers: lines (`line.rs`) and the gRPC service `Peer` on one port. This module
+//! serves consensus and passes other requests on to [`PeerHandler`].
 //!
-//! Guarantees: requests from a node of another cluster, or meant for another node, are refused, and the refusal names
-//! both ids. With TLS, a peer's certificate must be valid for the node that it claims to be. Requests of one line are
-//! answered in order; a snapshot is installed only after it was verified. When a line of the current leader closes and
-//! its port refuses connections, the other nodes agree on the lowest other voter and elect it at once, or one with a
-//! longer log. Silence alone never causes that, nor does an address at which the leader was never found.
+//! Guarantees: requests from a node of another cluster, or meant for another node, are refused, and
+//! the refusal names both ids. With TLS, a peer's certificate must be valid for the node that it
+//! claims to be. Requests of one line are answered in order; a snapshot is installed only after it
+//! was verified. When a line of the current leader closes and its port refuses connections, the
+//! other nodes agree on the lowest other voter and elect it at once, or one with a longer log.
+//! Silence alone never causes that, nor does an address at which the leader was never found.
 //!
 //! Not here: certificates (`server/common/src/tls/`), retries, the sending side (`network.rs`).
 
@@ -23,7 +24,9 @@ use futures::stream::{self, BoxStream, StreamExt};
 use futures::{SinkExt, future};
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
-use quorate_common::tls::{self, ApplicationProtocol, Certificate, Handshakes, Secured, TlsEndpoint};
+use quorate_common::tls::{
+    self, ApplicationProtocol, Certificate, Handshakes, Secured, TlsEndpoint,
+};
 use quorate_model::{Acl, NodeId, Permissions};
 use quorate_proto::frame::{FIRST_BYTE, Frames};
 use quorate_proto::v1::Frame;
@@ -54,11 +57,13 @@ use crate::{
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::raft::server";
 
-/// Number of attempts to find the port of a failed leader closed: it closes a moment after the streams do.
+/// Number of attempts to find the port of a failed leader closed: it closes a moment after the
+/// streams do.
 const HINT_TRIES: u32 = 4;
 const HINT_PAUSE: Duration = Duration::from_millis(5);
 
-/// Time for one election after a leader has failed: a round trip, and a sync of the vote on both sides.
+/// Time for one election after a leader has failed: a round trip, and a sync of the vote on both
+/// sides.
 const ELECTION_TURN: Duration = Duration::from_millis(25);
 
 /// Maximum time for a connection's first byte, and for a line's first frame.
@@ -72,12 +77,17 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Answers a call of a kind from [`FIRST_FREE_KIND`] on. `from` is 0 for a node without an id.
     fn call(&self, from: NodeId, kind: u32, data: Bytes) -> BoxFuture<'_, Result<Bytes, Status>>;
 
-    /// Handles the messages that a follower forwards, and returns the answers; they end with the messages, or before.
-    fn forward(&self, from: NodeId, incoming: BoxStream<'static, Bytes>) -> BoxStream<'static, Bytes>;
+    /// Handles the messages that a follower forwards, and returns the answers; they end with the
+    /// messages, or before.
+    fn forward(
+        &self,
+        from: NodeId,
+        incoming: BoxStream<'static, Bytes>,
+    ) -> BoxStream<'static, Bytes>;
 }
 
-/// The service of the peer port. Before the node belongs to a cluster, it answers only the kinds of `PeerHandler`;
-/// after [`open`](crate::open), also those of consensus. Cheap to clone.
+/// The service of the peer port. Before the node belongs to a cluster, it answers only the kinds of
+/// `PeerHandler`; after [`open`](crate::open), also those of consensus. Cheap to clone.
 #[derive(Clone)]
 pub struct PeerService {
     handler: Arc<dyn PeerHandler>,
@@ -89,7 +99,9 @@ pub struct PeerService {
 
 impl std::fmt::Debug for PeerService {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PeerService").field("open", &self.node.load().is_some()).finish_non_exhaustive()
+        f.debug_struct("PeerService")
+            .field("open", &self.node.load().is_some())
+            .finish_non_exhaustive()
     }
 }
 
@@ -112,8 +124,8 @@ fn source(block: &str) -> Acl {
 }
 
 impl PeerService {
-    /// Creates a service that serves only `handler` at first. If `tls_endpoint` is set, peers must use TLS and show a
-    /// certificate.
+    /// Creates a service that serves only `handler` at first. If `tls_endpoint` is set, peers must
+    /// use TLS and show a certificate.
     pub fn new(handler: Arc<dyn PeerHandler>, tls_endpoint: Option<Arc<TlsEndpoint>>) -> Self {
         Self { handler, tls_endpoint, sources: Arc::default(), node: Arc::default() }
     }
@@ -126,9 +138,10 @@ impl PeerService {
 
     /// Whether a connection from this address is accepted.
     fn admits(&self, address: &str) -> bool {
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-        let admitted =
-            self.sources.is_empty() || acl::allows(&self.sources, &[source(host).identity], Permissions::READ);
+        let host =
+            address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+        let admitted = self.sources.is_empty()
+            || acl::allows(&self.sources, &[source(host).identity], Permissions::READ);
         if !admitted {
             tracing::warn!(
                 target: LOG_TARGET,
@@ -144,12 +157,18 @@ impl PeerService {
     }
 
     /// Serves a listener until `stop` resolves; open connections are then cut.
-    pub async fn serve(self, mut listener: Box<dyn Listener>, stop: impl Future<Output = ()> + Send) -> io::Result<()> {
+    pub async fn serve(
+        self,
+        mut listener: Box<dyn Listener>,
+        stop: impl Future<Output = ()> + Send,
+    ) -> io::Result<()> {
         // Connections must end with the node, or its peers would continue to send to it.
         let cut = CancellationToken::new();
         let _cut = cut.clone().drop_guard();
-        let mut handshakes =
-            self.tls_endpoint.clone().map(|tls_endpoint| Handshakes::new(tls_endpoint, ApplicationProtocol::Http2));
+        let mut handshakes = self
+            .tls_endpoint
+            .clone()
+            .map(|tls_endpoint| Handshakes::new(tls_endpoint, ApplicationProtocol::Http2));
         let (calls, incoming) = mpsc::channel(PARTED_MAX);
         let service = PeerServer::new(self.clone())
             .max_decoding_message_size(MESSAGE_MAX_BYTES)
@@ -170,7 +189,9 @@ impl PeerService {
                 };
                 match (accepted, &handshakes) {
                     (Ok((_, address)), _) if !self.admits(&address) => {}
-                    (Ok((stream, address)), Some(handshakes)) => handshakes.begin(stream, address, ()),
+                    (Ok((stream, address)), Some(handshakes)) => {
+                        handshakes.begin(stream, address, ())
+                    }
                     (Ok((stream, _)), None) => {
                         let plain = Secured { stream, certificate: None };
                         tokio::spawn(self.clone().part(Incoming::new(plain, &cut), calls.clone()));
@@ -182,8 +203,8 @@ impl PeerService {
                             "too many open files: a new connection of a peer was closed"
                         );
                     }
-                    // Out of file descriptors, or the peer closed the connection before it was accepted: the listener
-                    // still works.
+                    // Out of file descriptors, or the peer closed the connection before it was
+                    // accepted: the listener still works.
                     (Err(error), _) => {
                         tracing::warn!(target: LOG_TARGET, %error, "a peer's connection could not be accepted");
                         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -201,7 +222,8 @@ impl PeerService {
 
     /// Serves a connection if it is a line; otherwise passes it to the gRPC server.
     async fn part(self, mut incoming: Incoming, calls: mpsc::Sender<Incoming>) {
-        // Nodes connect without sending anything to check whether the port is open (`Peers::refuses`).
+        // Nodes connect without sending anything to check whether the port is open
+        // (`Peers::refuses`).
         let Ok(Ok(first)) = timeout(GREETING_LIMIT, incoming.read_u8()).await else { return };
         incoming.stream = tls::with_first_byte(first, incoming.stream);
         if first == FIRST_BYTE {
@@ -243,17 +265,31 @@ impl PeerService {
     }
 
     /// Checks the first frame of a line. Returns the node's consensus and the id of the sender.
-    fn greet(&self, first: &Frame, certificate: &PeerCertificate) -> Result<(Arc<Node>, NodeId), Status> {
+    fn greet(
+        &self,
+        first: &Frame,
+        certificate: &PeerCertificate,
+    ) -> Result<(Arc<Node>, NodeId), Status> {
         if !matches!(first.kind, kind::APPEND | kind::FORWARD) {
-            return Err(Status::invalid_argument(format!("this build does not know lines of kind {}", first.kind)));
+            return Err(Status::invalid_argument(format!(
+                "this build does not know lines of kind {}",
+                first.kind
+            )));
         }
         let node = self.node()?;
-        let from = self.check(codec::decode("hello", &first.data).map_err(invalid)?, certificate, false)?;
+        let from =
+            self.check(codec::decode("hello", &first.data).map_err(invalid)?, certificate, false)?;
         Ok((node, from))
     }
 
-    fn forward(&self, from: NodeId, frames: BoxStream<'static, Frame>) -> BoxStream<'static, Frame> {
-        let messages = tokio_stream::StreamExt::map_while(frames, |f| (f.kind == kind::FORWARD).then_some(f.data));
+    fn forward(
+        &self,
+        from: NodeId,
+        frames: BoxStream<'static, Frame>,
+    ) -> BoxStream<'static, Frame> {
+        let messages = tokio_stream::StreamExt::map_while(frames, |f| {
+            (f.kind == kind::FORWARD).then_some(f.data)
+        });
         self.handler.forward(from, messages.boxed()).map(|data| frame(kind::FORWARD, data)).boxed()
     }
 
@@ -266,12 +302,19 @@ impl PeerService {
     }
 
     fn node(&self) -> Result<Arc<Node>, Status> {
-        self.node.load_full().ok_or_else(|| Status::unavailable("this node is not part of a cluster (yet)"))
+        self.node
+            .load_full()
+            .ok_or_else(|| Status::unavailable("this node is not part of a cluster (yet)"))
     }
 
-    /// Checks cluster, sender and receiver of a request. Before the node belongs to a cluster, only free kinds get
-    /// here.
-    fn check(&self, hello: Hello, certificate: &PeerCertificate, free: bool) -> Result<NodeId, Status> {
+    /// Checks cluster, sender and receiver of a request. Before the node belongs to a cluster, only
+    /// free kinds get here.
+    fn check(
+        &self,
+        hello: Hello,
+        certificate: &PeerCertificate,
+        free: bool,
+    ) -> Result<NodeId, Status> {
         if self.tls_endpoint.is_some() {
             let PeerCertificate(Some(certificate)) = certificate else {
                 return Err(Status::permission_denied("a peer has to show a certificate"));
@@ -286,7 +329,8 @@ impl PeerService {
                 )));
             }
         }
-        let Some(Identity { cluster, id }) = self.node.load().as_ref().map(|n| n.peers.identity()) else {
+        let Some(Identity { cluster, id }) = self.node.load().as_ref().map(|n| n.peers.identity())
+        else {
             return Ok(NodeId(hello.from));
         };
         if hello.cluster != cluster && !(free && hello.cluster == 0) {
@@ -304,8 +348,15 @@ impl PeerService {
         Ok(NodeId(hello.from))
     }
 
-    async fn greeted(&self, incoming: &mut Streaming<Frame>, certificate: &PeerCertificate) -> Result<NodeId, Status> {
-        let frame = incoming.message().await?.ok_or_else(|| Status::invalid_argument("the stream is empty"))?;
+    async fn greeted(
+        &self,
+        incoming: &mut Streaming<Frame>,
+        certificate: &PeerCertificate,
+    ) -> Result<NodeId, Status> {
+        let frame = incoming
+            .message()
+            .await?
+            .ok_or_else(|| Status::invalid_argument("the stream is empty"))?;
         if frame.kind != kind::HELLO {
             return Err(Status::invalid_argument(format!(
                 "the stream begins with kind {}, not with a hello",
@@ -326,24 +377,37 @@ fn unavailable(e: impl std::fmt::Display) -> Status {
 
 #[tonic::async_trait]
 impl Peer for PeerService {
-    async fn snapshot(&self, request: Request<Streaming<Frame>>) -> Result<Response<Frame>, Status> {
+    async fn snapshot(
+        &self,
+        request: Request<Streaming<Frame>>,
+    ) -> Result<Response<Frame>, Status> {
         let certificate = PeerCertificate::of(&request);
         let mut incoming = request.into_inner();
         let node = self.node()?;
         let from = self.greeted(&mut incoming, &certificate).await?;
-        let head = incoming.message().await?.ok_or_else(|| Status::invalid_argument("the snapshot has no head"))?;
+        let head = incoming
+            .message()
+            .await?
+            .ok_or_else(|| Status::invalid_argument("the snapshot has no head"))?;
         let offer: Offer = codec::decode("snapshot head", &head.data).map_err(invalid)?;
         node.check_offer(from, &offer).await?;
         let at = node.store.resume_at(from, &offer).await.map_err(unavailable)?;
         let mut receiving = node.store.receive(from, &offer, at).await.map_err(unavailable)?;
         while let Some(frame) = incoming.message().await? {
             if frame.kind != kind::CHUNK {
-                return Err(Status::invalid_argument(format!("kind {} inside a snapshot", frame.kind)));
+                return Err(Status::invalid_argument(format!(
+                    "kind {} inside a snapshot",
+                    frame.kind
+                )));
             }
             receiving.write(frame.data).await.map_err(unavailable)?;
         }
         let file = receiving.finish().await.map_err(unavailable)?;
-        let reply = node.raft.install_full_snapshot(offer.vote.into(), as_snapshot(file)).await.map_err(unavailable)?;
+        let reply = node
+            .raft
+            .install_full_snapshot(offer.vote.into(), as_snapshot(file))
+            .await
+            .map_err(unavailable)?;
         Ok(Response::new(frame(kind::OFFER, codec::encode(&codec::Ballot::from(&reply.vote)))))
     }
 
@@ -373,7 +437,9 @@ impl Peer for PeerService {
             }
             kind::TRANSFER => {
                 let request = codec::decode_transfer(body).map_err(invalid)?;
-                codec::encode_transfer_reply(&node.raft.handle_transfer_leader(request).await.map_err(unavailable)?)
+                codec::encode_transfer_reply(
+                    &node.raft.handle_transfer_leader(request).await.map_err(unavailable)?,
+                )
             }
             kind::OFFER => {
                 let offer: Offer = codec::decode("snapshot offer", body).map_err(invalid)?;
@@ -386,14 +452,22 @@ impl Peer for PeerService {
                 };
                 codec::encode(&answer)
             }
-            other => return Err(Status::unimplemented(format!("this build does not know calls of kind {other}"))),
+            other => {
+                return Err(Status::unimplemented(format!(
+                    "this build does not know calls of kind {other}"
+                )));
+            }
         };
         Ok(Response::new(frame(kind, data)))
     }
 }
 
 /// Passes the requests of a line to consensus, and returns its answers.
-async fn append(node: Arc<Node>, from: NodeId, frames: BoxStream<'static, Frame>) -> BoxStream<'static, Frame> {
+async fn append(
+    node: Arc<Node>,
+    from: NodeId,
+    frames: BoxStream<'static, Frame>,
+) -> BoxStream<'static, Frame> {
     let raft = node.raft.clone();
     let seed = node.streams.fetch_add(1, Ordering::Relaxed);
     // Whether each request is quiet; the answers come in the order of the requests.
@@ -412,8 +486,9 @@ async fn append(node: Arc<Node>, from: NodeId, frames: BoxStream<'static, Frame>
     answers.boxed()
 }
 
-/// Returns the requests of a line. If one does not decode, the line is closed and the leader sends again. The line of a
-/// leader that lacks committed entries is closed, too; heartbeats, which have none, still arrive.
+/// Returns the requests of a line. If one does not decode, the line is closed and the leader sends
+/// again. The line of a leader that lacks committed entries is closed, too; heartbeats, which have
+/// none, still arrive.
 fn requests(
     frames: BoxStream<'static, Frame>,
     end: End,
@@ -436,7 +511,11 @@ fn requests(
                 if committed.of(&request.vote).is_none() {
                     committed.set(request.vote, end.node.committed().await.ok()?);
                 }
-                if committed.of(&request.vote).flatten().is_some_and(|known| conflict::sender_lacks(&request, known)) {
+                if committed
+                    .of(&request.vote)
+                    .flatten()
+                    .is_some_and(|known| conflict::sender_lacks(&request, known))
+                {
                     end.node.note_conflict(end.from);
                     return None;
                 }
@@ -473,7 +552,13 @@ impl Drop for End {
 }
 
 impl Node {
-    pub(super) fn new(raft: Consensus, peers: Peers, store: Store, published: Arc<Published>, seed: u64) -> Self {
+    pub(super) fn new(
+        raft: Consensus,
+        peers: Peers,
+        store: Store,
+        published: Arc<Published>,
+        seed: u64,
+    ) -> Self {
         Self {
             raft,
             peers,
@@ -502,7 +587,8 @@ impl Node {
         });
     }
 
-    /// Returns the last entry that this node knows to be committed; `Err` once consensus has stopped.
+    /// Returns the last entry that this node knows to be committed; `Err` once consensus has
+    /// stopped.
     async fn committed(&self) -> Result<Option<LogId>, ()> {
         self.raft.with_raft_state(|state| state.local_committed().copied()).await.map_err(|_| ())
     }
@@ -522,12 +608,15 @@ impl Node {
 
     /// Refuses a snapshot of a leader that lacks committed entries.
     async fn check_offer(&self, from: NodeId, offer: &Offer) -> Result<(), Status> {
-        let committed = self.committed().await.map_err(|()| unavailable("consensus has stopped"))?;
+        let committed =
+            self.committed().await.map_err(|()| unavailable("consensus has stopped"))?;
         if committed.is_some_and(|committed| conflict::lacks(&offer.last.into(), &committed)) {
             self.note_conflict(from);
         }
         if self.published.conflict.load(Ordering::Relaxed) {
-            return Err(Status::failed_precondition("this node has committed changes that the leader lacks"));
+            return Err(Status::failed_precondition(
+                "this node has committed changes that the leader lacks",
+            ));
         }
         Ok(())
     }
@@ -540,10 +629,11 @@ impl Node {
         self.raft.server_metrics().borrow_watched().membership_config.voter_ids().collect()
     }
 
-    /// Starts an election if `leader` leads and its port refuses connections. Every node that notices this proposes the
-    /// same successor and drops the lease, and the successor starts an election at once. It still needs a quorum and
-    /// the longest log, so a wrong conclusion costs an election, never safety: no read relies on a lease, and sessions
-    /// outlive one (`server/node/src/session/expiry.rs`).
+    /// Starts an election if `leader` leads and its port refuses connections. Every node that
+    /// notices this proposes the same successor and drops the lease, and the successor starts an
+    /// election at once. It still needs a quorum and the longest log, so a wrong conclusion costs
+    /// an election, never safety: no read relies on a lease, and sessions outlive one
+    /// (`server/node/src/session/expiry.rs`).
     async fn elect_if_refused(self: Arc<Self>, leader: NodeId) {
         let vote = self.vote();
         let me = self.peers.identity().id;
@@ -553,7 +643,8 @@ impl Node {
         let Some(address) = self.leader_address.confirmed(vote.leader_id().term) else { return };
 
         // Once per term: the lines for entries and for heartbeats close together.
-        if self.hinted.fetch_max(vote.leader_id().term, Ordering::Relaxed) >= vote.leader_id().term {
+        if self.hinted.fetch_max(vote.leader_id().term, Ordering::Relaxed) >= vote.leader_id().term
+        {
             return;
         }
         for attempt in 0.. {
@@ -561,7 +652,8 @@ impl Node {
                 break;
             }
             if attempt == HINT_TRIES {
-                // The leader is alive, or its state is unclear: check again when another of its lines closes.
+                // The leader is alive, or its state is unclear: check again when another of its
+                // lines closes.
                 let _ = self.hinted.compare_exchange(
                     vote.leader_id().term,
                     vote.leader_id().term - 1,
@@ -588,22 +680,26 @@ impl Node {
         }
     }
 
-    /// Starts an election after this node has refused its vote to a failed leader's successor, whose log is shorter
-    /// than `last`. Otherwise the cluster would wait for the election timeout. The successor may still win with other
-    /// votes, so it gets one turn, and so does each voter with a lower id, which may be doing the same.
+    /// Starts an election after this node has refused its vote to a failed leader's successor,
+    /// whose log is shorter than `last`. Otherwise the cluster would wait for the election timeout.
+    /// The successor may still win with other votes, so it gets one turn, and so does each voter
+    /// with a lower id, which may be doing the same.
     async fn replace_successor(self: Arc<Self>, refused: Vote, last: Option<LogId>) {
         let me = self.peers.identity().id;
         let before = self.vote();
         let successor = refused.leader_id().voted_for;
         let leader = before.leader_id().voted_for;
-        let earlier = self.voters().range(..me).filter(|id| ![leader, successor].contains(id)).count();
+        let earlier =
+            self.voters().range(..me).filter(|id| ![leader, successor].contains(id)).count();
         tokio::time::sleep(ELECTION_TURN * (1 + earlier as u32)).await;
-        let has_failed = before.is_committed() && leader != me && self.peers.refuses(leader).await == Some(true);
+        let has_failed =
+            before.is_committed() && leader != me && self.peers.refuses(leader).await == Some(true);
         if !has_failed || self.vote() != before {
             return;
         }
-        // The successor has voted for itself in its term, so this node needs the one after it. It enters the successor's
-        // term with a vote that is never sent: the successor's own requests are still refused for their shorter log.
+        // The successor has voted for itself in its term, so this node needs the one after it. It
+        // enters the successor's term with a vote that is never sent: the successor's own requests
+        // are still refused for their shorter log.
         let mut request = VoteRequest::new(refused, last);
         request.leadership_transfer = true;
         if self.raft.vote(request).await.is_ok_and(|reply| reply.vote_granted) {
@@ -613,8 +709,8 @@ impl Node {
                 %successor,
                 "the successor's log is shorter; this node starts an election"
             );
-            // With a round of pre-votes, so that a node that leads by now is not disturbed. Fails only while this node
-            // stops.
+            // With a round of pre-votes, so that a node that leads by now is not disturbed. Fails
+            // only while this node stops.
             let _ = self.raft.trigger().elect(true).await;
         }
     }
@@ -629,7 +725,11 @@ struct Incoming {
 
 impl Incoming {
     fn new(Secured { stream, certificate }: Secured, cut: &CancellationToken) -> Self {
-        Self { stream, certificate: PeerCertificate(certificate), cut: Box::pin(cut.clone().cancelled_owned()) }
+        Self {
+            stream,
+            certificate: PeerCertificate(certificate),
+            cut: Box::pin(cut.clone().cancelled_owned()),
+        }
     }
 }
 
@@ -651,7 +751,11 @@ impl Connected for Incoming {
 }
 
 impl AsyncRead for Incoming {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         if self.cut.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
@@ -660,7 +764,11 @@ impl AsyncRead for Incoming {
 }
 
 impl AsyncWrite for Incoming {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 
@@ -705,7 +813,8 @@ mod tests {
     fn peers_come_from_the_addresses_that_are_set() {
         let anywhere = PeerService::new(Arc::new(Nobody), None);
         assert!(anywhere.admits("192.0.2.1:5"));
-        let some = anywhere.only_from(&["10.0.1.0/24".into(), "fe80::/10".into(), "127.0.0.1".into()]);
+        let some =
+            anywhere.only_from(&["10.0.1.0/24".into(), "fe80::/10".into(), "127.0.0.1".into()]);
         for (address, expected) in [
             ("10.0.1.9:5", true),
             ("10.0.2.9:5", false),

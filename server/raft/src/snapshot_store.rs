@@ -1,13 +1,16 @@
-//! Snapshots as files: `snapshots/<index>-<term>.qs`, written and read by core/tree, listed by their names.
+//! Snapshots as files: `snapshots/<index>-<term>.qs`, written and read by core/tree, listed by
+//! their names.
 //!
-//! Guarantees: a snapshot gets its name only after its bytes are durable, and counts only once the name is durable,
-//! too. It is synced every MiB while it is written, so that no log write waits for a hundred megabytes of dirty pages.
-//! The newest one that verifies is used; damaged ones are renamed to `.bad` and reported. A received one is verified
-//! before it gets its name, and a broken transfer is resumed. A snapshot never takes the space that the log needs for
-//! its next segment: before that, writing or receiving stops, and the file is removed.
+//! Guarantees: a snapshot gets its name only after its bytes are durable, and counts only once the
+//! name is durable, too. It is synced every MiB while it is written, so that no log write waits for
+//! a hundred megabytes of dirty pages. The newest one that verifies is used; damaged ones are
+//! renamed to `.bad` and reported. A received one is verified before it gets its name, and a broken
+//! transfer is resumed. A snapshot never takes the space that the log needs for its next segment:
+//! before that, writing or receiving stops, and the file is removed.
 //!
-//! Not here: the bytes inside (core/tree `snapshot`), when to take one (`driver.rs`). All file work is done on two
-//! lanes of its own: one writes snapshots, which takes long, the other reads and writes chunks, which is fast.
+//! Not here: the bytes inside (core/tree `snapshot`), when to take one (`driver.rs`). All file work
+//! is done on two lanes of its own: one writes snapshots, which takes long, the other reads and
+//! writes chunks, which is fast.
 
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -46,12 +49,17 @@ pub(super) struct Background(Worker<Task>);
 
 impl Background {
     pub(super) fn spawn(kind: &WorkerKind, name: &str) -> io::Result<Self> {
-        Worker::spawn(kind, name, LANE_STACK_BYTES, |tasks: &mut Vec<Task>| tasks.drain(..).for_each(|task| task()))
-            .map(Background)
+        Worker::spawn(kind, name, LANE_STACK_BYTES, |tasks: &mut Vec<Task>| {
+            tasks.drain(..).for_each(|task| task())
+        })
+        .map(Background)
     }
 
     /// Runs `work` on the lane. Errors: those of `work`, or that the lane has ended.
-    async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
         let (done, result) = oneshot::channel();
         self.start(move || {
             let _ = done.send(work());
@@ -121,7 +129,8 @@ struct Shared {
     keep: usize,
     build: Background,
     files: Background,
-    /// All snapshots, newest last, and the metadata of the newest, the only one that is sent or installed.
+    /// All snapshots, newest last, and the metadata of the newest, the only one that is sent or
+    /// installed.
     snapshots: Mutex<(Vec<StoredSnapshot>, SnapshotMeta)>,
     /// The state of the newest, read while it was verified; used by the install that follows.
     loaded: Mutex<Option<(LogId, State)>>,
@@ -136,7 +145,8 @@ pub(super) struct Found {
 }
 
 impl Store {
-    /// Lists the directory, which is created if it doesn't exist, and verifies the newest snapshot. Blocking.
+    /// Lists the directory, which is created if it doesn't exist, and verifies the newest snapshot.
+    /// Blocking.
     ///
     /// Errors: disk I/O; a snapshot of another cluster, with both ids in the sentence.
     pub(super) fn open(
@@ -146,7 +156,8 @@ impl Store {
         keep: usize,
         lane: &WorkerKind,
     ) -> io::Result<Found> {
-        // The directory's own name must be durable before the log purges anything that a snapshot covers.
+        // The directory's own name must be durable before the log purges anything that a snapshot
+        // covers.
         disk.create_dir_synced(&dir)?;
         let mut names = Vec::new();
         for path in disk.list(&dir)? {
@@ -173,7 +184,9 @@ impl Store {
                         );
                         return Err(io::Error::new(io::ErrorKind::InvalidData, sentence));
                     }
-                    Ok((_, meta, state)) if meta.last_log_id == Some(last) => newest_of = Some((last, meta, state)),
+                    Ok((_, meta, state)) if meta.last_log_id == Some(last) => {
+                        newest_of = Some((last, meta, state))
+                    }
                     Ok((_, meta, _)) => {
                         let end = meta.last_log_id.map_or("nothing".into(), |id| id.to_string());
                         damaged.push(set_aside(&*disk, &path, &format!("it holds {end}"))?);
@@ -189,23 +202,41 @@ impl Store {
             // The newest snapshot is read first.
             let of_newest = newest_of.as_ref().filter(|(newest, ..)| *newest == last);
             let state_bytes = of_newest.map_or(0, |(_, _, state)| state_bytes(state));
-            snapshots.insert(0, StoredSnapshot { last, path, length, hash: Arc::default(), state_bytes });
+            snapshots.insert(
+                0,
+                StoredSnapshot { last, path, length, hash: Arc::default(), state_bytes },
+            );
         }
         disk.sync_dir(&dir)?;
         let build = Background::spawn(lane, "snapshot-build")?;
         let files = Background::spawn(lane, "snapshot-files")?;
-        let (meta, loaded) = newest_of.map_or_else(Default::default, |(last, meta, state)| (meta, Some((last, state))));
+        let (meta, loaded) = newest_of
+            .map_or_else(Default::default, |(last, meta, state)| (meta, Some((last, state))));
         let snapshots = Mutex::new((snapshots, meta));
         let loaded = Mutex::new(loaded);
         let space = DiskSpace::new(disk.clone(), dir.clone());
-        let shared = Shared { disk, dir, cluster, keep: keep.max(1), build, files, snapshots, loaded, space };
+        let shared = Shared {
+            disk,
+            dir,
+            cluster,
+            keep: keep.max(1),
+            build,
+            files,
+            snapshots,
+            loaded,
+            space,
+        };
         Ok(Found { store: Store { shared: Arc::new(shared) }, damaged })
     }
 
     /// Returns the newest snapshot.
     pub(super) fn newest(&self) -> Option<SnapshotFile> {
         let (snapshots, meta) = &*self.shared.snapshots.lock();
-        Some(SnapshotFile { stored: snapshots.last()?.clone(), meta: meta.clone(), store: self.clone() })
+        Some(SnapshotFile {
+            stored: snapshots.last()?.clone(),
+            meta: meta.clone(),
+            store: self.clone(),
+        })
     }
 
     /// Returns all snapshots, oldest first.
@@ -221,11 +252,13 @@ impl Store {
     /// Writes a copy of the state to a file and gives it its name.
     pub(super) async fn build(&self, state: State, meta: SnapshotMeta) -> io::Result<SnapshotFile> {
         let Some(last) = meta.last_log_id else {
-            // Requested only at the start of a node whose log is purged and whose snapshots are missing. There is
-            // nothing to write, and openraft refuses such a node as soon as it misses an entry.
+            // Requested only at the start of a node whose log is purged and whose snapshots are
+            // missing. There is nothing to write, and openraft refuses such a node as soon as it
+            // misses an entry.
             let path = self.shared.dir.clone();
             let hash = Arc::default();
-            let stored = StoredSnapshot { last: log_id(0, 0), path, length: 0, hash, state_bytes: 0 };
+            let stored =
+                StoredSnapshot { last: log_id(0, 0), path, length: 0, hash, state_bytes: 0 };
             return Ok(SnapshotFile { stored, meta, store: self.clone() });
         };
         let shared = self.shared.clone();
@@ -236,12 +269,17 @@ impl Store {
             let (path, length, hash) = write(place, space, shared.cluster, &naming, last, &state)?;
             let hash = Arc::new(OnceLock::from(hash));
             let state_bytes = state_bytes(&state);
-            shared.name(&path, naming, StoredSnapshot { last, path: path.clone(), length, hash, state_bytes })
+            shared.name(
+                &path,
+                naming,
+                StoredSnapshot { last, path: path.clone(), length, hash, state_bytes },
+            )
         });
         Ok(SnapshotFile { stored: stored.await?, meta, store: self.clone() })
     }
 
-    /// Returns the state in a snapshot of this store; without reading the file if it was just verified.
+    /// Returns the state in a snapshot of this store; without reading the file if it was just
+    /// verified.
     pub(super) async fn load(&self, file: &SnapshotFile) -> io::Result<State> {
         if let Some((last, state)) = self.shared.loaded.lock().take()
             && last == file.stored.last
@@ -250,10 +288,14 @@ impl Store {
         }
         let disk = self.shared.disk.clone();
         let path = file.stored.path.clone();
-        self.shared.files.run(move || read(&disk.open(&path, Open::Read)?).map(|(_, _, state)| state)).await
+        self.shared
+            .files
+            .run(move || read(&disk.open(&path, Open::Read)?).map(|(_, _, state)| state))
+            .await
     }
 
-    /// Copies a snapshot of another store into this one. Only openraft's test suite needs it; peers send theirs.
+    /// Copies a snapshot of another store into this one. Only openraft's test suite needs it; peers
+    /// send theirs.
     pub(super) async fn adopt(&self, file: &SnapshotFile) -> io::Result<()> {
         if Arc::ptr_eq(&self.shared, &file.store.shared) {
             return Ok(());
@@ -285,7 +327,8 @@ impl Store {
                 if !shared.disk.exists(&path)? {
                     // Partial files of other snapshots will not be resumed.
                     let stale: Vec<_> = shared.disk.list(&shared.dir)?;
-                    for other in stale.iter().filter(|p| p.extension().is_some_and(|e| e == "part")) {
+                    for other in stale.iter().filter(|p| p.extension().is_some_and(|e| e == "part"))
+                    {
                         shared.disk.remove(other)?;
                     }
                     return Ok(0);
@@ -298,7 +341,12 @@ impl Store {
     /// Starts or resumes receiving an offered snapshot.
     ///
     /// Errors: `at` is not the offset of [`Store::resume_at`]; there is not enough space; disk I/O.
-    pub(super) async fn receive(&self, from: NodeId, offer: &Offer, at: u64) -> io::Result<Incoming> {
+    pub(super) async fn receive(
+        &self,
+        from: NodeId,
+        offer: &Offer,
+        at: u64,
+    ) -> io::Result<Incoming> {
         let shared = self.shared.clone();
         let path = self.part(from, offer);
         let length = offer.length;
@@ -335,20 +383,25 @@ impl Store {
         match self.shared.snapshots.lock().0.last() {
             None => state_bytes,
             // The compression of the old data is known; for new data, assume none.
-            Some(newest) if state_bytes >= newest.state_bytes => newest.length + state_bytes - newest.state_bytes,
+            Some(newest) if state_bytes >= newest.state_bytes => {
+                newest.length + state_bytes - newest.state_bytes
+            }
             Some(newest) => {
-                (u128::from(newest.length) * u128::from(state_bytes) / u128::from(newest.state_bytes)) as u64
+                (u128::from(newest.length) * u128::from(state_bytes)
+                    / u128::from(newest.state_bytes)) as u64
             }
         }
     }
 
-    /// Returns the total size of the snapshots before the newest, in bytes; they can be removed to free space.
+    /// Returns the total size of the snapshots before the newest, in bytes; they can be removed to
+    /// free space.
     pub(super) fn older_bytes(&self) -> u64 {
         let snapshots = self.shared.snapshots.lock();
         snapshots.0.iter().rev().skip(1).map(|older| older.length).sum()
     }
 
-    /// Ensures that so many bytes are free besides what the log needs; removes older snapshots if necessary.
+    /// Ensures that so many bytes are free besides what the log needs; removes older snapshots if
+    /// necessary.
     ///
     /// Errors: `StorageFull` if that is not enough; disk I/O.
     pub(super) async fn make_room(&self, bytes: u64) -> io::Result<()> {
@@ -356,7 +409,8 @@ impl Store {
         self.shared.files.run(move || shared.make_room(bytes)).await
     }
 
-    /// Removes the snapshots before the newest, and then runs `more`, both later on the background lane.
+    /// Removes the snapshots before the newest, and then runs `more`, both later on the background
+    /// lane.
     pub(super) fn remove_older(&self, more: impl FnOnce() -> io::Result<()> + Send + 'static) {
         let shared = self.shared.clone();
         self.shared.files.start(move || {
@@ -372,7 +426,9 @@ impl Store {
 
     fn part(&self, from: NodeId, offer: &Offer) -> PathBuf {
         let Offer { last, length, hash, .. } = offer;
-        self.shared.dir.join(format!("{from}-{}-{}-{length}-{hash:016x}.part", last.index, last.term))
+        self.shared
+            .dir
+            .join(format!("{from}-{}-{}-{length}-{hash:016x}.part", last.index, last.term))
     }
 }
 
@@ -396,9 +452,14 @@ impl Shared {
         if removed.is_empty() { Ok(()) } else { self.disk.sync_dir(&self.dir) }
     }
 
-    /// Renames a finished file to its final name and removes the oldest snapshots beyond `keep`. `new` has the file's
-    /// present path.
-    fn name(&self, from: &Path, meta: SnapshotMeta, new: StoredSnapshot) -> io::Result<StoredSnapshot> {
+    /// Renames a finished file to its final name and removes the oldest snapshots beyond `keep`.
+    /// `new` has the file's present path.
+    fn name(
+        &self,
+        from: &Path,
+        meta: SnapshotMeta,
+        new: StoredSnapshot,
+    ) -> io::Result<StoredSnapshot> {
         let last = new.last;
         let path = self.dir.join(format!("{}.qs", name_of(&last)));
         self.disk.rename(from, &path)?;
@@ -517,7 +578,8 @@ impl Incoming {
         let disk = self.store.shared.disk.clone();
         let written = self.store.shared.files.run(move || {
             write().inspect_err(|error| {
-                // The partial file uses space that is needed now. The next transfer starts from the beginning.
+                // The partial file uses space that is needed now. The next transfer starts from the
+                // beginning.
                 if is_shortage(error) {
                     let _ = disk.remove(&path);
                 }
@@ -531,10 +593,11 @@ impl Incoming {
         Ok(())
     }
 
-    /// Verifies the received file and gives it its name; its state is kept in memory for the install.
+    /// Verifies the received file and gives it its name; its state is kept in memory for the
+    /// install.
     ///
-    /// Errors: incomplete (the partial file stays, for the next attempt), damaged or of another cluster (it is
-    /// removed); disk I/O.
+    /// Errors: incomplete (the partial file stays, for the next attempt), damaged or of another
+    /// cluster (it is removed); disk I/O.
     pub(super) async fn finish(self) -> io::Result<SnapshotFile> {
         let Incoming { store, path, file, offer, at, .. } = self;
         if at < offer.length {
@@ -555,7 +618,13 @@ impl Incoming {
             let last = LogId::from(offer.last);
             let hash = Arc::new(OnceLock::from(offer.hash));
             let state_bytes = state_bytes(&state);
-            let stored = StoredSnapshot { last, path: path.clone(), length: offer.length, hash, state_bytes };
+            let stored = StoredSnapshot {
+                last,
+                path: path.clone(),
+                length: offer.length,
+                hash,
+                state_bytes,
+            };
             let stored = shared.name(&path, meta.clone(), stored)?;
             *shared.loaded.lock() = Some((last, state));
             Ok((stored, meta))
@@ -565,8 +634,8 @@ impl Incoming {
     }
 }
 
-/// Writes a snapshot under a temporary name and returns its path, length and hash. It stops if the disk gets too full.
-/// After an error, no file is left.
+/// Writes a snapshot under a temporary name and returns its path, length and hash. It stops if the
+/// disk gets too full. After an error, no file is left.
 fn write(
     (disk, dir): (&dyn Disk, &Path),
     space: Option<&DiskSpace>,
@@ -609,8 +678,8 @@ pub(super) fn write_to_new_dir(
     dir.parent().map_or(Ok(()), |parent| disk.sync_dir(parent))
 }
 
-/// Writes a state to a file of its own, for people to compare. The content is that of a snapshot, but without its
-/// position in the log. Blocking.
+/// Writes a state to a file of its own, for people to compare. The content is that of a snapshot,
+/// but without its position in the log. Blocking.
 ///
 /// Errors: disk I/O; the file exists.
 pub fn dump(disk: &dyn Disk, path: &Path, state: &State) -> io::Result<()> {
@@ -622,12 +691,14 @@ pub fn dump(disk: &dyn Disk, path: &Path, state: &State) -> io::Result<()> {
 
 /// Returns the newest snapshot of a node that is not running, and its position. Blocking.
 ///
-/// Errors: disk I/O; `InvalidData` if it is damaged (the log may no longer reach back to an older one).
+/// Errors: disk I/O; `InvalidData` if it is damaged (the log may no longer reach back to an older
+/// one).
 pub(super) fn newest_in(disk: &dyn Disk, dir: &Path) -> io::Result<Option<(LogId, State)>> {
     if !disk.exists(dir)? {
         return Ok(None);
     }
-    let newest = disk.list(dir)?.into_iter().filter_map(|path| Some((position_of(&path)?, path))).max();
+    let newest =
+        disk.list(dir)?.into_iter().filter_map(|path| Some((position_of(&path)?, path))).max();
     let Some((last, path)) = newest else { return Ok(None) };
     let (_, _, state) = read(&disk.open(&path, Open::Read)?)?;
     Ok(Some((last, state)))
@@ -639,9 +710,9 @@ fn verify(file: &Arc<dyn File>, offer: &Offer, cluster: u128) -> io::Result<(Sna
         return bad("the received snapshot is not the one that was offered".into());
     }
     match read(file)? {
-        (found, ..) if found != cluster => {
-            bad(format!("the received snapshot is of cluster {found:032x}, this node of {cluster:032x}"))
-        }
+        (found, ..) if found != cluster => bad(format!(
+            "the received snapshot is of cluster {found:032x}, this node of {cluster:032x}"
+        )),
         (_, meta, state) if meta.last_log_id == Some(offer.last.into()) => Ok((meta, state)),
         _ => bad("the received snapshot does not end at the entry that was offered".into()),
     }
@@ -650,7 +721,11 @@ fn verify(file: &Arc<dyn File>, offer: &Offer, cluster: u128) -> io::Result<(Sna
 fn set_aside(disk: &dyn Disk, path: &Path, reason: &str) -> io::Result<String> {
     let aside = path.with_extension("bad");
     disk.rename(path, &aside)?;
-    Ok(format!("snapshot {} is damaged ({reason}); set aside as {}", path.display(), aside.display()))
+    Ok(format!(
+        "snapshot {} is damaged ({reason}); set aside as {}",
+        path.display(),
+        aside.display()
+    ))
 }
 
 /// Returns `<index>-<term>`: index first, so that a directory listing is in order.
@@ -678,13 +753,16 @@ fn hash_of(file: &Arc<dyn File>) -> io::Result<u64> {
     }
 }
 
-/// Returns cluster, metadata and state, all verified. Errors: `InvalidData` for damaged bytes; disk I/O.
+/// Returns cluster, metadata and state, all verified. Errors: `InvalidData` for damaged bytes; disk
+/// I/O.
 fn read(file: &Arc<dyn File>) -> io::Result<(u128, SnapshotMeta, State)> {
-    let bad = |e: Box<dyn std::error::Error + Send + Sync>| io::Error::new(io::ErrorKind::InvalidData, e);
-    let (state, meta, _) = snapshot::read(&mut Reader::new(file.clone())?).map_err(|e| match e {
-        SnapshotError::Io(e) => e,
-        other => bad(other.into()),
-    })?;
+    let bad =
+        |e: Box<dyn std::error::Error + Send + Sync>| io::Error::new(io::ErrorKind::InvalidData, e);
+    let (state, meta, _) =
+        snapshot::read(&mut Reader::new(file.clone())?).map_err(|e| match e {
+            SnapshotError::Io(e) => e,
+            other => bad(other.into()),
+        })?;
     let (cluster, meta) = codec::decode_meta(&meta).map_err(|e| bad(e.into()))?;
     Ok((cluster, meta, state))
 }
@@ -702,7 +780,14 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     fn new(file: Arc<dyn File>) -> Self {
-        Self { space: None, file, buffer: Vec::with_capacity(CHUNK_BYTES), at: 0, synced: 0, hasher: Xxh3::new() }
+        Self {
+            space: None,
+            file,
+            buffer: Vec::with_capacity(CHUNK_BYTES),
+            at: 0,
+            synced: 0,
+            hasher: Xxh3::new(),
+        }
     }
 
     fn put(&mut self) -> io::Result<()> {

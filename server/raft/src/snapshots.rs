@@ -1,8 +1,9 @@
-//! Takes snapshots outside openraft, because openraft would stop the node if a snapshot cannot be written.
+//! Takes snapshots outside openraft, because openraft would stop the node if a snapshot cannot be
+//! written.
 //!
-//! Guarantees: a failed snapshot has no consequences. Its file is removed, the failure is logged once, and another
-//! attempt follows. None is started without enough disk space. openraft gets a snapshot only when its file is complete
-//! (`state_machine.rs`).
+//! Guarantees: a failed snapshot has no consequences. Its file is removed, the failure is logged
+//! once, and another attempt follows. None is started without enough disk space. openraft gets a
+//! snapshot only when its file is complete (`state_machine.rs`).
 //!
 //! Not here: when one is due (`driver.rs`), the files (`snapshot_store.rs`).
 
@@ -32,7 +33,8 @@ const TRY_AGAIN: Duration = Duration::from_secs(2);
 pub struct DiskNeeds {
     /// Estimated size of the next snapshot, written here or received.
     pub snapshot: u64,
-    /// Size of files that are removed when the disk is low: older snapshots, and log segments that wait to be reused.
+    /// Size of files that are removed when the disk is low: older snapshots, and log segments that
+    /// wait to be reused.
     pub spare: u64,
 }
 
@@ -129,7 +131,9 @@ impl Handle {
     pub async fn snapshot_now(&self) -> Result<StoredSnapshot, Error> {
         let required = *self.inner.published.applied.borrow();
         if required == 0 {
-            return Err(Error::Refused("nothing was applied yet, so there is nothing to keep".into()));
+            return Err(Error::Refused(
+                "nothing was applied yet, so there is nothing to keep".into(),
+            ));
         }
         let mut fatal = self.fatal();
         let stopped = || Err(Error::Closed("while a snapshot was written".into()));
@@ -146,7 +150,9 @@ impl Handle {
         let mut data = self.inner.raft.data_metrics();
         loop {
             let known = data.borrow_and_update().snapshot.map_or(0, |id| id.index);
-            if let Some(newest) = self.latest_snapshot().filter(|snapshot| snapshot.index().min(known) >= required) {
+            if let Some(newest) =
+                self.latest_snapshot().filter(|snapshot| snapshot.index().min(known) >= required)
+            {
                 return Ok(newest);
             }
             self.inner.raft.trigger().snapshot().await.map_err(closed)?;
@@ -175,8 +181,9 @@ impl Handle {
         (published.znodes.load(Relaxed), published.data_bytes.load(Relaxed))
     }
 
-    /// Sets whether the disk of this node is low. While it is, the node frees what it can: it removes older snapshots
-    /// and spare log segments, and takes an early snapshot if the log has data that were deleted since.
+    /// Sets whether the disk of this node is low. While it is, the node frees what it can: it
+    /// removes older snapshots and spare log segments, and takes an early snapshot if the log has
+    /// data that were deleted since.
     pub fn set_disk_low(&self, low: bool) {
         self.inner.store.disk_space().set_low(low);
     }

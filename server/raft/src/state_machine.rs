@@ -1,12 +1,13 @@
 //! The state machine on its own thread: applies entries in log order and passes the results,
 //! [`Applied`](quorate_tree::Applied), to [`Deliver`].
 //!
-//! Guarantees: the runtime never waits for apply (rules.md 10). A chunk of entries is one job of the lane, and the
-//! applied index is published once per chunk, after `Deliver::applied` of each entry and before `Deliver::published`.
-//! If a reader has requested a view since the last one, a new view is published before that index; otherwise one is
-//! created when a reader requests it, between two chunks. An unused view would still cost each later write a copy of
-//! what it changes. An entry that does not decode stops the node. A snapshot is written from a clone of the state, on
-//! another lane.
+//! Guarantees: the runtime never waits for apply (rules.md 10). A chunk of entries is one job of
+//! the lane, and the applied index is published once per chunk, after `Deliver::applied` of each
+//! entry and before `Deliver::published`. If a reader has requested a view since the last one, a
+//! new view is published before that index; otherwise one is created when a reader requests it,
+//! between two chunks. An unused view would still cost each later write a copy of what it changes.
+//! An entry that does not decode stops the node. A snapshot is written from a clone of the state,
+//! on another lane.
 //!
 //! Not here: sessions, watches (behind `Deliver`), the meaning of commands (core/tree).
 
@@ -25,7 +26,9 @@ use quorate_common::meters::Meters;
 use quorate_model::{NodeId, Zxid};
 use quorate_seam::{Worker, WorkerKind};
 use quorate_tree::command::{Decoder, zxid_of};
-use quorate_tree::{Applied, FEATURE_LEVEL_INITIAL, FEATURE_LEVEL_LATEST, State, View, recipe::Recipes};
+use quorate_tree::{
+    Applied, FEATURE_LEVEL_INITIAL, FEATURE_LEVEL_LATEST, State, View, recipe::Recipes,
+};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
@@ -55,7 +58,8 @@ pub(super) struct Published {
     ordered: AtomicBool,
     /// The zxid of the last entry that was applied and delivered.
     zxid: AtomicU64,
-    /// Whether the node has finished starting: everything known to be committed at its start is applied.
+    /// Whether the node has finished starting: everything known to be committed at its start is
+    /// applied.
     pub(super) open: AtomicBool,
     /// Whether a leader lacked entries that this node knows to be committed (`conflict.rs`).
     pub(super) conflict: AtomicBool,
@@ -75,7 +79,8 @@ pub(super) struct Published {
     /// The id of this node, for the log.
     pub(super) node: NodeId,
     pub(super) meters: Arc<Meters>,
-    /// While this node leads: batches that are appended and not yet known to be held by a quorum, by their last index.
+    /// While this node leads: batches that are appended and not yet known to be held by a quorum,
+    /// by their last index.
     appended: Mutex<Option<VecDeque<(u64, Instant)>>>,
 }
 
@@ -112,7 +117,8 @@ impl Published {
 
     /// Requests a view at the end of the next chunk.
     pub(super) fn request_view(&self) {
-        // Read before writing: under load it is already set, and the cache line stays shared between the cores.
+        // Read before writing: under load it is already set, and the cache line stays shared
+        // between the cores.
         if !self.view_requested.load(Ordering::Relaxed) {
             self.view_requested.store(true, Ordering::Relaxed);
         }
@@ -141,7 +147,9 @@ impl Published {
     /// Records that a quorum holds everything up to an index.
     pub(super) fn committed(&self, index: u64) {
         let mut appended = self.appended.lock();
-        let Some(appended) = appended.as_mut().filter(|a| a.front().is_some_and(|(last, _)| *last <= index)) else {
+        let Some(appended) =
+            appended.as_mut().filter(|a| a.front().is_some_and(|(last, _)| *last <= index))
+        else {
             return;
         };
         let now = Instant::now();
@@ -153,7 +161,8 @@ impl Published {
         }
     }
 
-    /// Stops the node. Only the first sentence is kept, because later failures are its consequences.
+    /// Stops the node. Only the first sentence is kept, because later failures are its
+    /// consequences.
     pub(super) fn fail(&self, sentence: String) {
         self.fatal.send_if_modified(|fatal| {
             let first = fatal.is_none();
@@ -225,7 +234,8 @@ impl ApplyLane {
         Ok(Self { jobs: Arc::new(lane), published })
     }
 
-    /// Returns a view that shows `zxid`. `None`: one is created as soon as that is applied, see [`ApplyLane::viewed`].
+    /// Returns a view that shows `zxid`. `None`: one is created as soon as that is applied, see
+    /// [`ApplyLane::viewed`].
     pub(super) fn view(&self, zxid: Zxid) -> Option<Guard<Arc<View>>> {
         let published = &*self.published;
         published.request_view();
@@ -233,8 +243,8 @@ impl ApplyLane {
         if view.zxid() >= zxid {
             return Some(view);
         }
-        // The current chunk may have started before the request. One job is enough for all readers; the lane clears the
-        // flag before it reads the state.
+        // The current chunk may have started before the request. One job is enough for all readers;
+        // the lane clears the flag before it reads the state.
         if !published.ordered.swap(true, Ordering::AcqRel) {
             let _ = self.jobs.send(Job::Show);
         }
@@ -330,7 +340,8 @@ impl Applier {
             if let EntryPayload::Normal(Payload(data)) = &entry.payload {
                 bytes += data.len() as u64;
             }
-            // After a panic the state is incomplete. So the panic goes on and ends the lane, and nothing reads the state.
+            // After a panic the state is incomplete. So the panic goes on and ends the lane, and
+            // nothing reads the state.
             match catch_unwind(AssertUnwindSafe(|| self.apply_entry(&entry))) {
                 Ok(result) => result?,
                 Err(panic) => {
@@ -384,12 +395,13 @@ impl Applier {
     }
 }
 
-/// Checks that this build supports the feature level and the engine epoch of the log; otherwise it would have to guess
-/// (rules.md 5, 25).
+/// Checks that this build supports the feature level and the engine epoch of the log; otherwise it
+/// would have to guess (rules.md 5, 25).
 ///
 /// Errors: a sentence that says what to do.
 fn check_versions(state: &State, recipes: &dyn Recipes) -> Result<(), String> {
-    let advice = "start this node with a version that the other members have: it continues where it stopped";
+    let advice =
+        "start this node with a version that the other members have: it continues where it stopped";
     let level = state.feature_level();
     if level > FEATURE_LEVEL_LATEST {
         return Err(format!(
@@ -413,7 +425,8 @@ fn check_versions(state: &State, recipes: &dyn Recipes) -> Result<(), String> {
 /// Returns the message for an entry whose application has panicked, with the way past it.
 pub(super) fn stopped_at(index: u64, panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
-    let reason = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no reason is known");
+    let reason =
+        text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no reason is known");
     format!(
         "log entry {index} cannot be applied: {reason}; if every node stops at this entry, keep all that came before it \
          with `quorate recover --force-new-cluster --stop-before {index}` (docs/backup.md)"
@@ -440,7 +453,9 @@ pub(super) fn step(
             return Ok(Some(state.apply(zxid, term, &command, recipes)));
         }
         // The very first entry has index 0 and comes before all zxids.
-        EntryPayload::Blank | EntryPayload::Membership(_) if zxid > state.last_zxid() => state.skip(zxid),
+        EntryPayload::Blank | EntryPayload::Membership(_) if zxid > state.last_zxid() => {
+            state.skip(zxid)
+        }
         EntryPayload::Blank | EntryPayload::Membership(_) => {}
     }
     Ok(None)
@@ -460,20 +475,33 @@ pub(super) struct StateMachine {
 
 impl StateMachine {
     pub(super) fn new(lane: ApplyLane, store: Store, published: Arc<Published>) -> Self {
-        Self { lane, store, published, applied: None, membership: StoredMembership::default(), under_way: None }
+        Self {
+            lane,
+            store,
+            published,
+            applied: None,
+            membership: StoredMembership::default(),
+            under_way: None,
+        }
     }
 
-    /// Returns a copy of the state after everything that was passed to the lane so far, and the metadata for a snapshot
-    /// of it.
+    /// Returns a copy of the state after everything that was passed to the lane so far, and the
+    /// metadata for a snapshot of it.
     ///
     /// Errors: the lane has ended.
     pub(super) async fn freeze(&mut self) -> io::Result<(State, SnapshotMeta)> {
         let state = self.lane.run_job(Job::Freeze).await?;
-        Ok((state, SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() }))
+        Ok((
+            state,
+            SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() },
+        ))
     }
 
     /// Stores the result of the current chunk for later, and waits for the one before it.
-    async fn through(&mut self, next: Option<oneshot::Receiver<Result<(), String>>>) -> io::Result<()> {
+    async fn through(
+        &mut self,
+        next: Option<oneshot::Receiver<Result<(), String>>>,
+    ) -> io::Result<()> {
         match std::mem::replace(&mut self.under_way, next) {
             Some(done) => done.await.map_err(|_| ended())?.map_err(io::Error::other),
             None => Ok(()),
@@ -493,9 +521,9 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok((self.applied, self.membership.clone()))
     }
 
-    /// Returns when all but the last chunk are applied; during the node's start, when all are. To learn whether an
-    /// entry is applied, ask the lane or [`Published`]. So a single entry needs no way back from the lane to the
-    /// runtime, and under load the lane always has its next chunk.
+    /// Returns when all but the last chunk are applied; during the node's start, when all are. To
+    /// learn whether an entry is applied, ask the lane or [`Published`]. So a single entry needs no
+    /// way back from the lane to the runtime, and under load the lane always has its next chunk.
     async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + openraft::OptionalSend,
@@ -520,9 +548,9 @@ impl RaftStateMachine<Types> for StateMachine {
         if self.published.open.load(Ordering::Relaxed) { Ok(()) } else { self.through(None).await }
     }
 
-    /// openraft asks for one only after a snapshot was written (`snapshots.rs`): if openraft wrote one itself, a full
-    /// disk would stop the node. `force` is set at the start of a node whose log is purged and whose snapshots are
-    /// missing.
+    /// openraft asks for one only after a snapshot was written (`snapshots.rs`): if openraft wrote
+    /// one itself, a full disk would stop the node. `force` is set at the start of a node whose log
+    /// is purged and whose snapshots are missing.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         if force {
             return Some(self.get_snapshot_builder().await);
@@ -536,13 +564,22 @@ impl RaftStateMachine<Types> for StateMachine {
         Builder::New { frozen: Some(self.freeze().await.map(Box::new)), store: self.store.clone() }
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotFile) -> io::Result<()> {
-        let Some(last) = meta.last_log_id else { return Err(io::Error::other("the snapshot holds nothing")) };
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta,
+        snapshot: SnapshotFile,
+    ) -> io::Result<()> {
+        let Some(last) = meta.last_log_id else {
+            return Err(io::Error::other("the snapshot holds nothing"));
+        };
         let started = Instant::now();
         self.store.adopt(&snapshot).await?;
         let state = Box::new(self.store.load(&snapshot).await?);
         let zxid = state.last_zxid();
-        self.lane.run_job(|done| Job::Install { state, last, done }).await?.map_err(io::Error::other)?;
+        self.lane
+            .run_job(|done| Job::Install { state, last, done })
+            .await?
+            .map_err(io::Error::other)?;
         let node = self.published.node;
         let took = started.elapsed();
         self.published.meters.snapshot_install.time(took);
@@ -577,11 +614,15 @@ pub(super) enum Builder {
 impl RaftSnapshotBuilder<Types> for Builder {
     type SnapshotData = SnapshotFile;
 
-    async fn build_snapshot(&mut self) -> io::Result<openraft::type_config::alias::SnapshotOf<Types, SnapshotFile>> {
+    async fn build_snapshot(
+        &mut self,
+    ) -> io::Result<openraft::type_config::alias::SnapshotOf<Types, SnapshotFile>> {
         match self {
             Self::Written(file) => Ok(as_snapshot(file.clone())),
             Self::New { frozen, store } => {
-                let frozen = frozen.take().ok_or_else(|| io::Error::other("this builder has built already"))?;
+                let frozen = frozen
+                    .take()
+                    .ok_or_else(|| io::Error::other("this builder has built already"))?;
                 let (state, meta) = *frozen?;
                 Ok(as_snapshot(store.build(state, meta).await?))
             }

@@ -13,8 +13,8 @@ pub struct Leadership {
     pub term: u64,
     /// The leader of this term, if it is known.
     pub leader: Option<NodeId>,
-    /// Whether this node leads and has applied an entry of its own term, so that it knows all that was committed
-    /// before.
+    /// Whether this node leads and has applied an entry of its own term, so that it knows all that
+    /// was committed before.
     pub is_leader: bool,
 }
 

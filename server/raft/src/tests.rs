@@ -1,5 +1,5 @@
-//! Tests with whole nodes in one process: over loopback and real files, and over the simulated network and disk in
-//! paused time.
+//! Tests with whole nodes in one process: over loopback and real files, and over the simulated
+//! network and disk in paused time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -16,7 +16,9 @@ use quorate_model::{NodeId, Zxid};
 use quorate_seam::sim::{SimDisk, SimNet, SimRandom};
 use quorate_seam::{BoxFuture, Disk, Net, Open, SystemDisk, SystemNet, SystemRandom, WorkerKind};
 use quorate_tree::command::OpenSession;
-use quorate_tree::{Applied, Body, Command, Digest, FEATURE_LEVEL_LATEST, Origin, Stamp, State, recipe::NoRecipes};
+use quorate_tree::{
+    Applied, Body, Command, Digest, FEATURE_LEVEL_LATEST, Origin, Stamp, State, recipe::NoRecipes,
+};
 use quorate_wal::Wal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
@@ -39,7 +41,8 @@ mod storage;
 const CLUSTER: u128 = 0xc1;
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Records the zxids that were applied, and how often a snapshot replaced the state before it was visible to readers.
+/// Records the zxids that were applied, and how often a snapshot replaced the state before it was
+/// visible to readers.
 #[derive(Clone, Default)]
 struct Recorder(Arc<Mutex<(Vec<Zxid>, u32)>>, Arc<OnceLock<Weak<Inner>>>);
 
@@ -50,8 +53,11 @@ impl Deliver for Recorder {
     }
     fn published(&mut self, _: &State) {}
     fn installed(&mut self, state: &State) {
-        let is_published =
-            self.1.get().and_then(Weak::upgrade).is_some_and(|node| node.published.zxid() >= state.last_zxid());
+        let is_published = self
+            .1
+            .get()
+            .and_then(Weak::upgrade)
+            .is_some_and(|node| node.published.zxid() >= state.last_zxid());
         self.0.lock().1 += u32::from(!is_published);
     }
 }
@@ -80,7 +86,12 @@ pub(super) struct World {
 impl World {
     pub(super) fn real() -> Self {
         let timing = Timing { heartbeat_ms: 50, election_min_ms: 300, election_max_ms: 600 };
-        Self { lanes: WorkerKind::Thread, timing, policy: SnapshotPolicy::default(), random: Arc::new(SystemRandom) }
+        Self {
+            lanes: WorkerKind::Thread,
+            timing,
+            policy: SnapshotPolicy::default(),
+            random: Arc::new(SystemRandom),
+        }
     }
 }
 
@@ -107,14 +118,30 @@ impl Node {
         disk.create_dir_all(&dir).unwrap();
         let world = world.clone();
         let address = address.to_owned();
-        let mut node =
-            Node { world, id: NodeId(id), dir, disk, net, address, running: None, recorder: Recorder::default() };
+        let mut node = Node {
+            world,
+            id: NodeId(id),
+            dir,
+            disk,
+            net,
+            address,
+            running: None,
+            recorder: Recorder::default(),
+        };
         node.restart().await;
         node
     }
 
     pub(super) async fn real(world: &World, id: u64, dir: &std::path::Path) -> Node {
-        Self::start(world, id, dir.join(id.to_string()), Arc::new(SystemDisk), Arc::new(SystemNet), "127.0.0.1:0").await
+        Self::start(
+            world,
+            id,
+            dir.join(id.to_string()),
+            Arc::new(SystemDisk),
+            Arc::new(SystemNet),
+            "127.0.0.1:0",
+        )
+        .await
     }
 
     fn options(&self, service: PeerService) -> Options {
@@ -165,13 +192,22 @@ impl Node {
     }
 
     pub(super) fn member(&self) -> Member {
-        Member { peer: self.address.clone(), client: format!("client-{}", self.id), http: String::new() }
+        Member {
+            peer: self.address.clone(),
+            client: format!("client-{}", self.id),
+            http: String::new(),
+        }
     }
 
     pub(super) async fn wait_applied(&self, index: u64) {
         let mut applied = self.handle().applied();
         let waited = timeout(PATIENCE, applied.wait_for(|&a| a >= index)).await;
-        assert!(waited.is_ok(), "node {} did not apply {index}: {:?}", self.id, self.handle().metrics());
+        assert!(
+            waited.is_ok(),
+            "node {} did not apply {index}: {:?}",
+            self.id,
+            self.handle().metrics()
+        );
     }
 
     pub(super) async fn facts(&self) -> (Zxid, Digest, usize) {
@@ -189,7 +225,8 @@ pub(super) async fn leader<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> &'a
         let mut leadership = n.handle().leadership();
         Box::pin(async move { leadership.wait_for(|l| l.is_leader).await.map(drop) })
     });
-    let (won, at, _) = timeout(PATIENCE, futures::future::select_all(waits)).await.expect("nobody leads");
+    let (won, at, _) =
+        timeout(PATIENCE, futures::future::select_all(waits)).await.expect("nobody leads");
     won.unwrap();
     nodes[at]
 }
@@ -200,7 +237,8 @@ fn init(cluster: u128) -> Bytes {
 
 /// A command that changes the state: it opens a session.
 pub(super) fn open_session(nonce: u128) -> Bytes {
-    let body = OpenSession { nonce, secret_hash: [7; 32], timeout_ms: 10_000, origin: Origin::default() };
+    let body =
+        OpenSession { nonce, secret_hash: [7; 32], timeout_ms: 10_000, origin: Origin::default() };
     Command { stamp: Stamp::default(), body: Body::Open(body) }.encode()
 }
 
@@ -290,29 +328,44 @@ async fn calls_and_forwards_reach_the_handler_and_strangers_are_refused() {
     let peers = nodes[0].handle().peers();
     nodes[1].wait_applied(1).await;
     let limit = Duration::from_secs(5);
-    assert_eq!(peers.call(NodeId(2), 100, Bytes::from_static(b"abc"), limit).await.unwrap(), "1 100 3");
+    assert_eq!(
+        peers.call(NodeId(2), 100, Bytes::from_static(b"abc"), limit).await.unwrap(),
+        "1 100 3"
+    );
     let messages = futures::stream::iter([Bytes::from_static(b"x"), Bytes::from_static(b"y")]);
     let answers: Vec<Bytes> = peers.forward(NodeId(2), messages).await.unwrap().collect().await;
     assert_eq!(answers, ["x", "y"]);
-    assert_eq!(peers.call(NodeId(9), 100, Bytes::new(), limit).await, Err(PeerError::Unknown(NodeId(9))));
+    assert_eq!(
+        peers.call(NodeId(9), 100, Bytes::new(), limit).await,
+        Err(PeerError::Unknown(NodeId(9)))
+    );
     // A node without a cluster may only use free kinds.
     let nobody = Peers::new(Identity { cluster: 0, id: NodeId(0) }, Arc::new(SystemNet), None);
-    assert_eq!(nobody.call_address(&nodes[1].address, 101, Bytes::new(), limit).await.unwrap(), "0 101 0");
+    assert_eq!(
+        nobody.call_address(&nodes[1].address, 101, Bytes::new(), limit).await.unwrap(),
+        "0 101 0"
+    );
     // A node of another cluster is refused with both ids, for consensus and for free kinds.
-    let stranger = Peers::new(Identity { cluster: 0xbad, id: NodeId(1) }, Arc::new(SystemNet), None);
+    let stranger =
+        Peers::new(Identity { cluster: 0xbad, id: NodeId(1) }, Arc::new(SystemNet), None);
     stranger.set_members(BTreeMap::from([(NodeId(2), nodes[1].member())]));
     for kind in [network::kind::VOTE, 100] {
-        let refused = stranger.call(NodeId(2), kind, Bytes::new(), limit).await.unwrap_err().to_string();
+        let refused =
+            stranger.call(NodeId(2), kind, Bytes::new(), limit).await.unwrap_err().to_string();
         assert!(refused.contains("00000bad") && refused.contains("000000c1"), "{refused}");
     }
-    let refused = stranger.forward(NodeId(2), futures::stream::empty()).await.err().unwrap().to_string();
+    let refused =
+        stranger.forward(NodeId(2), futures::stream::empty()).await.err().unwrap().to_string();
     assert!(refused.contains("00000bad") && refused.contains("000000c1"), "{refused}");
     // A wrong address in the membership is noticed.
     let lost = Peers::new(Identity { cluster: CLUSTER, id: NodeId(1) }, Arc::new(SystemNet), None);
     lost.set_members(BTreeMap::from([(NodeId(3), nodes[1].member())]));
     let refused = lost.call(NodeId(3), 100, Bytes::new(), limit).await.unwrap_err().to_string();
     assert!(refused.contains("looks for node 3, this is node 2"), "{refused}");
-    assert!(matches!(lost.forward(NodeId(3), futures::stream::empty()).await, Err(PeerError::Refused { .. })));
+    assert!(matches!(
+        lost.forward(NodeId(3), futures::stream::empty()).await,
+        Err(PeerError::Refused { .. })
+    ));
 }
 
 #[tokio::test]
@@ -328,17 +381,24 @@ async fn a_line_that_begins_with_nonsense_is_closed_and_others_go_on() {
     let too_large = vec![0, 0xff, 0xff, 0xff, 0xff];
     let no_hello = frames(network::frame(network::kind::APPEND, Bytes::from_static(b"?")));
     let unknown = frames(network::frame(77, Bytes::new()));
-    for (begins, sentence) in [(too_large, ""), (no_hello, "hello"), (unknown, "does not know lines of kind 77")] {
+    for (begins, sentence) in
+        [(too_large, ""), (no_hello, "hello"), (unknown, "does not know lines of kind 77")]
+    {
         let mut stream = SystemNet.connect(&nodes[1].address).await.unwrap();
         stream.write_all(&begins).await.unwrap();
         let mut received = Vec::new();
-        // The connection may be reset because the peer did not read everything; it is closed in any case.
+        // The connection may be reset because the peer did not read everything; it is closed in any
+        // case.
         let _ = timeout(PATIENCE, stream.read_to_end(&mut received)).await.unwrap();
         let received = String::from_utf8_lossy(&received);
-        assert!(received.contains(sentence) && received.is_empty() == sentence.is_empty(), "{received}");
+        assert!(
+            received.contains(sentence) && received.is_empty() == sentence.is_empty(),
+            "{received}"
+        );
     }
     let peers = nodes[0].handle().peers();
-    let answers = peers.forward(NodeId(2), futures::stream::iter([Bytes::from_static(b"x")])).await.unwrap();
+    let answers =
+        peers.forward(NodeId(2), futures::stream::iter([Bytes::from_static(b"x")])).await.unwrap();
     assert_eq!(answers.collect::<Vec<_>>().await, ["x"]);
 }
 
@@ -355,7 +415,9 @@ async fn a_commit_alone_is_not_answered_unless_it_is_refused() {
         let request = AppendRequest {
             vote: types::Vote::new_committed(term, NodeId(1)),
             prev_log_id: entries.start.checked_sub(1).map(at),
-            entries: entries.map(|index| types::Entry::new(at(index), types::EntryPayload::Blank)).collect(),
+            entries: entries
+                .map(|index| types::Entry::new(at(index), types::EntryPayload::Blank))
+                .collect(),
             leader_commit: commit.map(at),
         };
         requests.unbounded_send(request).unwrap();
@@ -370,7 +432,11 @@ async fn a_commit_alone_is_not_answered_unless_it_is_refused() {
         () = node.wait_applied(1) => {}
     }
     append(5, 2..3, Some(1));
-    assert_eq!(timeout(PATIENCE, replies.next()).await.unwrap(), matched(2), "and nothing before it");
+    assert_eq!(
+        timeout(PATIENCE, replies.next()).await.unwrap(),
+        matched(2),
+        "and nothing before it"
+    );
     append(4, 3..3, Some(1));
     let refused = timeout(PATIENCE, replies.next()).await.unwrap();
     assert!(matches!(refused, Some(Ok(Err(types::AppendError::HigherVote(_))))), "{refused:?}");
@@ -431,13 +497,18 @@ async fn a_follower_that_was_away_catches_up() {
     let last = write(leader(&nodes).await, 0..50).await;
     nodes[away].restart().await;
     same_facts(&nodes.iter().collect::<Vec<_>>(), last).await;
-    assert_eq!(leader(&nodes).await.id, first, "pre-vote keeps who comes back from unseating the leader");
+    assert_eq!(
+        leader(&nodes).await.id,
+        first,
+        "pre-vote keeps who comes back from unseating the leader"
+    );
 }
 
 #[tokio::test]
 async fn a_refused_port_of_the_leader_elects_its_successor_at_once() {
     let dir = tempfile::tempdir().unwrap();
-    // If the closed port were not noticed, no node would start an election within the time of this test.
+    // If the closed port were not noticed, no node would start an election within the time of this
+    // test.
     let timing = Timing { heartbeat_ms: 1000, election_min_ms: 60_000, election_max_ms: 120_000 };
     let mut nodes = cluster(&World { timing, ..World::real() }, 3, dir.path()).await;
     let first = leader(&nodes).await.id;
@@ -454,20 +525,25 @@ async fn a_refused_port_of_the_leader_elects_its_successor_at_once() {
     assert_eq!(second.facts().await.2, 20);
 }
 
-/// A node that catches up after a restore has such a membership for a while, and its lines close when it gets its vote.
+/// A node that catches up after a restore has such a membership for a while, and its lines close
+/// when it gets its vote.
 #[tokio::test(start_paused = true)]
 async fn a_refusal_at_an_outdated_address_of_the_leader_starts_no_election() {
     let net = SimNet::new(1);
     let timing = Timing { heartbeat_ms: 1000, election_min_ms: 60_000, election_max_ms: 120_000 };
     let world = World { lanes: WorkerKind::task(), timing, ..World::real() };
-    let node = Node::start(&world, 2, "/data".into(), Arc::new(SimDisk::new(2)), net.host("n2"), "n2:1").await;
+    let node =
+        Node::start(&world, 2, "/data".into(), Arc::new(SimDisk::new(2)), net.host("n2"), "n2:1")
+            .await;
 
-    // The test acts as the leader, node 1. Nothing listens at the address that its first entry has for it.
+    // The test acts as the leader, node 1. Nothing listens at the address that its first entry has
+    // for it.
     let peers = Peers::new(Identity { cluster: CLUSTER, id: NodeId(1) }, net.host("n1"), None);
     let mut factory = network::Factory { peers };
     let outdated = Member { peer: "n1:1".into(), ..Member::default() };
     let members = BTreeMap::from([(NodeId(1), outdated), (NodeId(2), node.member())]);
-    let membership = openraft::Membership::new(vec![members.keys().copied().collect()], members).unwrap();
+    let membership =
+        openraft::Membership::new(vec![members.keys().copied().collect()], members).unwrap();
     let payloads = [types::EntryPayload::Membership(membership), types::EntryPayload::Blank];
 
     // Each entry has a line of its own, which is closed after the answer.
@@ -497,18 +573,31 @@ async fn a_successor_with_a_shorter_log_is_replaced_at_once() {
     // The number of nodes, and the followers that have the last entries. Node 2 is the successor.
     for (count, complete) in [(3, vec![3]), (5, vec![3, 4]), (5, vec![4, 5]), (5, vec![3, 4, 5])] {
         let net = SimNet::new(1);
-        let timing = Timing { heartbeat_ms: 1000, election_min_ms: 60_000, election_max_ms: 120_000 };
+        let timing =
+            Timing { heartbeat_ms: 1000, election_min_ms: 60_000, election_max_ms: 120_000 };
         let world = World { lanes: WorkerKind::task(), timing, ..World::real() };
         let mut nodes = Vec::new();
         for id in 1..=count {
             let host = format!("n{id}");
             let disk = Arc::new(SimDisk::new(id));
-            nodes.push(Node::start(&world, id, "/data".into(), disk, net.host(&host), &format!("{host}:1")).await);
+            nodes.push(
+                Node::start(
+                    &world,
+                    id,
+                    "/data".into(),
+                    disk,
+                    net.host(&host),
+                    &format!("{host}:1"),
+                )
+                .await,
+            );
         }
         begin(&nodes).await;
         let last = write(&nodes[0], 0..5).await;
         same_facts(&nodes.iter().collect::<Vec<_>>(), last).await;
-        (2..=count).filter(|id| !complete.contains(id)).for_each(|id| net.partition_one_way("n1", &format!("n{id}")));
+        (2..=count)
+            .filter(|id| !complete.contains(id))
+            .for_each(|id| net.partition_one_way("n1", &format!("n{id}")));
         write(&nodes[0], 5..10).await;
         net.kill_host("n1");
         net.heal_all();
@@ -529,13 +618,19 @@ async fn leadership_is_handed_over_and_members_change() {
     let other = nodes.iter().find(|n| n.id != first.id).unwrap();
     first.handle().transfer_leader(other.id).await.unwrap();
     let now = leader([other]).await;
-    assert_eq!(first.handle().transfer_leader(first.id).await, Err(Error::NotLeader(Some(other.id))));
+    assert_eq!(
+        first.handle().transfer_leader(first.id).await,
+        Err(Error::NotLeader(Some(other.id)))
+    );
     let fourth = Node::real(&world, 4, dir.path()).await;
     now.handle().add_learner(NodeId(4), fourth.member()).await.unwrap();
     let last = write(now, 0..10).await;
     same_facts(&[now, &fourth], last).await;
     let before = now.handle().membership();
-    assert!(before.members.iter().any(|m| m.id == NodeId(4) && !m.voter && m.matched.is_some()), "{before:?}");
+    assert!(
+        before.members.iter().any(|m| m.id == NodeId(4) && !m.voter && m.matched.is_some()),
+        "{before:?}"
+    );
     let leaving = nodes.iter().find(|n| n.id != now.id).unwrap().id;
     let stale = now.handle().replace(leaving, NodeId(4), Some(0)).await;
     assert!(matches!(stale, Err(Error::Refused(_))), "{stale:?}");
@@ -568,7 +663,8 @@ async fn a_command_that_does_not_decode_stops_the_node() {
     let refused = nodes[0].handle().propose_wait(Bytes::from_static(b"\xf0")).await;
     assert!(matches!(refused, Err(Error::Refused(_))), "{refused:?}");
     let _ = nodes[0].handle().propose_wait(Bytes::from_static(b"\x01 no command")).await;
-    let sentence = timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    let sentence =
+        timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
     assert!(sentence.contains("cannot be applied"), "{sentence}");
 }
 
@@ -580,25 +676,44 @@ async fn an_entry_that_stops_the_node_is_named_and_can_be_left_out() {
     let dir = tempfile::tempdir().unwrap();
     let mut nodes = cluster(&World::real(), 1, dir.path()).await;
     let handle = nodes[0].handle().clone();
-    let encode = |order| Command { stamp: Stamp::default(), body: Body::Recipe { order, origin: Origin::default() } };
+    let encode = |order| Command {
+        stamp: Stamp::default(),
+        body: Body::Recipe { order, origin: Origin::default() },
+    };
 
     // These nodes have no engine, so the first run of a recipe is a fault of the node.
     let plugin = quorate_model::PluginId(Sha256::digest(b"x").into());
     let bytes = Bytes::from_static(b"x");
-    let put =
-        RecipeCommand::PutPlugin { plugin, author: [0; 32], descriptor: <_>::default(), offset: 0, total: 1, bytes };
+    let put = RecipeCommand::PutPlugin {
+        plugin,
+        author: [0; 32],
+        descriptor: <_>::default(),
+        offset: 0,
+        total: 1,
+        bytes,
+    };
     let stopping = handle.propose_wait(encode(put).encode()).await.unwrap() + 1;
-    let activate = RecipeCommand::Activate { instance: "a".into(), plugin, config: Bytes::new(), new: true };
+    let activate =
+        RecipeCommand::Activate { instance: "a".into(), plugin, config: Bytes::new(), new: true };
     handle.propose(vec![encode(activate).encode()], handle.leadership().borrow().term);
 
     let mut fatal = handle.fatal();
-    let sentence = timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    let sentence =
+        timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
     let advice = format!("--stop-before {stopping}");
     assert!(sentence.contains("no engine") && sentence.contains(&advice), "{sentence}");
     drop(handle);
     nodes[0].stop().await;
 
-    let read = |stop| crate::read_state_before(&nodes[0].disk, &nodes[0].dir, Arc::new(SystemRandom), &NoRecipes, stop);
+    let read = |stop| {
+        crate::read_state_before(
+            &nodes[0].disk,
+            &nodes[0].dir,
+            Arc::new(SystemRandom),
+            &NoRecipes,
+            stop,
+        )
+    };
     assert!(read(None).err().unwrap().to_string().contains(&advice));
     assert!(read(Some(stopping)).unwrap().has_plugin(plugin));
 }
@@ -614,11 +729,19 @@ async fn rule_05_a_command_above_the_feature_level_never_enters_the_log() {
 
     let before = handle.propose_wait(encode(Body::Tick)).await.unwrap();
     let refused = handle.propose_wait(grants.clone()).await;
-    assert!(matches!(&refused, Err(Error::Refused(why)) if why.contains("feature level 5")), "{refused:?}");
+    assert!(
+        matches!(&refused, Err(Error::Refused(why)) if why.contains("feature level 5")),
+        "{refused:?}"
+    );
     handle.propose(vec![grants.clone()], handle.leadership().borrow().term);
-    assert_eq!(handle.propose_wait(encode(Body::Tick)).await.unwrap(), before + 1, "nothing came in between");
+    assert_eq!(
+        handle.propose_wait(encode(Body::Tick)).await.unwrap(),
+        before + 1,
+        "nothing came in between"
+    );
 
-    let raise = Body::SetFeature { level: quorate_tree::FEATURE_LEVEL_GRANTS, origin: Origin::default() };
+    let raise =
+        Body::SetFeature { level: quorate_tree::FEATURE_LEVEL_GRANTS, origin: Origin::default() };
     handle.propose_wait(encode(raise)).await.unwrap();
     handle.propose_wait(grants).await.unwrap();
     nodes[0].stop().await;
@@ -635,7 +758,8 @@ async fn rule_05_a_feature_level_that_this_build_does_not_know_stops_the_node() 
     nodes[0].handle().propose_wait(raise(FEATURE_LEVEL_LATEST)).await.unwrap();
     let mut fatal = nodes[0].handle().fatal();
     let _ = nodes[0].handle().propose_wait(raise(FEATURE_LEVEL_LATEST + 1)).await;
-    let sentence = timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    let sentence =
+        timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
     let expected = format!(
         "asks for feature level {}, this build runs 1 to {FEATURE_LEVEL_LATEST}; start this node with",
         FEATURE_LEVEL_LATEST + 1
@@ -656,34 +780,52 @@ async fn rule_25_an_engine_epoch_that_this_build_cannot_run_stops_the_node() {
     nodes[0].handle().propose_wait(order(1)).await.unwrap();
     let mut fatal = nodes[0].handle().fatal();
     let _ = nodes[0].handle().propose_wait(order(2)).await;
-    let sentence = timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
-    assert!(sentence.contains("engine epoch 2, this build runs 1 to 1; start this node with a version"), "{sentence}");
+    let sentence =
+        timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    assert!(
+        sentence.contains("engine epoch 2, this build runs 1 to 1; start this node with a version"),
+        "{sentence}"
+    );
     // The command is in the log, so the next start stops as well.
     nodes[0].stop().await;
     let again = match open(nodes[0].options(PeerService::new(Arc::new(Echo), None))).await {
         Err(refused) => refused.to_string(),
         Ok(handle) => {
             let mut fatal = handle.fatal();
-            timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap()
+            timeout(PATIENCE, fatal.wait_for(Option::is_some))
+                .await
+                .unwrap()
+                .unwrap()
+                .clone()
+                .unwrap()
         }
     };
     assert!(again.contains(&sentence), "{again}");
 }
 
-/// Three nodes in paused time on simulated disks and network: the leader loses power and comes back, three times.
+/// Three nodes in paused time on simulated disks and network: the leader loses power and comes
+/// back, three times.
 fn simulated(seed: u64) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .start_paused(true)
+        .build()
+        .unwrap();
     runtime.block_on(async {
         let net = SimNet::new(seed);
         let random: Arc<dyn Random> = Arc::new(SimRandom::new(seed));
-        let world = World { lanes: WorkerKind::task(), random, timing: Timing::default(), ..World::real() };
+        let world =
+            World { lanes: WorkerKind::task(), random, timing: Timing::default(), ..World::real() };
         let mut nodes = Vec::new();
         let disks: Vec<SimDisk> = (1..=3).map(|n| SimDisk::new(seed * 10 + n)).collect();
         for id in 1..=3 {
             let host = format!("n{id}");
             let disk = disks[id as usize - 1].clone();
             let address = format!("n{id}:2381");
-            nodes.push(Node::start(&world, id, "/data".into(), Arc::new(disk), net.host(&host), &address).await);
+            nodes.push(
+                Node::start(&world, id, "/data".into(), Arc::new(disk), net.host(&host), &address)
+                    .await,
+            );
         }
         begin(&nodes).await;
         for round in 0..3u128 {
@@ -694,7 +836,11 @@ fn simulated(seed: u64) {
             net.kill_host(&format!("n{}", at + 1));
             nodes[at].stop().await;
             let second = leader(&nodes).await;
-            assert_eq!(second.facts().await.2 as u128, round * 20 + 20, "an acknowledged write is gone");
+            assert_eq!(
+                second.facts().await.2 as u128,
+                round * 20 + 20,
+                "an acknowledged write is gone"
+            );
             disks[at].restart();
             nodes[at].restart().await;
         }
@@ -717,16 +863,33 @@ impl StoreBuilder<Types, LogStore, StateMachine, ()> for Stores {
         disk.create_dir_all("/data".as_ref()).unwrap();
         let identity = Identity { cluster: CLUSTER, id: NodeId(0) };
         let published = Published::new(NodeId(1), Arc::default());
-        let store = Store::open(disk.clone(), "/data/snapshots".into(), CLUSTER, 2, &WorkerKind::task()).unwrap().store;
+        let store =
+            Store::open(disk.clone(), "/data/snapshots".into(), CLUSTER, 2, &WorkerKind::task())
+                .unwrap()
+                .store;
         let deliver = Box::new(Recorder::default());
         let recipes = Arc::new(NoRecipes);
-        let lane = ApplyLane::spawn(&WorkerKind::task(), identity, published.clone(), deliver, recipes, store.clone())
-            .unwrap();
-        let options = quorate_wal::Options { lane: WorkerKind::task(), segment_bytes: 1 << 20, ..Default::default() };
+        let lane = ApplyLane::spawn(
+            &WorkerKind::task(),
+            identity,
+            published.clone(),
+            deliver,
+            recipes,
+            store.clone(),
+        )
+        .unwrap();
+        let options = quorate_wal::Options {
+            lane: WorkerKind::task(),
+            segment_bytes: 1 << 20,
+            ..Default::default()
+        };
         let (wal, _) = Wal::open(disk, "/data/log".as_ref(), options).unwrap();
         Ok((
             (),
-            LogStore::new(Arc::new(Log { wal, _closed: watch::Sender::new(()) }), published.clone()),
+            LogStore::new(
+                Arc::new(Log { wal, _closed: watch::Sender::new(()) }),
+                published.clone(),
+            ),
             StateMachine::new(lane, store, published),
         ))
     }
@@ -734,5 +897,7 @@ impl StoreBuilder<Types, LogStore, StateMachine, ()> for Stores {
 
 #[tokio::test]
 async fn the_stores_pass_openrafts_suite() {
-    Seeded::scope(1, Suite::<Types, LogStore, StateMachine, Stores, ()>::test_all(Stores)).await.unwrap();
+    Seeded::scope(1, Suite::<Types, LogStore, StateMachine, Stores, ()>::test_all(Stores))
+        .await
+        .unwrap();
 }

@@ -1,10 +1,12 @@
-//! The types with which openraft is instantiated, and the few of them that the rest of the server uses.
+//! The types with which openraft is instantiated, and the few of them that the rest of the server
+//! uses.
 //!
-//! Guarantees: standard Raft (one leader per term), so that a log position is (term, index); timers and elections use a
-//! seed from the server's own [`Random`](quorate_seam::Random), so that a simulation can repeat them.
+//! Guarantees: standard Raft (one leader per term), so that a log position is (term, index); timers
+//! and elections use a seed from the server's own [`Random`](quorate_seam::Random), so that a
+//! simulation can repeat them.
 //!
-//! Not here: encodings (`codec.rs`). openraft's own serialisation is switched off in the workspace, so that none of its
-//! alpha types can reach disk or network by accident (rules.md 3).
+//! Not here: encodings (`codec.rs`). openraft's own serialisation is switched off in the workspace,
+//! so that none of its alpha types can reach disk or network by accident (rules.md 3).
 
 use std::fmt;
 
@@ -31,8 +33,8 @@ impl fmt::Display for Payload {
     }
 }
 
-/// The addresses of a member. They can change: a peer is identified by its id, and its address is looked up at each
-/// connect.
+/// The addresses of a member. They can change: a peer is identified by its id, and its address is
+/// looked up at each connect.
 #[derive(Clone, Serialize, Deserialize, PartialEq, Eq, Debug, Default)]
 pub struct Member {
     /// `host:port` of the peer port.
@@ -43,7 +45,8 @@ pub struct Member {
     pub http: String,
 }
 
-/// Called when a batch of proposals fails. Only the last command of a batch has one; success is not reported.
+/// Called when a batch of proposals fails. Only the last command of a batch has one; success is not
+/// reported.
 pub struct Report<T>(pub(super) Box<dyn FnOnce(T) + Send>);
 
 impl<T: Send + 'static> openraft::raft::responder::Responder<Types, T> for Report<T> {

@@ -1,17 +1,19 @@
 //! Time: the wall clock, and a clock that only goes forward and includes the time in suspend.
 //!
-//! Guarantees: `boot_ms` never goes back while the machine runs, and no change of the wall clock affects it. Not here:
-//! timers and sleeping, which are tokio's, so that a simulation with a paused clock controls them.
+//! Guarantees: `boot_ms` never goes back while the machine runs, and no change of the wall clock
+//! affects it. Not here: timers and sleeping, which are tokio's, so that a simulation with a paused
+//! clock controls them.
 
 use std::fmt::Debug;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The server's access to the time.
 pub trait Clock: Send + Sync + Debug {
-    /// Returns the wall clock: ms since the Unix epoch. May jump in either direction; 0 if the clock is set before
-    /// 1970.
+    /// Returns the wall clock: ms since the Unix epoch. May jump in either direction; 0 if the
+    /// clock is set before 1970.
     fn wall_ms(&self) -> u64;
-    /// Returns ms since boot, including suspend (CLOCK_BOOTTIME). Never goes back; only differences are meaningful.
+    /// Returns ms since boot, including suspend (CLOCK_BOOTTIME). Never goes back; only differences
+    /// are meaningful.
     fn boot_ms(&self) -> u64;
 }
 
@@ -25,8 +27,8 @@ impl Clock for SystemClock {
     }
 
     fn boot_ms(&self) -> u64 {
-        // On macOS the clock that includes suspend is MONOTONIC; on Linux that one stops in suspend, and BOOTTIME
-        // includes it.
+        // On macOS the clock that includes suspend is MONOTONIC; on Linux that one stops in
+        // suspend, and BOOTTIME includes it.
         #[cfg(target_os = "linux")]
         let id = rustix::time::ClockId::Boottime;
         #[cfg(not(target_os = "linux"))]

@@ -1,8 +1,10 @@
-//! Files: positioned reads and writes, data sync, and the directory operations that durable storage needs.
+//! Files: positioned reads and writes, data sync, and the directory operations that durable storage
+//! needs.
 //!
-//! Guarantees: nothing is durable before `sync_data` (bytes and length) and `sync_dir` (names); directories are created
-//! with mode 0700, files with 0600; only one holder can have a directory's lock, across processes. Not here: which
-//! paths are used, buffering, async: callers run on their own thread.
+//! Guarantees: nothing is durable before `sync_data` (bytes and length) and `sync_dir` (names);
+//! directories are created with mode 0700, files with 0600; only one holder can have a directory's
+//! lock, across processes. Not here: which paths are used, buffering, async: callers run on their
+//! own thread.
 
 use std::fmt::Debug;
 use std::fs;
@@ -29,13 +31,15 @@ pub type LockGuard = Box<dyn Send + Sync>;
 
 /// The server's access to files. Blocking; call it from a thread that may block.
 pub trait Disk: Send + Sync + Debug {
-    /// Creates a directory and its parents, mode 0700. Existing ones are not changed. Not durable before `sync_dir` of
-    /// the parent.
+    /// Creates a directory and its parents, mode 0700. Existing ones are not changed. Not durable
+    /// before `sync_dir` of the parent.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
     /// Creates a directory whose name survives a power cut; its parent exists durably.
     fn create_dir_synced(&self, path: &Path) -> io::Result<()> {
         self.create_dir_all(path)?;
-        self.sync_dir(path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")))
+        self.sync_dir(
+            path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")),
+        )
     }
     /// Opens a file. A created name is not durable before `sync_dir`.
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>>;
@@ -53,8 +57,8 @@ pub trait Disk: Send + Sync + Debug {
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Returns the bytes that an unprivileged process may still use on the file system of `dir`.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
-    /// Takes the exclusive lock on a file (created if it doesn't exist). It is released when the guard is dropped or
-    /// the process ends.
+    /// Takes the exclusive lock on a file (created if it doesn't exist). It is released when the
+    /// guard is dropped or the process ends.
     ///
     /// Errors: `WouldBlock` if it is already locked, also by this process.
     fn lock(&self, path: &Path) -> io::Result<LockGuard>;
@@ -74,8 +78,8 @@ pub trait File: Send + Sync + Debug {
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()>;
     /// Writes all of `buf` at `offset`. Not durable before `sync_data`.
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()>;
-    /// Makes bytes and length durable. After an error, the state of earlier writes is unknown, and a second call may
-    /// succeed without having written them: never retry, stop.
+    /// Makes bytes and length durable. After an error, the state of earlier writes is unknown, and
+    /// a second call may succeed without having written them: never retry, stop.
     fn sync_data(&self) -> io::Result<()>;
 }
 
@@ -113,7 +117,8 @@ impl Disk for SystemDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>> {
-        let mut paths = fs::read_dir(dir)?.map(|e| e.map(|e| e.path())).collect::<io::Result<Vec<_>>>()?;
+        let mut paths =
+            fs::read_dir(dir)?.map(|e| e.map(|e| e.path())).collect::<io::Result<Vec<_>>>()?;
         paths.sort();
         Ok(paths)
     }
@@ -132,7 +137,13 @@ impl Disk for SystemDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<LockGuard> {
-        let file = fs::OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
+        let file = fs::OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(path)?;
         match file.try_lock() {
             Ok(()) => Ok(Box::new(file)),
             Err(fs::TryLockError::WouldBlock) => Err(io::Error::new(
@@ -185,7 +196,10 @@ mod tests {
         let new = dir.join("2");
         assert_eq!(disk.open(&old, Open::ReadWrite).unwrap_err().kind(), io::ErrorKind::NotFound);
         let f = disk.open(&old, Open::CreateNew).unwrap();
-        assert_eq!(disk.open(&old, Open::CreateNew).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        assert_eq!(
+            disk.open(&old, Open::CreateNew).unwrap_err().kind(),
+            io::ErrorKind::AlreadyExists
+        );
         assert!(f.is_empty().unwrap());
         f.write_all_at(b"hello", 3).unwrap();
         f.sync_data().unwrap();

@@ -1,9 +1,10 @@
 //! The interfaces through which the server gets time, randomness, files and network connections.
 //!
-//! The traits [`Clock`], [`Random`], [`Disk`] and [`Net`] each have a real implementation and a simulated one (`sim`).
-//! [`Worker`] is a worker that handles a queue (a thread in the server, a task in a simulation). Guarantees: code that
-//! uses these traits runs unchanged in a seeded simulation, under tokio's paused clock, with power cuts, lost writes,
-//! partitions and wrong clocks. The simulated implementations are always compiled, and small. Not here: znodes,
+//! The traits [`Clock`], [`Random`], [`Disk`] and [`Net`] each have a real implementation and a
+//! simulated one (`sim`). [`Worker`] is a worker that handles a queue (a thread in the server, a
+//! task in a simulation). Guarantees: code that uses these traits runs unchanged in a seeded
+//! simulation, under tokio's paused clock, with power cuts, lost writes, partitions and wrong
+//! clocks. The simulated implementations are always compiled, and small. Not here: znodes,
 //! consensus, protocols, configuration, and retries: errors are returned unchanged.
 
 mod clock;

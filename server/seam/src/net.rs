@@ -1,8 +1,9 @@
 //! Network connections: listen, accept, connect, and a byte stream for tokio.
 //!
-//! Guarantees: a name is resolved at each connect, so a peer may move; Nagle's algorithm is off on every stream; if the
-//! other end disappears without closing, the stream fails after some minutes, even if nothing is written to it. Not
-//! here: TLS, deadlines (the caller's), framing, and traits that a certain server library needs.
+//! Guarantees: a name is resolved at each connect, so a peer may move; Nagle's algorithm is off on
+//! every stream; if the other end disappears without closing, the stream fails after some minutes,
+//! even if nothing is written to it. Not here: TLS, deadlines (the caller's), framing, and traits
+//! that a certain server library needs.
 
 use quorate_resolver::Resolver;
 use rustix::net::sockopt;
@@ -19,11 +20,13 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::open_files_max;
 
-/// Number of reads of 1 KiB each for data that the other side has already sent, before the connection is closed.
+/// Number of reads of 1 KiB each for data that the other side has already sent, before the
+/// connection is closed.
 const LINGER_READS_MAX: usize = 64;
 
-/// Time without data after which the system checks whether the other end of an accepted connection is still there, and
-/// the time between two such checks: after nine without an answer the connection fails.
+/// Time without data after which the system checks whether the other end of an accepted connection
+/// is still there, and the time between two such checks: after nine without an answer the
+/// connection fails.
 const ALIVE_AFTER: Duration = Duration::from_secs(60);
 const ALIVE_EVERY: Duration = Duration::from_secs(15);
 
@@ -37,8 +40,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> Io for T {}
 /// A connection, in both directions.
 pub type Stream = Box<dyn Io>;
 
-/// Closes a connection so that the last message arrives. If there were unread data of the other side, the system would
-/// reset the connection, and data on the way would be lost. Has no deadline of its own.
+/// Closes a connection so that the last message arrives. If there were unread data of the other
+/// side, the system would reset the connection, and data on the way would be lost. Has no deadline
+/// of its own.
 pub async fn linger(mut stream: Stream) {
     if stream.shutdown().await.is_err() {
         return;
@@ -53,10 +57,11 @@ pub async fn linger(mut stream: Stream) {
 
 /// The server's access to the network. Addresses are `host:port`.
 pub trait Net: Send + Sync + Debug {
-    /// Listens on an address; with port 0 the system chooses the port, see [`Listener::local_addr`].
+    /// Listens on an address; with port 0 the system chooses the port, see
+    /// [`Listener::local_addr`].
     fn listen<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>>;
-    /// Listens on a Unix socket that only this user can open, and replaces one that an earlier process has left. Its
-    /// connections have no address.
+    /// Listens on a Unix socket that only this user can open, and replaces one that an earlier
+    /// process has left. Its connections have no address.
     ///
     /// Errors: those of the system; `Unsupported` if there are no Unix sockets.
     fn listen_local<'a>(&'a self, _path: &'a Path) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
@@ -64,8 +69,9 @@ pub trait Net: Send + Sync + Debug {
     }
     /// Resolves the name and connects. Has no deadline of its own.
     fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Stream>>;
-    /// Waits until the name is resolved, so that [`Net::connect`] needs no time for that: a name server may be slower
-    /// than the time limit of a connection. Does nothing if there are no name servers.
+    /// Waits until the name is resolved, so that [`Net::connect`] needs no time for that: a name
+    /// server may be slower than the time limit of a connection. Does nothing if there are no name
+    /// servers.
     ///
     /// Errors: the name is unknown.
     fn resolve<'a>(&'a self, _addr: &'a str) -> BoxFuture<'a, io::Result<()>> {
@@ -79,17 +85,18 @@ pub trait Listener: Send + Debug {
     fn local_addr(&self) -> String;
     /// Returns the next connection and its peer's address. Cancel safe.
     ///
-    /// Errors: `QuotaExceeded` for a connection that was closed at once, see [`Listener::keep_free`]; those of the
-    /// system.
+    /// Errors: `QuotaExceeded` for a connection that was closed at once, see
+    /// [`Listener::keep_free`]; those of the system.
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(Stream, String)>>;
-    /// Sets how many file descriptors connections must leave free in this process; connections beyond that are closed
-    /// at once. A log that cannot open its next file is worse than a client that has to connect to another node. If the
-    /// limit is small, at most half of it is kept free. A simulated network has no descriptors.
+    /// Sets how many file descriptors connections must leave free in this process; connections
+    /// beyond that are closed at once. A log that cannot open its next file is worse than a client
+    /// that has to connect to another node. If the limit is small, at most half of it is kept free.
+    /// A simulated network has no descriptors.
     fn keep_free(&mut self, _descriptors: u64) {}
 }
 
-/// Whether a new descriptor is one of those that are kept free. The system always uses the lowest free number, so all
-/// below it are in use.
+/// Whether a new descriptor is one of those that are kept free. The system always uses the lowest
+/// free number, so all below it are in use.
 fn is_reserved(descriptor: u64, limit: u64, reserved: u64) -> bool {
     descriptor >= limit.saturating_sub(reserved.min(limit / 2))
 }
@@ -108,7 +115,8 @@ impl Net for SystemNet {
 
     fn listen_local<'a>(&'a self, path: &'a Path) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
-            // Created in a directory that other users cannot enter, so that no one connects before its mode is set.
+            // Created in a directory that other users cannot enter, so that no one connects before
+            // its mode is set.
             let closed = path.with_extension("new");
             let _ = std::fs::remove_dir_all(&closed);
             std::fs::DirBuilder::new().mode(0o700).create(&closed)?;
@@ -166,7 +174,9 @@ impl Listener for SystemListener {
             if self.reserved > 0 && is_reserved(descriptor, limit, self.reserved) {
                 return Err(io::Error::new(
                     io::ErrorKind::QuotaExceeded,
-                    format!("{descriptor} of {limit} files are open, and the rest is kept for the log and peers"),
+                    format!(
+                        "{descriptor} of {limit} files are open, and the rest is kept for the log and peers"
+                    ),
                 ));
             }
             stream.set_nodelay(true)?;
@@ -221,7 +231,8 @@ mod tests {
         std::fs::write(&path, "").unwrap();
         let mut listener = SystemNet.listen_local(&path).await.unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        let (client, accepted) = tokio::join!(tokio::net::UnixStream::connect(&path), listener.accept());
+        let (client, accepted) =
+            tokio::join!(tokio::net::UnixStream::connect(&path), listener.accept());
         let mut client = client.unwrap();
         let (mut server, peer) = accepted.unwrap();
         assert_eq!(peer, "");
@@ -246,13 +257,19 @@ mod tests {
         server.read_exact(&mut buf).await.unwrap();
         assert_eq!(&buf, b"ping");
         drop(listener);
-        assert_eq!(SystemNet.connect(&addr).await.err().unwrap().kind(), io::ErrorKind::ConnectionRefused);
+        assert_eq!(
+            SystemNet.connect(&addr).await.err().unwrap().kind(),
+            io::ErrorKind::ConnectionRefused
+        );
     }
 
     #[test]
     fn descriptors_are_kept_at_the_end_of_the_limit() {
         assert!(!is_reserved(923, 1024, 100) && is_reserved(924, 1024, 100));
-        assert!(!is_reserved(63, 128, 100) && is_reserved(64, 128, 100), "half of a small limit is for connections");
+        assert!(
+            !is_reserved(63, 128, 100) && is_reserved(64, 128, 100),
+            "half of a small limit is for connections"
+        );
         assert!(!is_reserved(1 << 40, u64::MAX, 100));
     }
 }

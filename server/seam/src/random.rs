@@ -1,4 +1,5 @@
-//! Randomness: the operating system's, behind a trait, so that a simulation can repeat it from a seed.
+//! Randomness: the operating system's, behind a trait, so that a simulation can repeat it from a
+//! seed.
 //!
 //! Guarantees: `SystemRandom` can be used for secrets. Not here: distributions and shuffles.
 

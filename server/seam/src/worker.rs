@@ -1,10 +1,10 @@
-//! A lane: one worker that handles the jobs of a queue in order. It is a thread in the server, and a task in a
-//! simulation.
+//! A lane: one worker that handles the jobs of a queue in order. It is a thread in the server, and
+//! a task in a simulation.
 //!
-//! Guarantees: jobs are handled in the order in which they were sent; all waiting jobs are passed at once, at most
-//! 4096, so that a group commit happens without further code; the worker handles every job that was sent before the
-//! lane was dropped. Not here: a limit of the queue (the senders have their own), priorities, waiting for more jobs,
-//! replies.
+//! Guarantees: jobs are handled in the order in which they were sent; all waiting jobs are passed
+//! at once, at most 4096, so that a group commit happens without further code; the worker handles
+//! every job that was sent before the lane was dropped. Not here: a limit of the queue (the senders
+//! have their own), priorities, waiting for more jobs, replies.
 
 use std::fmt;
 use std::io;
@@ -13,8 +13,8 @@ use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-/// Maximum number of jobs that `work` gets at once: limits the buffer of one round, far above what 1024 open requests
-/// cause.
+/// Maximum number of jobs that `work` gets at once: limits the buffer of one round, far above what
+/// 1024 open requests cause.
 const JOBS_MAX: usize = 4096;
 
 /// Whether a lane is a thread or a task.
@@ -23,8 +23,8 @@ pub enum WorkerKind {
     /// A std thread that blocks on the queue.
     #[default]
     Thread,
-    /// A tokio task of the runtime in which `spawn` is called. It sleeps `delay()` before each round, which is how a
-    /// simulation models a slow disk under paused time.
+    /// A tokio task of the runtime in which `spawn` is called. It sleeps `delay()` before each
+    /// round, which is how a simulation models a slow disk under paused time.
     Task {
         /// Returns the time to sleep before the next round; called for each round.
         delay: Arc<dyn Fn() -> Duration + Send + Sync>,
@@ -37,9 +37,14 @@ impl WorkerKind {
         WorkerKind::Task { delay: Arc::new(|| Duration::ZERO) }
     }
 
-    /// Runs two functions and waits for both: in parallel if lanes are threads, one after the other in a simulation,
-    /// which must not depend on the system's scheduler. If one of them panics, this call panics.
-    pub fn both<A: Send, B>(&self, aside: impl FnOnce() -> A + Send, here: impl FnOnce() -> B) -> (A, B) {
+    /// Runs two functions and waits for both: in parallel if lanes are threads, one after the other
+    /// in a simulation, which must not depend on the system's scheduler. If one of them panics,
+    /// this call panics.
+    pub fn both<A: Send, B>(
+        &self,
+        aside: impl FnOnce() -> A + Send,
+        here: impl FnOnce() -> B,
+    ) -> (A, B) {
         match self {
             WorkerKind::Thread => thread::scope(|scope| {
                 let aside = scope.spawn(aside);
@@ -50,10 +55,13 @@ impl WorkerKind {
         }
     }
 
-    /// Runs blocking work while the caller's thread continues with other tasks: on a thread that may block, or, in a
-    /// simulation, after the lane's delay. Work that has begun is finished even if the caller stops waiting for it. If
-    /// it panics, this call panics.
-    pub async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+    /// Runs blocking work while the caller's thread continues with other tasks: on a thread that
+    /// may block, or, in a simulation, after the lane's delay. Work that has begun is finished even
+    /// if the caller stops waiting for it. If it panics, this call panics.
+    pub async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
         match self {
             WorkerKind::Thread => match tokio::task::spawn_blocking(work).await {
                 Ok(done) => done,
@@ -83,7 +91,8 @@ impl fmt::Debug for WorkerKind {
     }
 }
 
-/// The worker has ended (it panicked, or its runtime has shut down); contains the job that was not sent.
+/// The worker has ended (it panicked, or its runtime has shut down); contains the job that was not
+/// sent.
 #[derive(Debug)]
 pub struct Closed<J>(pub J);
 
@@ -93,7 +102,8 @@ impl<J> fmt::Display for Closed<J> {
     }
 }
 
-/// A queue and its worker. After a drop, the worker finishes the queued jobs and ends; `join` also waits for that.
+/// A queue and its worker. After a drop, the worker finishes the queued jobs and ends; `join` also
+/// waits for that.
 pub struct Worker<J> {
     sender: Sender<J>,
     thread: Option<JoinHandle<()>>,
@@ -105,10 +115,12 @@ enum Sender<J> {
 }
 
 impl<J: Send + 'static> Worker<J> {
-    /// Starts the worker. `work` gets all waiting jobs and empties the vector; jobs that it leaves are dropped.
+    /// Starts the worker. `work` gets all waiting jobs and empties the vector; jobs that it leaves
+    /// are dropped.
     ///
-    /// Units:  `stack_bytes` of the thread; a task has its runtime's stack. Before: for `WorkerKind::Task`, a tokio
-    /// runtime is entered (panics otherwise, as `tokio::spawn` does). Errors: the system can't start a thread.
+    /// Units:  `stack_bytes` of the thread; a task has its runtime's stack. Before: for
+    /// `WorkerKind::Task`, a tokio runtime is entered (panics otherwise, as `tokio::spawn` does).
+    /// Errors: the system can't start a thread.
     pub fn spawn(
         kind: &WorkerKind,
         name: &str,
@@ -127,7 +139,10 @@ impl<J: Send + 'static> Worker<J> {
                         jobs.clear();
                     }
                 };
-                let thread = thread::Builder::new().name(name.to_owned()).stack_size(stack_bytes).spawn(run)?;
+                let thread = thread::Builder::new()
+                    .name(name.to_owned())
+                    .stack_size(stack_bytes)
+                    .spawn(run)?;
                 Ok(Worker { sender: Sender::Thread(sender), thread: Some(thread) })
             }
             WorkerKind::Task { delay } => {
@@ -157,8 +172,9 @@ impl<J: Send + 'static> Worker<J> {
         }
     }
 
-    /// Ends the lane: the worker finishes the queued jobs, and this call waits for it if it is a thread. A task ends
-    /// later by itself. If the last owner is dropped inside a job, the thread does not wait for itself.
+    /// Ends the lane: the worker finishes the queued jobs, and this call waits for it if it is a
+    /// thread. A task ends later by itself. If the last owner is dropped inside a job, the thread
+    /// does not wait for itself.
     pub fn join(self) {
         let Worker { sender, thread } = self;
         drop(sender);
@@ -188,7 +204,8 @@ mod tests {
     fn both_are_done_at_once_by_threads_and_in_order_in_a_simulation() {
         // Each function waits for the other: one after the other, they would never end.
         let meeting = std::sync::Barrier::new(2);
-        let done = WorkerKind::Thread.both(|| meeting.wait().is_leader(), || meeting.wait().is_leader());
+        let done =
+            WorkerKind::Thread.both(|| meeting.wait().is_leader(), || meeting.wait().is_leader());
         assert_ne!(done.0, done.1);
         let order = Mutex::new(Vec::new());
         WorkerKind::task().both(|| order.lock().push(1), || order.lock().push(2));
@@ -199,7 +216,8 @@ mod tests {
     async fn blocking_work_leaves_the_thread_to_others() {
         let (sender, receiver) = mpsc::channel();
         // There is only one thread: it must be free to send what the work waits for.
-        let work = WorkerKind::Thread.blocking(move || receiver.recv_timeout(Duration::from_secs(30)));
+        let work =
+            WorkerKind::Thread.blocking(move || receiver.recv_timeout(Duration::from_secs(30)));
         let (received, sent) = tokio::join!(work, async move { sender.send(7) });
         assert_eq!((received, sent), (Ok(7), Ok(())));
     }
@@ -208,11 +226,12 @@ mod tests {
     fn thread_works_everything_in_order_then_ends() {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let sink = seen.clone();
-        let lane = Worker::spawn(&WorkerKind::Thread, "test", 256 << 10, move |jobs: &mut Vec<u32>| {
-            assert!(jobs.len() <= JOBS_MAX);
-            sink.lock().append(jobs);
-        })
-        .unwrap();
+        let lane =
+            Worker::spawn(&WorkerKind::Thread, "test", 256 << 10, move |jobs: &mut Vec<u32>| {
+                assert!(jobs.len() <= JOBS_MAX);
+                sink.lock().append(jobs);
+            })
+            .unwrap();
         (0..10_000).for_each(|n| lane.send(n).unwrap());
         lane.join();
         assert_eq!(*seen.lock(), (0..10_000).collect::<Vec<_>>());
@@ -220,7 +239,10 @@ mod tests {
 
     #[test]
     fn thread_panic_closes_the_lane() {
-        let lane = Worker::spawn(&WorkerKind::Thread, "test-panic", 256 << 10, |_: &mut Vec<u32>| panic!("on purpose"))
+        let lane =
+            Worker::spawn(&WorkerKind::Thread, "test-panic", 256 << 10, |_: &mut Vec<u32>| {
+                panic!("on purpose")
+            })
             .unwrap();
         let deadline = std::time::Instant::now() + Duration::from_secs(10);
         while lane.send(1).is_ok() {

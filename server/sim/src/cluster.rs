@@ -1,12 +1,13 @@
 //! [`Cluster`]: the real server's nodes on simulated disks, clocks and network, and the functions that stop, pause and
 //! disturb them.
 //!
-//! A crashed node never acts again: its disk handles are invalid, its connections are reset, and its network access is
-//! closed, so that leftover tasks of one run of a node cannot affect the next. A node that stops by itself (because of
-//! a failed disk) counts as a process that has exited, and is started again.
+//! A crashed node never acts again: its disk handles are invalid, its connections are reset, and
+//! its network access is closed, so that leftover tasks of one run of a node cannot affect the
+//! next. A node that stops by itself (because of a failed disk) counts as a process that has
+//! exited, and is started again.
 //!
-//! Not here: when that happens (`faults.rs`), and any check (`invariants`), except of nodes that stop or refuse to
-//! start without a reason.
+//! Not here: when that happens (`faults.rs`), and any check (`invariants`), except of nodes that
+//! stop or refuse to start without a reason.
 
 use std::{
     io,
@@ -80,7 +81,11 @@ struct SwitchedNet {
 
 impl SwitchedNet {
     fn check(&self) -> io::Result<()> {
-        if self.open.load(Ordering::Relaxed) { Ok(()) } else { Err(io::ErrorKind::NetworkDown.into()) }
+        if self.open.load(Ordering::Relaxed) {
+            Ok(())
+        } else {
+            Err(io::ErrorKind::NetworkDown.into())
+        }
     }
 }
 
@@ -143,7 +148,8 @@ impl Cluster {
         for at in 0..self.len() {
             self.start(at).await?;
         }
-        let context = self.slots[0].running.lock().as_ref().map(|running| running.node.context().clone());
+        let context =
+            self.slots[0].running.lock().as_ref().map(|running| running.node.context().clone());
         let context = context.ok_or("node 0 is down")?;
         init::init(&context, false).await.map_err(|trouble| trouble.to_string())?;
         self.wait_leader().await
@@ -239,10 +245,13 @@ impl Cluster {
         let disk = slot.disk.clone();
         let paused = slot.paused.clone();
         let delay = move || {
-            let pause = paused.lock().map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()));
+            let pause = paused
+                .lock()
+                .map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()));
             disk.sync_delay() + pause
         };
-        let net = Arc::new(SwitchedNet { inner: self.net.host(&slot.name), open: AtomicBool::new(true) });
+        let net =
+            Arc::new(SwitchedNet { inner: self.net.host(&slot.name), open: AtomicBool::new(true) });
         let seams = Seams {
             clock: slot.clock.clone(),
             random: Arc::new(SimRandom::new(self.seed ^ (at as u64 + 1) << 40 ^ start_number << 8)),
@@ -255,7 +264,11 @@ impl Cluster {
             listen_client: format!("{}:2281", slot.name),
             listen_peer: format!("{}:2282", slot.name),
             join,
-            snapshots: SnapshotPolicy { entries: 150, keep_entries: 250, ..SnapshotPolicy::default() },
+            snapshots: SnapshotPolicy {
+                entries: 150,
+                keep_entries: 250,
+                ..SnapshotPolicy::default()
+            },
             log_segment_bytes: 256 << 10,
             ..NodeOptions::new(DATA)
         };
@@ -270,7 +283,8 @@ impl Cluster {
                 net.open.store(false, Ordering::Relaxed);
                 let sentence = format!("{} refuses to start: {error}", slot.name);
                 if slot.excused.load(Ordering::Relaxed) {
-                    // The armed fault occurred while the node opened its files; the next start has a healthy disk.
+                    // The armed fault occurred while the node opened its files; the next start has
+                    // a healthy disk.
                     slot.disk.restart();
                     slot.disk.kill();
                 } else {
@@ -281,7 +295,8 @@ impl Cluster {
         }
     }
 
-    /// Ends a node at once. Does nothing if it is not running. Returns when all of its tasks have ended.
+    /// Ends a node at once. Does nothing if it is not running. Returns when all of its tasks have
+    /// ended.
     pub async fn end(&self, at: usize, end: End) {
         let slot = &self.slots[at];
         let Some(RunningNode { node, net }) = slot.running.lock().take() else { return };
@@ -294,13 +309,15 @@ impl Cluster {
         self.net.kill_host(&slot.name);
         *slot.paused.lock() = None;
         slot.excused.store(false, Ordering::Relaxed);
-        // The ended process has no access to disk and network any more; this only waits for its tasks.
+        // The ended process has no access to disk and network any more; this only waits for its
+        // tasks.
         let _ = timeout(Duration::from_secs(10), node.stop()).await;
         slot.busy.store(false, Ordering::Relaxed);
     }
 
-    /// Pauses a node's process for a while: it neither reads, sends, writes its log nor applies entries. Its timers
-    /// continue, which is harder for the others and easier for the node itself than a real pause.
+    /// Pauses a node's process for a while: it neither reads, sends, writes its log nor applies
+    /// entries. Its timers continue, which is harder for the others and easier for the node itself
+    /// than a real pause.
     pub fn pause(&self, at: usize, length: Duration) {
         *self.slots[at].paused.lock() = Some(Instant::now() + length);
         self.net.pause(&self.slots[at].name);
@@ -318,7 +335,8 @@ impl Cluster {
         fault(&self.slots[at].disk);
     }
 
-    /// Removes all faults except stopped nodes: partitions, pauses, slow disks, armed faults, wrong clocks.
+    /// Removes all faults except stopped nodes: partitions, pauses, slow disks, armed faults, wrong
+    /// clocks.
     pub fn heal(&self) {
         self.net.heal_all();
         for (at, slot) in self.slots.iter().enumerate() {
@@ -333,7 +351,11 @@ impl Cluster {
     pub async fn restart_exited(self: &Arc<Self>) {
         for at in 0..self.len() {
             let slot = &self.slots[at];
-            let failed = slot.running.lock().as_ref().and_then(|running| running.node.failed().now_or_never());
+            let failed = slot
+                .running
+                .lock()
+                .as_ref()
+                .and_then(|running| running.node.failed().now_or_never());
             let Some(sentence) = failed else { continue };
             let excused = slot.excused.load(Ordering::Relaxed);
             if !excused {
@@ -341,8 +363,8 @@ impl Cluster {
             }
             let cluster = self.clone();
             tokio::spawn(async move {
-                // A power cut at a sync point leaves the disk down. Only ending the process would restore its page
-                // cache.
+                // A power cut at a sync point leaves the disk down. Only ending the process would
+                // restore its page cache.
                 cluster.slots[at].disk.restart();
                 cluster.end(at, End::Kill).await;
                 sleep(Duration::from_millis(300)).await;
@@ -369,15 +391,20 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the entries of a node's log as they are on its disk now: index, term, payload. Empty while the disk is
-    /// down.
+    /// Returns the entries of a node's log as they are on its disk now: index, term, payload. Empty
+    /// while the disk is down.
     pub fn log(&self, at: usize) -> Vec<quorate_wal::Entry> {
         let mut entries: Vec<quorate_wal::Entry> = Vec::new();
-        let read = quorate_wal::inspect(&self.slots[at].disk, &Path::new(DATA).join("log"), |seen| match seen.record {
-            quorate_wal::Record::Append(entry) => entries.push(entry.clone()),
-            quorate_wal::Record::TruncateAfter(last) => entries.retain(|entry| Some(entry.index) <= *last),
-            _ => {}
-        });
+        let read =
+            quorate_wal::inspect(&self.slots[at].disk, &Path::new(DATA).join("log"), |seen| {
+                match seen.record {
+                    quorate_wal::Record::Append(entry) => entries.push(entry.clone()),
+                    quorate_wal::Record::TruncateAfter(last) => {
+                        entries.retain(|entry| Some(entry.index) <= *last)
+                    }
+                    _ => {}
+                }
+            });
         if read.is_err() {
             entries.clear();
         }

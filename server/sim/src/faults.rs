@@ -1,8 +1,9 @@
 //! Which faults occur, and when: a schedule drawn from the seed.
 //!
-//! Each fault lasts a while and is then removed, so that a run has many of them and the recovery from each. The
-//! affected node is drawn when the fault begins, so that it can be the leader. The cluster must keep its guarantees
-//! under any number of these faults; none of them is a disk that lies about a sync.
+//! Each fault lasts a while and is then removed, so that a run has many of them and the recovery
+//! from each. The affected node is drawn when the fault begins, so that it can be the leader. The
+//! cluster must keep its guarantees under any number of these faults; none of them is a disk that
+//! lies about a sync.
 //!
 //! Not here: changes of membership, damage of synced data (server/wal and server/tests test them).
 
@@ -40,8 +41,16 @@ pub enum Mix {
 
 impl Mix {
     /// Every mix.
-    pub const ALL: [Mix; 8] =
-        [Mix::None, Mix::Partition, Mix::Crash, Mix::Pause, Mix::Disk, Mix::Clock, Mix::Leader, Mix::All];
+    pub const ALL: [Mix; 8] = [
+        Mix::None,
+        Mix::Partition,
+        Mix::Crash,
+        Mix::Pause,
+        Mix::Disk,
+        Mix::Clock,
+        Mix::Leader,
+        Mix::All,
+    ];
 
     /// Returns the mix for a seed, if none is given.
     pub fn of(seed: u64) -> Self {
@@ -60,11 +69,17 @@ impl FromStr for Mix {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let found = Self::ALL.into_iter().find(|mix| mix.to_string() == text);
-        found.ok_or_else(|| format!("no mix `{text}`; there are: {}", Self::ALL.map(|mix| mix.to_string()).join(", ")))
+        found.ok_or_else(|| {
+            format!(
+                "no mix `{text}`; there are: {}",
+                Self::ALL.map(|mix| mix.to_string()).join(", ")
+            )
+        })
     }
 }
 
-/// Causes faults until the world stops. On return all are removed, except stopped nodes and wrong clocks.
+/// Causes faults until the world stops. On return all are removed, except stopped nodes and wrong
+/// clocks.
 pub async fn run(world: Arc<World>, mix: Mix, workers: usize) {
     let injector = |number: u64| Injector {
         random: SimRandom::new(world.seed.wrapping_mul(41) ^ number << 50),
@@ -75,7 +90,9 @@ pub async fn run(world: Arc<World>, mix: Mix, workers: usize) {
     };
     match mix {
         Mix::None => {}
-        Mix::All => drop(futures::future::join(injector(1).run(&world), injector(2).run(&world)).await),
+        Mix::All => {
+            drop(futures::future::join(injector(1).run(&world), injector(2).run(&world)).await)
+        }
         _ => injector(1).run(&world).await,
     }
 }
@@ -94,7 +111,8 @@ impl Injector {
             self.pause_between(200, 1_200).await;
             let kind = match self.mix {
                 Mix::Leader | Mix::All => {
-                    [Mix::Partition, Mix::Crash, Mix::Pause, Mix::Disk, Mix::Clock][self.random.below(5) as usize]
+                    [Mix::Partition, Mix::Crash, Mix::Pause, Mix::Disk, Mix::Clock]
+                        [self.random.below(5) as usize]
                 }
                 mix => mix,
             };
@@ -112,7 +130,8 @@ impl Injector {
         sleep(Duration::from_millis(from_ms + self.random.below(below_ms))).await;
     }
 
-    /// Returns the duration of a fault: usually about an election timeout, sometimes long enough to need a snapshot.
+    /// Returns the duration of a fault: usually about an election timeout, sometimes long enough to
+    /// need a snapshot.
     fn random_duration(&self) -> Duration {
         let most = if self.random.below(5) == 0 { 8_000 } else { 2_000 };
         Duration::from_millis(50 + self.random.below(most))
@@ -123,11 +142,16 @@ impl Injector {
         self.oracle.note(format!("{what} (n{at}{leads})"));
     }
 
-    /// Returns the node for a fault: the leader in half of the cases, and always in the mix `leader`.
+    /// Returns the node for a fault: the leader in half of the cases, and always in the mix
+    /// `leader`.
     fn victim(&self) -> usize {
         let any = self.random.below(self.cluster.len() as u64) as usize;
         let leader = self.cluster.leader();
-        if self.mix == Mix::Leader || self.random.below(2) == 0 { leader.unwrap_or(any) } else { any }
+        if self.mix == Mix::Leader || self.random.below(2) == 0 {
+            leader.unwrap_or(any)
+        } else {
+            any
+        }
     }
 
     async fn partition(&mut self) {
@@ -139,15 +163,21 @@ impl Injector {
         match kind {
             0 | 1 => {
                 self.note(at, "cut off from the others, clients reach it");
-                others.iter().for_each(|other| net.partition(cluster.name(at), cluster.name(*other)));
+                others
+                    .iter()
+                    .for_each(|other| net.partition(cluster.name(at), cluster.name(*other)));
             }
             2 => {
                 self.note(at, "can't send to the others");
-                others.iter().for_each(|other| net.partition_one_way(cluster.name(at), cluster.name(*other)));
+                others.iter().for_each(|other| {
+                    net.partition_one_way(cluster.name(at), cluster.name(*other))
+                });
             }
             3 => {
                 self.note(at, "can't receive from the others");
-                others.iter().for_each(|other| net.partition_one_way(cluster.name(*other), cluster.name(at)));
+                others.iter().for_each(|other| {
+                    net.partition_one_way(cluster.name(*other), cluster.name(at))
+                });
             }
             4 => {
                 self.note(at, "is the bridge between two halves");
@@ -159,7 +189,9 @@ impl Injector {
             _ => {
                 self.note(at, "cut off from the others and from half of the clients; slow links");
                 net.set_latency(Duration::from_millis(1), Duration::from_millis(60));
-                others.iter().for_each(|other| net.partition(cluster.name(at), cluster.name(*other)));
+                others
+                    .iter()
+                    .for_each(|other| net.partition(cluster.name(at), cluster.name(*other)));
                 for client in (0..self.workers).step_by(2) {
                     net.partition(cluster.name(at), &format!("c{client}"));
                 }
@@ -186,7 +218,8 @@ impl Injector {
         sleep(self.random_duration()).await;
         for at in victims {
             self.oracle.note(format!("starts again (n{at})"));
-            // A failed start is recorded as a complaint; nodes that are down at the end are started again.
+            // A failed start is recorded as a complaint; nodes that are down at the end are started
+            // again.
             let _ = self.cluster.start(at).await;
         }
     }
@@ -250,7 +283,11 @@ impl Injector {
             1 => {
                 self.note(at, "the wall clock strobes");
                 for turn in 0..10 {
-                    self.cluster.clock(at).set_wall_skew_ms(if turn % 2 == 0 { 100_000 } else { -100_000 });
+                    self.cluster.clock(at).set_wall_skew_ms(if turn % 2 == 0 {
+                        100_000
+                    } else {
+                        -100_000
+                    });
                     sleep(Duration::from_millis(100)).await;
                 }
             }

@@ -1,15 +1,16 @@
 //! A seeded simulation of whole clusters, with the same code that is released.
 //!
-//! Real nodes (consensus, log, sessions, gRPC) run on simulated disks, clocks and network beside real clients, all in
-//! one thread under tokio's paused time, so that a simulated second costs some ten ms. A run has four phases: creating
-//! the cluster; load under faults; removing the faults, after which everything must recover; checking all observations.
-//! README.md lists the faults and properties, what is drawn from the seed, and how to repeat a run.
+//! Real nodes (consensus, log, sessions, gRPC) run on simulated disks, clocks and network beside
+//! real clients, all in one thread under tokio's paused time, so that a simulated second costs some
+//! ten ms. A run has four phases: creating the cluster; load under faults; removing the faults,
+//! after which everything must recover; checking all observations. README.md lists the faults and
+//! properties, what is drawn from the seed, and how to repeat a run.
 //!
-//! Start reading at [`simulate`], then `cluster.rs` (stops and disturbs nodes), `faults.rs` (when), `workload.rs` (the
-//! clients), `oracle.rs` (observations), `invariants` (the checks).
+//! Start reading at [`simulate`], then `cluster.rs` (stops and disturbs nodes), `faults.rs` (when),
+//! `workload.rs` (the clients), `oracle.rs` (observations), `invariants` (the checks).
 //!
-//! Not here: real processes (server/torture), the log alone under faults (server/wal), the state machine alone
-//! (core/tree).
+//! Not here: real processes (server/torture), the log alone under faults (server/wal), the state
+//! machine alone (core/tree).
 
 #![forbid(unsafe_code)]
 
@@ -42,11 +43,12 @@ use crate::{
 /// Time between two observations of the nodes.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Maximum simulated time until a write succeeds after all faults are removed: restart, elections with retries, and the
-/// client's reconnect.
+/// Maximum simulated time until a write succeeds after all faults are removed: restart, elections
+/// with retries, and the client's reconnect.
 pub const LIVENESS: Duration = Duration::from_secs(20);
 
-/// Maximum time until sessions of stopped clients have ended: the longest timeout of the workload and two elections.
+/// Maximum time until sessions of stopped clients have ended: the longest timeout of the workload
+/// and two elections.
 const EXPIRY: Duration = Duration::from_secs(10);
 
 /// The parameters of a simulation.
@@ -60,7 +62,8 @@ pub struct Plan {
     pub ops: usize,
     /// Number of clients with a session.
     pub workers: usize,
-    /// Whether disks acknowledge syncs without writing. No system survives that; it shows that the checks detect it.
+    /// Whether disks acknowledge syncs without writing. No system survives that; it shows that the
+    /// checks detect it.
     pub lying_disks: bool,
 }
 
@@ -91,7 +94,8 @@ pub struct Verdict {
 
 /// Runs one simulation in a runtime of its own.
 pub fn simulate(plan: &Plan) -> Verdict {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     let runtime = runtime.expect("a runtime without I/O needs nothing of the system");
     let (run, nodes, simulated) = runtime.block_on(play(plan));
     // Stops all tasks that are still running.
@@ -133,8 +137,15 @@ async fn play(plan: &Plan) -> (Run, usize, Duration) {
     }
     observer.abort();
     let _ = observer.await;
-    // All faults are removed and there is no load: nodes have written the entries that they applied, or will soon.
-    let applied = world.cluster.alive().iter().map(|(_, active)| *active.handle.applied().borrow()).max().unwrap_or(0);
+    // All faults are removed and there is no load: nodes have written the entries that they
+    // applied, or will soon.
+    let applied = world
+        .cluster
+        .alive()
+        .iter()
+        .map(|(_, active)| *active.handle.applied().borrow())
+        .max()
+        .unwrap_or(0);
     let deadline = Instant::now() + Duration::from_secs(2);
     while !world.oracle.knows(applied) && Instant::now() < deadline {
         gather(&world, applied);
@@ -184,13 +195,21 @@ async fn load(world: &Arc<World>, plan: &Plan) {
         return;
     }
     if timeout(LIVENESS, async { while workers.join_next().await.is_some() {} }).await.is_err() {
-        oracle.stuck(format!("workers have not ended {} s after everything was healed", LIVENESS.as_secs()));
+        oracle.stuck(format!(
+            "workers have not ended {} s after everything was healed",
+            LIVENESS.as_secs()
+        ));
         workers.abort_all();
     }
     let last = match timeout(LIVENESS, last_write(world)).await {
         Ok(Ok(last)) => last,
         Ok(Err(error)) => return oracle.stuck(format!("the last write: {error}")),
-        Err(_) => return oracle.stuck(format!("no write within {} s after everything was healed", LIVENESS.as_secs())),
+        Err(_) => {
+            return oracle.stuck(format!(
+                "no write within {} s after everything was healed",
+                LIVENESS.as_secs()
+            ));
+        }
     };
     oracle.note(format!("a write succeeds {} ms later", healed.elapsed().as_millis()));
     *world.last.lock() = Some((last, Instant::now()));
@@ -213,7 +232,8 @@ async fn last_write(world: &World) -> Result<Zxid, String> {
         sequential: true,
         ..Create::default()
     };
-    let (_, zxid) = client.submit_write(Write::Create(create)).await.map_err(|error| error.to_string())?;
+    let (_, zxid) =
+        client.submit_write(Write::Create(create)).await.map_err(|error| error.to_string())?;
     client.close().await;
     Ok(zxid)
 }
@@ -235,12 +255,14 @@ async fn wait_until_settled(world: &Arc<World>, last: Zxid) {
             .unwrap_or(usize::MAX / 8);
         }
         let finals = oracle.finals();
-        let together = finals.len() == cluster.len() && finals.iter().all(|at| at.zxid == finals[0].zxid);
+        let together =
+            finals.len() == cluster.len() && finals.iter().all(|at| at.zxid == finals[0].zxid);
         if together && sessions == 0 && finals[0].zxid >= last {
             return;
         }
         if Instant::now() >= deadline {
-            let stands: Vec<String> = finals.iter().map(|at| format!("n{} at {}", at.node, at.zxid)).collect();
+            let stands: Vec<String> =
+                finals.iter().map(|at| format!("n{} at {}", at.node, at.zxid)).collect();
             return oracle.stuck(format!(
                 "{} s after the last write: {sessions} sessions remain, counted over all nodes; {}",
                 (LIVENESS + EXPIRY).as_secs(),

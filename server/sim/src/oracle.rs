@@ -1,9 +1,11 @@
-//! The observations of a simulation, and the results that the log should have given: [`Run`] and [`Replay`].
+//! The observations of a simulation, and the results that the log should have given: [`Run`] and
+//! [`Replay`].
 //!
-//! Clients record each operation with its position in real time, its outcome (an unknown outcome does not count as "not
-//! done") and the zxid of its answer. The committed log is read from the nodes' own disks, which resolves unknown
-//! outcomes. [`Replay`] then applies that log with core/tree and answers every read again at its zxid: with a zxid in
-//! each answer, checking is a sort and a merge, not a search.
+//! Clients record each operation with its position in real time, its outcome (an unknown outcome
+//! does not count as "not done") and the zxid of its answer. The committed log is read from the
+//! nodes' own disks, which resolves unknown outcomes. [`Replay`] then applies that log with
+//! core/tree and answers every read again at its zxid: with a zxid in each answer, checking is a
+//! sort and a merge, not a search.
 //!
 //! Not here: the checks (`invariants`).
 
@@ -17,10 +19,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_client::{Client, State as ClientState};
 use quorate_model::{
-    Answer, Code, Event, Read, Refusal, Reply, Retry, SessionId, Step, Write, Zxid, limits::SESSION_TIMEOUT_MAX_MS,
+    Answer, Code, Event, Read, Refusal, Reply, Retry, SessionId, Step, Write, Zxid,
+    limits::SESSION_TIMEOUT_MAX_MS,
 };
 use quorate_tree::{
-    Body, Change, Command, Digest, SessionNews, State, Subject, Verdict, command::zxid_of, recipe::NoRecipes,
+    Body, Change, Command, Digest, SessionNews, State, Subject, Verdict, command::zxid_of,
+    recipe::NoRecipes,
 };
 
 /// An operation of a client.
@@ -66,8 +70,8 @@ impl Outcome {
     }
 }
 
-/// One operation of one client. Positions in real time are numbers of one counter: the runtime has one thread, so they
-/// order everything.
+/// One operation of one client. Positions in real time are numbers of one counter: the runtime has
+/// one thread, so they order everything.
 #[derive(Clone, Debug)]
 pub struct Record {
     /// Number of the client.
@@ -156,7 +160,14 @@ impl Oracle {
     pub fn begin(&self, client: usize, session: Option<SessionId>, operation: Operation) -> usize {
         let start = self.tick();
         let mut seen = self.seen.lock();
-        seen.records.push(Record { client, session, start, end: u64::MAX, operation, outcome: Outcome::Unknown });
+        seen.records.push(Record {
+            client,
+            session,
+            start,
+            end: u64::MAX,
+            operation,
+            outcome: Outcome::Unknown,
+        });
         seen.records.len() - 1
     }
 
@@ -194,7 +205,8 @@ impl Oracle {
         self.clients.lock().remove(&number);
     }
 
-    /// Sets by how many per cent clocks may differ: a client may rely on its session that much too long.
+    /// Sets by how many per cent clocks may differ: a client may rely on its session that much too
+    /// long.
     pub fn allow_drift(&self, percent: u64) {
         *self.drift.lock() = percent;
     }
@@ -227,7 +239,8 @@ impl Oracle {
                 continue;
             }
             let left = client.time_left().unwrap_or_default().as_millis() as u64;
-            let timeout = (client.session_timeout().as_millis() as u64).min(SESSION_TIMEOUT_MAX_MS.into());
+            let timeout =
+                (client.session_timeout().as_millis() as u64).min(SESSION_TIMEOUT_MAX_MS.into());
             if left > timeout * drift / 100 {
                 let line = format!(
                     "session {session} of client {number} has ended on n{node} by zxid {zxid}; the client may count on \
@@ -241,9 +254,9 @@ impl Oracle {
         }
     }
 
-    /// Records committed entries: those that a quorum of `logs` has, up to the greatest index that any node has
-    /// applied. One disk alone proves nothing: a node may apply an entry before it has overwritten an older one on its
-    /// disk.
+    /// Records committed entries: those that a quorum of `logs` has, up to the greatest index that
+    /// any node has applied. One disk alone proves nothing: a node may apply an entry before it has
+    /// overwritten an older one on its disk.
     pub fn add_committed(&self, logs: &[Vec<quorate_wal::Entry>], applied: u64) {
         let mut copies: BTreeMap<u64, Vec<(&quorate_wal::Entry, usize)>> = BTreeMap::new();
         for entry in logs.iter().flatten().filter(|entry| entry.index <= applied) {
@@ -256,7 +269,9 @@ impl Oracle {
         let quorum = logs.len() / 2 + 1;
         let seen = &mut *self.seen.lock();
         for (index, kinds) in copies {
-            let Some((entry, _)) = kinds.into_iter().find(|(_, holders)| *holders >= quorum) else { continue };
+            let Some((entry, _)) = kinds.into_iter().find(|(_, holders)| *holders >= quorum) else {
+                continue;
+            };
             match seen.log.get(&index) {
                 Some((term, payload)) if (*term, payload) != (entry.term, &entry.payload) => {
                     let line = format!(
@@ -268,7 +283,9 @@ impl Oracle {
                     }
                 }
                 Some(_) => {}
-                None => drop(seen.log.insert(index, (entry.term, Bytes::copy_from_slice(&entry.payload)))),
+                None => drop(
+                    seen.log.insert(index, (entry.term, Bytes::copy_from_slice(&entry.payload))),
+                ),
             }
         }
     }
@@ -278,10 +295,9 @@ impl Oracle {
         let seen = self.seen.lock();
         let first = seen.log.first_key_value().map_or(u64::MAX, |(first, _)| *first);
         first <= 1
-            && seen
-                .log
-                .last_key_value()
-                .is_some_and(|(last, _)| *last >= index && last - first + 1 == seen.log.len() as u64)
+            && seen.log.last_key_value().is_some_and(|(last, _)| {
+                *last >= index && last - first + 1 == seen.log.len() as u64
+            })
     }
 
     /// Records the state of a node at the end, on its apply lane.
@@ -351,7 +367,9 @@ pub struct Replay {
 
 /// Returns the tag in the data of a workload's write.
 pub fn tag(write: &Write) -> Option<&Bytes> {
-    let of_steps = |steps: &'_ [Step]| steps.iter().position(|step| matches!(step, Step::Create(_) | Step::Set { .. }));
+    let of_steps = |steps: &'_ [Step]| {
+        steps.iter().position(|step| matches!(step, Step::Create(_) | Step::Set { .. }))
+    };
     match write {
         Write::Create(create) => create.data.as_ref(),
         Write::Set { data, .. } => data.as_ref(),
@@ -409,7 +427,8 @@ impl Replay {
 
     fn entry(&mut self, index: u64, term: u64, payload: &Bytes) {
         let zxid = zxid_of(self.state.zxid_base(), index);
-        // A blank entry has no bytes, and a membership begins with a byte that no command begins with.
+        // A blank entry has no bytes, and a membership begins with a byte that no command begins
+        // with.
         if payload.first().is_none_or(|first| *first >= 0x80) {
             if zxid > self.state.last_zxid() {
                 self.state.skip(zxid);
@@ -432,7 +451,10 @@ impl Replay {
             && let Body::Write { write, .. } = command.body
         {
             if let Some(tag) = tag(&write) {
-                self.effects.entry(tag.clone()).or_default().push(Effect { zxid, result: result.clone() });
+                self.effects
+                    .entry(tag.clone())
+                    .or_default()
+                    .push(Effect { zxid, result: result.clone() });
             }
             self.writes.insert(zxid, (session, write, result));
         }

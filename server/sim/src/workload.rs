@@ -1,8 +1,8 @@
 //! The clients: every kind of operation, on few znodes, so that there are many conflicts.
 //!
-//! Workers increment versions, create sequential and ephemeral znodes, delete, read with and without a barrier, alone
-//! and in parallel, run multis and transactions, end their sessions and open new ones. Watchers follow all changes,
-//! disconnect, and resume. Each operation is recorded.
+//! Workers increment versions, create sequential and ephemeral znodes, delete, read with and
+//! without a barrier, alone and in parallel, run multis and transactions, end their sessions and
+//! open new ones. Watchers follow all changes, disconnect, and resume. Each operation is recorded.
 //!
 //! Not here: the expected results.
 
@@ -18,7 +18,9 @@ use std::{
 use bytes::Bytes;
 use futures::future::{BoxFuture, join, join3};
 use quorate_client::{Builder, Client, Consistency, State, WatchItem, admin::Admin, transport};
-use quorate_model::{Acl, Code, Compare, Create, CreateMode, ListChildren, Read, Reply, Step, Write, Zxid};
+use quorate_model::{
+    Acl, Code, Compare, Create, CreateMode, ListChildren, Read, Reply, Step, Write, Zxid,
+};
 use quorate_seam::{
     Clock, Net, Random,
     sim::{SimClock, SimRandom},
@@ -78,7 +80,8 @@ impl transport::Clock for Boot {
 }
 
 impl World {
-    /// Returns a client's builder on a host of its own. `incarnation` distinguishes the sessions of one host.
+    /// Returns a client's builder on a host of its own. `incarnation` distinguishes the sessions of
+    /// one host.
     pub fn builder(&self, host: &str, incarnation: u64) -> Builder {
         let random = SimRandom::new(self.seed ^ incarnation << 20 ^ quorate_seed(host));
         Client::builder()
@@ -101,17 +104,27 @@ impl World {
     ///
     /// Errors: a write failed in a healthy cluster.
     pub async fn prepare(&self) -> Result<(), String> {
-        let client = self.client("setup", 0, Duration::from_secs(10)).map_err(|error| error.to_string())?;
+        let client =
+            self.client("setup", 0, Duration::from_secs(10)).map_err(|error| error.to_string())?;
         let mut paths: Vec<String> = (0..KEYS).map(key).collect();
         paths.extend([QUEUE.to_owned(), MEMBERS.to_owned()]);
         for path in paths {
-            client.create(path, "").timeout(Duration::from_secs(30)).await.map_err(|error| error.to_string())?;
+            client
+                .create(path, "")
+                .timeout(Duration::from_secs(30))
+                .await
+                .map_err(|error| error.to_string())?;
         }
         client.close().await;
         Ok(())
     }
 
-    fn client(&self, host: &str, incarnation: u64, timeout: Duration) -> quorate_client::Result<Client> {
+    fn client(
+        &self,
+        host: &str,
+        incarnation: u64,
+        timeout: Duration,
+    ) -> quorate_client::Result<Client> {
         let target = self.cluster.target(0..self.cluster.len());
         self.builder(host, incarnation).timeout(timeout).connect_lazy(&target)
     }
@@ -122,7 +135,9 @@ impl World {
 }
 
 fn quorate_seed(text: &str) -> u64 {
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    })
 }
 
 fn key(at: usize) -> String {
@@ -177,7 +192,8 @@ impl Worker {
 
     async fn write(&self, write: Write) -> Result<(Reply, Zxid), Code> {
         let oracle = &self.world.oracle;
-        let number = oracle.begin(self.number, self.client.session_id(), Operation::Write(write.clone()));
+        let number =
+            oracle.begin(self.number, self.client.session_id(), Operation::Write(write.clone()));
         let result = self.client.submit_write(write).await;
         match result {
             Ok((reply, zxid)) => {
@@ -191,11 +207,18 @@ impl Worker {
         }
     }
 
-    async fn read(&self, read: Read, consistency: Consistency) -> Option<(quorate_model::Answer, Zxid)> {
+    async fn read(
+        &self,
+        read: Read,
+        consistency: Consistency,
+    ) -> Option<(quorate_model::Answer, Zxid)> {
         let oracle = &self.world.oracle;
         let is_linearizable = consistency == Consistency::Linearizable;
-        let number =
-            oracle.begin(self.number, self.client.session_id(), Operation::Read(read.clone(), is_linearizable));
+        let number = oracle.begin(
+            self.number,
+            self.client.session_id(),
+            Operation::Read(read.clone(), is_linearizable),
+        );
         match self.client.submit_read(read, consistency).await {
             Ok((answer, zxid)) => {
                 oracle.end(number, Outcome::Answered(zxid, answer.clone()));
@@ -224,7 +247,8 @@ impl Worker {
 
     async fn step(&mut self, host: &str, timeout: Duration) {
         if self.client.state() == State::Lost {
-            // The ephemeral znodes of the old session are gone; the worker continues with a new one.
+            // The ephemeral znodes of the old session are gone; the worker continues with a new
+            // one.
             self.created.retain(|path| !path.starts_with(MEMBERS));
             let _ = self.client.reopen().await;
             return;
@@ -241,7 +265,8 @@ impl Worker {
             35..43 => {
                 let tag = self.tag();
                 let path = format!("{MEMBERS}/{}", String::from_utf8_lossy(&tag));
-                let create = Create { path: path.clone(), data: Some(tag), ..open(CreateMode::Ephemeral) };
+                let create =
+                    Create { path: path.clone(), data: Some(tag), ..open(CreateMode::Ephemeral) };
                 if self.write(Write::Create(create)).await.is_ok() {
                     self.created.push(path);
                 }
@@ -254,10 +279,14 @@ impl Worker {
             49..64 => self.read_key(at, Consistency::Linearizable).await,
             64..76 => self.read_key(at, Consistency::Local).await,
             76..80 => {
-                let read =
-                    Read::Children(ListChildren { path: QUEUE.into(), with_stat: true, ..ListChildren::default() });
+                let read = Read::Children(ListChildren {
+                    path: QUEUE.into(),
+                    with_stat: true,
+                    ..ListChildren::default()
+                });
                 let is_linearizable = self.random.below(2) == 0;
-                let consistency = if is_linearizable { Consistency::Linearizable } else { Consistency::Local };
+                let consistency =
+                    if is_linearizable { Consistency::Linearizable } else { Consistency::Local };
                 let _ = self.read(read, consistency).await;
             }
             80..82 => {
@@ -312,7 +341,8 @@ impl Worker {
     async fn read_key(&mut self, at: usize, consistency: Consistency) {
         // In a multi-read, because then a refusal has a zxid, too.
         let reads = vec![Read::Get(key(at)), Read::Exists(format!("{MEMBERS}/none"))];
-        if let Some((quorate_model::Answer::Multi(answers), _)) = self.read(Read::Multi(reads), consistency).await
+        if let Some((quorate_model::Answer::Multi(answers), _)) =
+            self.read(Read::Multi(reads), consistency).await
             && let Some(Ok(quorate_model::Answer::Node { stat, .. })) = answers.first()
         {
             self.versions[at] = stat.version;
@@ -326,7 +356,8 @@ impl Worker {
         let is_local = self.random.below(2) == 0;
         let consistency = if is_local { Consistency::Local } else { Consistency::Linearizable };
         let read = Read::Get(key(at));
-        let (first, second, _) = join3(self.write(first), self.write(second), self.read(read, consistency)).await;
+        let (first, second, _) =
+            join3(self.write(first), self.write(second), self.read(read, consistency)).await;
         if let Ok((Reply::Created { path, .. }, _)) = first {
             self.created.push(path);
         }
@@ -340,7 +371,8 @@ fn open(mode: CreateMode) -> Create {
     Create { acl: Acl::open(), mode, ..Create::default() }
 }
 
-/// Runs a watcher until it has received the last change of the world. The error says how far it came.
+/// Runs a watcher until it has received the last change of the world. The error says how far it
+/// came.
 pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
     let random = SimRandom::new(world.seed.wrapping_mul(37) ^ (number as u64 + 1) << 44);
     let host = format!("w{number}");
@@ -350,7 +382,10 @@ pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
     loop {
         incarnation += 1;
         let target = world.cluster.target(0..world.cluster.len());
-        let Ok(client) = world.builder(&host, incarnation).sessionless().connect_lazy(&target) else { return Ok(()) };
+        let Ok(client) = world.builder(&host, incarnation).sessionless().connect_lazy(&target)
+        else {
+            return Ok(());
+        };
         // One connection has several watches, one after the other.
         for _ in 0..=random.below(3) {
             let watching = client.watch(path).recursive().timeout(Duration::from_secs(2));
@@ -364,7 +399,9 @@ pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
                     return Ok(());
                 }
                 if is_late(&world) {
-                    return Err(format!("watcher {number} cannot arm its watch; its position is {position:?}"));
+                    return Err(format!(
+                        "watcher {number} cannot arm its watch; its position is {position:?}"
+                    ));
                 }
                 continue;
             };

@@ -1,5 +1,5 @@
-//! Five deliberate bugs, each of which the simulation must find within a bounded number of seeds. This shows that the
-//! checks work.
+//! Five deliberate bugs, each of which the simulation must find within a bounded number of seeds.
+//! This shows that the checks work.
 //!
 //! Run with `cargo test -p quorate-sim --features mutants --test mutants`.
 
@@ -11,7 +11,8 @@ fn found(within: u64, property: &str, plan: impl Fn(u64) -> Plan) {
     let mut others = Vec::new();
     for seed in 0..within {
         let violations = simulate(&plan(seed)).violations;
-        if let Some(sentence) = violations.iter().find(|violation| violation.starts_with(property)) {
+        if let Some(sentence) = violations.iter().find(|violation| violation.starts_with(property))
+        {
             println!("seed {seed}: {sentence}");
             return;
         }

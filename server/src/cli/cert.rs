@@ -1,10 +1,11 @@
 //! `cert`: creates the certificates that TLS needs, revokes them, and shows what they contain.
 //!
-//! `ca` creates two CAs in one directory, so that no client can pose as a node: `peer-ca` signs the certificates that
-//! nodes use between each other, and `client-ca` those that nodes and clients use between each other. `node` and
-//! `client` create certificates that are signed by them. Keys are written with mode 0600. No certificate is ever
-//! overwritten: write a renewed one to another directory (`--out`) and move it into place. `revoke` adds certificates
-//! to the list of revoked certificates of the CA that signed them.
+//! `ca` creates two CAs in one directory, so that no client can pose as a node: `peer-ca` signs the
+//! certificates that nodes use between each other, and `client-ca` those that nodes and clients use
+//! between each other. `node` and `client` create certificates that are signed by them. Keys are
+//! written with mode 0600. No certificate is ever overwritten: write a renewed one to another
+//! directory (`--out`) and move it into place. `revoke` adds certificates to the list of revoked
+//! certificates of the CA that signed them.
 //!
 //! Not here: a running cluster. These commands only read and write files.
 
@@ -35,7 +36,8 @@ const PEER_CA: &str = "peer-ca";
 /// The CA for connections between clients and nodes.
 const CLIENT_CA: &str = "client-ca";
 
-/// Every certificate of a node has these names, so that commands on its own machine can use any of them.
+/// Every certificate of a node has these names, so that commands on its own machine can use any of
+/// them.
 const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// Flags of all commands that write certificates.
@@ -66,12 +68,13 @@ pub enum Commands {
         #[arg(long, default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=36_500))]
         days: u32,
     },
-    /// Create the certificates of a node: one for other nodes, which contains its member number, and one for clients.
+    /// Create the certificates of a node: one for other nodes, which contains its member number,
+    /// and one for clients.
     ///
     /// Example: quorate cert node --dir certs --id 1 --host db1
     Node {
-        /// Member number of the node, 1 to 1023, a different one for each node. In a new cluster it becomes the node's
-        /// id.
+        /// Member number of the node, 1 to 1023, a different one for each node. In a new cluster it
+        /// becomes the node's id.
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..MEMBERS_MAX))]
         id: u64,
         /// Names and addresses of the node, separated by commas. localhost is always included.
@@ -92,7 +95,8 @@ pub enum Commands {
         #[command(flatten)]
         place: Place,
     },
-    /// Revoke certificates. They are added to the list of their CA, which nodes read (tls.client.crl, tls.peer.crl).
+    /// Revoke certificates. They are added to the list of their CA, which nodes read
+    /// (tls.client.crl, tls.peer.crl).
     ///
     /// Example: quorate cert revoke certs/client-billing.crt --dir certs
     Revoke {
@@ -115,13 +119,16 @@ pub enum Commands {
 
 /// Runs a `cert` command.
 ///
-/// Errors: Conflict if a file exists already; NotFound if the CA doesn't exist; Usage for values that a certificate
-/// can't contain.
+/// Errors: Conflict if a file exists already; NotFound if the CA doesn't exist; Usage for values
+/// that a certificate can't contain.
 pub fn run(globals: &Globals, command: Commands) -> Outcome {
     match command {
         Commands::Ca { dir, days } => {
-            let made = [(PEER_CA, "quorate peer CA"), (CLIENT_CA, "quorate client CA")]
-                .map(|(file, name)| (file.to_owned(), tls::authority(name, valid(days)).map_err(Failure::usage)));
+            let made = [(PEER_CA, "quorate peer CA"), (CLIENT_CA, "quorate client CA")].map(
+                |(file, name)| {
+                    (file.to_owned(), tls::authority(name, valid(days)).map_err(Failure::usage))
+                },
+            );
             write(globals, &dir, made)?;
             globals.output().remark(&format!(
                 "Keep {0}/*.key where no server is: whoever has them can make members and clients.\n\
@@ -131,15 +138,22 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
             Ok(())
         }
         Commands::Node { id, host, place } => {
-            let mut hosts: Vec<String> = host.iter().map(|host| bare(host)).collect::<Outcome<_>>()?;
+            let mut hosts: Vec<String> =
+                host.iter().map(|host| bare(host)).collect::<Outcome<_>>()?;
             hosts.extend(LOCAL_HOSTS.map(String::from));
             hosts.sort();
             hosts.dedup();
             let peers = place.authority(PEER_CA)?;
             let clients = place.authority(CLIENT_CA)?;
             let made = [
-                (format!("node-{id}-peer"), peers.peer(id, &hosts, valid(place.days)).map_err(Failure::usage)),
-                (format!("node-{id}-client"), clients.server(id, &hosts, valid(place.days)).map_err(Failure::usage)),
+                (
+                    format!("node-{id}-peer"),
+                    peers.peer(id, &hosts, valid(place.days)).map_err(Failure::usage),
+                ),
+                (
+                    format!("node-{id}-client"),
+                    clients.server(id, &hosts, valid(place.days)).map_err(Failure::usage),
+                ),
             ];
             let out = place.out();
             write(globals, out, made)?;
@@ -153,9 +167,14 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
         }
         Commands::Client { name, place } => {
             if name.is_empty() || name.len() > 64 || name.contains(['/', '\0']) {
-                return Err(Failure::usage(format!("--name is {name:?}, expected 1 to 64 bytes without a slash")));
+                return Err(Failure::usage(format!(
+                    "--name is {name:?}, expected 1 to 64 bytes without a slash"
+                )));
             }
-            let made = place.authority(CLIENT_CA)?.client(&name, valid(place.days)).map_err(Failure::usage);
+            let made = place
+                .authority(CLIENT_CA)?
+                .client(&name, valid(place.days))
+                .map_err(Failure::usage);
             let file = format!("client-{name}");
             let out = place.out();
             write(globals, out, [(file.clone(), made)])?;
@@ -184,14 +203,16 @@ fn revoke(globals: &Globals, files: &[PathBuf], dir: PathBuf) -> Outcome {
     let mut revoked = Vec::new();
     for file in files {
         let der = certificates(file)?.remove(0);
-        let certificate = Certificate::read(&der).map_err(|why| Failure::usage(format!("{} {why}", file.display())))?;
+        let certificate = Certificate::read(&der)
+            .map_err(|why| Failure::usage(format!("{} {why}", file.display())))?;
         revoked.push((file, der, certificate.issuer));
     }
     let mut rows = Vec::new();
     for (ca, section) in [(CLIENT_CA, "tls.client"), (PEER_CA, "tls.peer")] {
         let signer = certificates(&place.dir.join(format!("{ca}.crt")))?.remove(0);
         let signer = Certificate::read(&signer).map_err(Failure::usage)?.subject;
-        let (own, others): (Vec<_>, Vec<_>) = revoked.into_iter().partition(|(.., issuer)| *issuer == signer);
+        let (own, others): (Vec<_>, Vec<_>) =
+            revoked.into_iter().partition(|(.., issuer)| *issuer == signer);
         revoked = others;
         if own.is_empty() {
             continue;
@@ -216,7 +237,11 @@ fn revoke(globals: &Globals, files: &[PathBuf], dir: PathBuf) -> Outcome {
         ));
     }
     if let Some((file, _, issuer)) = revoked.first() {
-        let text = format!("{}: signed by {issuer}, which is no CA in {}", file.display(), place.dir.display());
+        let text = format!(
+            "{}: signed by {issuer}, which is no CA in {}",
+            file.display(),
+            place.dir.display()
+        );
         return Err(Failure::usage(text));
     }
     globals.output().show(&rows)
@@ -224,8 +249,10 @@ fn revoke(globals: &Globals, files: &[PathBuf], dir: PathBuf) -> Outcome {
 
 /// Reads the certificates in a file. There is at least one.
 fn certificates(file: &Path) -> Outcome<Vec<Vec<u8>>> {
-    let pem = fs::read(file).map_err(|error| Failure::new(Exit::NotFound, format!("{}: {error}", file.display())))?;
-    let found = tls::certificates(&pem).map_err(|why| Failure::usage(format!("{} {why}", file.display())))?;
+    let pem = fs::read(file)
+        .map_err(|error| Failure::new(Exit::NotFound, format!("{}: {error}", file.display())))?;
+    let found = tls::certificates(&pem)
+        .map_err(|why| Failure::usage(format!("{} {why}", file.display())))?;
     Ok(found.iter().map(|der| der.to_vec()).collect())
 }
 
@@ -238,15 +265,18 @@ impl Place {
         let read = |end: &str| {
             let file = self.dir.join(format!("{name}.{end}"));
             fs::read_to_string(&file).map_err(|error| {
-                let text =
-                    format!("{}: {error}; make the CAs with `quorate cert ca`, or say where they are", file.display());
+                let text = format!(
+                    "{}: {error}; make the CAs with `quorate cert ca`, or say where they are",
+                    file.display()
+                );
                 Failure::new(Exit::NotFound, text)
             })
         };
         let cert = read("crt")?;
         let key = read("key")?;
-        Authority::read(&cert, &key)
-            .map_err(|why| Failure::usage(format!("the CA in {}: {why}", self.dir.join(name).display())))
+        Authority::read(&cert, &key).map_err(|why| {
+            Failure::usage(format!("the CA in {}: {why}", self.dir.join(name).display()))
+        })
     }
 }
 
@@ -257,7 +287,8 @@ fn valid(days: u32) -> Duration {
 /// Returns a host without its port and brackets, as certificates contain it.
 fn bare(host: &str) -> Outcome<String> {
     let text = host.trim().trim_matches(['[', ']']);
-    let name = text.chars().all(|c| c.is_ascii_alphanumeric() || "-._*".contains(c)) && !text.is_empty();
+    let name =
+        text.chars().all(|c| c.is_ascii_alphanumeric() || "-._*".contains(c)) && !text.is_empty();
     if name || text.parse::<IpAddr>().is_ok() {
         return Ok(text.to_owned());
     }
@@ -265,9 +296,19 @@ fn bare(host: &str) -> Outcome<String> {
 }
 
 /// Writes all files, or none if one of them exists already.
-fn write<const N: usize>(globals: &Globals, dir: &Path, made: [(String, Outcome<Issued>); N]) -> Outcome {
-    let failed = |path: &Path, error: std::io::Error| Failure::failed(format!("{}: {error}", path.display()));
-    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| failed(dir, error))?;
+fn write<const N: usize>(
+    globals: &Globals,
+    dir: &Path,
+    made: [(String, Outcome<Issued>); N],
+) -> Outcome {
+    let failed = |path: &Path, error: std::io::Error| {
+        Failure::failed(format!("{}: {error}", path.display()))
+    };
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(dir)
+        .map_err(|error| failed(dir, error))?;
     let mut files = Vec::new();
     for (name, issued) in made {
         let Issued { cert, key } = issued?;
@@ -275,7 +316,10 @@ fn write<const N: usize>(globals: &Globals, dir: &Path, made: [(String, Outcome<
         files.push((dir.join(format!("{name}.key")), key, 0o600));
     }
     if let Some((path, ..)) = files.iter().find(|(path, ..)| path.exists()) {
-        let text = format!("{} is there already, and is not overwritten; write elsewhere with --out", path.display());
+        let text = format!(
+            "{} is there already, and is not overwritten; write elsewhere with --out",
+            path.display()
+        );
         return Err(Failure::new(Exit::Conflict, text));
     }
     for (path, text, mode) in &files {
@@ -287,19 +331,21 @@ fn write<const N: usize>(globals: &Globals, dir: &Path, made: [(String, Outcome<
             .map_err(|error| failed(path, error))?;
         file.write_all(text.as_bytes()).map_err(|error| failed(path, error))?;
     }
-    let rows: Vec<Value> = files.iter().map(|(path, ..)| json!({"written": path.display().to_string()})).collect();
+    let rows: Vec<Value> =
+        files.iter().map(|(path, ..)| json!({"written": path.display().to_string()})).collect();
     globals.output().show(&rows)
 }
 
 /// Describes the certificates in a file.
 fn describe(file: &Path) -> Outcome<Vec<Value>> {
     let found = certificates(file)?;
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
+        as i64;
     found
         .iter()
         .map(|der| {
-            let certificate =
-                Certificate::read(der).map_err(|why| Failure::usage(format!("{} {why}", file.display())))?;
+            let certificate = Certificate::read(der)
+                .map_err(|why| Failure::usage(format!("{} {why}", file.display())))?;
             let kind = if certificate.authority { "CA" } else { "certificate" };
             Ok(json!({
                 "file": file.display().to_string(),

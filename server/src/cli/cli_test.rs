@@ -78,7 +78,11 @@ fn every_verb_is_there_and_helps_with_an_example() {
         }
         let help = leaf.render_long_help().to_string();
         let plain = ["version", "options"].contains(&leaf.get_name());
-        assert!(plain || help.contains("Example: quorate"), "{} has no example:\n{help}", leaf.get_name());
+        assert!(
+            plain || help.contains("Example: quorate"),
+            "{} has no example:\n{help}",
+            leaf.get_name()
+        );
     }
 }
 
@@ -86,7 +90,17 @@ fn every_verb_is_there_and_helps_with_an_example() {
 fn flags_of_every_verb_stay_out_of_help() {
     let mut command = Cli::command();
     assert!(!command.render_long_help().to_string().contains("--endpoints"));
-    let parsed = Cli::try_parse_from(["quorate", "ls", "/a", "--endpoints", "h:1", "-o", "json", "--timeout", "2s"]);
+    let parsed = Cli::try_parse_from([
+        "quorate",
+        "ls",
+        "/a",
+        "--endpoints",
+        "h:1",
+        "-o",
+        "json",
+        "--timeout",
+        "2s",
+    ]);
     let globals = parsed.expect("well-formed").globals;
     assert_eq!(globals.endpoints.as_deref(), Some("h:1"));
     assert_eq!((globals.output, globals.timeout()), (Format::Json, Duration::from_secs(2)));

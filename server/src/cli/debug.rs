@@ -1,7 +1,9 @@
-//! `debug bundle`: one archive with what is needed to find a fault. `debug precompile`: a step of packaging.
+//! `debug bundle`: one archive with what is needed to find a fault. `debug precompile`: a step of
+//! packaging.
 //!
-//! A bundle has the state of the cluster, and of each node the settings, the newest events of its log and its metrics.
-//! It has no data, credentials or keys. Not here: collecting this on a node (`server/node/src/cluster/admin/debug.rs`).
+//! A bundle has the state of the cluster, and of each node the settings, the newest events of its
+//! log and its metrics. It has no data, credentials or keys. Not here: collecting this on a node
+//! (`server/node/src/cluster/admin/debug.rs`).
 
 use std::{
     collections::BTreeSet,
@@ -30,9 +32,11 @@ use serde_json::{Value, json};
 /// Commands of `debug`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Commands {
-    /// Write an archive with the state, the settings, the newest log events and the metrics of all nodes.
+    /// Write an archive with the state, the settings, the newest log events and the metrics of all
+    /// nodes.
     ///
-    /// It has no data and no secrets, but addresses, paths of znodes and names of users. Needs the permission members.
+    /// It has no data and no secrets, but addresses, paths of znodes and names of users. Needs the
+    /// permission members.
     ///
     /// Example: quorate debug bundle
     Bundle {
@@ -41,8 +45,8 @@ pub enum Commands {
     },
     /// Write a copy of this program that contains the standard recipes as machine code.
     ///
-    /// Its nodes need not compile them at their first start. The program in Quorate's packages is such a copy. Run
-    /// `strip` before this command, because it removes the code again.
+    /// Its nodes need not compile them at their first start. The program in Quorate's packages is
+    /// such a copy. Run `strip` before this command, because it removes the code again.
     ///
     /// Example: quorate debug precompile quorate-packaged
     Precompile {
@@ -59,23 +63,27 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Bundle { file } => bundle(globals, file).await,
         Commands::Precompile { file } => {
             precompile(&file).map_err(|error| write_failure(&file, &error))?;
-            globals.output().show(&json!({"file": file.display().to_string(), "recipes": STANDARD.len()}))
+            globals
+                .output()
+                .show(&json!({"file": file.display().to_string(), "recipes": STANDARD.len()}))
         }
     }
 }
 
 fn write_failure(file: &Path, error: &io::Error) -> Failure {
     match error.kind() {
-        io::ErrorKind::AlreadyExists => {
-            Failure::new(Exit::Conflict, format!("{}: {error}; choose another name", file.display()))
-        }
+        io::ErrorKind::AlreadyExists => Failure::new(
+            Exit::Conflict,
+            format!("{}: {error}; choose another name", file.display()),
+        ),
         _ => Failure::failed(format!("{}: {error}", file.display())),
     }
 }
 
 fn precompile(file: &Path) -> io::Result<()> {
     let mut program = File::options().write(true).create_new(true).mode(0o755).open(file)?;
-    let written = precompiled::write_program(&mut program, STANDARD.iter().map(|(_, component)| *component));
+    let written =
+        precompiled::write_program(&mut program, STANDARD.iter().map(|(_, component)| *component));
     written.inspect_err(|_| drop(std::fs::remove_file(file)))
 }
 
@@ -87,7 +95,9 @@ async fn bundle(globals: &Globals, file: Option<PathBuf>) -> Outcome {
     let written = write_archive(&file, now_ms / 1_000, &nodes, &findings);
     written.map_err(|error| write_failure(&file, &error))?;
     let answered = nodes.iter().filter(|(_, report)| report.is_ok()).count();
-    globals.output().show(&json!({"file": file.display().to_string(), "nodes": answered, "asked": nodes.len()}))?;
+    globals.output().show(
+        &json!({"file": file.display().to_string(), "nodes": answered, "asked": nodes.len()}),
+    )?;
     globals
         .output()
         .remark("Read it before you send it to somebody: it has addresses, paths of znodes and names of users.");
@@ -115,8 +125,10 @@ async fn collect(globals: &Globals) -> Outcome<Vec<(String, Outcome<Report>)>> {
             continue;
         }
         let report = async {
-            let mut node = admin::connect_as(&connector, &host, &credentials, globals.timeout()).await?;
-            let status = node.status(v1::StatusRequest {}).await.map_err(admin::refused)?.into_inner();
+            let mut node =
+                admin::connect_as(&connector, &host, &credentials, globals.timeout()).await?;
+            let status =
+                node.status(v1::StatusRequest {}).await.map_err(admin::refused)?.into_inner();
             let debug = node.debug(v1::DebugRequest {}).await.map_err(admin::refused)?.into_inner();
             Outcome::Ok((status, debug))
         };
@@ -135,8 +147,14 @@ async fn collect(globals: &Globals) -> Outcome<Vec<(String, Outcome<Report>)>> {
     Ok(reports)
 }
 
-fn write_archive(path: &PathBuf, time: u64, nodes: &[(String, Outcome<Report>)], findings: &[Value]) -> io::Result<()> {
-    let mut archive = tar::Builder::new(GzEncoder::new(File::create_new(path)?, Compression::default()));
+fn write_archive(
+    path: &PathBuf,
+    time: u64,
+    nodes: &[(String, Outcome<Report>)],
+    findings: &[Value],
+) -> io::Result<()> {
+    let mut archive =
+        tar::Builder::new(GzEncoder::new(File::create_new(path)?, Compression::default()));
     let mut add = |name: String, text: &str| {
         let mut header = tar::Header::new_gnu();
         header.set_size(text.len() as u64);
@@ -147,7 +165,8 @@ fn write_archive(path: &PathBuf, time: u64, nodes: &[(String, Outcome<Report>)],
     add("check.json".into(), &format!("{:#}\n", Value::from(findings)))?;
     for (host, report) in nodes {
         // Colons aren't allowed in the names of files on all systems.
-        let folder = host.replace(|letter: char| !letter.is_ascii_alphanumeric() && letter != '.', "-");
+        let folder =
+            host.replace(|letter: char| !letter.is_ascii_alphanumeric() && letter != '.', "-");
         let Report { status, debug } = match report {
             Ok(report) => report,
             Err(failure) => {
@@ -155,8 +174,7 @@ fn write_archive(path: &PathBuf, time: u64, nodes: &[(String, Outcome<Report>)],
                 continue;
             }
         };
-        let setting =
-            |setting: &v1::Setting| json!({"key": setting.key, "value": setting.value, "origin": setting.origin});
+        let setting = |setting: &v1::Setting| json!({"key": setting.key, "value": setting.value, "origin": setting.origin});
         let settings: Value = debug.settings.iter().map(setting).collect();
         add(format!("{folder}/status.json"), &format!("{status:#}\n"))?;
         add(format!("{folder}/settings.json"), &format!("{settings:#}\n"))?;

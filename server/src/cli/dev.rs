@@ -1,13 +1,15 @@
-//! `dev`: runs a real cluster on this machine, with a process for each node. It is ready within seconds.
+//! `dev`: runs a real cluster on this machine, with a process for each node. It is ready within
+//! seconds.
 //!
-//! The nodes are `serve` processes with the ids 1 to n, on consecutive or random ports. Their addresses are saved with
-//! the data, so that the next start continues the same cluster. On a terminal there is a prompt to kill, pause and
-//! restart nodes. Ctrl-C drains the nodes, and a second Ctrl-C kills them. The system kills the nodes when this process
-//! exits for any reason, so none is left behind. Without `--data`, all data are in a temporary folder, which is deleted
-//! at the end.
+//! The nodes are `serve` processes with the ids 1 to n, on consecutive or random ports. Their
+//! addresses are saved with the data, so that the next start continues the same cluster. On a
+//! terminal there is a prompt to kill, pause and restart nodes. Ctrl-C drains the nodes, and a
+//! second Ctrl-C kills them. The system kills the nodes when this process exits for any reason, so
+//! none is left behind. Without `--data`, all data are in a temporary folder, which is deleted at
+//! the end.
 //!
-//! Not here: behaviour that differs from other nodes. The server has no development mode; temporary nodes only
-//! preallocate smaller files.
+//! Not here: behaviour that differs from other nodes. The server has no development mode; temporary
+//! nodes only preallocate smaller files.
 
 use std::{
     fs::{self, File},
@@ -53,17 +55,19 @@ pub(super) const TEMPORARY_VARIABLE: &str = "QUORATE_TEMPORARY";
 /// Configures the size of the file that a node deletes when its disk is full.
 const RESERVE_VARIABLE: &str = "QUORATE_DISK__RESERVE_BYTES";
 
-/// The ports of node 1 for clients, peers, HTTP and ZooKeeper's clients. Each further node uses the next higher ones.
+/// The ports of node 1 for clients, peers, HTTP and ZooKeeper's clients. Each further node uses the
+/// next higher ones.
 const FIRST_PORTS: [u16; 4] = [2281, 2381, 9181, 2181];
 
-/// If a cluster isn't ready after this time, waiting longer won't help. It includes compiling the standard recipes in an
-/// unoptimised build on a busy machine.
+/// If a cluster isn't ready after this time, waiting longer won't help. It includes compiling the
+/// standard recipes in an unoptimised build on a busy machine.
 const READY_DEADLINE: Duration = Duration::from_secs(180);
 
 /// Time limit for draining a node, in ms; then it exits anyway.
 const DRAIN_MS: u64 = 3_000;
 
-/// How often to choose random ports. Another program may bind a port between the choice and the start of the node.
+/// How often to choose random ports. Another program may bind a port between the choice and the
+/// start of the node.
 const RANDOM_ATTEMPTS: u32 = 5;
 
 /// Flags of `dev`.
@@ -73,15 +77,18 @@ pub struct Args {
     /// Number of nodes; by default 3.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: Option<u16>,
-    /// Directory for the data. An existing cluster in it is continued. By default the data are temporary.
+    /// Directory for the data. An existing cluster in it is continued. By default the data are
+    /// temporary.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Use random free ports instead of 2181, 2281, 2381, 9181 and those after them.
     #[arg(long)]
     random_ports: bool,
-    /// Read commands from standard input even if it isn't a terminal, and exit at its end. Useful for tests.
+    /// Read commands from standard input even if it isn't a terminal, and exit at its end. Useful
+    /// for tests.
     ///
-    /// The commands are those of the prompt: kill 1, restart 1, pause 1, resume 1, leader, status, quit.
+    /// The commands are those of the prompt: kill 1, restart 1, pause 1, resume 1, leader, status,
+    /// quit.
     #[arg(long)]
     commands: bool,
 }
@@ -99,8 +106,8 @@ struct Member {
     id: usize,
     pid: Option<u32>,
     paused: bool,
-    /// Signals for its process. The task that waits for the process sends them, so that no signal reaches another
-    /// process that has got the same id.
+    /// Signals for its process. The task that waits for the process sends them, so that no signal
+    /// reaches another process that has got the same id.
     signals: mpsc::UnboundedSender<Signal>,
 }
 
@@ -117,15 +124,17 @@ struct Dev {
 
 /// Runs the cluster until a signal or `quit`.
 ///
-/// Errors: Usage for ports in use, or data of a cluster with another number of nodes; Failed if the cluster doesn't
-/// become ready.
+/// Errors: Usage for ports in use, or data of a cluster with another number of nodes; Failed if the
+/// cluster doesn't become ready.
 pub fn run(globals: &Globals, args: Args) -> Outcome {
     let (dir, temporary) = match &args.data {
         Some(dir) => (dir.clone(), false),
         None => (std::env::temp_dir().join(format!("quorate-dev-{}", std::process::id())), true),
     };
     let made = fs::DirBuilder::new().recursive(!temporary).mode(0o700).create(&dir);
-    made.map_err(|error| Failure::usage(format!("data directory {} cannot be made: {error}", dir.display())))?;
+    made.map_err(|error| {
+        Failure::usage(format!("data directory {} cannot be made: {error}", dir.display()))
+    })?;
     let dir = dir.canonicalize()?;
     let outcome = block_on(run_in(globals, &args, &dir));
     if temporary {
@@ -141,9 +150,12 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
     let (ended, mut endings) = mpsc::unbounded_channel();
     let mut layout = choose(globals, args, dir)?;
 
-    // On standard error, because programs expect the addresses in the first line of standard output.
+    // On standard error, because programs expect the addresses in the first line of standard
+    // output.
     let nodes = layout.ports.len();
-    globals.output().remark(&format!("Starting {nodes} node(s). The first start on a machine compiles the recipes."));
+    globals.output().remark(&format!(
+        "Starting {nodes} node(s). The first start on a machine compiles the recipes."
+    ));
     let cache = user_cache(globals);
 
     let mut attempt = 1;
@@ -179,7 +191,8 @@ async fn run_in(globals: &Globals, args: &Args, dir: &Path) -> Outcome {
         }
     };
     dev.announce(globals, started.elapsed())?;
-    // In the background, as with `quorate dev &`, the shell would stop this process when it reads from the terminal.
+    // In the background, as with `quorate dev &`, the shell would stop this process when it reads
+    // from the terminal.
     let is_foreground = tcgetpgrp(io::stdin()).is_ok_and(|group| group == getpgrp());
     let interactive = !globals.output().is_json() && io::stdin().is_terminal() && is_foreground;
     let mut lines = (interactive || args.commands).then(read_commands);
@@ -227,11 +240,13 @@ fn user_cache(globals: &Globals) -> Option<PathBuf> {
     None
 }
 
-/// Returns the folder of this program if the command `quorate` doesn't start it, as after `cargo run`.
+/// Returns the folder of this program if the command `quorate` doesn't start it, as after
+/// `cargo run`.
 fn folder_missing_in_path() -> Option<PathBuf> {
     let program = std::env::current_exe().ok().filter(|program| program.ends_with("quorate"))?;
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&path).find_map(|folder| folder.join("quorate").canonicalize().ok());
+    let found =
+        std::env::split_paths(&path).find_map(|folder| folder.join("quorate").canonicalize().ok());
 
     if found.as_ref() == Some(&program) { None } else { program.parent().map(Path::to_owned) }
 }
@@ -246,7 +261,10 @@ fn choose(globals: &Globals, args: &Args, dir: &Path) -> Outcome<Layout> {
     let layout = match fs::read(&file) {
         Ok(text) => {
             let layout: Layout = serde_json::from_slice(&text).map_err(|error| {
-                Failure::usage(format!("{}: {error}; name another folder with --data", file.display()))
+                Failure::usage(format!(
+                    "{}: {error}; name another folder with --data",
+                    file.display()
+                ))
             })?;
             let nodes = layout.ports.len();
             if args.nodes.is_some_and(|requested| usize::from(requested) != nodes) {
@@ -277,7 +295,8 @@ fn choose(globals: &Globals, args: &Args, dir: &Path) -> Outcome<Layout> {
             let in_use = error.kind() == io::ErrorKind::AddrInUse;
             let by = ports::used_by_suffix(port);
             let by = if by.is_empty() { " by another program" } else { &by };
-            let what = if in_use { format!("is taken{by}") } else { format!("cannot be used: {error}") };
+            let what =
+                if in_use { format!("is taken{by}") } else { format!("cannot be used: {error}") };
             if !layout.initialised {
                 // The cluster was never started on these ports, so the next attempt may use others.
                 fs::remove_file(&file)?;
@@ -300,9 +319,9 @@ fn has_default_ports(layout: &Layout) -> bool {
 fn save(dir: &Path, layout: &Layout) -> Outcome {
     let text = serde_json::to_vec(layout).expect("numbers are always serializable");
     let fresh = dir.join("dev.json.new");
-    fs::write(&fresh, text)
-        .and_then(|()| fs::rename(&fresh, layout_file(dir)))
-        .map_err(|error| Failure::usage(format!("data directory {} cannot be written: {error}", dir.display())))
+    fs::write(&fresh, text).and_then(|()| fs::rename(&fresh, layout_file(dir))).map_err(|error| {
+        Failure::usage(format!("data directory {} cannot be written: {error}", dir.display()))
+    })
 }
 
 fn default_ports(nodes: u16) -> Vec<[u16; 4]> {
@@ -331,8 +350,12 @@ impl Dev {
         self.dir.join(format!("node-{id}.log"))
     }
 
-    /// Starts all nodes, and waits until each of them knows a leader and the standard recipes are installed.
-    async fn start(&mut self, endings: &mut mpsc::UnboundedReceiver<(usize, u32, io::Result<ExitStatus>)>) -> Outcome {
+    /// Starts all nodes, and waits until each of them knows a leader and the standard recipes are
+    /// installed.
+    async fn start(
+        &mut self,
+        endings: &mut mpsc::UnboundedReceiver<(usize, u32, io::Result<ExitStatus>)>,
+    ) -> Outcome {
         for id in 1..=self.layout.ports.len() {
             let member = self.spawn(id)?;
             self.members.push(member);
@@ -363,11 +386,18 @@ impl Dev {
         save(&self.dir, &self.layout)
     }
 
-    /// Quotes the end of each node's log, because temporary logs are deleted before the user can read them.
+    /// Quotes the end of each node's log, because temporary logs are deleted before the user can
+    /// read them.
     fn last_lines(&self) -> String {
-        let quoted =
-            self.members.iter().map(|member| format!("; node {}: {}", member.id, last_line(&self.log(member.id))));
-        format!("{}; see the logs in {} (--data keeps them)", quoted.collect::<String>(), self.dir.display())
+        let quoted = self
+            .members
+            .iter()
+            .map(|member| format!("; node {}: {}", member.id, last_line(&self.log(member.id))));
+        format!(
+            "{}; see the logs in {} (--data keeps them)",
+            quoted.collect::<String>(),
+            self.dir.display()
+        )
     }
 
     async fn become_ready(&self) -> Outcome {
@@ -379,7 +409,8 @@ impl Dev {
             }
         }
         if !self.layout.initialised {
-            let mut first = admin::connect_to(&admin::plain(), &endpoints[0], READY_DEADLINE).await?;
+            let mut first =
+                admin::connect_to(&admin::plain(), &endpoints[0], READY_DEADLINE).await?;
             let single = endpoints.len() == 1;
             let initialized = first.init(v1::InitRequest { single }).await.map_err(admin::refused);
             // An earlier start may have initialized the cluster before it was interrupted.
@@ -398,7 +429,8 @@ impl Dev {
                 }
             }
         }
-        let recipes = quorate_client::admin::Admin::new(&endpoints.join(","))?.timeout(READY_DEADLINE);
+        let recipes =
+            quorate_client::admin::Admin::new(&endpoints.join(","))?.timeout(READY_DEADLINE);
         Ok(recipes.standard_recipes().await?)
     }
 
@@ -412,36 +444,53 @@ impl Dev {
             .arg("--data")
             .arg(self.dir.join(format!("node-{id}")))
             .args(["--listen", &self.address(id, 0), "--peer-listen", &self.address(id, 1)])
-            .args(["--http-listen", &self.address(id, 2), "--zookeeper-listen", &self.address(id, 3)])
-            .args(["--set", &format!("node.drain_timeout_ms={DRAIN_MS}"), "--set", &format!("node.name=dev-{id}")])
+            .args([
+                "--http-listen",
+                &self.address(id, 2),
+                "--zookeeper-listen",
+                &self.address(id, 3),
+            ])
+            .args([
+                "--set",
+                &format!("node.drain_timeout_ms={DRAIN_MS}"),
+                "--set",
+                &format!("node.name=dev-{id}"),
+            ])
             .env_remove("QUORATE_CONFIG")
             .env(PARENT_VARIABLE, std::process::id().to_string())
             .stdin(Stdio::null())
             .stdout(out.try_clone()?)
             .stderr(out)
-            // A separate process group, because the terminal's Ctrl-C should only reach this process, which then drains
-            // the nodes.
+            // A separate process group, because the terminal's Ctrl-C should only reach this
+            // process, which then drains the nodes.
             .process_group(0);
         if self.layout.ports.len() > 1 {
             command.args(["--join", &self.addresses(1).join(",")]);
         }
-        // The nodes share this directory, so that each recipe is compiled once and not once for each node.
+        // The nodes share this directory, so that each recipe is compiled once and not once for
+        // each node.
         if std::env::var_os(COMPILED_VARIABLE).is_none() {
             command.env(COMPILED_VARIABLE, self.dir.join("compiled"));
         }
-        // Otherwise each node writes 192 MiB of zeros first, which is much of the time that a new cluster needs.
+        // Otherwise each node writes 192 MiB of zeros first, which is much of the time that a new
+        // cluster needs.
         if self.is_temporary {
             command.env(TEMPORARY_VARIABLE, "true");
-            command.env(RESERVE_VARIABLE, std::env::var_os(RESERVE_VARIABLE).unwrap_or_else(|| "4MiB".into()));
+            command.env(
+                RESERVE_VARIABLE,
+                std::env::var_os(RESERVE_VARIABLE).unwrap_or_else(|| "4MiB".into()),
+            );
         }
         match &self.cache {
             Some(folder) => command.env(UserCache::VARIABLE, folder),
             None => command.env_remove(UserCache::VARIABLE),
         };
-        let mut child =
-            command.spawn().map_err(|error| Failure::failed(format!("node {id} cannot be started: {error}")))?;
-        let pid =
-            child.id().ok_or_else(|| Failure::failed(format!("node {id} exited at once; see {}", log.display())))?;
+        let mut child = command
+            .spawn()
+            .map_err(|error| Failure::failed(format!("node {id} cannot be started: {error}")))?;
+        let pid = child.id().ok_or_else(|| {
+            Failure::failed(format!("node {id} exited at once; see {}", log.display()))
+        })?;
         let (signals, mut requested) = mpsc::unbounded_channel();
         let ended = self.ended.clone();
         tokio::spawn(async move {
@@ -486,7 +535,9 @@ impl Dev {
             let id = member.id;
             let pid = member.pid.unwrap_or_default();
             let [client, http, zookeeper] = [0, 2, 3].map(|listener| self.address(id, listener));
-            text += &format!("  node {id}  clients {client}  zookeeper {zookeeper}  http://{http}  pid {pid}\n");
+            text += &format!(
+                "  node {id}  clients {client}  zookeeper {zookeeper}  http://{http}  pid {pid}\n"
+            );
         }
         text += &format!("\nWeb console: http://{}/\n", self.address(1, 2));
         text += "\nIn another terminal:\n\n";
@@ -499,21 +550,35 @@ impl Dev {
         output.line(&text)
     }
 
-    fn note_end(&mut self, globals: &Globals, id: usize, pid: u32, status: &io::Result<ExitStatus>) {
-        let Some(member) = self.members.iter_mut().find(|member| member.id == id && member.pid == Some(pid)) else {
+    fn note_end(
+        &mut self,
+        globals: &Globals,
+        id: usize,
+        pid: u32,
+        status: &io::Result<ExitStatus>,
+    ) {
+        let Some(member) =
+            self.members.iter_mut().find(|member| member.id == id && member.pid == Some(pid))
+        else {
             return;
         };
         member.pid = None;
         member.paused = false;
         let how = status.as_ref().map_or_else(ToString::to_string, ToString::to_string);
-        globals.output().remark(&format!("node {id} has exited ({how}); `restart {id}` starts it again"));
+        globals
+            .output()
+            .remark(&format!("node {id} has exited ({how}); `restart {id}` starts it again"));
     }
 
     /// Runs one command of the prompt. Returns `false` for `quit`.
     async fn obey(&mut self, globals: &Globals, line: &str) -> Outcome<bool> {
         let output = globals.output();
         let (command, argument) = line.split_once(' ').unwrap_or((line, ""));
-        let known = argument.trim().parse::<usize>().ok().filter(|id| (1..=self.members.len()).contains(id));
+        let known = argument
+            .trim()
+            .parse::<usize>()
+            .ok()
+            .filter(|id| (1..=self.members.len()).contains(id));
         match (command, known) {
             ("", _) => {}
             ("quit" | "exit" | "q", _) => return Ok(false),
@@ -538,7 +603,9 @@ impl Dev {
                         self.members[id - 1] = self.spawn(id)?;
                         output.line(&format!("node {id} is starting"))?;
                     }
-                    (_, None) => output.line(&format!("node {id} is not running; `restart {id}` starts it again"))?,
+                    (_, None) => output.line(&format!(
+                        "node {id} is not running; `restart {id}` starts it again"
+                    ))?,
                     (command, Some(_)) => {
                         let signal = match command {
                             "kill" => Signal::KILL,
@@ -571,9 +638,13 @@ impl Dev {
         let mut best: Option<v1::StatusReply> = None;
         for member in self.members.iter().filter(|member| member.pid.is_some() && !member.paused) {
             let answer = async {
-                let mut admin = admin::connect_to(&admin::plain(), &self.address(member.id, 0), Duration::from_secs(2))
-                    .await
-                    .ok()?;
+                let mut admin = admin::connect_to(
+                    &admin::plain(),
+                    &self.address(member.id, 0),
+                    Duration::from_secs(2),
+                )
+                .await
+                .ok()?;
                 admin.status(v1::StatusRequest {}).await.ok()
             };
             if let Some(status) = answer.await.map(tonic::Response::into_inner) {
@@ -601,7 +672,8 @@ impl Dev {
             }
         };
         signal_all(&self.members, if at_once { Signal::KILL } else { Signal::TERM });
-        let mut deadline = Instant::now() + Duration::from_millis(DRAIN_MS) + Duration::from_secs(2);
+        let mut deadline =
+            Instant::now() + Duration::from_millis(DRAIN_MS) + Duration::from_secs(2);
         let mut killed = at_once;
         while self.members.iter().any(|member| member.pid.is_some()) {
             let ended = tokio::select! {
@@ -610,7 +682,8 @@ impl Dev {
             };
             match ended {
                 Some((id, pid, _)) => self.forget(id, pid),
-                // A process that survives SIGKILL hangs in the kernel, so waiting longer is useless.
+                // A process that survives SIGKILL hangs in the kernel, so waiting longer is
+                // useless.
                 None if killed => break,
                 None => {
                     killed = true;
@@ -622,7 +695,9 @@ impl Dev {
     }
 
     fn forget(&mut self, id: usize, pid: u32) {
-        for member in self.members.iter_mut().filter(|member| member.id == id && member.pid == Some(pid)) {
+        for member in
+            self.members.iter_mut().filter(|member| member.id == id && member.pid == Some(pid))
+        {
             member.pid = None;
         }
     }
@@ -687,7 +762,8 @@ fn prompt() {
     let _ = io::stdout().flush();
 }
 
-/// Returns the next line, or `None` at the end of the input. If no commands are read, it never returns.
+/// Returns the next line, or `None` at the end of the input. If no commands are read, it never
+/// returns.
 async fn next_line(lines: &mut Option<mpsc::UnboundedReceiver<String>>) -> Option<String> {
     match lines {
         Some(lines) => lines.recv().await,
@@ -698,7 +774,12 @@ async fn next_line(lines: &mut Option<mpsc::UnboundedReceiver<String>>) -> Optio
 fn last_line(log: &Path) -> String {
     let text = fs::read(log).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
-    text.lines().rev().map(str::trim).find(|line| !line.is_empty()).unwrap_or("without any output").to_owned()
+    text.lines()
+        .rev()
+        .map(str::trim)
+        .find(|line| !line.is_empty())
+        .unwrap_or("without any output")
+        .to_owned()
 }
 
 #[cfg(test)]
@@ -708,7 +789,9 @@ mod tests {
 
     fn globals() -> Globals {
         use clap::Parser;
-        super::super::Cli::try_parse_from(["quorate", "version", "--quiet"]).expect("well-formed").globals
+        super::super::Cli::try_parse_from(["quorate", "version", "--quiet"])
+            .expect("well-formed")
+            .globals
     }
 
     fn args(nodes: Option<u16>, random_ports: bool) -> Args {
@@ -724,7 +807,10 @@ mod tests {
         ports.dedup();
         assert_eq!(ports.len(), 12, "all ports differ");
         assert_eq!(choose(&globals(), &args(None, false), dir.path()).expect("the same"), first);
-        assert_eq!(choose(&globals(), &args(Some(1), true), dir.path()).expect_err("another").exit, Exit::Usage);
+        assert_eq!(
+            choose(&globals(), &args(Some(1), true), dir.path()).expect_err("another").exit,
+            Exit::Usage
+        );
     }
 
     #[test]
@@ -736,7 +822,9 @@ mod tests {
         let failure = choose(&globals(), &args(None, false), dir.path()).expect_err("taken");
         assert_eq!(failure.exit, Exit::Usage);
         assert!(
-            failure.text.contains(&format!("port {port} is taken by process {}", std::process::id()))
+            failure
+                .text
+                .contains(&format!("port {port} is taken by process {}", std::process::id()))
                 && failure.text.contains("--random-ports"),
             "{failure}"
         );

@@ -1,6 +1,7 @@
 //! The first page of `quorate --help`: all commands, in groups.
 //!
-//! The groups also order the command reference, `docs/reference/commands.md`. The texts are those of the commands.
+//! The groups also order the command reference, `docs/reference/commands.md`. The texts are those
+//! of the commands.
 
 use clap::{Command, CommandFactory};
 
@@ -32,10 +33,23 @@ pub const GROUPS: &[(&str, &[&str])] = &[
         "Locks, elections, queues and groups",
         &["lock", "semaphore", "elect", "queue", "barrier", "counter", "group", "part"],
     ),
-    ("Access control and TLS", &["whoami", "acl", "access", "role", "token", "audit", "quota", "cert"]),
+    (
+        "Access control and TLS",
+        &["whoami", "acl", "access", "role", "token", "audit", "quota", "cert"],
+    ),
     (
         "Operate a cluster",
-        &["cluster", "member", "session", "check", "snapshot", "recover", "monitoring", "debug", "bench"],
+        &[
+            "cluster",
+            "member",
+            "session",
+            "check",
+            "snapshot",
+            "recover",
+            "monitoring",
+            "debug",
+            "bench",
+        ],
     ),
     ("Move data in and out", &["import", "export", "migrate", "config"]),
     ("Write your own recipes", &["recipe", "call", "query"]),
@@ -53,8 +67,9 @@ pub fn command() -> Command {
         }
         page.push('\n');
     }
-    command
-        .help_template(format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{page}Options:\n{{options}}{{after-help}}"))
+    command.help_template(format!(
+        "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{page}Options:\n{{options}}{{after-help}}"
+    ))
 }
 
 /// What a command does, in one line.
@@ -75,9 +90,13 @@ mod tests {
     #[test]
     fn every_command_is_in_one_group() {
         let command = Cli::command();
-        let visible = command.get_subcommands().filter(|command| !command.is_hide_set()).map(Command::get_name);
+        let visible = command
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set())
+            .map(Command::get_name);
         let mut expected: Vec<&str> = visible.chain(["help"]).collect();
-        let mut listed: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        let mut listed: Vec<&str> =
+            GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
         expected.sort_unstable();
         listed.sort_unstable();
         assert_eq!(listed, expected);

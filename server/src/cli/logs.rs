@@ -1,12 +1,14 @@
 //! Structured logs on standard error, with one subscriber for the process.
 //!
-//! The format `json` writes an object per line, with the event's fields (`session`, `xid`, `zxid`, `node`) at the top
-//! level; `pretty` writes a line for people. The filter has the syntax of `tracing`. Each call site can only log a
-//! limited number of events per second, because logging blocks the calling thread, which may be the apply thread: if
-//! ten thousand sessions expire at once, writes must not have to wait for the log. Suppressed events are counted;
-//! [`held_back`] returns their number.
+//! The format `json` writes an object per line, with the event's fields (`session`, `xid`, `zxid`,
+//! `node`) at the top level; `pretty` writes a line for people. The filter has the syntax of
+//! `tracing`. Each call site can only log a limited number of events per second, because logging
+//! blocks the calling thread, which may be the apply thread: if ten thousand sessions expire at
+//! once, writes must not have to wait for the log. Suppressed events are counted; [`held_back`]
+//! returns their number.
 //!
-//! Not here: log files and rotation, which are left to the process supervisor. No event contains secrets.
+//! Not here: log files and rotation, which are left to the process supervisor. No event contains
+//! secrets.
 
 use std::{
     collections::HashMap,
@@ -33,7 +35,8 @@ use tracing_subscriber::{
 ///
 /// Errors: Usage for an invalid filter.
 pub fn start(log: &Log) -> Outcome {
-    let filter = log_filter::read(&log.level).map_err(|why| Failure::usage(format!("log.level: {why}")))?;
+    let filter =
+        log_filter::read(&log.level).map_err(|why| Failure::usage(format!("log.level: {why}")))?;
     let layer = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     let limit = SiteLimit::default();
     // For `quorate debug bundle`.
@@ -100,10 +103,12 @@ mod tests {
     #[test]
     fn a_call_site_says_so_much_a_second_and_goes_on_in_the_next() {
         let limit = SiteLimit::default();
-        let site = tracing::callsite!(name: "site", kind: tracing::metadata::Kind::EVENT, fields: a);
+        let site =
+            tracing::callsite!(name: "site", kind: tracing::metadata::Kind::EVENT, fields: a);
         let site = tracing::callsite::Callsite::metadata(site).callsite();
         let start = Instant::now();
-        let admitted = (0..PER_SITE_AND_SECOND + 50).filter(|_| limit.admits(site.clone(), start)).count();
+        let admitted =
+            (0..PER_SITE_AND_SECOND + 50).filter(|_| limit.admits(site.clone(), start)).count();
         assert_eq!(admitted, PER_SITE_AND_SECOND as usize);
         assert!(limit.admits(site, start + Duration::from_secs(1)));
     }

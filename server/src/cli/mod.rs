@@ -1,10 +1,10 @@
 //! The list of all commands, and the commands that need more than a client.
 //!
-//! Only `serve` and `dev` start nodes, and only `snapshot restore` and `recover` touch a data directory, which they lock.
-//! `recipe` needs the engine for recipes.
+//! Only `serve` and `dev` start nodes, and only `snapshot restore` and `recover` touch a data
+//! directory, which they lock. `recipe` needs the engine for recipes.
 //!
-//! Not here: the commands that only need a client (`quorate_cli`), benchmarks and migration (`quorate_tools`). Their
-//! modules are exported here, too.
+//! Not here: the commands that only need a client (`quorate_cli`), benchmarks and migration
+//! (`quorate_tools`). Their modules are exported here, too.
 
 pub mod cert;
 pub mod config;
@@ -28,8 +28,8 @@ use exit::{Failure, Outcome};
 use output::Output;
 
 pub use quorate_cli::{
-    Globals, access, acl, admin, audit, check, cluster, connect, context, data, exit, export, files, flags, import,
-    output, part, parts, quota, session, txn, watch, zkcli,
+    Globals, access, acl, admin, audit, check, cluster, connect, context, data, exit, export,
+    files, flags, import, output, part, parts, quota, session, txn, watch, zkcli,
 };
 pub use quorate_tools::{bench, migrate};
 
@@ -129,7 +129,8 @@ pub enum Commands {
     Call(recipes::call::CallArgs),
     /// Call a read-only method of a recipe.
     Query(recipes::call::QueryArgs),
-    /// Run a command, and kill it with everything that it has started when the parent of this process exits.
+    /// Run a command, and kill it with everything that it has started when the parent of this
+    /// process exits.
     #[command(hide = true)]
     Keeper(recipes::keeper::KeeperArgs),
     /// Feature flags and settings: check, publish and evaluate them.
@@ -219,12 +220,18 @@ pub fn run(cli: Cli) -> Outcome {
         Commands::Counter(command) => block_on(recipes::counter::run(&globals, command)),
         Commands::Group(command) => block_on(recipes::group::run(&globals, command)),
         Commands::Part(command) => block_on(part::run(&globals, command)),
-        Commands::Recipe(recipes::RecipeCommands::Author(command)) => recipes::author::run(&globals, command),
+        Commands::Recipe(recipes::RecipeCommands::Author(command)) => {
+            recipes::author::run(&globals, command)
+        }
         Commands::Recipe(recipes::RecipeCommands::Cluster(command)) => {
             block_on(recipes::recipe::run(&globals, command))
         }
-        Commands::Recipe(recipes::RecipeCommands::Signing(command)) => recipes::sign::run(&globals, command),
-        Commands::Recipe(recipes::RecipeCommands::Recordings(command)) => recipes::replay::run(&globals, command),
+        Commands::Recipe(recipes::RecipeCommands::Signing(command)) => {
+            recipes::sign::run(&globals, command)
+        }
+        Commands::Recipe(recipes::RecipeCommands::Recordings(command)) => {
+            recipes::replay::run(&globals, command)
+        }
         Commands::Call(args) => block_on(recipes::call::call(&globals, args)),
         Commands::Query(args) => block_on(recipes::call::query(&globals, args)),
         Commands::Keeper(args) => block_on(recipes::keeper::keep(args)),
@@ -241,7 +248,8 @@ pub fn run(cli: Cli) -> Outcome {
         Commands::Cert(command) => cert::run(&globals, command),
         Commands::Context(command) => context::run(&globals, command),
         Commands::Completion { shell } => {
-            // Written into memory first, because the generator panics if standard output is a closed pipe.
+            // Written into memory first, because the generator panics if standard output is a
+            // closed pipe.
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "quorate", &mut script);
             globals.output().raw(&script)
@@ -250,7 +258,9 @@ pub fn run(cli: Cli) -> Outcome {
             .and_then(|()| clap_mangen::generate_to(Cli::command(), &folder))
             .map_err(|error| Failure::failed(format!("{}: {error}", folder.display()))),
         Commands::Options => options(globals.output()),
-        Commands::Version => globals.output().show(&serde_json::json!({"version": env!("CARGO_PKG_VERSION")})),
+        Commands::Version => {
+            globals.output().show(&serde_json::json!({"version": env!("CARGO_PKG_VERSION")}))
+        }
     }
 }
 
@@ -266,7 +276,8 @@ fn options(output: Output) -> Outcome {
     let mut text = String::from("Flags of every command:\n");
     for argument in command.get_arguments().filter(|argument| argument.is_global_set()) {
         let (Some(long), Some(help)) = (argument.get_long(), argument.get_help()) else { continue };
-        let short = argument.get_short().map_or_else(|| "    ".into(), |short| format!("-{short}, "));
+        let short =
+            argument.get_short().map_or_else(|| "    ".into(), |short| format!("-{short}, "));
         text += &format!("  {short}--{long:<15} {help}\n");
     }
     text += "\nKeys of the configuration (file: [section] key; environment: QUORATE_SECTION__KEY; flag: --set KEY=VALUE):\n";

@@ -1,11 +1,12 @@
 //! [`holder`]: finds the process that uses a TCP port of this machine, with the help of /proc.
 //!
-//! This is only used to improve error messages. It can't find sockets of other users' processes. Not here: systems
-//! without /proc.
+//! This is only used to improve error messages. It can't find sockets of other users' processes.
+//! Not here: systems without /proc.
 
 use std::{fs, path::Path};
 
-/// Returns the id and the command of the process that listens on a port. The command is cut at 80 characters.
+/// Returns the id and the command of the process that listens on a port. The command is cut at 80
+/// characters.
 pub(super) fn holder(port: u16) -> Option<(u32, String)> {
     let inodes: Vec<String> = ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
@@ -17,13 +18,15 @@ pub(super) fn holder(port: u16) -> Option<(u32, String)> {
     processes.into_iter().find_map(|entry| {
         let pid: u32 = entry.file_name().to_str()?.parse().ok()?;
         let has_socket = fs::read_dir(entry.path().join("fd")).ok()?.flatten().any(|fd| {
-            fs::read_link(fd.path()).is_ok_and(|to| sockets.iter().any(|socket| to == Path::new(socket.as_str())))
+            fs::read_link(fd.path())
+                .is_ok_and(|to| sockets.iter().any(|socket| to == Path::new(socket.as_str())))
         });
         has_socket.then(|| (pid, command(pid)))
     })
 }
 
-/// Returns the end of a sentence about a port in use: ` by process 17 (nginx -g daemon)`, or nothing.
+/// Returns the end of a sentence about a port in use: ` by process 17 (nginx -g daemon)`, or
+/// nothing.
 pub(super) fn used_by_suffix(port: u16) -> String {
     holder(port).map_or_else(String::new, |(pid, command)| format!(" by process {pid} ({command})"))
 }
@@ -56,7 +59,11 @@ fn command(pid: u32) -> String {
         .map(|w| String::from_utf8_lossy(w).into())
         .collect();
     let text: String = arguments.join(" ").chars().filter(|c| !c.is_control()).collect();
-    if text.chars().count() <= 80 { text } else { text.chars().take(77).chain("...".chars()).collect() }
+    if text.chars().count() <= 80 {
+        text
+    } else {
+        text.chars().take(77).chain("...".chars()).collect()
+    }
 }
 
 #[cfg(test)]

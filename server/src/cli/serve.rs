@@ -1,9 +1,10 @@
 //! `serve`: runs one node of a cluster, from reading its configuration to draining it.
 //!
-//! A wrong configuration, a port in use or an unusable directory causes an error of one sentence and exit code 2,
-//! before anything runs. `--check-config` stops at that point, and shows every key with its value and origin. With
-//! `cluster.single` the first start creates the cluster. SIGTERM and SIGINT drain the node; SIGHUP reloads the
-//! certificates. Not here: the node itself (`server/node/src/node.rs`).
+//! A wrong configuration, a port in use or an unusable directory causes an error of one sentence
+//! and exit code 2, before anything runs. `--check-config` stops at that point, and shows every key
+//! with its value and origin. With `cluster.single` the first start creates the cluster. SIGTERM
+//! and SIGINT drain the node; SIGHUP reloads the certificates. Not here: the node itself
+//! (`server/node/src/node.rs`).
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +24,8 @@ use quorate_common::tls::Tls;
 use quorate_node::{
     config::{Config, Layers, Setting},
     node::{
-        Node, NodeContext, NodeOptions, Seams, SettingText, StartError, descriptors, offline::Member, set_key_seed,
+        Node, NodeContext, NodeOptions, Seams, SettingText, StartError, descriptors,
+        offline::Member, set_key_seed,
     },
 };
 use quorate_proto::v1;
@@ -44,14 +46,16 @@ use crate::zoo_cfg::Reading;
 
 /// Flags of `serve`. Each one sets a key of the configuration.
 #[derive(Clone, Debug, Default, clap::Args)]
-#[command(after_help = "On every node of a cluster the same list, then once `quorate cluster init`:
-Example: quorate serve --data /var/lib/quorate --join db1:2381,db2:2381,db3:2381 --listen db1:2281 --peer-listen db1:2381 --insecure")]
+#[command(
+    after_help = "On every node of a cluster the same list, then once `quorate cluster init`:
+Example: quorate serve --data /var/lib/quorate --join db1:2381,db2:2381,db3:2381 --listen db1:2281 --peer-listen db1:2381 --insecure"
+)]
 pub struct Args {
     /// Configuration file (TOML).
     #[arg(long, env = "QUORATE_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Configuration file of a ZooKeeper server. All other settings override it. Lines that have no equivalent are
-    /// reported in the log.
+    /// Configuration file of a ZooKeeper server. All other settings override it. Lines that have no
+    /// equivalent are reported in the log.
     #[arg(long, value_name = "FILE")]
     pub zoo_cfg: Option<PathBuf>,
     /// Data directory.
@@ -60,7 +64,8 @@ pub struct Args {
     /// Peer addresses of all first members, including this one.
     #[arg(long, value_name = "HOST:PORT,...")]
     pub join: Option<String>,
-    /// One-time token of `quorate cluster token`. It lets an empty node join the running cluster at --join.
+    /// One-time token of `quorate cluster token`. It lets an empty node join the running cluster at
+    /// --join.
     #[arg(long, env = "QUORATE_JOIN_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     pub join_token: Option<String>,
     /// Address for clients.
@@ -75,7 +80,8 @@ pub struct Args {
     /// Address for health checks, metrics and the JSON API.
     #[arg(long, value_name = "HOST:PORT")]
     pub http_listen: Option<String>,
-    /// Accept connections without TLS from other machines. Not needed with certificates (`quorate cert`).
+    /// Accept connections without TLS from other machines. Not needed with certificates
+    /// (`quorate cert`).
     #[arg(long)]
     pub insecure: bool,
     /// Set any key of the configuration; repeat the flag for several.
@@ -90,14 +96,19 @@ impl Args {
     /// Returns the layers of the configuration: file, environment, these flags.
     ///
     /// Errors: Usage for a file that can't be read, or a `--set` without `=`.
-    pub fn layers(&self, environment: impl IntoIterator<Item = (String, String)>) -> Outcome<Layers> {
+    pub fn layers(
+        &self,
+        environment: impl IntoIterator<Item = (String, String)>,
+    ) -> Outcome<Layers> {
         let zoo = self.zoo()?.settings;
         let file = match &self.config {
             None => None,
             Some(path) => {
                 let name = path.display().to_string();
                 let text = text_file::read(path).map_err(|error| {
-                    Failure::usage(format!("the configuration {name} cannot be read: {error}; check --config"))
+                    Failure::usage(format!(
+                        "the configuration {name} cannot be read: {error}; check --config"
+                    ))
                 })?;
                 Some((name, text))
             }
@@ -117,7 +128,9 @@ impl Args {
             .collect();
         for pair in &self.set {
             let (key, value) = pair.split_once('=').ok_or_else(|| {
-                Failure::usage(format!("--set {pair}: expected KEY=VALUE, such as raft.heartbeat_ms=100"))
+                Failure::usage(format!(
+                    "--set {pair}: expected KEY=VALUE, such as raft.heartbeat_ms=100"
+                ))
             })?;
             flags.push((key.into(), value.into(), format!("--set {key}")));
         }
@@ -134,8 +147,8 @@ impl Args {
 /// Errors: Usage for problems that the operator can solve; Failed if the node must not continue.
 pub fn run(globals: &Globals, args: Args) -> Outcome {
     // Variables that aren't valid UTF-8 can't be settings of Quorate.
-    let environment =
-        env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    let environment = env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let layers = args.layers(environment)?;
     let mut config = layers.load()?;
     if let Some(folder) = args.config.as_deref().and_then(Path::parent) {
@@ -178,7 +191,8 @@ fn show(globals: &Globals, settings: &BTreeMap<&'static str, Setting>) -> Outcom
     Ok(())
 }
 
-/// Size of a log segment of a node whose data are temporary: enough for the largest command, and quick to preallocate.
+/// Size of a log segment of a node whose data are temporary: enough for the largest command, and
+/// quick to preallocate.
 const TEMPORARY_SEGMENT_BYTES: u64 = 8 << 20;
 
 /// Threads for rare work that may block: resolving host names, and writing the disk's reserve.
@@ -190,15 +204,15 @@ const BLOCKING_THREAD_KEEP_ALIVE: Duration = Duration::from_secs(365 * 86_400);
 /// Runs the node: opens it, logs its addresses, serves, and drains it.
 fn serve(config: &Config, join_token: Option<String>, settings: Vec<SettingText>) -> Outcome {
     set_key_seed(SystemRandom.next_u64());
-    // One thread for the network and consensus. On small machines more threads cost more than they gain, and the log
-    // and the state machine have their own threads.
+    // One thread for the network and consensus. On small machines more threads cost more than they
+    // gain, and the log and the state machine have their own threads.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .max_blocking_threads(BLOCKING_THREADS)
         .thread_keep_alive(BLOCKING_THREAD_KEEP_ALIVE)
         .build()?;
-    // Starts the first of these threads now, and it stays. If there were none, and the system refused a new thread,
-    // tokio would panic.
+    // Starts the first of these threads now, and it stays. If there were none, and the system
+    // refused a new thread, tokio would panic.
     runtime.spawn_blocking(|| ());
     let outcome = runtime.block_on(async {
         let mut stop = Stop::without_hangup()?;
@@ -239,8 +253,8 @@ fn serve(config: &Config, join_token: Option<String>, settings: Vec<SettingText>
         };
         let starting = Node::bind(options, seams).await.map_err(refused)?;
         let address = starting.context().address();
-        // Started before the node reads its data, which can take minutes. Until then, health checks must not consider
-        // the node dead.
+        // Started before the node reads its data, which can take minutes. Until then, health checks
+        // must not consider the node dead.
         let names = address.http.rsplit_once(':').map(|(host, _)| host.to_owned()).into_iter().collect();
         let context = starting.context().clone();
         starting.context().spawn(async move {
@@ -355,7 +369,8 @@ async fn become_ready(context: &NodeContext, creates: bool) -> Outcome {
     Ok(())
 }
 
-/// Does what `quorate cluster init --single` does, through the socket for administration, which needs no certificate.
+/// Does what `quorate cluster init --single` does, through the socket for administration, which
+/// needs no certificate.
 async fn create_cluster(context: &NodeContext) -> Outcome {
     let socket = format!("unix:{}", context.options().administrators.socket.display());
     let mut node = admin::connect_to(&admin::plain(), &socket, CREATION_DEADLINE).await?;
@@ -380,7 +395,10 @@ mod tests {
             ..Args::default()
         };
         let config = args.layers([]).expect("readable").load().expect("good");
-        assert_eq!((config.node.data, config.node.name.as_str()), (PathBuf::from("from-flag"), "n"));
+        assert_eq!(
+            (config.node.data, config.node.name.as_str()),
+            (PathBuf::from("from-flag"), "n")
+        );
         assert_eq!(config.raft.heartbeat_ms, 99);
         let bad = Args { set: vec!["raft".into()], ..Args::default() };
         assert!(bad.layers([]).expect_err("no pair").text.contains("KEY=VALUE"));

@@ -1,7 +1,8 @@
-//! `snapshot` and `recover`: back up a cluster, and create a new cluster from a backup or from the data of one node.
+//! `snapshot` and `recover`: back up a cluster, and create a new cluster from a backup or from the
+//! data of one node.
 //!
-//! A backup is received under a temporary name and verified like for a restore. Only then it gets its own name. Not
-//! here: schedules.
+//! A backup is received under a temporary name and verified like for a restore. Only then it gets
+//! its own name. Not here: schedules.
 
 use std::path::{Path, PathBuf};
 
@@ -40,11 +41,11 @@ pub enum Commands {
         /// The file; - reads standard input.
         file: PathBuf,
     },
-    /// Create the data directory of a new cluster with one node from a backup. Start it with `quorate serve --data
-    /// DIR`.
+    /// Create the data directory of a new cluster with one node from a backup. Start it with
+    /// `quorate serve --data DIR`.
     ///
-    /// The cluster gets a new id, and zxids higher than all in the backup. Clients of the old cluster are notified that
-    /// their session is lost.
+    /// The cluster gets a new id, and zxids higher than all in the backup. Clients of the old
+    /// cluster are notified that their session is lost.
     ///
     /// Example: quorate snapshot restore backup.qs --data ./q2
     Restore {
@@ -66,8 +67,8 @@ const CLIENT: &str = "127.0.0.1:2281";
 /// Addresses of the new node.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Place {
-    /// Peer address of the node, for the start command that is printed. The node adapts if it is started at another
-    /// address.
+    /// Peer address of the node, for the start command that is printed. The node adapts if it is
+    /// started at another address.
     #[arg(long, default_value = PEER, value_name = "HOST:PORT")]
     peer_listen: String,
     /// Client address of the node, for the same command.
@@ -77,8 +78,10 @@ pub struct Place {
 
 /// Arguments of `recover`.
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_help = "Stop every node first. The other nodes start again on empty directories and join.
-Example: quorate recover --force-new-cluster --data /var/lib/quorate")]
+#[command(
+    after_help = "Stop every node first. The other nodes start again on empty directories and join.
+Example: quorate recover --force-new-cluster --data /var/lib/quorate"
+)]
 pub struct RecoverArgs {
     /// Confirm that all writes that only the lost nodes have are lost for good.
     #[arg(long)]
@@ -86,10 +89,12 @@ pub struct RecoverArgs {
     /// The data directory of the surviving node.
     #[arg(long)]
     data: PathBuf,
-    /// Leave out this log entry and all later ones. For an entry at which every node stops; their error names it.
+    /// Leave out this log entry and all later ones. For an entry at which every node stops; their
+    /// error names it.
     #[arg(long, value_name = "ENTRY")]
     stop_before: Option<u64>,
-    /// Suspend this recipe instance in the new cluster, if its hook or timer stops every node. Can be repeated.
+    /// Suspend this recipe instance in the new cluster, if its hook or timer stops every node. Can
+    /// be repeated.
     #[arg(long, value_name = "INSTANCE")]
     suspend: Vec<String>,
 }
@@ -102,7 +107,8 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Save { file, force } => block_on(save(globals, &file, force)),
         Commands::Verify { file } => show_backup(globals, &file),
         Commands::Restore { file, data, place } => {
-            let member = Member { peer: place.peer_listen, client: place.listen, ..Member::default() };
+            let member =
+                Member { peer: place.peer_listen, client: place.listen, ..Member::default() };
             let renewed = offline::restore(&file, &data, member)?;
             show_renewed(globals, &renewed, &data)
         }
@@ -140,13 +146,19 @@ fn show_renewed(globals: &Globals, renewed: &Renewed, data: &Path) -> Outcome {
 
 /// Returns the command that starts the node at these addresses.
 fn start_line(data: &Path, member: &Member) -> String {
-    let mut line = format!("Start it: quorate serve --data {}", shell_quoted(&data.display().to_string()));
-    for (flag, address, default) in [("--listen", &member.client, CLIENT), ("--peer-listen", &member.peer, PEER)] {
+    let mut line =
+        format!("Start it: quorate serve --data {}", shell_quoted(&data.display().to_string()));
+    for (flag, address, default) in
+        [("--listen", &member.client, CLIENT), ("--peer-listen", &member.peer, PEER)]
+    {
         if !address.is_empty() && address != default {
             line.push_str(&format!(" {flag} {}", shell_quoted(address)));
         }
     }
-    if [&member.client, &member.peer].into_iter().any(|address| !address.is_empty() && !is_loopback(address)) {
+    if [&member.client, &member.peer]
+        .into_iter()
+        .any(|address| !address.is_empty() && !is_loopback(address))
+    {
         line.push_str(
             " --config FILE\nFILE configures its certificates. On a trusted network, --insecure works without them.",
         );
@@ -180,7 +192,11 @@ async fn save(globals: &Globals, file: &Path, force: bool) -> Outcome {
     let received = unless_signalled(async {
         let destination = Destination::open(file, force)?;
         let mut admin = admin::connect(globals).await?;
-        let mut chunks = admin.save_snapshot(v1::SaveSnapshotRequest {}).await.map_err(admin::refused)?.into_inner();
+        let mut chunks = admin
+            .save_snapshot(v1::SaveSnapshotRequest {})
+            .await
+            .map_err(admin::refused)?
+            .into_inner();
         let mut incoming = Incoming::new(destination);
         while let Some(chunk) = chunks.message().await.map_err(admin::refused)? {
             incoming.write_chunk(&bar, chunk.offset, chunk.total, &chunk.data)?;
@@ -192,7 +208,9 @@ async fn save(globals: &Globals, file: &Path, force: bool) -> Outcome {
     match received? {
         Received::File => show_backup(globals, file),
         Received::Stream { bytes } => {
-            globals.output().remark(&format!("{bytes} bytes written; `quorate snapshot verify` checks them"));
+            globals
+                .output()
+                .remark(&format!("{bytes} bytes written; `quorate snapshot verify` checks them"));
             Ok(())
         }
     }
@@ -225,12 +243,21 @@ impl Incoming {
     /// Writes the next piece. An empty one only shows that the cluster is still working.
     ///
     /// Errors: a piece is missing; those of the file system.
-    pub(super) fn write_chunk(&mut self, bar: &ProgressBar, offset: u64, total: u64, data: &[u8]) -> Outcome {
+    pub(super) fn write_chunk(
+        &mut self,
+        bar: &ProgressBar,
+        offset: u64,
+        total: u64,
+        data: &[u8],
+    ) -> Outcome {
         if data.is_empty() {
             return Ok(());
         }
         if offset != self.at {
-            return Err(Failure::failed(format!("it came with a gap at byte {}; ask for it again", self.at)));
+            return Err(Failure::failed(format!(
+                "it came with a gap at byte {}; ask for it again",
+                self.at
+            )));
         }
         self.out.write(data)?;
         self.at += data.len() as u64;
@@ -245,7 +272,10 @@ impl Incoming {
     /// Errors: the data aren't complete or not valid; those of the file system.
     pub(super) fn finish(self, verify: impl FnOnce(&Path) -> Outcome) -> Outcome<Received> {
         if self.at == 0 || self.at != self.total {
-            return Err(Failure::failed(format!("only {} of {} bytes came; ask for it again", self.at, self.total)));
+            return Err(Failure::failed(format!(
+                "only {} of {} bytes came; ask for it again",
+                self.at, self.total
+            )));
         }
         let received = if matches!(self.out, Destination::File(..)) {
             Received::File
@@ -263,14 +293,24 @@ mod tests {
 
     #[test]
     fn the_start_line_can_be_typed() {
-        let at = |client: &str, peer: &str| Member { client: client.into(), peer: peer.into(), ..Member::default() };
-        assert_eq!(start_line(Path::new("./q2"), &at(CLIENT, PEER)), "Start it: quorate serve --data ./q2");
+        let at = |client: &str, peer: &str| Member {
+            client: client.into(),
+            peer: peer.into(),
+            ..Member::default()
+        };
+        assert_eq!(
+            start_line(Path::new("./q2"), &at(CLIENT, PEER)),
+            "Start it: quorate serve --data ./q2"
+        );
         assert_eq!(
             start_line(Path::new("my data"), &at("127.0.0.2:1", "127.0.0.2:2")),
             "Start it: quorate serve --data 'my data' --listen 127.0.0.2:1 --peer-listen 127.0.0.2:2"
         );
         assert_eq!(shell_quoted("it's"), r"'it'\''s'");
         let open = start_line(Path::new("q"), &at("db1:2281", "db1:2381"));
-        assert!(open.contains("--listen db1:2281 --peer-listen db1:2381 --config FILE\n"), "{open}");
+        assert!(
+            open.contains("--listen db1:2281 --peer-listen db1:2381 --config FILE\n"),
+            "{open}"
+        );
     }
 }

@@ -1,8 +1,9 @@
-//! Notifications for systemd, for units with `Type=notify`: the node is starting, ready, alive or stopping.
+//! Notifications for systemd, for units with `Type=notify`: the node is starting, ready, alive or
+//! stopping.
 //!
-//! Nothing is sent if the variable `NOTIFY_SOCKET` isn't set. Messages are sent by a thread for blocking work, so that
-//! a busy systemd never delays the network thread. Not here: when a node is ready (`serve.rs`), and the unit itself
-//! (packaging/systemd).
+//! Nothing is sent if the variable `NOTIFY_SOCKET` isn't set. Messages are sent by a thread for
+//! blocking work, so that a busy systemd never delays the network thread. Not here: when a node is
+//! ready (`serve.rs`), and the unit itself (packaging/systemd).
 
 use std::{pin::pin, time::Duration};
 
@@ -12,11 +13,12 @@ use tokio::time::interval;
 /// Time between two messages of a node that is starting.
 const STARTING_EVERY: Duration = Duration::from_secs(10);
 
-/// How long systemd waits for the next message of a node that is starting or stopping, in addition to what it needs.
+/// How long systemd waits for the next message of a node that is starting or stopping, in addition
+/// to what it needs.
 const GRACE: Duration = Duration::from_secs(30);
 
-/// Waits for a part of the start, and meanwhile reports that it continues. Reading a large log can take longer than
-/// systemd's limit for a start.
+/// Waits for a part of the start, and meanwhile reports that it continues. Reading a large log can
+/// take longer than systemd's limit for a start.
 pub(super) async fn while_starting<T>(work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     let mut tick = interval(STARTING_EVERY);
@@ -33,10 +35,12 @@ pub(super) fn ready(status: &'static str) {
     send(vec![NotifyState::Ready, NotifyState::Status(status)]);
 }
 
-/// Reports that the node is alive, as often as the unit's watchdog wants it. If the network thread hangs, the reports
-/// stop, and systemd restarts the node. Returns at once if there is no watchdog.
+/// Reports that the node is alive, as often as the unit's watchdog wants it. If the network thread
+/// hangs, the reports stop, and systemd restarts the node. Returns at once if there is no watchdog.
 pub(super) async fn stay_alive() {
-    let Some(limit) = sd_notify::watchdog_enabled().filter(|limit| !limit.is_zero()) else { return };
+    let Some(limit) = sd_notify::watchdog_enabled().filter(|limit| !limit.is_zero()) else {
+        return;
+    };
     // Three reports for each limit, so that one may be late.
     let mut tick = interval(limit / 3);
     loop {

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use super::{Metric, all_metrics};
 
-/// Rows of the dashboard after the overview, and how the names of their metrics begin. The first match counts; the last
-/// row takes the rest.
+/// Rows of the dashboard after the overview, and how the names of their metrics begin. The first
+/// match counts; the last row takes the rest.
 const ROWS: &[(&str, &[&str])] = &[
     ("Requests", &["request"]),
     ("Replication", &["raft_", "apply_"]),
@@ -92,12 +92,15 @@ fn panel_of(metric: &Metric, id: u64) -> Value {
         "histogram" => [("0.5", "median"), ("0.99", "p99")]
             .map(|(quantile, part)| {
                 let rate = format!("rate({name}_bucket{{{chosen}}}[$__rate_interval])");
-                let expression = format!("histogram_quantile({quantile}, sum by (instance, le) ({rate}))");
+                let expression =
+                    format!("histogram_quantile({quantile}, sum by (instance, le) ({rate}))");
                 (expression, format!("{{{{instance}}}} {part}"))
             })
             .to_vec(),
         "counter" => vec![(format!("rate({name}{{{chosen}}}[$__rate_interval])"), legend)],
-        _ if name.ends_with("_timestamp_seconds") => vec![(format!("{name}{{{chosen}}} - time()"), legend)],
+        _ if name.ends_with("_timestamp_seconds") => {
+            vec![(format!("{name}{{{chosen}}} - time()"), legend)]
+        }
         _ => vec![(format!("{name}{{{chosen}}}"), legend)],
     };
     let title = name.trim_start_matches("quorate_").trim_end_matches("_total").replace('_', " ");
@@ -112,7 +115,8 @@ pub fn dashboard() -> Value {
         let kind = if legend.is_empty() { "stat" } else { "timeseries" };
         panel(id, kind, title, "", unit, &[((*expression).into(), (*legend).into())])
     };
-    let mut panels: Vec<Value> = OVERVIEW.iter().map(|entry| of_overview(entry, next_id())).collect();
+    let mut panels: Vec<Value> =
+        OVERVIEW.iter().map(|entry| of_overview(entry, next_id())).collect();
     let below = place(&mut panels, 0);
     let mut left = all_metrics();
     for ((title, beginnings), y) in ROWS.iter().zip(below..) {
@@ -123,7 +127,8 @@ pub fn dashboard() -> Value {
         let (here, rest) = left.into_iter().partition(is_in_row);
         left = rest;
         let here: Vec<Metric> = here;
-        let mut inside: Vec<Value> = here.iter().map(|metric| panel_of(metric, next_id())).collect();
+        let mut inside: Vec<Value> =
+            here.iter().map(|metric| panel_of(metric, next_id())).collect();
         place(&mut inside, y + 1);
         panels.push(json!({
             "id": next_id(),
@@ -175,9 +180,15 @@ mod tests {
         ids.sort_unstable();
         ids.dedup();
         assert_eq!(ids.len(), all.len());
-        let rows: Vec<&str> =
-            panels.iter().filter(|panel| panel["type"] == "row").filter_map(|row| row["title"].as_str()).collect();
+        let rows: Vec<&str> = panels
+            .iter()
+            .filter(|panel| panel["type"] == "row")
+            .filter_map(|row| row["title"].as_str())
+            .collect();
         assert_eq!(rows, ROWS.iter().map(|(title, _)| *title).collect::<Vec<_>>());
-        assert!(panels.iter().all(|row| row["type"] != "row" || row["panels"] != json!([])), "a row is empty");
+        assert!(
+            panels.iter().all(|row| row["type"] != "row" || row["panels"] != json!([])),
+            "a row is empty"
+        );
     }
 }

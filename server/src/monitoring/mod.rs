@@ -1,7 +1,9 @@
-//! What monitoring systems need: the table of metrics, alert rules for Prometheus and a dashboard for Grafana.
+//! What monitoring systems need: the table of metrics, alert rules for Prometheus and a dashboard
+//! for Grafana.
 //!
-//! `quorate monitoring` prints the rules and the dashboard. The dashboard has a panel for every metric, so a new metric
-//! appears in it by itself. Not here: the values of the metrics (`server/node/src/metrics.rs`).
+//! `quorate monitoring` prints the rules and the dashboard. The dashboard has a panel for every
+//! metric, so a new metric appears in it by itself. Not here: the values of the metrics
+//! (`server/node/src/metrics.rs`).
 
 pub mod alerts;
 pub mod dashboard;
@@ -33,15 +35,22 @@ pub fn all_metrics() -> Vec<Metric> {
     let mut found: BTreeMap<String, Metric> = BTreeMap::new();
     let text = page_with_every_metric();
     for line in text.lines() {
-        if let Some((name, help)) = line.strip_prefix("# HELP ").and_then(|rest| rest.split_once(' ')) {
+        if let Some((name, help)) =
+            line.strip_prefix("# HELP ").and_then(|rest| rest.split_once(' '))
+        {
             found.entry(name.into()).or_default().help = help.trim_end_matches('.').into();
-        } else if let Some((name, kind)) = line.strip_prefix("# TYPE ").and_then(|rest| rest.split_once(' ')) {
+        } else if let Some((name, kind)) =
+            line.strip_prefix("# TYPE ").and_then(|rest| rest.split_once(' '))
+        {
             let metric = found.entry(name.into()).or_default();
             (metric.name, metric.kind) = (name.into(), kind.into());
         } else if let Some((name, rest)) = line.split_once('{') {
-            let family = ["_bucket", "_count", "_sum"].iter().find_map(|ending| name.strip_suffix(ending));
-            let mut labels: Vec<&str> =
-                rest.split("=\"").map(|part| part.rsplit([',', '"']).next().unwrap_or_default()).collect();
+            let family =
+                ["_bucket", "_count", "_sum"].iter().find_map(|ending| name.strip_suffix(ending));
+            let mut labels: Vec<&str> = rest
+                .split("=\"")
+                .map(|part| part.rsplit([',', '"']).next().unwrap_or_default())
+                .collect();
             labels.pop();
             labels.retain(|label| *label != "le");
             found.entry(family.unwrap_or(name).into()).or_default().labels =
@@ -54,7 +63,13 @@ pub fn all_metrics() -> Vec<Metric> {
 /// The metrics of a node on which each of them has a value.
 fn page_with_every_metric() -> String {
     let meters = Arc::new(Meters::default());
-    meters.request(Proto::Native, Op::Set, Outcome::Refused, Some(Code::BadVersion), Duration::ZERO);
+    meters.request(
+        Proto::Native,
+        Op::Set,
+        Outcome::Refused,
+        Some(Code::BadVersion),
+        Duration::ZERO,
+    );
     meters.throttle(Bound::Connections);
     meters.refuse_connection(Code::AuthFailed);
     let numbers = Numbers {
@@ -76,8 +91,12 @@ fn page_with_every_metric() -> String {
 fn names_in(expression: &str) -> Vec<String> {
     let words = expression.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
     let names = words.filter(|word| word.starts_with("quorate_"));
-    let family =
-        |name: &str| ["_bucket", "_count", "_sum"].iter().find_map(|end| name.strip_suffix(end)).map(str::to_owned);
+    let family = |name: &str| {
+        ["_bucket", "_count", "_sum"]
+            .iter()
+            .find_map(|end| name.strip_suffix(end))
+            .map(str::to_owned)
+    };
     names.map(|name| family(name).unwrap_or_else(|| name.into())).collect()
 }
 
@@ -89,9 +108,16 @@ mod tests {
     fn metrics_have_a_type_their_labels_and_a_meaning() {
         let all = all_metrics();
         assert!(all.len() > 50, "{all:?}");
-        assert!(all.iter().all(|metric| !metric.kind.is_empty() && !metric.help.is_empty()), "{all:?}");
-        let requests = all.iter().find(|metric| metric.name == "quorate_request_seconds").expect("listed");
-        assert_eq!((requests.kind.as_str(), requests.labels.join(" ")), ("histogram", "op proto outcome".into()));
+        assert!(
+            all.iter().all(|metric| !metric.kind.is_empty() && !metric.help.is_empty()),
+            "{all:?}"
+        );
+        let requests =
+            all.iter().find(|metric| metric.name == "quorate_request_seconds").expect("listed");
+        assert_eq!(
+            (requests.kind.as_str(), requests.labels.join(" ")),
+            ("histogram", "op proto outcome".into())
+        );
     }
 
     #[test]

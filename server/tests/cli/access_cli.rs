@@ -1,4 +1,5 @@
-//! Tests `access`, `role`, `token` and `audit` on the command line as users type them, against three nodes with TLS.
+//! Tests `access`, `role`, `token` and `audit` on the command line as users type them, against
+//! three nodes with TLS.
 //!
 //! Not here: what each grant allows (grants.rs).
 
@@ -30,7 +31,11 @@ impl Stage {
             "cert client --dir c --name billing",
             "cert client --dir c --name ann",
         ] {
-            let output = Command::new(BINARY).args(line.split(' ')).current_dir(dir.path()).output().expect("it runs");
+            let output = Command::new(BINARY)
+                .args(line.split(' '))
+                .current_dir(dir.path())
+                .output()
+                .expect("it runs");
             assert!(output.status.success(), "{line}: {output:?}");
         }
         let file = |name: &str| dir.path().join("c").join(name).display().to_string();
@@ -56,7 +61,11 @@ impl Stage {
         let mut command = Command::new("sh");
         command.args(["-c", line]).current_dir(self.dir.path()).env("PATH", path);
         command.env("QUORATE_ENDPOINTS", &self.endpoints).env("XDG_CONFIG_HOME", self.dir.path());
-        command.env_remove("QUORATE_AUTH").env_remove("QUORATE_TOKEN").output().expect("there is a shell")
+        command
+            .env_remove("QUORATE_AUTH")
+            .env_remove("QUORATE_TOKEN")
+            .output()
+            .expect("there is a shell")
     }
 
     fn says(&self, line: &str) -> String {
@@ -81,7 +90,11 @@ impl Stage {
             if output.status.success() {
                 return String::from_utf8_lossy(&output.stdout).into_owned();
             }
-            assert!(Instant::now() < deadline, "{arguments}: {}", String::from_utf8_lossy(&output.stderr));
+            assert!(
+                Instant::now() < deadline,
+                "{arguments}: {}",
+                String::from_utf8_lossy(&output.stderr)
+            );
             std::thread::sleep(std::time::Duration::from_millis(50));
         }
     }
@@ -93,7 +106,10 @@ fn operators_services_and_devices_get_their_permissions() {
     assert!(stage.says("quorate whoami").contains("127.0.0.1"));
     stage.until("access grant x509:CN=billing write /billing");
     let no = stage.refused("quorate access test x509:CN=billing write /orders", 5);
-    assert!(no.contains("no") && no.contains("quorate access grant x509:CN=billing write /orders"), "{no}");
+    assert!(
+        no.contains("no") && no.contains("quorate access grant x509:CN=billing write /orders"),
+        "{no}"
+    );
     assert!(stage.says("quorate access test x509:CN=billing write /billing/2026").contains("yes"));
     stage.says("quorate role create operator members backup sessions");
     stage.says("quorate role give operator x509:CN=ann");
@@ -107,7 +123,10 @@ fn operators_services_and_devices_get_their_permissions() {
 
     stage.says("quorate create /config v1 && quorate create /orders && quorate create /billing");
     let granted = stage.says("quorate access mode granted 2>&1");
-    assert!(granted.contains("Warning: ") && granted.contains("access.trust_loopback = false"), "{granted}");
+    assert!(
+        granted.contains("Warning: ") && granted.contains("access.trust_loopback = false"),
+        "{granted}"
+    );
     assert!(stage.says("quorate cluster status").contains("access.trust_loopback = false"));
     assert!(stage.says(&format!("QUORATE_TOKEN={secret} quorate get /config")).contains("v1"));
     let refused = stage.refused(&format!("QUORATE_TOKEN={secret} quorate set /config v2"), 5);
@@ -117,13 +136,22 @@ fn operators_services_and_devices_get_their_permissions() {
     let refused = stage.refused(&format!("quorate set /orders 1 {billing}"), 5);
     assert!(refused.contains("quorate access grant x509:CN=billing write /orders"), "{refused}");
     let log = stage.says("quorate audit tail -n 100");
-    assert!(log.contains("denied") && log.contains("/orders") && log.contains("create token ci"), "{log}");
+    assert!(
+        log.contains("denied") && log.contains("/orders") && log.contains("create token ci"),
+        "{log}"
+    );
     assert!(!log.contains(secret));
 
     // A user name can't pass for another entry, nor for another identity.
-    stage.refused("quorate get /orders --auth \"digest:eve,ip=1$(printf '\\nforged') entry:secret\"", 5);
+    stage.refused(
+        "quorate get /orders --auth \"digest:eve,ip=1$(printf '\\nforged') entry:secret\"",
+        5,
+    );
     let log = stage.says("quorate audit tail");
-    assert!(log.contains(r#""digest:eve,ip=1\nforged entry"#) && !log.contains("\nforged"), "{log}");
+    assert!(
+        log.contains(r#""digest:eve,ip=1\nforged entry"#) && !log.contains("\nforged"),
+        "{log}"
+    );
 
     // Invalid input is refused, and the error names the next step.
     for (line, code, named) in [
@@ -136,7 +164,11 @@ fn operators_services_and_devices_get_their_permissions() {
         ("quorate token create ci", 4, "revoke it first"),
         ("quorate token create old --expires 0d", 2, "expire at once"),
         ("quorate context add x quorate://h?token=qt_x", 2, "QUORATE_TOKEN"),
-        ("quorate get /config --endpoints db1.example:2281 --auth token:qt_secret", 2, "without encryption"),
+        (
+            "quorate get /config --endpoints db1.example:2281 --auth token:qt_secret",
+            2,
+            "without encryption",
+        ),
     ] {
         let text = stage.refused(line, code);
         assert!(text.contains(named) && !text.contains("qt_secret"), "{line}: {text}");

@@ -1,8 +1,8 @@
-//! Tests the command line with real processes: `dev`, an import during which the leader is killed, export, backup,
-//! restore.
+//! Tests the command line with real processes: `dev`, an import during which the leader is killed,
+//! export, backup, restore.
 //!
-//! Every test starts its own cluster on random ports, and kills its own processes by their ids. Not here: output for
-//! people. Only JSON and exit codes are stable.
+//! Every test starts its own cluster on random ports, and kills its own processes by their ids. Not
+//! here: output for people. Only JSON and exit codes are stable.
 
 use std::{
     fs,
@@ -37,7 +37,8 @@ fn interrupt(cluster: &mut Dev) {
     wait("dev ends", || cluster.child.try_wait().expect("ours").is_some());
 }
 
-/// Creates files of all sizes, always the same ones: many small ones, empty ones, and some that are stored in parts.
+/// Creates files of all sizes, always the same ones: many small ones, empty ones, and some that are
+/// stored in parts.
 fn files(dir: &Path, folders: usize, each: usize) {
     for folder in 0..folders {
         let below = dir.join(format!("folder {folder}"));
@@ -49,7 +50,11 @@ fn files(dir: &Path, folders: usize, each: usize) {
                 n => (n * 7919 + folder) % 3000,
             };
             let byte = |at: usize| ((at * 31 + folder * 7 + number) % 251) as u8;
-            fs::write(below.join(format!("file-{number}")), (0..size).map(byte).collect::<Vec<u8>>()).expect("a file");
+            fs::write(
+                below.join(format!("file-{number}")),
+                (0..size).map(byte).collect::<Vec<u8>>(),
+            )
+            .expect("a file");
         }
     }
     // A file that begins like a manifest must still be treated as data.
@@ -123,13 +128,18 @@ fn an_import_survives_its_leader_and_comes_back_the_same() {
     let names = String::from_utf8(cluster.run(&["ls", "/docs/folder 3"]).stdout).expect("UTF-8");
     assert!(!names.contains("quorate-parts"), "{names}");
 
-    // Import again, with one file smaller than before: nothing fails, and its old parts are deleted.
+    // Import again, with one file smaller than before: nothing fails, and its old parts are
+    // deleted.
     fs::write(source.join("folder 3/file-1"), b"small now").expect("a file");
     let source_text = source.to_str().expect("UTF-8");
     let again = cluster.json(&["import", "dir", source_text, "--at", "/docs"]);
     assert_eq!((&again["failed"], &again["in_parts"]), (&0.into(), &20.into()), "{again}");
     assert_eq!(cluster.run(&["get", "/docs/folder 3/file-1"]).stdout, b"small now");
-    assert_eq!(cluster.run(&["stat", "/docs/folder 3/.quorate-parts"]).status.code(), Some(6), "old parts are removed");
+    assert_eq!(
+        cluster.run(&["stat", "/docs/folder 3/.quorate-parts"]).status.code(),
+        Some(6),
+        "old parts are removed"
+    );
 }
 
 #[test]
@@ -143,7 +153,10 @@ fn verbs_end_with_the_documented_codes() {
     assert_eq!(code(&["set", "/a", "y", "--version", "7"]), Some(4));
     assert_eq!(code(&["get", "a"]), Some(2));
     assert_eq!(code(&["frobnicate"]), Some(2));
-    assert_eq!(code(&["create", "/mine", "x", "--acl", "digest:ann:3y6HFOnxQ2LX0zWp4pLcjGrCf+w=:cdrwa"]), Some(0));
+    assert_eq!(
+        code(&["create", "/mine", "x", "--acl", "digest:ann:3y6HFOnxQ2LX0zWp4pLcjGrCf+w=:cdrwa"]),
+        Some(0)
+    );
     assert_eq!(code(&["get", "/mine"]), Some(5));
     assert_eq!(code(&["txn", "--if", "absent /a", "set /a z"]), Some(4));
     assert_eq!(code(&["check"]), Some(0));
@@ -161,7 +174,10 @@ fn verbs_end_with_the_documented_codes() {
     let from = got["stat"]["czxid"].as_str().expect("a zxid");
     assert_eq!(code(&["set", "/a", "later"]), Some(0));
     let event = cluster.json(&["watch", "/a", "--from", from, "--count", "1", "--values"]);
-    assert_eq!((&event["kind"], &event["path"], &event["data"]), (&"changed".into(), &"/a".into(), &"later".into()));
+    assert_eq!(
+        (&event["kind"], &event["path"], &event["data"]),
+        (&"changed".into(), &"/a".into(), &"later".into())
+    );
 }
 
 #[test]
@@ -195,7 +211,11 @@ fn a_backup_becomes_a_new_cluster() {
     let cluster = Dev::start(&dir.path().join("data"), &["--nodes", "1"], false);
     assert!(cluster.run(&["create", "/saved", "x"]).status.success());
     let saved = cluster.json(&["snapshot", "save", backup]);
-    assert_eq!(cluster.run(&["snapshot", "save", backup]).status.code(), Some(4), "it refuses to write over a backup");
+    assert_eq!(
+        cluster.run(&["snapshot", "save", backup]).status.code(),
+        Some(4),
+        "it refuses to write over a backup"
+    );
     assert_eq!(cluster.json(&["snapshot", "verify", backup])["digest"], saved["digest"]);
 
     let ports: Vec<String> = (0..3).map(|_| free_port()).collect();
@@ -210,23 +230,39 @@ fn a_backup_becomes_a_new_cluster() {
         "--peer-listen",
         &ports[1],
     ]);
-    assert!(number(&restored["zxid_base"]) > number(&saved["zxid"]), "rules.md 7: zxids never run backwards");
+    assert!(
+        number(&restored["zxid_base"]) > number(&saved["zxid"]),
+        "rules.md 7: zxids never run backwards"
+    );
     let node = serve(data, &ports);
-    wait("the restored node serves", || quorate(&ports[0], &["get", "/saved", "--timeout", "1s"]).stdout == b"x");
+    wait("the restored node serves", || {
+        quorate(&ports[0], &["get", "/saved", "--timeout", "1s"]).stdout == b"x"
+    });
     let created = quorate(&ports[0], &["create", "/new", "y", "-o", "json"]);
     let created: Value = serde_json::from_slice(&created.stdout).expect("JSON");
     assert!(number(&created["stat"]["czxid"]) > number(&restored["zxid_base"]));
 
     // A recovery includes everything that the node knows, even what is only in its log.
-    assert_eq!(quorate("", &["recover", "--data", data]).status.code(), Some(2), "it wants to be told twice");
+    assert_eq!(
+        quorate("", &["recover", "--data", data]).status.code(),
+        Some(2),
+        "it wants to be told twice"
+    );
     let locked = quorate("", &["recover", "--force-new-cluster", "--data", data]);
-    assert_eq!(locked.status.code(), Some(2), "a node runs on it: {}", String::from_utf8_lossy(&locked.stderr));
+    assert_eq!(
+        locked.status.code(),
+        Some(2),
+        "a node runs on it: {}",
+        String::from_utf8_lossy(&locked.stderr)
+    );
     drop(node);
     let recovered = quorate("", &["recover", "--force-new-cluster", "--data", data, "-o", "json"]);
     let recovered: Value = serde_json::from_slice(&recovered.stdout).expect("JSON");
     assert!(number(&recovered["zxid_base"]) > number(&created["stat"]["czxid"]));
     let _node = serve(data, &ports);
-    wait("the recovered node serves", || quorate(&ports[0], &["get", "/new", "--timeout", "1s"]).stdout == b"y");
+    wait("the recovered node serves", || {
+        quorate(&ports[0], &["get", "/new", "--timeout", "1s"]).stdout == b"y"
+    });
 
     assert!(quorate(&ports[0], &["set", "/new", "y"]).status.success());
     http_answers(&ports[2]);
@@ -248,7 +284,11 @@ fn the_state_of_recipes_is_in_a_backup_and_in_no_folder() {
     };
     // An export from a higher path leaves the recipes out and says so. Everything else is exported.
     let done = cluster.json(&["export", "dir", "/", &file("all")]);
-    assert_eq!((&done["left_out"], &done["failed"]), (&json!(["/quorate/recipes"]), &json!(0)), "{done}");
+    assert_eq!(
+        (&done["left_out"], &done["failed"]),
+        (&json!(["/quorate/recipes"]), &json!(0)),
+        "{done}"
+    );
     assert_eq!(std::fs::read(dir.path().join("all/ours")).expect("exported"), b"x");
     assert!(!dir.path().join("all/quorate/recipes").exists());
     std::fs::create_dir_all(dir.path().join("more/recipes/counter")).expect("folders");
@@ -263,7 +303,8 @@ fn the_state_of_recipes_is_in_a_backup_and_in_no_folder() {
     let output = cluster.run(&["import", "dir", &file("more"), "--at", "/quorate"]);
     let message = String::from_utf8(output.stderr).expect("text");
     assert!(
-        !output.status.success() && message.contains("/quorate/recipes: what is there belongs to the recipes"),
+        !output.status.success()
+            && message.contains("/quorate/recipes: what is there belongs to the recipes"),
         "{message}"
     );
     // A backup includes the recipes with their components.
@@ -272,11 +313,24 @@ fn the_state_of_recipes_is_in_a_backup_and_in_no_folder() {
     let ports: Vec<String> = (0..3).map(|_| free_port()).collect();
     let backup = file("backup");
     let data = file("restored");
-    let restore = ["snapshot", "restore", &backup, "--data", &data, "--listen", &ports[0], "--peer-listen", &ports[1]];
+    let restore = [
+        "snapshot",
+        "restore",
+        &backup,
+        "--data",
+        &data,
+        "--listen",
+        &ports[0],
+        "--peer-listen",
+        &ports[1],
+    ];
     assert!(quorate("", &restore).status.success());
     let _node = serve(&data, &ports);
     wait("the restored node serves", || {
-        let output = quorate(&ports[0], &["query", "counter", "get", r#"{"key":"visits"}"#, "--timeout", "5s"]);
+        let output = quorate(
+            &ports[0],
+            &["query", "counter", "get", r#"{"key":"visits"}"#, "--timeout", "5s"],
+        );
         String::from_utf8_lossy(&output.stdout).contains(r#""value":7"#)
     });
 }
@@ -286,10 +340,12 @@ fn http_answers(address: &str) {
     let get = |path: &str, host: &str| {
         use std::io::{Read, Write};
         let mut stream = std::net::TcpStream::connect(address).expect("it listens");
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").expect("sent");
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n")
+            .expect("sent");
         let mut text = String::new();
         stream.read_to_string(&mut text).expect("an answer");
-        let code: u16 = text.split(' ').nth(1).and_then(|code| code.parse().ok()).expect("a status");
+        let code: u16 =
+            text.split(' ').nth(1).and_then(|code| code.parse().ok()).expect("a status");
         (code, text)
     };
     assert_eq!(get("/livez", "localhost").0, 200);
@@ -302,7 +358,10 @@ fn http_answers(address: &str) {
         "quorate_requests_total{op=\"get\",proto=\"native\",code=\"Ok\"} ",
         "quorate_request_seconds_count{op=\"get\",proto=\"native\",outcome=\"done\"} ",
     ] {
-        assert!(metrics.lines().any(|found| found.starts_with(line)), "{line} is missing in\n{metrics}");
+        assert!(
+            metrics.lines().any(|found| found.starts_with(line)),
+            "{line} is missing in\n{metrics}"
+        );
     }
     for name in ["wal_fsync", "apply", "raft_quorum_ack", "raft_propose_duration"] {
         let start = format!("quorate_{name}_seconds_count ");
@@ -316,11 +375,20 @@ fn http_answers(address: &str) {
     assert_eq!(get("/v1/znode?path=/none", "localhost").0, 404);
     assert_eq!(get("/v1/status", "evil.example").0, 421);
     // Health checks and Prometheus use the address of the pod, or a name in their network.
-    assert_eq!((get("/livez", "10.1.2.3:9181").0, get("/v1/status", "10.1.2.3:9181").0), (200, 200));
+    assert_eq!(
+        (get("/livez", "10.1.2.3:9181").0, get("/v1/status", "10.1.2.3:9181").0),
+        (200, 200)
+    );
     assert_eq!(get("/metrics", "quorate-0.quorate.svc:9181").0, 200);
-    assert!(metrics.contains("text/plain; version=0.0.4") && metrics.contains("# TYPE quorate_requests_total counter"));
+    assert!(
+        metrics.contains("text/plain; version=0.0.4")
+            && metrics.contains("# TYPE quorate_requests_total counter")
+    );
     let (code, page) = get("/", "localhost");
-    assert!(code == 200 && page.contains("in service, node 1 leads") && page.contains("/metrics\n"), "{page}");
+    assert!(
+        code == 200 && page.contains("in service, node 1 leads") && page.contains("/metrics\n"),
+        "{page}"
+    );
 }
 
 fn number(text: &Value) -> u64 {
@@ -351,8 +419,11 @@ fn serve(data: &str, ports: &[String]) -> Ends {
 
 #[test]
 fn a_reader_that_has_seen_enough_is_no_failure() {
-    let mut child =
-        Command::new(BINARY).args(["completion", "bash"]).stdout(Stdio::piped()).spawn().expect("the binary runs");
+    let mut child = Command::new(BINARY)
+        .args(["completion", "bash"])
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("the binary runs");
     drop(child.stdout.take());
     assert!(child.wait().expect("ours").success());
 }
@@ -368,13 +439,17 @@ fn a_node_by_itself_creates_its_cluster_and_notifies_systemd() {
     for key in ["client", "peer", "zookeeper", "http"] {
         command.args(["--set", &format!("listen.{key}=127.0.0.1:0")]);
     }
-    command.env("QUORATE_RECIPES__STANDARD", "false").env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "300000");
+    command
+        .env("QUORATE_RECIPES__STANDARD", "false")
+        .env("NOTIFY_SOCKET", &path)
+        .env("WATCHDOG_USEC", "300000");
     let mut node = Ends(command.stderr(Stdio::null()).spawn().expect("a node starts"));
     socket.set_read_timeout(Some(PATIENCE)).expect("a time");
     let wait_for = |wanted: &str| {
         let mut buffer = [0; 1_000];
         loop {
-            let length = socket.recv(&mut buffer).unwrap_or_else(|error| panic!("no {wanted}: {error}"));
+            let length =
+                socket.recv(&mut buffer).unwrap_or_else(|error| panic!("no {wanted}: {error}"));
             if String::from_utf8_lossy(&buffer[..length]).lines().any(|line| line == wanted) {
                 return;
             }
@@ -397,32 +472,44 @@ fn a_wrong_configuration_is_one_sentence() {
     let file = dir.path().join("q.toml");
     fs::write(&file, "[raft]\nhartbeat_ms = 3\n").expect("a file");
     let serve = |arguments: &[&str]| {
-        let output = Command::new(BINARY).arg("serve").args(arguments).output().expect("the binary runs");
+        let output =
+            Command::new(BINARY).arg("serve").args(arguments).output().expect("the binary runs");
         (output.status.code(), String::from_utf8(output.stderr).expect("UTF-8"))
     };
     let (code, text) = serve(&["--config", file.to_str().expect("UTF-8")]);
     assert_eq!(code, Some(2));
-    assert!(text.contains("q.toml:2: unknown key raft.hartbeat_ms; did you mean raft.heartbeat_ms?"), "{text}");
+    assert!(
+        text.contains("q.toml:2: unknown key raft.hartbeat_ms; did you mean raft.heartbeat_ms?"),
+        "{text}"
+    );
     let (code, text) = serve(&["--listen", "0.0.0.0:1"]);
     assert!(code == Some(2) && text.contains("--insecure") && text.lines().count() == 1, "{text}");
     let occupied = std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a port");
     let address = occupied.local_addr().expect("bound").to_string();
     let data = dir.path().join("data");
-    let (code, text) =
-        serve(&["--listen", &address, "--http-listen", "127.0.0.1:0", "--data", data.to_str().expect("UTF-8")]);
+    let (code, text) = serve(&[
+        "--listen",
+        &address,
+        "--http-listen",
+        "127.0.0.1:0",
+        "--data",
+        data.to_str().expect("UTF-8"),
+    ]);
     assert!(code == Some(2) && text.contains("is the port taken?"), "{text}");
     assert!(text.contains(&format!("it is taken by process {}", std::process::id())), "{text}");
-    let checked =
-        Command::new(BINARY).args(["serve", "--check-config", "-o", "json"]).output().expect("the binary runs");
+    let checked = Command::new(BINARY)
+        .args(["serve", "--check-config", "-o", "json"])
+        .output()
+        .expect("the binary runs");
     let rows: Value = serde_json::from_slice(&checked.stdout).expect("JSON");
-    assert!(
-        rows.as_array()
-            .is_some_and(|rows| rows.iter().any(|row| row["key"] == "raft.heartbeat_ms" && row["origin"] == "default"))
-    );
+    assert!(rows.as_array().is_some_and(|rows| {
+        rows.iter().any(|row| row["key"] == "raft.heartbeat_ms" && row["origin"] == "default")
+    }));
 }
 
-/// If the process of a node hangs, no connection is refused and nothing is answered. The rest of the cluster continues
-/// without it. When the process continues, it notices that it isn't the leader any more, and returns no old data.
+/// If the process of a node hangs, no connection is refused and nothing is answered. The rest of
+/// the cluster continues without it. When the process continues, it notices that it isn't the
+/// leader any more, and returns no old data.
 #[test]
 fn a_leader_that_hangs_is_succeeded_and_comes_back_as_a_follower() {
     let dir = tempfile::tempdir().expect("a folder");
@@ -430,7 +517,8 @@ fn a_leader_that_hangs_is_succeeded_and_comes_back_as_a_follower() {
     assert!(dev.run(&["create", "/a", "old"]).status.success());
     let hung = dev.leader();
     let endpoints: Vec<&str> = dev.endpoints.split(',').collect();
-    let (hung_endpoint, others): (Vec<_>, Vec<_>) = endpoints.iter().enumerate().partition(|(at, _)| at + 1 == hung);
+    let (hung_endpoint, others): (Vec<_>, Vec<_>) =
+        endpoints.iter().enumerate().partition(|(at, _)| at + 1 == hung);
     let others: Vec<&str> = others.iter().map(|(_, endpoint)| **endpoint).collect();
     kill_process(pid(dev.pids[hung - 1]), Signal::STOP).expect("it runs");
     wait("the others go on", || quorate(&others.join(","), &["set", "/a", "new"]).status.success());
@@ -459,11 +547,28 @@ fn logs_tell_sessions_with_their_fields_and_no_secrets() {
     let ready: Value = serde_json::from_str(&line).expect("JSON");
     let endpoint = ready["endpoints"][0].as_str().expect("text").to_owned();
     let mut client = Command::new(BINARY);
-    client.args(["--endpoints", &endpoint, "--auth", "digest:user:very-secret", "create", "/a", "hidden-value"]);
+    client.args([
+        "--endpoints",
+        &endpoint,
+        "--auth",
+        "digest:user:very-secret",
+        "create",
+        "/a",
+        "hidden-value",
+    ]);
     assert!(client.output().expect("runs").status.success());
     // An unknown scheme is refused immediately.
     let mut refused = Command::new(BINARY);
-    refused.args(["--endpoints", &endpoint, "--timeout", "2s", "--auth", "magic:very-secret", "get", "/a"]);
+    refused.args([
+        "--endpoints",
+        &endpoint,
+        "--timeout",
+        "2s",
+        "--auth",
+        "magic:very-secret",
+        "get",
+        "/a",
+    ]);
     assert!(!refused.output().expect("runs").status.success());
     let log = dir.path().join("node-1.log");
     let events = || -> Vec<Value> {
@@ -484,12 +589,17 @@ fn logs_tell_sessions_with_their_fields_and_no_secrets() {
     let leader = find("leader known").expect("told");
     assert!(leader["leader"] == "1" && leader["term"].is_u64(), "{leader}");
     // The first event is that of a node without a cluster.
-    assert!(events().iter().any(|event| event["message"] == "membership" && event["voters"] == "1"));
+    assert!(
+        events().iter().any(|event| event["message"] == "membership" && event["voters"] == "1")
+    );
     let refused = find("connection refused").expect("told");
     assert!(refused["code"] == "AuthFailed" && refused["level"] == "WARN", "{refused}");
     let text = fs::read_to_string(&log).expect("a log");
     assert!(!text.contains("very-secret") && !text.contains("hidden-value"), "secrets in the log");
-    assert!(events().iter().all(|event| event["xid"].is_null()), "a quick request is worth no line");
+    assert!(
+        events().iter().all(|event| event["xid"].is_null()),
+        "a quick request is worth no line"
+    );
 }
 
 #[test]
@@ -513,10 +623,18 @@ fn a_migration_or_benchmark_that_makes_no_sense_is_told_so() {
     refused(&[&migrate[..], &["h:0", "--plan"]].concat(), 2, &["h:0", "1 to 65535"]);
     refused(&[&migrate[..], &["h:1/a/", "--plan"]].concat(), 2, &["must not end with"]);
     refused(&[&migrate[..], &["h:1/zookeeper", "--plan"]].concat(), 2, &["/zookeeper"]);
-    refused(&[&migrate[..], &["h:1", "--plan", "--at", "/zookeeper/x"]].concat(), 2, &["/zookeeper"]);
+    refused(
+        &[&migrate[..], &["h:1", "--plan", "--at", "/zookeeper/x"]].concat(),
+        2,
+        &["/zookeeper"],
+    );
     refused(&[&migrate[..], &["h:1", "--plan", "--at", "x"]].concat(), 2, &["must begin with"]);
     refused(&[&migrate[..], &["h:1", "--plan", "--skip", "/a//b"]].concat(), 2, &["/a//b"]);
-    refused(&[&migrate[..], &["h:1", "--plan", "--container", "locks/*"]].concat(), 2, &["must begin with"]);
+    refused(
+        &[&migrate[..], &["h:1", "--plan", "--container", "locks/*"]].concat(),
+        2,
+        &["must begin with"],
+    );
     for ttl in ["/a", "/a=", "/a=10", "/a=0s", "a=10s"] {
         refused(&[&migrate[..], &["h:1", "--plan", "--ttl", ttl]].concat(), 2, &[]);
     }
@@ -526,7 +644,11 @@ fn a_migration_or_benchmark_that_makes_no_sense_is_told_so() {
     refused(&bench, 2, &["--target HOST:PORT"]);
     refused(&[&bench[..], &["--target", "h:x"]].concat(), 2, &["h:x"]);
     refused(&[&bench[..], &["--target", &nobody]].concat(), 3, &[&nobody]);
-    refused(&[&bench[..], &["--target", "h:1", "--auth", "secret"]].concat(), 2, &["digest:USER:PASSWORD"]);
+    refused(
+        &[&bench[..], &["--target", "h:1", "--auth", "secret"]].concat(),
+        2,
+        &["digest:USER:PASSWORD"],
+    );
     refused(&["bench", "hold"], 2, &["--protocol zookeeper"]);
     refused(&["bench", "get", "--local", "--linearizable"], 2, &["--linearizable"]);
 }

@@ -1,7 +1,8 @@
-//! Tests `quorate cert` and TLS on the command line with real processes: create certificates, use them for a node,
-//! renew them.
+//! Tests `quorate cert` and TLS on the command line with real processes: create certificates, use
+//! them for a node, renew them.
 //!
-//! Every test starts its own processes on free ports, and kills them by their ids. Not here: output for people.
+//! Every test starts its own processes on free ports, and kills them by their ids. Not here: output
+//! for people.
 
 use std::{
     fs,
@@ -60,22 +61,34 @@ impl Drop for Process {
 fn certificates_are_made_once_kept_secret_and_shown() {
     let dir = tempfile::tempdir().expect("a folder");
     let at = dir.path();
-    let (code, message) = refused(at, &["cert", "node", "--dir", "c", "--id", "1", "--host", "db1"]);
+    let (code, message) =
+        refused(at, &["cert", "node", "--dir", "c", "--id", "1", "--host", "db1"]);
     assert!(code == Some(6) && message.contains("quorate cert ca"), "{message}");
     assert_eq!(json(at, &["cert", "ca", "--dir", "c"]).as_array().map(Vec::len), Some(4));
-    json(at, &["cert", "node", "--dir", "c", "--id", "7", "--host", "db7,10.0.0.7", "--days", "20"]);
+    json(
+        at,
+        &["cert", "node", "--dir", "c", "--id", "7", "--host", "db7,10.0.0.7", "--days", "20"],
+    );
     json(at, &["cert", "client", "--dir", "c", "--name", "billing"]);
     for key in ["peer-ca", "client-ca", "node-7-peer", "node-7-client", "client-billing"] {
-        let mode = fs::metadata(at.join(format!("c/{key}.key"))).expect("made").permissions().mode();
+        let mode =
+            fs::metadata(at.join(format!("c/{key}.key"))).expect("made").permissions().mode();
         assert_eq!(mode & 0o777, 0o600, "{key}");
     }
-    let certificates = json(at, &["cert", "show", "c/node-7-peer.crt", "c/client-ca.crt", "c/client-billing.crt"]);
-    assert_eq!((&certificates[0]["members"][0], &certificates[0]["days_left"]), (&Value::from(7), &Value::from(19)));
+    let certificates =
+        json(at, &["cert", "show", "c/node-7-peer.crt", "c/client-ca.crt", "c/client-billing.crt"]);
+    assert_eq!(
+        (&certificates[0]["members"][0], &certificates[0]["days_left"]),
+        (&Value::from(7), &Value::from(19))
+    );
     let hosts = certificates[0]["hosts"].as_array().expect("a list");
     for host in ["db7", "10.0.0.7", "localhost", "127.0.0.1"] {
         assert!(hosts.iter().any(|found| found == host), "{host} is not among {hosts:?}");
     }
-    assert_eq!((&certificates[1]["kind"], &certificates[1]["subject"]), (&"CA".into(), &"CN=quorate client CA".into()));
+    assert_eq!(
+        (&certificates[1]["kind"], &certificates[1]["subject"]),
+        (&"CA".into(), &"CN=quorate client CA".into())
+    );
     assert_eq!(
         (&certificates[2]["subject"], &certificates[2]["issuer"]),
         (&"CN=billing".into(), &"CN=quorate client CA".into())
@@ -120,12 +133,18 @@ fn a_node_serves_with_its_certificates_and_takes_new_ones_on_sighup() {
     );
     fs::write(at.join("q.toml"), config).expect("a file");
     json(at, &["serve", "--config", "q.toml", "--check-config"]);
-    let (code, message) =
-        refused(at, &["serve", "--config", "q.toml", "--check-config", "--set", "tls.peer.ca=c/client-ca.crt"]);
+    let (code, message) = refused(
+        at,
+        &["serve", "--config", "q.toml", "--check-config", "--set", "tls.peer.ca=c/client-ca.crt"],
+    );
     assert!(code == Some(2) && message.contains("is not signed by the CA"), "{message}");
     let mut command = Command::new(BINARY);
-    command.args(["serve", "--config", "q.toml"]).current_dir(at).env("QUORATE_RECIPES__STANDARD", "false");
-    let node = Process(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("starts"));
+    command
+        .args(["serve", "--config", "q.toml"])
+        .current_dir(at)
+        .env("QUORATE_RECIPES__STANDARD", "false");
+    let node =
+        Process(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("starts"));
 
     let secure = ["--endpoints", &client, "--tls-ca", "c/client-ca.crt"];
     let init = [&secure[..], &["cluster", "init", "--single"]].concat();
@@ -133,10 +152,14 @@ fn a_node_serves_with_its_certificates_and_takes_new_ones_on_sighup() {
     let own = ["--tls-cert", "c/client-billing.crt", "--tls-key", "c/client-billing.key"];
     let known = json(at, &[&secure[..], &own, &["whoami"]].concat()).to_string();
     assert!(known.contains("CN=billing"), "{known}");
-    json(at, &[&secure[..], &own, &["create", "/a", "1", "--acl", "x509:CN=billing:cdrwa"]].concat());
+    json(
+        at,
+        &[&secure[..], &own, &["create", "/a", "1", "--acl", "x509:CN=billing:cdrwa"]].concat(),
+    );
     assert_eq!(refused(at, &[&secure[..], &["get", "/a"]].concat()).0, Some(5), "denied");
     // A context also saves the paths of the TLS files.
-    let added = [&["context", "add", "here", &client, "--tls-ca", "c/client-ca.crt"][..], &own].concat();
+    let added =
+        [&["context", "add", "here", &client, "--tls-ca", "c/client-ca.crt"][..], &own].concat();
     assert!(quorate(at, &added).status.success());
     assert!(json(at, &["get", "/a"]).to_string().contains("\"1\""));
     assert!(json(at, &["cluster", "status"])["healthy"].as_bool().unwrap_or(true));
@@ -145,18 +168,39 @@ fn a_node_serves_with_its_certificates_and_takes_new_ones_on_sighup() {
 
     let expiry = || -> u64 {
         let mut stream = TcpStream::connect(&http).expect("is there");
-        write!(stream, "GET /metrics HTTP/1.1\r\nhost: {http}\r\nconnection: close\r\n\r\n").expect("is sent");
+        write!(stream, "GET /metrics HTTP/1.1\r\nhost: {http}\r\nconnection: close\r\n\r\n")
+            .expect("is sent");
         let mut text = String::new();
         stream.read_to_string(&mut text).expect("is answered");
-        let line =
-            text.lines().find_map(|line| line.strip_prefix("quorate_cert_expiry_timestamp_seconds{door=\"client\"} "));
+        let line = text.lines().find_map(|line| {
+            line.strip_prefix("quorate_cert_expiry_timestamp_seconds{door=\"client\"} ")
+        });
         line.expect("the metric").parse().expect("a number")
     };
     let before = expiry();
-    json(at, &["cert", "node", "--dir", "c", "--id", "1", "--host", "127.0.0.1", "--out", "new", "--days", "400"]);
+    json(
+        at,
+        &[
+            "cert",
+            "node",
+            "--dir",
+            "c",
+            "--id",
+            "1",
+            "--host",
+            "127.0.0.1",
+            "--out",
+            "new",
+            "--days",
+            "400",
+        ],
+    );
     for end in ["crt", "key"] {
-        fs::rename(at.join(format!("new/node-1-client.{end}")), at.join(format!("c/node-1-client.{end}")))
-            .expect("ours");
+        fs::rename(
+            at.join(format!("new/node-1-client.{end}")),
+            at.join(format!("c/node-1-client.{end}")),
+        )
+        .expect("ours");
     }
     assert_eq!(expiry(), before, "nothing is read unasked within a day");
     node.signal(Signal::HUP);

@@ -1,4 +1,5 @@
-//! Runs the scenarios of `core/binding/conformance` with the Rust client, as the SDKs run them in their languages.
+//! Runs the scenarios of `core/binding/conformance` with the Rust client, as the SDKs run them in
+//! their languages.
 //!
 //! Not here: anything that the scenarios' README doesn't describe.
 
@@ -18,8 +19,8 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use quorate_binding::{
-    Batches, Call, Change, ChildrenOptions, Client, ConnectOptions, CreateOptions, Failure, Job, Lease, Result, Stat,
-    Step, WatchOptions,
+    Batches, Call, Change, ChildrenOptions, Client, ConnectOptions, CreateOptions, Failure, Job,
+    Lease, Result, Stat, Step, WatchOptions,
 };
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -38,7 +39,15 @@ struct Cluster {
 impl Cluster {
     fn start(nodes: u64) -> Arc<Self> {
         let mut process = Command::new(env!("CARGO_BIN_EXE_quorate"))
-            .args(["dev", "--output", "json", "--random-ports", "--commands", "--nodes", &nodes.to_string()])
+            .args([
+                "dev",
+                "--output",
+                "json",
+                "--random-ports",
+                "--commands",
+                "--nodes",
+                &nodes.to_string(),
+            ])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -46,8 +55,10 @@ impl Cluster {
         let mut first = String::new();
         let mut output = BufReader::new(process.stdout.take().expect("piped"));
         output.read_line(&mut first).expect("readable");
-        let first: Value = serde_json::from_str(&first).expect("one line of JSON when the cluster is ready");
-        let endpoints = serde_json::from_value(first["endpoints"].clone()).expect("a list of addresses");
+        let first: Value =
+            serde_json::from_str(&first).expect("one line of JSON when the cluster is ready");
+        let endpoints =
+            serde_json::from_value(first["endpoints"].clone()).expect("a list of addresses");
         let commands = Mutex::new(process.stdin.take().expect("piped"));
         Arc::new(Self { process, commands, _output: output, endpoints })
     }
@@ -113,7 +124,9 @@ fn data(value: &Value) -> Vec<u8> {
         Value::Object(fields) if fields.contains_key("base64") => {
             STANDARD.decode(text(&value["base64"])).expect("base64")
         }
-        Value::Object(_) => text(&value["repeat"]).repeat(value["count"].as_u64().expect("a number") as usize).into(),
+        Value::Object(_) => text(&value["repeat"])
+            .repeat(value["count"].as_u64().expect("a number") as usize)
+            .into(),
         _ => text(value).into(),
     }
 }
@@ -122,7 +135,8 @@ fn text_of(data: Option<&[u8]>) -> Value {
     match data {
         None => Value::Null,
         Some(data) if data.len() > 1000 => {
-            let digest: String = Sha256::digest(data).iter().map(|byte| format!("{byte:02x}")).collect();
+            let digest: String =
+                Sha256::digest(data).iter().map(|byte| format!("{byte:02x}")).collect();
             json!({ "sha256": digest })
         }
         Some(data) => match std::str::from_utf8(data) {
@@ -170,11 +184,21 @@ fn stat(stat: &Stat) -> Value {
 }
 
 /// Runs one operation that needs no other step.
-fn run(step: &Value, cluster: &Cluster, objects: &Objects, cancelled: &AtomicBool) -> Result<Value> {
+fn run(
+    step: &Value,
+    cluster: &Cluster,
+    objects: &Objects,
+    cancelled: &AtomicBool,
+) -> Result<Value> {
     let operation = step["do"].as_str().expect("a step has `do`");
     if let "kill" | "restart" | "pause" | "resume" = operation {
         let line = format!("{operation} {}\n", step["node"]);
-        cluster.commands.lock().expect("no panic").write_all(line.as_bytes()).expect("the cluster runs");
+        cluster
+            .commands
+            .lock()
+            .expect("no panic")
+            .write_all(line.as_bytes())
+            .expect("the cluster runs");
         return Ok(Value::Null);
     }
     let name = step.get("client").cloned().unwrap_or_else(|| "a".into());
@@ -226,12 +250,16 @@ fn run(step: &Value, cluster: &Cluster, objects: &Objects, cancelled: &AtomicBoo
             }
         }
         "get_acl" => wait(client.get_acl(path), cancelled)?.0.into(),
-        "set_acl" => wait(client.set_acl(path, texts(&step["acl"]), version(step)), cancelled).map(|_| Value::Null)?,
+        "set_acl" => wait(client.set_acl(path, texts(&step["acl"]), version(step)), cancelled)
+            .map(|_| Value::Null)?,
         "txn" => {
-            let txn = client.txn(steps(&step["when"]), steps(&step["then"]), steps(&step["or_else"]));
+            let txn =
+                client.txn(steps(&step["when"]), steps(&step["then"]), steps(&step["or_else"]));
             let (succeeded, results) = wait(txn, cancelled)?;
-            let results: Vec<_> =
-                results.iter().map(|result| json!({"kind": result.kind, "path": result.path})).collect();
+            let results: Vec<_> = results
+                .iter()
+                .map(|result| json!({"kind": result.kind, "path": result.path}))
+                .collect();
             json!({"succeeded": succeeded, "steps": results})
         }
         "watch" => {
@@ -280,7 +308,11 @@ fn run(step: &Value, cluster: &Cluster, objects: &Objects, cancelled: &AtomicBoo
         "ack" => wait(get(&objects.jobs, &step["job"]).ack(), cancelled)?.into(),
         "nack" => {
             let delay = step["delay_ms"].as_u64();
-            wait(get(&objects.jobs, &step["job"]).nack(&step["reason"].to_string(), delay), cancelled)?.into()
+            wait(
+                get(&objects.jobs, &step["job"]).nack(&step["reason"].to_string(), delay),
+                cancelled,
+            )?
+            .into()
         }
         "request" => {
             let result = wait(client.request(&text(&step["name"]), &args), cancelled)?;
@@ -293,18 +325,30 @@ fn run(step: &Value, cluster: &Cluster, objects: &Objects, cancelled: &AtomicBoo
 fn numbered(value: &Value, number: u64) -> Value {
     match value {
         Value::String(text) => text.replace("$i", &number.to_string()).into(),
-        Value::Object(fields) => fields.iter().map(|(name, value)| (name.clone(), numbered(value, number))).collect(),
+        Value::Object(fields) => {
+            fields.iter().map(|(name, value)| (name.clone(), numbered(value, number))).collect()
+        }
         _ => value.clone(),
     }
 }
 
 /// Runs a step as often as it says, and returns the last result.
-fn repeat(step: &Value, cluster: &Cluster, objects: &Objects, cancelled: &AtomicBool) -> Result<Value> {
-    let Some(times) = step["repeat"].as_u64() else { return run(step, cluster, objects, cancelled) };
+fn repeat(
+    step: &Value,
+    cluster: &Cluster,
+    objects: &Objects,
+    cancelled: &AtomicBool,
+) -> Result<Value> {
+    let Some(times) = step["repeat"].as_u64() else {
+        return run(step, cluster, objects, cancelled);
+    };
     (0..times).try_fold(Value::Null, |_, number| {
         let result = run(&numbered(step, number), cluster, objects, cancelled)?;
         if let Some(expected) = step.get("expect").filter(|_| step["do"] == "next") {
-            assert!(matches(expected, &result), "repetition {number}: expected {expected}, got {result}");
+            assert!(
+                matches(expected, &result),
+                "repetition {number}: expected {expected}, got {result}"
+            );
         }
         Ok(result)
     })
@@ -315,11 +359,12 @@ fn matches(expected: &Value, actual: &Value) -> bool {
         (Value::Object(expected), _) if expected.contains_key("greater_than") => {
             id(actual) > id(&expected["greater_than"]) && id(actual).is_some()
         }
-        (Value::Object(expected), Value::Object(actual)) => {
-            expected.iter().all(|(name, value)| matches(value, actual.get(name).unwrap_or(&Value::Null)))
-        }
+        (Value::Object(expected), Value::Object(actual)) => expected
+            .iter()
+            .all(|(name, value)| matches(value, actual.get(name).unwrap_or(&Value::Null))),
         (Value::Array(expected), Value::Array(actual)) => {
-            expected.len() == actual.len() && expected.iter().zip(actual).all(|(one, other)| matches(one, other))
+            expected.len() == actual.len()
+                && expected.iter().zip(actual).all(|(one, other)| matches(one, other))
         }
         _ => expected == actual,
     }
@@ -331,7 +376,10 @@ impl Scenario {
         match value {
             Value::Object(fields) => match fields.get("saved") {
                 Some(name) => self.saved[name.as_str().expect("a name")].clone(),
-                None => fields.iter().map(|(name, value)| (name.clone(), self.resolved(value))).collect(),
+                None => fields
+                    .iter()
+                    .map(|(name, value)| (name.clone(), self.resolved(value)))
+                    .collect(),
             },
             Value::Array(items) => items.iter().map(|value| self.resolved(value)).collect(),
             _ => value.clone(),
@@ -351,7 +399,8 @@ impl Scenario {
                 Ok(Value::Null)
             }
             Some("finish") => {
-                let (task, _) = self.tasks.remove(&text(&step["task"])).expect("a task that was started");
+                let (task, _) =
+                    self.tasks.remove(&text(&step["task"])).expect("a task that was started");
                 task.join().expect("no panic")
             }
             Some("cancel") => {
@@ -367,8 +416,13 @@ impl Scenario {
         let result = self.perform(&step);
         if let Some(expected) = step.get("fails") {
             let failure = result.expect_err("it must fail");
-            let actual = json!({"code": failure.code, "retry": failure.retry, "subject": failure.subject});
-            assert!(matches(expected, &actual), "expected {expected}, got {actual}: {}", failure.message);
+            let actual =
+                json!({"code": failure.code, "retry": failure.retry, "subject": failure.subject});
+            assert!(
+                matches(expected, &actual),
+                "expected {expected}, got {actual}: {}",
+                failure.message
+            );
             return;
         }
         let result = result.unwrap_or_else(|failure| panic!("{}", failure.message));
@@ -376,7 +430,8 @@ impl Scenario {
             assert!(matches(expected, &result), "expected {expected}, got {result}");
         }
         for (name, field) in step["save"].as_object().into_iter().flatten() {
-            self.saved.insert(name.clone(), result[field.as_str().expect("a field's name")].clone());
+            self.saved
+                .insert(name.clone(), result[field.as_str().expect("a field's name")].clone());
         }
     }
 }
@@ -384,17 +439,25 @@ impl Scenario {
 #[test]
 fn clients_behave_as_the_scenarios_say() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../core/binding/conformance");
-    let mut files: Vec<_> =
-        fs::read_dir(folder).expect("readable").map(|entry| entry.expect("readable").path()).collect();
+    let mut files: Vec<_> = fs::read_dir(folder)
+        .expect("readable")
+        .map(|entry| entry.expect("readable").path())
+        .collect();
     files.retain(|file| file.extension().is_some_and(|extension| extension == "json"));
     files.sort();
     assert!(files.len() >= 9, "{files:?}");
     let shared = Cluster::start(1);
     for file in files {
-        let scenario: Value = serde_json::from_slice(&fs::read(&file).expect("readable")).expect("JSON");
+        let scenario: Value =
+            serde_json::from_slice(&fs::read(&file).expect("readable")).expect("JSON");
         let nodes = scenario["nodes"].as_u64().expect("a number of nodes");
         let cluster = if nodes == 1 { shared.clone() } else { Cluster::start(nodes) };
-        let mut run = Scenario { cluster, objects: Arc::default(), saved: HashMap::new(), tasks: HashMap::new() };
+        let mut run = Scenario {
+            cluster,
+            objects: Arc::default(),
+            saved: HashMap::new(),
+            tasks: HashMap::new(),
+        };
         for (number, step) in scenario["steps"].as_array().expect("a list").iter().enumerate() {
             println!("{}, step {number}: {step}", file.display());
             run.check(step);

@@ -1,6 +1,7 @@
 //! Tests the commands with which operators find faults: `check --before-init` and `debug bundle`.
 //!
-//! The nodes run on free ports of 127.0.0.1. Not here: the verdicts for each measurement (`cli/before_init.rs`).
+//! The nodes run on free ports of 127.0.0.1. Not here: the verdicts for each measurement
+//! (`cli/before_init.rs`).
 
 #[allow(dead_code)] // only some of its functions are used
 use std::{
@@ -41,15 +42,25 @@ impl Nodes {
         let serve = |at: usize| {
             let mut command = Command::new(BINARY);
             command.args(["serve", "--join", &peers.join(","), "--zookeeper-listen", "", "--data"]);
-            command.arg(dir.path().join(at.to_string())).args(["--listen", &clients[at], "--peer-listen", &peers[at]]);
+            command.arg(dir.path().join(at.to_string())).args([
+                "--listen",
+                &clients[at],
+                "--peer-listen",
+                &peers[at],
+            ]);
             command.args(["--http-listen", &http[at]]).env("QUORATE_AUTH__SUPER_DIGEST", SUPER);
-            command.env("QUORATE_RECIPES__STANDARD", "false").stdin(Stdio::null()).spawn().expect("it runs")
+            command
+                .env("QUORATE_RECIPES__STANDARD", "false")
+                .stdin(Stdio::null())
+                .spawn()
+                .expect("it runs")
         };
         let running = (0..3).map(serve).collect();
         Self { dir, running, clients, peers }
     }
 
-    /// Runs `check --before-init` and returns its exit code, and the verdict and detail of each check.
+    /// Runs `check --before-init` and returns its exit code, and the verdict and detail of each
+    /// check.
     fn check(&self) -> (Option<i32>, Vec<(String, String, String)>) {
         let output = quorate(&self.clients.join(","), &["check", "--before-init", "-o", "json"]);
         let rows: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
@@ -57,7 +68,8 @@ impl Nodes {
         let rows = rows.as_array().into_iter().flatten();
         (
             output.status.code(),
-            rows.map(|row| (text(row, "check"), text(row, "verdict"), text(row, "detail"))).collect(),
+            rows.map(|row| (text(row, "check"), text(row, "verdict"), text(row, "detail")))
+                .collect(),
         )
     }
 }
@@ -89,11 +101,17 @@ fn unpacked(path: &Path) -> BTreeMap<String, String> {
 fn hosts_are_tested_before_there_is_a_cluster_and_bundled_afterwards() {
     let mut nodes = Nodes::start();
     // A busy disk is a warning.
-    let good = |(code, rows): &(Option<i32>, Vec<_>)| code.is_some_and(|code| code < 2) && !rows.is_empty();
+    let good = |(code, rows): &(Option<i32>, Vec<_>)| {
+        code.is_some_and(|code| code < 2) && !rows.is_empty()
+    };
     wait("all hosts are good", || good(&nodes.check()));
     let (_, rows) = nodes.check();
     let count = |check: &str| rows.iter().filter(|(name, ..)| name == check).count();
-    assert_eq!(["host", "disk", "network", "clock", "join"].map(count), [3, 3, 6, 1, 1], "{rows:?}");
+    assert_eq!(
+        ["host", "disk", "network", "clock", "join"].map(count),
+        [3, 3, 6, 1, 1],
+        "{rows:?}"
+    );
 
     let init = quorate(&nodes.clients[0], &["cluster", "init"]);
     assert!(init.status.success(), "{}", String::from_utf8_lossy(&init.stderr));
@@ -105,7 +123,8 @@ fn hosts_are_tested_before_there_is_a_cluster_and_bundled_afterwards() {
     assert_eq!((&summary["nodes"], &summary["asked"]), (&3.into(), &3.into()), "{summary}");
     let files = unpacked(&bundle);
     for client in &nodes.clients {
-        let file = |name: &str| &files[&format!("quorate-debug/{}/{name}", client.replace(':', "-"))];
+        let file =
+            |name: &str| &files[&format!("quorate-debug/{}/{name}", client.replace(':', "-"))];
         assert!(file("status.json").contains("\"leader\""));
         assert!(file("metrics.txt").contains("quorate_raft_has_leader"));
         assert!(file("log.ndjson").lines().all(|line| serde_json::from_str::<Value>(line).is_ok()));
@@ -120,7 +139,8 @@ fn hosts_are_tested_before_there_is_a_cluster_and_bundled_afterwards() {
     nodes.running[2].wait().expect("ours");
     let (code, rows) = nodes.check();
     assert_eq!(code, Some(2));
-    let unreachable =
-        rows.iter().filter(|(_, verdict, detail)| verdict == "critical" && detail.contains(&nodes.peers[2]));
+    let unreachable = rows
+        .iter()
+        .filter(|(_, verdict, detail)| verdict == "critical" && detail.contains(&nodes.peers[2]));
     assert_eq!(unreachable.count(), 2, "both other nodes can't reach it: {rows:?}");
 }

@@ -38,7 +38,8 @@ fn document(plan: &str, banner: &str) -> String {
 impl Stage {
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("a folder");
-        let stage = Self { cluster: Dev::start(&dir.path().join("data"), &["--nodes", "1"], false), dir };
+        let stage =
+            Self { cluster: Dev::start(&dir.path().join("data"), &["--nodes", "1"], false), dir };
         stage.write("app.json", document("pro", "hello"));
         stage
     }
@@ -51,8 +52,14 @@ impl Stage {
         let folder = Path::new(BINARY).parent().expect("a folder").display().to_string();
         let path = format!("{folder}:{}", std::env::var("PATH").unwrap_or_default());
         let mut command = Command::new("sh");
-        command.args(["-c", line]).current_dir(self.dir.path()).env("PATH", path).env("USER", "ann");
-        command.env("QUORATE_ENDPOINTS", &self.cluster.endpoints).env("XDG_CONFIG_HOME", self.dir.path());
+        command
+            .args(["-c", line])
+            .current_dir(self.dir.path())
+            .env("PATH", path)
+            .env("USER", "ann");
+        command
+            .env("QUORATE_ENDPOINTS", &self.cluster.endpoints)
+            .env("XDG_CONFIG_HOME", self.dir.path());
         command.env_remove("QUORATE_AUTH").env_remove("QUORATE_TOKEN");
         command
     }
@@ -89,7 +96,10 @@ impl Stage {
     }
 
     fn stored(&self, part: &str) -> Vec<Value> {
-        self.json(&format!("quorate ls /flags/.history/app/{part}")).as_array().expect("a list").clone()
+        self.json(&format!("quorate ls /flags/.history/app/{part}"))
+            .as_array()
+            .expect("a list")
+            .clone()
     }
 }
 
@@ -106,18 +116,26 @@ fn a_flag_is_checked_published_evaluated_and_rolled_back() {
     assert!(output.status.success() && remarks.contains("banner, checkout"), "{remarks}");
     assert_eq!(String::from_utf8_lossy(&output.stdout), "app has version 1 now\n");
     assert_eq!(stage.run("quorate flags get app"), document("pro", "hello"));
-    assert_eq!(stage.run("quorate get /flags/app"), document("pro", "hello"), "devices read the same");
+    assert_eq!(
+        stage.run("quorate get /flags/app"),
+        document("pro", "hello"),
+        "devices read the same"
+    );
     assert!(stage.run("quorate flags set app app.json").contains("already"));
     for (number, banner) in [(2, "two"), (3, "three")] {
         stage.write("next.json", document("pro", banner));
-        let remarks = stage.remarks(&format!("quorate flags set app - --message 'banner {number}' < next.json"));
+        let remarks = stage
+            .remarks(&format!("quorate flags set app - --message 'banner {number}' < next.json"));
         assert!(remarks.contains("banner") && !remarks.contains("checkout"), "{remarks}");
     }
     stage.write("next.json", document("free", "three"));
     stage.run("quorate flags set app next.json");
 
     let difference = stage.run("quorate flags diff app 3 4");
-    assert!(difference.starts_with("checkout: changed\n") && !difference.contains("banner"), "{difference}");
+    assert!(
+        difference.starts_with("checkout: changed\n") && !difference.contains("banner"),
+        "{difference}"
+    );
     assert!(difference.contains("\"pro\"\n") && difference.contains("\"free\"\n"), "{difference}");
     assert_eq!(stage.run("quorate flags diff app 3"), difference, "the current version is 4");
     assert_eq!(stage.run("quorate flags diff app 4"), "");
@@ -130,9 +148,14 @@ fn a_flag_is_checked_published_evaluated_and_rolled_back() {
     assert_eq!(stage.run("quorate flags get app"), document("pro", "three"));
     assert_eq!(stage.run("quorate flags get app 4"), document("free", "three"));
     let log = stage.json("quorate flags log app");
-    let column = |name: &str| log.as_array().expect("a list").iter().map(|row| row[name].clone()).collect::<Vec<_>>();
+    let column = |name: &str| {
+        log.as_array().expect("a list").iter().map(|row| row[name].clone()).collect::<Vec<_>>()
+    };
     assert_eq!(column("version"), [5, 4, 3, 2, 1]);
-    assert_eq!(column("message"), ["rollback to version 3", "", "banner 3", "banner 2", "checkout for 10%"]);
+    assert_eq!(
+        column("message"),
+        ["rollback to version 3", "", "banner 3", "banner 2", "checkout for 10%"]
+    );
     assert_eq!(log[0]["rollback_to"], 3);
     assert!(log[0]["who"].as_str().is_some_and(|who| who.starts_with("ann@")), "{log}");
     assert!(column("time_ms").iter().all(|time| time.as_u64() > Some(0)), "{log}");
@@ -167,7 +190,8 @@ fn files_are_evaluated_and_checked_without_a_server() {
         (output.status.code(), String::from_utf8(text).expect("UTF-8"))
     };
     fs::write(dir.path().join("app.json"), document("pro", "hello")).expect("writable");
-    let (code, text) = run(&["flags", "eval", "--file", "app.json", "checkout", "--context", r#"{"plan":"pro"}"#]);
+    let (code, text) =
+        run(&["flags", "eval", "--file", "app.json", "checkout", "--context", r#"{"plan":"pro"}"#]);
     assert!(code == Some(0) && text.contains("\"v2\""), "{text}");
     fs::write(dir.path().join("now.json"), {
         let rule = json!({"if": [{">": [{"var": "$flagd.timestamp"}, 1_700_000_000]}, "a", "b"]});
@@ -187,20 +211,29 @@ fn files_are_evaluated_and_checked_without_a_server() {
         let (found, text) = run(&[&["flags", "eval"], arguments].concat());
         assert!(found == Some(code) && text.contains(named), "{arguments:?}: {text}");
     }
-    let (code, text) = run(&["--context", "staging", "flags", "eval", "app", "checkout", "--context", "{}"]);
+    let (code, text) =
+        run(&["--context", "staging", "flags", "eval", "app", "checkout", "--context", "{}"]);
     assert!(code == Some(2) && text.contains("quorate context use"), "{text}");
 
     let wrong = document("pro", "hello").replacen("ENABLED", "ON", 1).replace("\"var\"", "\"vra\"");
     fs::write(dir.path().join("wrong.json"), wrong).expect("writable");
     let (code, text) = run(&["flags", "check", "wrong.json"]);
     assert_eq!(code, Some(2), "{text}");
-    for expected in ["line ", "/flags/checkout/state", "expected \"ENABLED\" or \"DISABLED\"", "did you mean \"var\"?"]
-    {
+    for expected in [
+        "line ",
+        "/flags/checkout/state",
+        "expected \"ENABLED\" or \"DISABLED\"",
+        "did you mean \"var\"?",
+    ] {
         assert!(text.contains(expected), "{text}");
     }
     let mut command = Command::new(BINARY);
-    let output = command.args(["flags", "check", "wrong.json", "-o", "json"]).current_dir(dir.path()).output();
-    let problems: Value = serde_json::from_slice(&output.expect("the binary runs").stdout).expect("JSON");
+    let output = command
+        .args(["flags", "check", "wrong.json", "-o", "json"])
+        .current_dir(dir.path())
+        .output();
+    let problems: Value =
+        serde_json::from_slice(&output.expect("the binary runs").stdout).expect("JSON");
     assert_eq!(problems["valid"], false);
     assert!(problems["problems"][0]["line"].as_u64() > Some(1), "{problems}");
 }
@@ -211,7 +244,8 @@ fn documents_are_stored_as_utf_8_up_to_1_mib() {
     let plain = document("pro", "grüße");
     stage.write("plain.json", &plain);
     stage.write("marked.json", format!("\u{feff}{plain}"));
-    let wide: Vec<u8> = [0xFF, 0xFE].into_iter().chain(plain.encode_utf16().flat_map(u16::to_le_bytes)).collect();
+    let wide: Vec<u8> =
+        [0xFF, 0xFE].into_iter().chain(plain.encode_utf16().flat_map(u16::to_le_bytes)).collect();
     stage.write("wide.json", wide);
     for name in ["marked", "wide"] {
         stage.run(&format!("quorate flags set {name} {name}.json"));
@@ -229,7 +263,11 @@ fn documents_are_stored_as_utf_8_up_to_1_mib() {
     stage.write("wrong.json", plain.replace("ENABLED", "ON"));
     let error = stage.error("quorate flags set app wrong.json", 2);
     assert!(error.contains("/flags/checkout/state"), "{error}");
-    assert_eq!(stage.json("quorate flags log app").as_array().map(Vec::len), Some(3), "nothing invalid is recorded");
+    assert_eq!(
+        stage.json("quorate flags log app").as_array().map(Vec::len),
+        Some(3),
+        "nothing invalid is recorded"
+    );
     let error = stage.error("quorate flags set .app app.json", 2);
     assert!(error.contains("not beginning with a dot"), "{error}");
 }
@@ -246,20 +284,26 @@ fn of_those_who_publish_at_the_same_time_one_wins_and_the_others_learn_it() {
         let publish = |number| {
             let stage = &stage;
             scope.spawn(move || {
-                stage.shell(&format!("quorate flags set app {number}.json --version 1 -m 'banner {number}'"))
+                stage.shell(&format!(
+                    "quorate flags set app {number}.json --version 1 -m 'banner {number}'"
+                ))
             })
         };
         let all: Vec<_> = (0..names.len()).map(publish).collect();
         all.into_iter().map(|thread| thread.join().expect("no panic")).collect()
     });
-    let winners: Vec<usize> = (0..outputs.len()).filter(|&number| outputs[number].status.success()).collect();
+    let winners: Vec<usize> =
+        (0..outputs.len()).filter(|&number| outputs[number].status.success()).collect();
     let [winner] = winners[..] else { panic!("{outputs:?}") };
     for output in outputs.iter().filter(|output| !output.status.success()) {
         let text = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(4), "{text}");
-        for expected in
-            ["version 2 by ann@", &format!("\"banner {winner}\""), "Nothing was written", "flags diff app 1"]
-        {
+        for expected in [
+            "version 2 by ann@",
+            &format!("\"banner {winner}\""),
+            "Nothing was written",
+            "flags diff app 1",
+        ] {
             assert!(text.contains(expected), "{expected:?} is missing: {text}");
         }
     }
@@ -268,10 +312,14 @@ fn of_those_who_publish_at_the_same_time_one_wins_and_the_others_learn_it() {
     let published = std::thread::scope(|scope| {
         let publish = |number| {
             let stage = &stage;
-            scope.spawn(move || stage.shell(&format!("quorate flags set app {number}.json")).status.code())
+            scope.spawn(move || {
+                stage.shell(&format!("quorate flags set app {number}.json")).status.code()
+            })
         };
-        let all: Vec<_> = (0..names.len()).filter(|&number| number != winner).map(publish).collect();
-        let codes: Vec<_> = all.into_iter().map(|thread| thread.join().expect("no panic")).collect();
+        let all: Vec<_> =
+            (0..names.len()).filter(|&number| number != winner).map(publish).collect();
+        let codes: Vec<_> =
+            all.into_iter().map(|thread| thread.join().expect("no panic")).collect();
         assert!(codes.iter().all(|code| [Some(0), Some(4)].contains(code)), "{codes:?}");
         codes.iter().filter(|code| **code == Some(0)).count()
     });
@@ -352,7 +400,8 @@ fn a_document_must_match_the_schema_of_its_set() {
     let text = |limit: u32| json!({"maxLength": limit, "type": "string"});
     let schema = |limit| {
         let banner = json!({"properties": {"variants": {"additionalProperties": text(limit)}}});
-        json!({"properties": {"flags": {"required": ["banner"], "properties": {"banner": banner}}}}).to_string()
+        json!({"properties": {"flags": {"required": ["banner"], "properties": {"banner": banner}}}})
+            .to_string()
     };
     let error = stage.error("quorate flags schema app", 6);
     assert!(error.contains("quorate flags schema app FILE"), "{error}");
@@ -361,7 +410,10 @@ fn a_document_must_match_the_schema_of_its_set() {
     assert_eq!(stage.run("quorate flags schema app"), schema(5));
     stage.write("long.json", document("pro", "good morning"));
     let error = stage.error("quorate flags set app long.json", 2);
-    assert!(error.contains("/flags/banner/variants/text") && error.contains("5 characters"), "{error}");
+    assert!(
+        error.contains("/flags/banner/variants/text") && error.contains("5 characters"),
+        "{error}"
+    );
     stage.run("quorate flags schema app --remove");
     stage.run("quorate flags set app long.json");
     stage.run("quorate flags rollback app 1");
@@ -371,7 +423,10 @@ fn a_document_must_match_the_schema_of_its_set() {
     assert!(error.contains("/flags/banner/variants/text"), "{error}");
     stage.write("far.json", r#"{"$ref": "https://schemas.invalid/flags.json"}"#);
     let error = stage.error("quorate flags schema app far.json", 2);
-    assert!(error.contains("https://schemas.invalid/flags.json") && error.contains("$defs"), "{error}");
+    assert!(
+        error.contains("https://schemas.invalid/flags.json") && error.contains("$defs"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -380,9 +435,16 @@ fn control_characters_of_others_reach_no_terminal() {
     stage.run("quorate flags set app app.json --message \"$(printf 'red \\033[31m\\nand \\302\\233 more')\"");
     for line in ["quorate flags log app", "quorate flags log app -o json"] {
         let text = stage.run(line);
-        assert!(text.contains("red") && !text.trim_end().contains(|c: char| c.is_control() && c != '\n'), "{text:?}");
+        assert!(
+            text.contains("red")
+                && !text.trim_end().contains(|c: char| c.is_control() && c != '\n'),
+            "{text:?}"
+        );
     }
-    assert_eq!(stage.json("quorate flags log app")[0]["message"], "red \u{1b}[31m\nand \u{9b} more");
+    assert_eq!(
+        stage.json("quorate flags log app")[0]["message"],
+        "red \u{1b}[31m\nand \u{9b} more"
+    );
 }
 
 #[test]
@@ -393,9 +455,13 @@ fn publishers_and_devices_need_only_their_grants() {
         format!("QUORATE_TOKEN={} quorate", token["secret"].as_str().expect("a secret"))
     };
     stage.run("quorate flags set web app.json");
-    wait("the cluster to have grants", || stage.shell("quorate access grant world:anyone read /none").status.success());
+    wait("the cluster to have grants", || {
+        stage.shell("quorate access grant world:anyone read /none").status.success()
+    });
     let phone = token("quorate token create phone --grant read:/flags/app --expires 90d");
-    let writer = token("quorate token create writer --grant write:/flags/app --grant write:/flags/.history/app");
+    let writer = token(
+        "quorate token create writer --grant write:/flags/app --grant write:/flags/.history/app",
+    );
     let both = "--grant read:/flags/app --grant write:/flags/app --grant read:/flags/.history/app --grant write:/flags/.history/app";
     let publisher = token(&format!("quorate token create publisher {both}"));
     stage.run("quorate access mode granted");
@@ -403,14 +469,19 @@ fn publishers_and_devices_need_only_their_grants() {
     stage.run(&format!("{publisher} flags set app app.json --message 'by a token'"));
     stage.write("next.json", document("free", "next"));
     stage.run(&format!("{publisher} flags set app next.json --keep 1"));
-    let log: Value = serde_json::from_str(&stage.run(&format!("{publisher} flags log app -o json"))).expect("JSON");
+    let log: Value =
+        serde_json::from_str(&stage.run(&format!("{publisher} flags log app -o json")))
+            .expect("JSON");
     assert_eq!((&log[0]["who"], &log[0]["version"]), (&json!("token:publisher"), &json!(2)));
     stage.error(&format!("{publisher} flags set web next.json"), 5);
 
     assert_eq!(stage.run(&format!("{phone} flags get app")), document("free", "next"));
     assert!(stage.run(&format!("{phone} flags eval app checkout")).contains("\"v1\""));
     for (line, missing) in [
-        (format!("{phone} flags log app"), "token:phone needs these grants for app: read:/flags/.history/app."),
+        (
+            format!("{phone} flags log app"),
+            "token:phone needs these grants for app: read:/flags/.history/app.",
+        ),
         (format!("{phone} flags get app 2"), "read:/flags/.history/app"),
         (
             format!("{phone} flags set app app.json"),
@@ -448,15 +519,18 @@ fn names_of_flags_cannot_begin_a_line() {
 #[test]
 fn endless_files_and_rules_are_refused() {
     let stage = Stage::new();
-    for line in
-        ["quorate flags check /dev/zero", "yes | quorate flags check -", "quorate flags eval --file /dev/zero f"]
-    {
+    for line in [
+        "quorate flags check /dev/zero",
+        "yes | quorate flags check -",
+        "quorate flags eval --file /dev/zero f",
+    ] {
         let text = stage.error(line, 2);
         assert!(text.contains("expected at most 1048576"), "{text}");
     }
 
     let endless = (0..6).fold(json!(true), |body, _| json!({"all": [vec![1; 100], body]}));
-    let flag = json!({"state": "ENABLED", "variants": {"true": 1, "false": 0}, "targeting": endless});
+    let flag =
+        json!({"state": "ENABLED", "variants": {"true": 1, "false": 0}, "targeting": endless});
     stage.write("slow.json", json!({"flags": {"f": flag}}).to_string());
     let text = stage.error("quorate flags eval --file slow.json f", 1);
     assert!(text.contains("too many steps"), "{text}");

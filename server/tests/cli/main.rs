@@ -1,4 +1,5 @@
-//! The program `quorate` as real processes. Nodes inside the test's process are tested by `tests/cluster`.
+//! The program `quorate` as real processes. Nodes inside the test's process are tested by
+//! `tests/cluster`.
 
 mod access_cli;
 mod basics;

@@ -1,7 +1,9 @@
-//! Tests `quorate migrate zookeeper` from an original ZooKeeper server: the plan, a copy that is killed and continued,
-//! changes during the copy, the comparison, the cutover, and a source that becomes unavailable.
+//! Tests `quorate migrate zookeeper` from an original ZooKeeper server: the plan, a copy that is
+//! killed and continued, changes during the copy, the comparison, the cutover, and a source that
+//! becomes unavailable.
 //!
-//! `cargo xtask tools` installs the server. Not here: an ensemble of three servers, which uses the same protocol.
+//! `cargo xtask tools` installs the server. Not here: an ensemble of three servers, which uses the
+//! same protocol.
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -12,7 +14,8 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use quorate_jute::{
-    ConnectRequest, ConnectResponse, CreateRequest, Reader, ReplyHeader, Request, RequestHeader, Response, begin_frame,
+    ConnectRequest, ConnectResponse, CreateRequest, Reader, ReplyHeader, Request, RequestHeader,
+    Response, begin_frame,
     codes::{create, xid},
     end_frame,
 };
@@ -47,17 +50,24 @@ impl Dev {
     fn start(data: &Path) -> Self {
         let mut command = Command::new(BINARY);
         command.args(["dev", "--nodes", "1", "--random-ports", "-o", "json", "--data"]).arg(data);
-        command.env("QUORATE_AUTH__SUPER_DIGEST", SUPER_DIGEST).env("QUORATE_RECIPES__STANDARD", "false");
-        let mut child = command.stdout(Stdio::piped()).stdin(Stdio::null()).spawn().expect("dev starts");
+        command
+            .env("QUORATE_AUTH__SUPER_DIGEST", SUPER_DIGEST)
+            .env("QUORATE_RECIPES__STANDARD", "false");
+        let mut child =
+            command.stdout(Stdio::piped()).stdin(Stdio::null()).spawn().expect("dev starts");
         let mut line = String::new();
         BufReader::new(child.stdout.take().expect("piped")).read_line(&mut line).expect("a line");
-        let ready: Value = serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line:?}"));
+        let ready: Value =
+            serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line:?}"));
         Self { child, endpoints: ready["endpoints"][0].as_str().expect("text").into() }
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(BINARY);
-        command.args(["--endpoints", &self.endpoints, "-o", "json"]).args(arguments).env_remove("QUORATE_AUTH");
+        command
+            .args(["--endpoints", &self.endpoints, "-o", "json"])
+            .args(arguments)
+            .env_remove("QUORATE_AUTH");
         command
     }
 
@@ -106,7 +116,11 @@ impl Drop for Copying {
 fn parse_output(output: Output) -> (i32, Value, String) {
     let messages = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!messages.contains("panicked"), "{messages}");
-    (output.status.code().unwrap_or(-1), serde_json::from_slice(&output.stdout).unwrap_or(Value::Null), messages)
+    (
+        output.status.code().unwrap_or(-1),
+        serde_json::from_slice(&output.stdout).unwrap_or(Value::Null),
+        messages,
+    )
 }
 
 /// A session that writes to the original server.
@@ -120,11 +134,18 @@ impl Writer {
         let stream = TcpStream::connect(source.address()).expect("it listens");
         stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
         let mut writer = Self { stream, xid: 0 };
-        let request =
-            ConnectRequest { timeout_ms: 600_000, password: Bytes::from_static(&[0; 16]), ..Default::default() };
+        let request = ConnectRequest {
+            timeout_ms: 600_000,
+            password: Bytes::from_static(&[0; 16]),
+            ..Default::default()
+        };
         writer.send(|out| request.encode(out));
         assert_ne!(ConnectResponse::decode(&writer.receive()).expect("an answer").session, 0);
-        let auth = Request::Auth { kind: 0, scheme: "digest".into(), auth: Bytes::from_static(b"ann:secret") };
+        let auth = Request::Auth {
+            kind: 0,
+            scheme: "digest".into(),
+            auth: Bytes::from_static(b"ann:secret"),
+        };
         writer.send(|out| {
             RequestHeader { xid: xid::AUTH, op: auth.op() }.encode(out);
             auth.encode(out);
@@ -165,7 +186,8 @@ impl Writer {
 
     fn create(&mut self, path: &str, data: Option<&[u8]>, acl: &[Acl], flags: i32) {
         let data = data.map(Bytes::copy_from_slice);
-        let request = CreateRequest { path: path.into(), data, acl: acl.to_vec(), flags, ttl_ms: 600_000 };
+        let request =
+            CreateRequest { path: path.into(), data, acl: acl.to_vec(), flags, ttl_ms: 600_000 };
         self.request(&match flags {
             create::CONTAINER => Request::CreateContainer(request),
             create::TTL => Request::CreateTtl(request),
@@ -178,7 +200,11 @@ impl Writer {
     }
 
     fn set(&mut self, path: &str, data: &[u8]) {
-        self.request(&Request::SetData { path: path.into(), data: Some(Bytes::copy_from_slice(data)), version: -1 });
+        self.request(&Request::SetData {
+            path: path.into(),
+            data: Some(Bytes::copy_from_slice(data)),
+            version: -1,
+        });
     }
 
     fn delete(&mut self, path: &str) {
@@ -201,7 +227,11 @@ fn seed(source: &mut Writer) {
     // Its ACL allows no writes and no children. Only the super user can copy it.
     source.put("/app/sealed", b"");
     source.put("/app/sealed/below", b"s");
-    source.request(&Request::SetAcl { path: "/app/sealed".into(), acl: vec![ann(Permissions::READ)], version: -1 });
+    source.request(&Request::SetAcl {
+        path: "/app/sealed".into(),
+        acl: vec![ann(Permissions::READ)],
+        version: -1,
+    });
     source.put("/seq", b"");
     for number in 0..5 {
         source.create("/seq/n-", Some(b"s"), &Acl::open(), create::PERSISTENT_SEQUENTIAL);
@@ -216,7 +246,10 @@ fn seed(source: &mut Writer) {
     for path in ["/zookeeper/quota/app", "/zookeeper/quota/app/zookeeper_stats"] {
         source.put(path, b"");
     }
-    source.put("/zookeeper/quota/app/zookeeper_limits", b"count=5000,bytes=-1=;byteHardLimit=-1;countHardLimit=9000");
+    source.put(
+        "/zookeeper/quota/app/zookeeper_limits",
+        b"count=5000,bytes=-1=;byteHardLimit=-1;countHardLimit=9000",
+    );
     for number in 0..2000 {
         source.put(&format!("/app/many-{number}"), &vec![b'x'; number % 700]);
     }
@@ -226,7 +259,8 @@ fn seed(source: &mut Writer) {
 const SEEDED: u64 = 1 + 7 + 1 + 2 + 2 + 1 + 2000;
 
 fn genuine() -> Genuine {
-    let tools = Tools::find(env!("CARGO_TARGET_TMPDIR")).expect("`cargo xtask tools` has installed ZooKeeper");
+    let tools = Tools::find(env!("CARGO_TARGET_TMPDIR"))
+        .expect("`cargo xtask tools` has installed ZooKeeper");
     Genuine::start(&tools, "maxSessionTimeout=600000\n").expect("the genuine server starts")
 }
 
@@ -239,7 +273,9 @@ fn an_ensemble_moves_in_while_it_is_written_to() {
     let mut writer = Writer::connect(&source);
     seed(&mut writer);
     let from = source.address().to_string();
-    let migrate = |step: &[&str]| dev.run(&[&["migrate", "zookeeper", &from, "--auth", SUPER], step].concat());
+    let migrate = |step: &[&str]| {
+        dev.run(&[&["migrate", "zookeeper", &from, "--auth", SUPER], step].concat())
+    };
 
     // The plan shows everything, and changes nothing.
     let (code, plan, messages) = dev.run(&["migrate", "zookeeper", &from, "--plan"]);
@@ -247,9 +283,16 @@ fn an_ensemble_moves_in_while_it_is_written_to() {
     assert!(messages.contains("/app/private"), "{messages}");
     let (code, plan, messages) = migrate(&["--plan"]);
     assert_eq!(code, 0, "{messages}");
-    assert_eq!((&plan["znodes"], &plan["ephemerals"]), (&Value::from(SEEDED), &Value::from(1)), "{plan}");
+    assert_eq!(
+        (&plan["znodes"], &plan["ephemerals"]),
+        (&Value::from(SEEDED), &Value::from(1)),
+        "{plan}"
+    );
     assert_eq!(plan["ephemeral_paths"][0], "/seq/gone");
-    assert_eq!((&plan["quotas"][0]["path"], &plan["follows_by"]), (&Value::from("/app"), &Value::from("watch")));
+    assert_eq!(
+        (&plan["quotas"][0]["path"], &plan["follows_by"]),
+        (&Value::from("/app"), &Value::from("watch"))
+    );
     assert_eq!(migrate(&["--verify"]).0, 6);
     assert_eq!(migrate(&["--cutover"]).0, 6);
     assert_eq!(dev.json(&["ls", "/"]).as_array().map(Vec::len), Some(1), "only /zookeeper");
@@ -257,28 +300,40 @@ fn an_ensemble_moves_in_while_it_is_written_to() {
     // The copy is killed as soon as it has written something. The next one continues.
     let flags = ["--copy", "--sweep", "1s", "--container", "/box"];
     let copy = || {
-        let mut command = dev.command(&[&["migrate", "zookeeper", &from, "--auth", SUPER], &flags[..]].concat());
-        Copying(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the binary runs"))
+        let mut command =
+            dev.command(&[&["migrate", "zookeeper", &from, "--auth", SUPER], &flags[..]].concat());
+        Copying(
+            command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the binary runs"),
+        )
     };
     let mut first = copy();
     wait("the copy begins", || dev.run(&["stat", "/app"]).0 == 0);
     first.signal(Signal::KILL);
     let (code, _, messages) = migrate(&["--copy", "--once", "--container", "/box", "--merge"]);
-    assert!(code == 4 && messages.contains("--merge"), "what was begun otherwise is refused: {code} {messages}");
+    assert!(
+        code == 4 && messages.contains("--merge"),
+        "what was begun otherwise is refused: {code} {messages}"
+    );
     let mut second = copy();
     wait("everything is copied", || {
         let (_, note, _) = dev.run(&["get", "/zookeeper/migrate/%2F"]);
         note["data"].as_str().is_some_and(|note| note.contains("\"copied\""))
     });
 
-    // The copy follows all changes: data, new and deleted znodes, counters, and also ACLs, which no watch reports.
+    // The copy follows all changes: data, new and deleted znodes, counters, and also ACLs, which no
+    // watch reports.
     writer.set("/app/null", b"no longer");
     writer.put("/new", b"n");
     writer.put("/new/below", b"b");
     writer.delete("/app/empty");
     writer.create("/seq/n-", Some(b"s"), &Acl::open(), create::PERSISTENT_SEQUENTIAL);
-    writer.request(&Request::SetAcl { path: "/new".into(), acl: vec![ann(Permissions::ALL)], version: -1 });
-    let text = |path: &str| dev.run(&["get", path, "--auth", ANN]).1["data"].as_str().map(str::to_owned);
+    writer.request(&Request::SetAcl {
+        path: "/new".into(),
+        acl: vec![ann(Permissions::ALL)],
+        version: -1,
+    });
+    let text =
+        |path: &str| dev.run(&["get", path, "--auth", ANN]).1["data"].as_str().map(str::to_owned);
     wait("data follow", || text("/app/null").as_deref() == Some("no longer"));
     wait("creations follow", || text("/new/below").as_deref() == Some("b"));
     wait("removals follow", || dev.run(&["get", "/app/empty"]).0 == 6);
@@ -301,24 +356,51 @@ fn an_ensemble_moves_in_while_it_is_written_to() {
         .collect();
     what.sort_unstable();
     assert_eq!(what, ["data", "extra"]);
-    let mut hasty = dev.command(&["migrate", "zookeeper", &from, "--auth", SUPER, "--cutover", "--container", "/box"]);
-    let mut hasty =
-        hasty.args(["--settle", "60s"]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("it runs");
+    let mut hasty = dev.command(&[
+        "migrate",
+        "zookeeper",
+        &from,
+        "--auth",
+        SUPER,
+        "--cutover",
+        "--container",
+        "/box",
+    ]);
+    let mut hasty = hasty
+        .args(["--settle", "60s"])
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("it runs");
     let mut remarks = BufReader::new(hasty.stderr.take().expect("piped")).lines();
-    let looking = remarks.by_ref().map_while(Result::ok).find(|line| line.contains("whether the source still changes"));
+    let looking = remarks
+        .by_ref()
+        .map_while(Result::ok)
+        .find(|line| line.contains("whether the source still changes"));
     assert!(looking.is_some());
     writer.set("/app", b"changed at the last moment");
     let hasty_end = hasty.wait().expect("ours").code();
     let messages: Vec<String> = remarks.map_while(Result::ok).collect();
-    assert!(hasty_end == Some(4) && messages.join(" ").contains("still changes: /app "), "{hasty_end:?} {messages:?}");
+    assert!(
+        hasty_end == Some(4) && messages.join(" ").contains("still changes: /app "),
+        "{hasty_end:?} {messages:?}"
+    );
 
     let (code, done, messages) = migrate(&["--cutover", "--settle", "1s", "--container", "/box"]);
     assert_eq!(code, 0, "{messages}");
-    assert_eq!((&done["cut_over"], &done["quotas"]), (&Value::Bool(true), &Value::from(1)), "{done}");
+    assert_eq!(
+        (&done["cut_over"], &done["quotas"]),
+        (&Value::Bool(true), &Value::from(1)),
+        "{done}"
+    );
     assert_eq!(text("/app").as_deref(), Some("changed at the last moment"));
     assert_eq!(dev.run(&["get", "/app/extra"]).0, 6);
     let acl = dev.json(&["acl", "get", "/app/private", "--auth", ANN]);
-    assert_eq!((&acl[0]["id"], &acl[1]["id"]), (&Value::from(ANN_HASHED), &Value::from("10.0.0.0/8")), "{acl}");
+    assert_eq!(
+        (&acl[0]["id"], &acl[1]["id"]),
+        (&Value::from(ANN_HASHED), &Value::from("10.0.0.0/8")),
+        "{acl}"
+    );
     assert_eq!(dev.run(&["get", "/seq/gone"]).0, 6, "an ephemeral stays with its session");
     // Six sequential znodes and an ephemeral one were created there before.
     let created = dev.json(&["create", "/seq/n-", "--sequential"]);
@@ -341,10 +423,18 @@ fn a_source_that_goes_away_ends_the_copy_and_the_same_words_go_on() {
     dev.json(&["create", "/mine", "m"]);
     let from = source.address().to_string();
     let (code, _, messages) = dev.run(&["migrate", "zookeeper", &from, "--copy", "--once"]);
-    assert!(code == 4 && messages.contains("/mine"), "other data are not overwritten: {code} {messages}");
+    assert!(
+        code == 4 && messages.contains("/mine"),
+        "other data are not overwritten: {code} {messages}"
+    );
     let arguments = ["migrate", "zookeeper", &from, "--copy", "--merge", "--patience", "1s"];
-    let mut copying =
-        Copying(dev.command(&arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs"));
+    let mut copying = Copying(
+        dev.command(&arguments)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("it runs"),
+    );
     wait("it is copied", || dev.run(&["get", "/a"]).0 == 0);
     drop(source);
     let status = copying.0.wait().expect("ours");

@@ -1,7 +1,8 @@
-//! One of three nodes is down while the others write: the leader's log doesn't fill up with messages about it.
+//! One of three nodes is down while the others write: the leader's log doesn't fill up with
+//! messages about it.
 //!
-//! Not here: how often the leader tries to reconnect (server/raft/src), the cost for other members (`cargo xtask
-//! gaps`).
+//! Not here: how often the leader tries to reconnect (server/raft/src), the cost for other members
+//! (`cargo xtask gaps`).
 
 use quorate_client::{Client, admin::Admin};
 
@@ -15,12 +16,18 @@ async fn a_dead_member_is_told_once_in_the_leaders_log() {
     cluster.nodes[0].succeeds(&["cluster", "init"]);
     let admin = Admin::new(&format!("quorate://{}", cluster.nodes[0].client)).expect("well-formed");
     let status = admin.status().await.expect("answers");
-    let leads =
-        status.members.iter().find(|member| member.id == status.leader).expect("it leads").client_address.clone();
+    let leads = status
+        .members
+        .iter()
+        .find(|member| member.id == status.leader)
+        .expect("it leads")
+        .client_address
+        .clone();
     let down = cluster.nodes.iter().position(|node| node.client != leads).expect("two follow");
     drop(cluster.nodes.remove(down));
     let target: Vec<&str> = cluster.nodes.iter().map(|node| &*node.client).collect();
-    let client = Client::connect(&format!("quorate://{}", target.join(","))).await.expect("connects");
+    let client =
+        Client::connect(&format!("quorate://{}", target.join(","))).await.expect("connects");
     let leader = cluster.nodes.iter_mut().find(|node| node.client == leads).expect("it runs");
     client.create("/k", "").await.expect("creates");
     leader.wait_for("peer lost");
@@ -29,6 +36,7 @@ async fn a_dead_member_is_told_once_in_the_leaders_log() {
         client.set("/k", "v").await.expect("two of three are enough");
     }
     let after = leader.log();
-    let about = after.iter().filter(|line| line.contains("peer") || line.contains("openraft")).count();
+    let about =
+        after.iter().filter(|line| line.contains("peer") || line.contains("openraft")).count();
     assert!(after.len() - before < 10 && about < 10, "{:#?}", &after[before..]);
 }

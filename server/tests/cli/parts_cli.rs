@@ -1,8 +1,8 @@
-//! Tests `quorate part` with real processes: the commands as users type them, workers and `part join` processes that
-//! are killed, and invalid input.
+//! Tests `quorate part` with real processes: the commands as users type them, workers and
+//! `part join` processes that are killed, and invalid input.
 //!
-//! Every test starts its own cluster, and kills its own processes by their ids. Not here: all orders of events
-//! (plugins/recipes/assignment), the client (assignment.rs).
+//! Every test starts its own cluster, and kills its own processes by their ids. Not here: all
+//! orders of events (plugins/recipes/assignment), the client (assignment.rs).
 
 use std::{
     fs,
@@ -86,7 +86,13 @@ impl Stage {
             join.args(["--id", id]);
         }
         join.arg("--").args(command);
-        Member(join.current_dir(self.dir.path()).stdin(Stdio::null()).stdout(out).spawn().expect("the binary runs"))
+        Member(
+            join.current_dir(self.dir.path())
+                .stdin(Stdio::null())
+                .stdout(out)
+                .spawn()
+                .expect("the binary runs"),
+        )
     }
 
     fn part(&self, arguments: &[&str]) -> Value {
@@ -110,7 +116,8 @@ impl Stage {
     fn settled(&self, members: &[&str]) -> Vec<Value> {
         let mut rows = Vec::new();
         let is_good = |row: &Value| {
-            row["moves_to"].is_null() && row["leader"].as_str().is_some_and(|leader| members.contains(&leader))
+            row["moves_to"].is_null()
+                && row["leader"].as_str().is_some_and(|leader| members.contains(&leader))
         };
         let deadline = Instant::now() + PATIENCE;
         while rows.is_empty() || !rows.iter().all(is_good) {
@@ -145,11 +152,15 @@ fn partitions_are_created_worked_on_explained_and_moved_as_typed() {
     let _w1 = stage.join("w1", &["--meta", "zone=a,capacity=4"], &["./worker.sh"]);
     let _w2 = stage.join("w2", &["--meta", "zone=b,capacity=4,address=h2:9092"], &["./worker.sh"]);
     let _w3 = stage.join("w3", &["--meta", "zone=b,capacity=4"], &["./worker.sh"]);
-    wait("three members", || stage.part(&["members", "orders"]).as_array().is_some_and(|members| members.len() == 3));
+    wait("three members", || {
+        stage.part(&["members", "orders"]).as_array().is_some_and(|members| members.len() == 3)
+    });
     let rows = stage.settled(&["w1", "w2", "w3"]);
     assert_eq!(rows.len(), 64);
     // Each partition has a replica in both zones, and w1 is the only member in its zone.
-    assert!(rows.iter().all(|row| row["members"].as_array().is_some_and(|members| members.contains(&json!("w1")))));
+    assert!(rows.iter().all(|row| {
+        row["members"].as_array().is_some_and(|members| members.contains(&json!("w1")))
+    }));
     // Other output of a worker is passed on, but its confirmations aren't.
     assert!(stage.text("w1").starts_with("w1 in orders is "), "{}", stage.text("w1"));
     assert_eq!(stage.text("w1").lines().count(), 1);
@@ -158,19 +169,34 @@ fn partitions_are_created_worked_on_explained_and_moved_as_typed() {
     assert_eq!(described["resources"][0]["partitions"], 64);
     assert_eq!(described["members"].as_array().map(Vec::len), Some(3));
     let why = stage.part(&["why", "orders", "17"]);
-    assert_eq!((&why["condition"], why["members"].as_array().map(Vec::len)), (&json!("settled"), Some(2)));
+    assert_eq!(
+        (&why["condition"], why["members"].as_array().map(Vec::len)),
+        (&json!("settled"), Some(2))
+    );
     let route = stage.part(&["route", "orders", "--key", "customer-42"]);
-    let partition =
-        route["partition"].as_u64().and_then(|partition| usize::try_from(partition).ok()).expect("a number");
-    assert_eq!((&route["owner"], &route["epoch"]), (&rows[partition]["leader"], &rows[partition]["epoch"]));
+    let partition = route["partition"]
+        .as_u64()
+        .and_then(|partition| usize::try_from(partition).ok())
+        .expect("a number");
+    assert_eq!(
+        (&route["owner"], &route["epoch"]),
+        (&rows[partition]["leader"], &rows[partition]["epoch"])
+    );
 
     // `plan` changes nothing. Without w2, everything in zone b is on w3.
     let plan = stage.part(&["plan", "orders", "--drain", "w2"]);
     assert_eq!(plan["after"]["moves"], 32);
-    assert!(plan["moves"].as_array().is_some_and(|moves| moves.iter().any(|one| one["reason"] == "drained")));
+    assert!(
+        plan["moves"]
+            .as_array()
+            .is_some_and(|moves| moves.iter().any(|one| one["reason"] == "drained"))
+    );
     assert_eq!(stage.part(&["plan", "orders"])["moves"], json!([]));
     stage.does(&["stoppable", "orders", "w2"]);
-    assert!(stage.refused(1, &["stoppable", "orders", "w1"]).contains("rules"), "its zone has no other member");
+    assert!(
+        stage.refused(1, &["stoppable", "orders", "w1"]).contains("rules"),
+        "its zone has no other member"
+    );
     stage.does(&["drain", "orders", "w2", "--wait"]);
     stage.settled(&["w1", "w3"]);
     stage.does(&["drain", "orders", "w2", "--undo"]);
@@ -211,16 +237,22 @@ fn whoever_is_killed_others_get_the_partitions_and_no_worker_is_left() {
     };
     let worker = |id: &str| -> i32 {
         let text = stage.text(id);
-        text.lines().next().and_then(|line| line.rsplit(' ').next()?.parse().ok()).expect("it says its pid")
+        text.lines()
+            .next()
+            .and_then(|line| line.rsplit(' ').next()?.parse().ok())
+            .expect("it says its pid")
     };
     // `part join` is killed, and so is the cluster's leader: the worker is stopped, too.
     let orphan = worker("w1");
-    kill_process(pid(stage.cluster.pids[stage.cluster.leader() - 1]), Signal::KILL).expect("it runs");
+    kill_process(pid(stage.cluster.pids[stage.cluster.leader() - 1]), Signal::KILL)
+        .expect("it runs");
     w1.send(Signal::KILL);
     let after = stage.settled(&["w2"]);
     assert!(!is_running(orphan), "the worker is killed before others get its partitions");
     for (before, after) in rows.iter().zip(&after).filter(|(before, _)| before["leader"] == "w1") {
-        let epoch = |row: &Value| row["epoch"].as_str().and_then(|epoch| epoch.parse::<u64>().ok()).expect("an epoch");
+        let epoch = |row: &Value| {
+            row["epoch"].as_str().and_then(|epoch| epoch.parse::<u64>().ok()).expect("an epoch")
+        };
         assert!(epoch(after) > epoch(before), "a new owner has a new epoch");
     }
     // The worker is killed: the member leaves, with the worker's exit code.
@@ -252,7 +284,10 @@ fn a_member_that_drains_gives_everything_away_before_its_worker_stops() {
         let name = format!("\"partition\":{partition},");
         orders.lines().rfind(|line| line.contains(&name)).unwrap_or_default().to_owned()
     };
-    assert!((0..10).all(|partition| last(partition).contains("release")), "each was released in good order:\n{orders}");
+    assert!(
+        (0..10).all(|partition| last(partition).contains("release")),
+        "each was released in good order:\n{orders}"
+    );
 }
 
 #[test]
@@ -266,8 +301,14 @@ fn a_program_reads_the_orders_of_a_new_session_and_none_of_the_one_before() {
     let orders = stage.text("w1-again");
     for line in orders.lines() {
         let order: Value = serde_json::from_str(line).expect("JSON");
-        let partition = order["partition"].as_u64().and_then(|number| usize::try_from(number).ok()).expect("a number");
-        assert_ne!(order["epoch"], before[partition]["epoch"], "the older session may still work in that epoch");
+        let partition = order["partition"]
+            .as_u64()
+            .and_then(|number| usize::try_from(number).ok())
+            .expect("a number");
+        assert_ne!(
+            order["epoch"], before[partition]["epoch"],
+            "the older session may still work in that epoch"
+        );
     }
     w1.send(Signal::INT);
     assert_eq!(w1.code(), Some(0));
@@ -281,13 +322,17 @@ fn a_restart_within_the_grace_moves_nothing() {
     let w1 = stage.join("w1", &flags, &["./worker.sh"]);
     let _w2 = stage.join("w2", &flags, &["./worker.sh"]);
     wait("both share", || count(&stage.settled(&["w1", "w2"]), "w2") == 5);
-    let leaders = |rows: Vec<Value>| rows.into_iter().map(|row| row["leader"].clone()).collect::<Vec<_>>();
+    let leaders =
+        |rows: Vec<Value>| rows.into_iter().map(|row| row["leader"].clone()).collect::<Vec<_>>();
     let before = leaders(stage.settled(&["w1", "w2"]));
     w1.send(Signal::TERM);
     assert_eq!(w1.code(), Some(143));
     let _w1 = stage.join("w1", &flags, &["./worker.sh"]);
     wait("w1 is back", || {
-        stage.part(&["members", "orders"]).as_array().is_some_and(|all| all.iter().all(|one| one["state"] == "present"))
+        stage
+            .part(&["members", "orders"])
+            .as_array()
+            .is_some_and(|all| all.iter().all(|one| one["state"] == "present"))
     });
     assert_eq!(leaders(stage.settled(&["w1", "w2"])), before);
 }
@@ -333,8 +378,12 @@ fn what_is_refused_names_the_thing_and_the_next_step() {
 #[test]
 fn scenarios_are_simulated_without_a_cluster() {
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/recipes/scenario.toml");
-    let run =
-        |file: &str| Command::new(BINARY).args(["part", "simulate", file, "-o", "json"]).output().expect("it runs");
+    let run = |file: &str| {
+        Command::new(BINARY)
+            .args(["part", "simulate", file, "-o", "json"])
+            .output()
+            .expect("it runs")
+    };
     let output = run(example);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let rows: Value = serde_json::from_slice(&output.stdout).expect("JSON");
@@ -344,12 +393,17 @@ fn scenarios_are_simulated_without_a_cluster() {
     assert!(rows.as_array().is_some_and(|rows| rows.iter().all(|row| row["unassigned"] == 0)));
     let dir = tempfile::tempdir().expect("a folder");
     let file = dir.path().join("wrong.toml");
-    let wrong = fs::read_to_string(example).expect("it is there").replace("lose-zone = \"b\"", "lose-zone = \"x\"");
+    let wrong = fs::read_to_string(example)
+        .expect("it is there")
+        .replace("lose-zone = \"b\"", "lose-zone = \"x\"");
     fs::write(&file, wrong).expect("writable");
     let output = run(&file.display().to_string());
     let message = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{message}");
-    assert!(message.contains("wrong.toml: line 3") && message.contains("there are a, b, c"), "{message}");
+    assert!(
+        message.contains("wrong.toml: line 3") && message.contains("there are a, b, c"),
+        "{message}"
+    );
 }
 
 /// Version 1.0.0 of the recipe accepts a group that it can't plan.
@@ -359,8 +413,11 @@ fn a_group_without_a_plan_is_reported_by_every_node_until_a_newer_recipe_plans_i
     let cluster = Dev::start(&dir.path().join("data"), &[], false);
     let stage = Stage { dir, cluster };
     let activate = |component: &str| {
-        let installed =
-            stage.cluster.json(&["recipe", "install", &format!("{}/{component}", env!("CARGO_MANIFEST_DIR"))]);
+        let installed = stage.cluster.json(&[
+            "recipe",
+            "install",
+            &format!("{}/{component}", env!("CARGO_MANIFEST_DIR")),
+        ]);
         stage.cluster.json(&[
             "recipe",
             "activate",
@@ -389,9 +446,17 @@ fn a_group_without_a_plan_is_reported_by_every_node_until_a_newer_recipe_plans_i
     }
 
     let reason = stage.part(&["describe", "orders"])["no_plan"].clone();
-    assert!(reason.as_str().is_some_and(|reason| reason.contains("activate") && !reason.starts_with(';')), "{reason}");
+    assert!(
+        reason
+            .as_str()
+            .is_some_and(|reason| reason.contains("activate") && !reason.starts_with(';')),
+        "{reason}"
+    );
     let why = stage.part(&["why", "orders/r0", "0"]);
-    assert_eq!((&why["no_plan"], &why["condition"]), (&reason, &json!("no owner yet: it waits for a plan")));
+    assert_eq!(
+        (&why["no_plan"], &why["condition"]),
+        (&reason, &json!("no owner yet: it waits for a plan"))
+    );
 
     activate("../plugins/recipes/assignment/assignment.wasm");
     wait("the warning ends", || !output(endpoints[0], &["cluster", "status"]).1.contains(warning));
@@ -405,7 +470,11 @@ fn a_follower_that_has_replaced_another_counts_for_stoppable() {
     let _first = ["w1", "w2"].map(|id| stage.join(id, &[], &["cat"]));
     let has_replicas = |id: &str| {
         let members = stage.part(&["members", "orders"]);
-        members.as_array().expect("rows").iter().any(|row| row["id"] == id && row["replicas"].as_u64() >= Some(8))
+        members
+            .as_array()
+            .expect("rows")
+            .iter()
+            .any(|row| row["id"] == id && row["replicas"].as_u64() >= Some(8))
     };
     wait("two members have all", || has_replicas("w1") && has_replicas("w2"));
 

@@ -1,8 +1,9 @@
-//! Tests the commands of the recipes with real processes: commands under locks, permits and leadership, with holders
-//! and leaders that are killed; queues, barriers, counters, groups; components; and refused input.
+//! Tests the commands of the recipes with real processes: commands under locks, permits and
+//! leadership, with holders and leaders that are killed; queues, barriers, counters, groups;
+//! components; and refused input.
 //!
-//! Every test starts its own cluster, and kills its own processes by their ids. The tests only check JSON, exit codes
-//! and the effects of commands, but not the output for people.
+//! Every test starts its own cluster, and kills its own processes by their ids. The tests only
+//! check JSON, exit codes and the effects of commands, but not the output for people.
 
 mod commands;
 mod terminal;
@@ -31,7 +32,10 @@ struct Running(Child);
 impl Running {
     fn start(cluster: &Dev, arguments: &[&str]) -> Self {
         let mut command = dev::with_default_signals();
-        command.args(["--endpoints", &cluster.endpoints]).args(arguments).env_remove("QUORATE_AUTH");
+        command
+            .args(["--endpoints", &cluster.endpoints])
+            .args(arguments)
+            .env_remove("QUORATE_AUTH");
         Self(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("the binary runs"))
     }
 
@@ -84,12 +88,15 @@ impl Stage {
         self.text(name)
     }
 
-    /// Returns a command that writes its token and process id, and runs until the file `<name>.go` exists.
+    /// Returns a command that writes its token and process id, and runs until the file `<name>.go`
+    /// exists.
     fn command_until_go_file(&self, name: &str) -> String {
         let file = |end: &str| self.file(&format!("{name}{end}")).display().to_string();
         let out = file("");
         let go = file(".go");
-        format!("echo $QUORATE_FENCING_TOKEN $$ > {out}; while [ ! -e {go} ]; do sleep 0.05; done; exit 7")
+        format!(
+            "echo $QUORATE_FENCING_TOKEN $$ > {out}; while [ ! -e {go} ]; do sleep 0.05; done; exit 7"
+        )
     }
 
     fn go(&self, name: &str) {
@@ -120,7 +127,9 @@ impl Stage {
         wait(state, || {
             let output = self.cluster.run(&[arguments, &["-o", "json"]].concat());
             let rows: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-            rows.as_array().is_some_and(|rows| rows.iter().filter(|row| row["state"] == state).count() == count)
+            rows.as_array().is_some_and(|rows| {
+                rows.iter().filter(|row| row["state"] == state).count() == count
+            })
         });
     }
 }
@@ -140,7 +149,10 @@ fn commands_take_turns_over_the_death_of_holders_and_leaders() {
     let show = ["lock", "show", "nightly"];
     let run = |name: &str| {
         let command = stage.command_until_go_file(name);
-        Running::start(&stage.cluster, &["lock", "run", "nightly", "--ttl", "3s", "--", "sh", "-c", &command])
+        Running::start(
+            &stage.cluster,
+            &["lock", "run", "nightly", "--ttl", "3s", "--", "sh", "-c", &command],
+        )
     };
     let first = run("first");
     let (token, _) = stage.token_and_pid("first");
@@ -148,9 +160,14 @@ fn commands_take_turns_over_the_death_of_holders_and_leaders() {
     stage.until(&show, "waits", 1);
     let third = run("third");
     stage.until(&show, "waits", 2);
-    assert_eq!(stage.code(&["lock", "run", "nightly", "--timeout", "1s", "--", "true"]), Some(1), "not in time");
+    assert_eq!(
+        stage.code(&["lock", "run", "nightly", "--timeout", "1s", "--", "true"]),
+        Some(1),
+        "not in time"
+    );
 
-    kill_process(pid(stage.cluster.pids[stage.cluster.leader() - 1]), Signal::KILL).expect("the leader runs");
+    kill_process(pid(stage.cluster.pids[stage.cluster.leader() - 1]), Signal::KILL)
+        .expect("the leader runs");
     stage.go("first");
     assert_eq!(first.code(), Some(7), "the exit code is the command's");
     let (next, holder_pid) = stage.token_and_pid("second");
@@ -173,20 +190,33 @@ fn commands_end_before_what_they_hold_is_anothers() {
     let exits_on = |name: &str, signal: &str| {
         let out = stage.file(name);
         let ready = stage.file(&format!("{name}.ready"));
-        let trap = format!("trap 'echo told > {}; exit 3' {signal}; echo $$ > {}", out.display(), ready.display());
+        let trap = format!(
+            "trap 'echo told > {}; exit 3' {signal}; echo $$ > {}",
+            out.display(),
+            ready.display()
+        );
         format!("{trap}; while :; do sleep 0.05; done")
     };
     let run = |key: &str, command: &str| {
-        Running::start(&stage.cluster, &["lock", "run", key, "--ttl", "3s", "--", "sh", "-c", command])
+        Running::start(
+            &stage.cluster,
+            &["lock", "run", key, "--ttl", "3s", "--", "sh", "-c", command],
+        )
     };
     // The lock is broken: the command gets SIGTERM and exits.
     let broken = run("a", &exits_on("broken", "TERM"));
     stage.written("broken.ready");
     let rows = stage.cluster.json(&["lock", "break", "a", "--reason", "repair"]);
-    assert_eq!((rows[0]["state"].as_str(), rows.as_array().map(Vec::len)), (Some("broken"), Some(1)), "{rows}");
+    assert_eq!(
+        (rows[0]["state"].as_str(), rows.as_array().map(Vec::len)),
+        (Some("broken"), Some(1)),
+        "{rows}"
+    );
     assert_eq!(broken.code(), Some(3));
     assert_eq!(stage.text("broken"), "told");
-    assert!(stage.refused(6, &["lock", "break", "a", "--reason", "x"]).contains("nobody holds `a`"));
+    assert!(
+        stage.refused(6, &["lock", "break", "a", "--reason", "x"]).contains("nobody holds `a`")
+    );
     // The command ignores SIGTERM, so it is killed.
     let stubborn = run("a", &exits_on("stubborn", "INT").replace("trap", "trap '' TERM; trap"));
     stage.written("stubborn.ready");
@@ -206,8 +236,8 @@ fn commands_end_before_what_they_hold_is_anothers() {
     waiter.send(Signal::INT);
     assert_eq!(waiter.code(), Some(130));
     stage.until(&["lock", "show", "a"], "waits", 0);
-    // The connection to the cluster is lost: the command gets SIGTERM and is then killed, although `quorate` can't find
-    // out whether the session has expired.
+    // The connection to the cluster is lost: the command gets SIGTERM and is then killed, although
+    // `quorate` can't find out whether the session has expired.
     let cut = run("b", &exits_on("cut", "INT").replace("trap", "trap '' TERM; trap"));
     let command: i32 = stage.written("cut.ready").parse().expect("a pid");
     let node = pid(stage.cluster.pids[0]);
@@ -238,13 +268,22 @@ fn queues_hand_out_work_until_it_is_done() {
     assert_eq!(stage.cluster.json(&again)["duplicates"], 0);
     assert_eq!(stage.cluster.json(&again)["duplicates"], 1);
     let stats = stage.cluster.json(&["queue", "show", "jobs"]);
-    assert_eq!((&stats["ready"], &stats["delayed"], &stats["in_flight"]), (&json!(3), &json!(1), &json!(0)), "{stats}");
+    assert_eq!(
+        (&stats["ready"], &stats["delayed"], &stats["in_flight"]),
+        (&json!(3), &json!(1), &json!(0)),
+        "{stats}"
+    );
 
-    // The item with the highest priority comes first. The command reads it from standard input, and gets the token.
+    // The item with the highest priority comes first. The command reads it from standard input, and
+    // gets the token.
     let out = stage.file("out");
-    let work =
-        format!("cat > {0}; echo \" $QUORATE_ITEM_ATTEMPT ${{QUORATE_FENCING_TOKEN:+token}}\" >> {0}", out.display());
-    let take = |command: &str| stage.code(&["queue", "take", "jobs", "--timeout", "30s", "--", "sh", "-c", command]);
+    let work = format!(
+        "cat > {0}; echo \" $QUORATE_ITEM_ATTEMPT ${{QUORATE_FENCING_TOKEN:+token}}\" >> {0}",
+        out.display()
+    );
+    let take = |command: &str| {
+        stage.code(&["queue", "take", "jobs", "--timeout", "30s", "--", "sh", "-c", command])
+    };
     assert_eq!(take(&work), Some(0));
     assert_eq!(stage.text("out"), "high 1 token");
     // After a failure without a delay, the item is the first one in the queue again.
@@ -253,10 +292,21 @@ fn queues_hand_out_work_until_it_is_done() {
     assert_eq!(take("exit 9"), Some(9));
     assert_eq!(take(&work), Some(0));
     assert_eq!(stage.text("out"), "low 2 token");
-    // The process is killed while it has an item: its session expires, and the item can be taken again.
+    // The process is killed while it has an item: its session expires, and the item can be taken
+    // again.
     let killed = Running::start(
         &stage.cluster,
-        &["queue", "take", "jobs", "--ttl", "2s", "--", "sh", "-c", &stage.command_until_go_file("worker")],
+        &[
+            "queue",
+            "take",
+            "jobs",
+            "--ttl",
+            "2s",
+            "--",
+            "sh",
+            "-c",
+            &stage.command_until_go_file("worker"),
+        ],
     );
     stage.written("worker");
     assert_eq!(stage.cluster.json(&["queue", "show", "jobs"])["in_flight"], 1);
@@ -264,7 +314,11 @@ fn queues_hand_out_work_until_it_is_done() {
     let _ = killed.ended();
     assert_eq!(take(&work), Some(0));
     assert_eq!(stage.text("out"), "{\"n\":1} 2 token");
-    assert_eq!(stage.code(&["queue", "take", "jobs", "--timeout", "1s"]), Some(1), "nothing is ready");
+    assert_eq!(
+        stage.code(&["queue", "take", "jobs", "--timeout", "1s"]),
+        Some(1),
+        "nothing is ready"
+    );
 
     // A waiting process gets the next item.
     let waiting = Running::start(&stage.cluster, &["queue", "take", "jobs", "-o", "json"]);
@@ -273,18 +327,27 @@ fn queues_hand_out_work_until_it_is_done() {
     stage.cluster.json(&["queue", "put", "jobs", "late"]);
     let mut waiting = waiting;
     let mut message = String::new();
-    std::io::Read::read_to_string(&mut waiting.0.stdout.take().expect("piped"), &mut message).expect("text");
+    std::io::Read::read_to_string(&mut waiting.0.stdout.take().expect("piped"), &mut message)
+        .expect("text");
     let item: Value = serde_json::from_str(&message).expect("JSON");
     assert_eq!((&item["data"], &item["attempt"]), (&json!("late"), &json!(1)), "{item}");
     assert_eq!(waiting.code(), Some(0));
 
-    // After too many attempts, the item becomes a dead letter with the reason. It can be put back into the queue.
-    assert_eq!(stage.cluster.json(&["queue", "configure", "bad", "--attempts", "1", "--max", "1"])["attempts"], 1);
+    // After too many attempts, the item becomes a dead letter with the reason. It can be put back
+    // into the queue.
+    assert_eq!(
+        stage.cluster.json(&["queue", "configure", "bad", "--attempts", "1", "--max", "1"])["attempts"],
+        1
+    );
     stage.cluster.json(&["queue", "put", "bad", "x"]);
     assert_eq!(stage.code(&["queue", "put", "bad", "y", "--timeout", "1s"]), Some(1), "it is full");
     assert_eq!(stage.code(&["queue", "take", "bad", "--", "sh", "-c", "exit 4"]), Some(4));
     let dead = stage.cluster.json(&["queue", "dead", "ls", "bad"]);
-    assert_eq!((&dead[0]["data"], &dead[0]["reason"]), (&json!("x"), &json!("exit code 4")), "{dead}");
+    assert_eq!(
+        (&dead[0]["data"], &dead[0]["reason"]),
+        (&json!("x"), &json!("exit code 4")),
+        "{dead}"
+    );
     let id = dead[0]["id"].as_str().expect("an id");
     assert_eq!(stage.code(&["queue", "dead", "revive", "bad", id]), Some(0));
     assert_eq!(stage.code(&["queue", "dead", "rm", "bad", id]), Some(6), "it is an item again");
@@ -298,7 +361,8 @@ fn queues_hand_out_work_until_it_is_done() {
 fn elections_semaphores_barriers_and_groups() {
     let stage = Stage::new(&["--nodes", "1"]);
     // Elections: the candidate with the higher priority is next, and observers get every change.
-    let mut observer = Running::start(&stage.cluster, &["elect", "observe", "web", "--count", "3", "-o", "json"]);
+    let mut observer =
+        Running::start(&stage.cluster, &["elect", "observe", "web", "--count", "3", "-o", "json"]);
     let mut observed = std::io::BufReader::new(observer.0.stdout.take().expect("piped"));
     let mut next = || {
         let mut line = String::new();
@@ -308,7 +372,8 @@ fn elections_semaphores_barriers_and_groups() {
     assert_eq!(next()["leader"], Value::Null);
     let candidate = |name: &str, priority: &str| {
         let command = stage.command_until_go_file(name);
-        let flags = ["--id", name, "--priority", priority, "--data", name, "--", "sh", "-c", &command];
+        let flags =
+            ["--id", name, "--priority", priority, "--data", name, "--", "sh", "-c", &command];
         Running::start(&stage.cluster, &[&["elect", "run", "web"][..], &flags].concat())
     };
     let first = candidate("one", "0");
@@ -327,7 +392,11 @@ fn elections_semaphores_barriers_and_groups() {
     assert_eq!(deposed["id"], "one");
     assert_eq!(first.code(), Some(143), "it was told to end");
     let seen = next();
-    assert_eq!((&seen["leader"]["id"], &seen["reason"]), (&json!("three"), &json!("repair")), "{seen}");
+    assert_eq!(
+        (&seen["leader"]["id"], &seen["reason"]),
+        (&json!("three"), &json!("repair")),
+        "{seen}"
+    );
     assert_eq!(observer.code(), Some(0));
     stage.go("three");
     assert_eq!(third.code(), Some(7));
@@ -346,9 +415,20 @@ fn elections_semaphores_barriers_and_groups() {
     let second = permits("gpu-2");
     stage.until(&["semaphore", "show", "gpu"], "waits", 1);
     assert!(!stage.file("gpu-2").exists());
-    assert!(stage.refused(4, &["semaphore", "run", "gpu", "--limit", "9", "--", "true"]).contains("has 3 permits"));
-    assert!(stage.refused(1, &["semaphore", "run", "gpu", "--permits", "4", "--", "true"]).contains("4 permits"));
-    assert_eq!(stage.cluster.json(&["semaphore", "resize", "gpu", "4"]), json!({"limit": 4, "used": 4}));
+    assert!(
+        stage
+            .refused(4, &["semaphore", "run", "gpu", "--limit", "9", "--", "true"])
+            .contains("has 3 permits")
+    );
+    assert!(
+        stage
+            .refused(1, &["semaphore", "run", "gpu", "--permits", "4", "--", "true"])
+            .contains("4 permits")
+    );
+    assert_eq!(
+        stage.cluster.json(&["semaphore", "resize", "gpu", "4"]),
+        json!({"limit": 4, "used": 4})
+    );
     stage.written("gpu-2");
     ["gpu-1", "gpu-2"].into_iter().for_each(|name| stage.go(name));
     assert_eq!((first.code(), second.code()), (Some(7), Some(7)));
@@ -356,15 +436,24 @@ fn elections_semaphores_barriers_and_groups() {
     // Barriers: no process continues before all are waiting.
     let party = || Running::start(&stage.cluster, &["barrier", "wait", "ready", "--parties", "3"]);
     let parties = [party(), party()];
-    let waiting = || stage.cluster.json(&["barrier", "show", "ready"])["rendez_vous"]["waiting"] == 2;
+    let waiting =
+        || stage.cluster.json(&["barrier", "show", "ready"])["rendez_vous"]["waiting"] == 2;
     wait("two wait", waiting);
-    assert!(stage.refused(4, &["barrier", "wait", "ready", "--parties", "2"]).contains("3 parties"));
+    assert!(
+        stage.refused(4, &["barrier", "wait", "ready", "--parties", "2"]).contains("3 parties")
+    );
     assert_eq!(party().code(), Some(0));
     parties.into_iter().for_each(|party| assert_eq!(party.code(), Some(0)));
-    assert_eq!(stage.code(&["barrier", "wait", "ready", "--parties", "2", "--timeout", "1s"]), Some(1));
+    assert_eq!(
+        stage.code(&["barrier", "wait", "ready", "--parties", "2", "--timeout", "1s"]),
+        Some(1)
+    );
     let inside = |name: &str| {
         let command = stage.command_until_go_file(name);
-        Running::start(&stage.cluster, &["barrier", "run", "all", "--parties", "2", "--", "sh", "-c", &command])
+        Running::start(
+            &stage.cluster,
+            &["barrier", "run", "all", "--parties", "2", "--", "sh", "-c", &command],
+        )
     };
     let both = [inside("in-1"), inside("in-2")];
     for name in ["in-1", "in-2"] {
@@ -383,7 +472,10 @@ fn elections_semaphores_barriers_and_groups() {
     assert_eq!(waiter.code(), Some(0));
 
     // Groups: observers see who joins and leaves, and why.
-    let mut observer = Running::start(&stage.cluster, &["group", "observe", "workers", "--count", "4", "-o", "json"]);
+    let mut observer = Running::start(
+        &stage.cluster,
+        &["group", "observe", "workers", "--count", "4", "-o", "json"],
+    );
     let mut observed = std::io::BufReader::new(observer.0.stdout.take().expect("piped"));
     let mut next = || {
         let mut line = String::new();
@@ -391,13 +483,31 @@ fn elections_semaphores_barriers_and_groups() {
         serde_json::from_str::<Value>(&line).unwrap_or_else(|error| panic!("{error}: {line:?}"))
     };
     assert_eq!(next(), json!({"event": "members", "members": []}));
-    let join = ["group", "join", "workers", "--id", "w1", "--meta", r#"{"zone":"a"}"#, "--tag", "blue", "--ttl", "2s"];
+    let join = [
+        "group",
+        "join",
+        "workers",
+        "--id",
+        "w1",
+        "--meta",
+        r#"{"zone":"a"}"#,
+        "--tag",
+        "blue",
+        "--ttl",
+        "2s",
+    ];
     let member = Running::start(&stage.cluster, &join);
     let seen = next();
-    assert_eq!((&seen["event"], &seen["member"]["meta"]), (&json!("joined"), &json!({"zone": "a"})), "{seen}");
+    assert_eq!(
+        (&seen["event"], &seen["member"]["meta"]),
+        (&json!("joined"), &json!({"zone": "a"})),
+        "{seen}"
+    );
     assert_eq!(stage.cluster.json(&["group", "show", "workers", "--tag", "blue"])[0]["id"], "w1");
     assert_eq!(stage.cluster.json(&["group", "show", "workers", "--tag", "red"]), json!([]));
-    assert!(stage.refused(4, &["group", "join", "workers", "--id", "w1"]).contains("another session"));
+    assert!(
+        stage.refused(4, &["group", "join", "workers", "--id", "w1"]).contains("another session")
+    );
     member.send(Signal::INT);
     assert_eq!(member.code(), Some(0));
     let seen = next();
@@ -420,12 +530,23 @@ fn counters_calls_and_components() {
     assert_eq!(stage.cluster.json(&["counter", "get", "n"]), json!({"value": 9}));
     assert_eq!(stage.code(&["counter", "rm", "n"]), Some(0));
     assert_eq!(stage.code(&["counter", "get", "n"]), Some(6));
-    assert_eq!(stage.cluster.json(&["counter", "ids", "orders", "--count", "2"]), json!(["1", "2"]));
+    assert_eq!(
+        stage.cluster.json(&["counter", "ids", "orders", "--count", "2"]),
+        json!(["1", "2"])
+    );
     let bucket = ["counter", "take", "api", "--capacity", "1", "--refill", "1", "--per", "1h"];
     assert_eq!(stage.cluster.json(&bucket), json!({"left": 0}));
     assert!(stage.refused(1, &bucket).contains("try again in"));
-    let version =
-        stage.cluster.json(&["counter", "value", "set", "v", r#"{"rate":5}"#, "--version", "0"])["version"].clone();
+    let version = stage.cluster.json(&[
+        "counter",
+        "value",
+        "set",
+        "v",
+        r#"{"rate":5}"#,
+        "--version",
+        "0",
+    ])["version"]
+        .clone();
     assert_eq!(
         stage.cluster.json(&["counter", "value", "get", "v"]),
         json!({"value": {"rate": 5}, "version": version})
@@ -436,14 +557,24 @@ fn counters_calls_and_components() {
     // `call` works with any method of any recipe.
     let called = stage.cluster.json(&["call", "counter", "add", r#"{"key":"c"}"#]);
     assert_eq!(called["reply"], json!({"previous": 0, "value": 1}));
-    assert_eq!(stage.cluster.json(&["query", "counter", "get", r#"{"key":"c"}"#])["reply"], json!({"value": 1}));
+    assert_eq!(
+        stage.cluster.json(&["query", "counter", "get", r#"{"key":"c"}"#])["reply"],
+        json!({"value": 1})
+    );
 
-    // The standard recipes are active. If the component of one is removed, its methods fail, because nothing else
-    // implements them.
+    // The standard recipes are active. If the component of one is removed, its methods fail,
+    // because nothing else implements them.
     let listed = stage.cluster.json(&["recipe", "list"]);
-    let names: Vec<&str> =
-        listed.as_array().expect("rows").iter().map(|row| row["instance"].as_str().expect("a name")).collect();
-    assert_eq!(names, ["assignment", "barrier", "counter", "election", "group", "lock", "queue", "semaphore"]);
+    let names: Vec<&str> = listed
+        .as_array()
+        .expect("rows")
+        .iter()
+        .map(|row| row["instance"].as_str().expect("a name"))
+        .collect();
+    assert_eq!(
+        names,
+        ["assignment", "barrier", "counter", "election", "group", "lock", "queue", "semaphore"]
+    );
     let described = stage.cluster.json(&["recipe", "describe", "lock"]);
     assert_eq!(
         (&described["status"], &described["component"]["name"]),
@@ -457,14 +588,20 @@ fn counters_calls_and_components() {
     );
     let run = ["lock", "run", "a", "--", "true"];
     assert_eq!(stage.code(&run), Some(0));
-    for (command, status, code) in
-        [("suspend", "suspended", 1), ("resume", "active", 0), ("deactivate", "inactive", 1), ("activate", "active", 0)]
-    {
+    for (command, status, code) in [
+        ("suspend", "suspended", 1),
+        ("resume", "active", 0),
+        ("deactivate", "inactive", 1),
+        ("activate", "active", 0),
+    ] {
         assert_eq!(stage.cluster.json(&["recipe", command, "lock"])["status"], status);
         assert_eq!(stage.code(&run), Some(code), "{command}");
     }
     // Another instance of the same component has its own locks.
-    assert_eq!(stage.cluster.json(&["recipe", "instance", "create", "team", "--of", "lock"])["status"], "active");
+    assert_eq!(
+        stage.cluster.json(&["recipe", "instance", "create", "team", "--of", "lock"])["status"],
+        "active"
+    );
     assert_eq!(stage.code(&["lock", "run", "a", "--instance", "team", "--", "true"]), Some(0));
     assert_eq!(stage.code(&["recipe", "instance", "create", "team", "--of", "lock"]), Some(4));
     assert_eq!(stage.code(&["recipe", "instance", "rm", "team"]), Some(0));
@@ -500,13 +637,24 @@ fn a_recording_says_what_an_upgrade_would_change() {
     assert_eq!(stage.code(&["recipe", "record", &log, "--force"]), Some(0));
 
     // These commands need no cluster.
-    let replay = |arguments: &[&str]| dev::quorate("", &[&["recipe", "replay"], arguments, &["-o", "json"]].concat());
-    let json = |output: &std::process::Output| serde_json::from_slice::<Value>(&output.stdout).expect("JSON");
+    let replay = |arguments: &[&str]| {
+        dev::quorate("", &[&["recipe", "replay"], arguments, &["-o", "json"]].concat())
+    };
+    let json = |output: &std::process::Output| {
+        serde_json::from_slice::<Value>(&output.stdout).expect("JSON")
+    };
     let same = replay(&[&log, "--against", &lock]);
     assert_eq!(same.status.code(), Some(0), "{}", String::from_utf8_lossy(&same.stderr));
     let report = json(&same);
-    assert_eq!((&report["instance"], &report["divergence"]), (&json!("lock"), &Value::Null), "{report}");
-    assert!(report["calls"].as_u64() >= Some(2) && report["recorded"] == report["against"], "{report}");
+    assert_eq!(
+        (&report["instance"], &report["divergence"]),
+        (&json!("lock"), &Value::Null),
+        "{report}"
+    );
+    assert!(
+        report["calls"].as_u64() >= Some(2) && report["recorded"] == report["against"],
+        "{report}"
+    );
     let differs = replay(&[&log, "--against", &broken, "--instance", "lock"]);
     assert_eq!(differs.status.code(), Some(1));
     let found = json(&differs)["divergence"].clone();
@@ -519,7 +667,8 @@ fn a_recording_says_what_an_upgrade_would_change() {
     let count = |run: &str| found[run].as_array().map_or(0, Vec::len);
     assert!(count("recorded") > 0 && count("against") > 0, "{found}");
     // The same result as text for people.
-    let output = stage.cluster.run(&["recipe", "replay", &log, "--against", &broken, "--instance", "lock"]);
+    let output =
+        stage.cluster.run(&["recipe", "replay", &log, "--against", &broken, "--instance", "lock"]);
     assert!(String::from_utf8_lossy(&output.stdout).contains("first entry that differs"));
 
     // Files that aren't recordings, and damaged recordings.
@@ -549,7 +698,8 @@ fn only_signed_components_are_installed_where_keys_are_trusted() {
         assert_eq!(output.status.code(), Some(code), "{}", String::from_utf8_lossy(&output.stderr));
         serde_json::from_slice::<Value>(&output.stdout).unwrap_or_default()
     };
-    let ours = local(0, &["keygen", &file("ours")])["public_key"].as_str().expect("a key").to_owned();
+    let ours =
+        local(0, &["keygen", &file("ours")])["public_key"].as_str().expect("a key").to_owned();
     local(0, &["keygen", &file("theirs")]);
     local(4, &["keygen", &file("ours")]);
     let component = file("basic.wasm");
@@ -570,10 +720,18 @@ fn only_signed_components_are_installed_where_keys_are_trusted() {
     let lock = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/recipes/lock/lock.wasm");
     let signature = format!("{component}.sig");
     assert!(
-        stage.refused(2, &["recipe", "install", lock, "--signature", &signature]).contains("not of this component")
+        stage
+            .refused(2, &["recipe", "install", lock, "--signature", &signature])
+            .contains("not of this component")
     );
-    assert!(stage.refused(2, &["recipe", "install", lock, "--signature", lock]).contains("lock.wasm"));
-    assert!(stage.refused(2, &["recipe", "install", lock, "--signature", &file("gone")]).contains("gone"));
+    assert!(
+        stage.refused(2, &["recipe", "install", lock, "--signature", lock]).contains("lock.wasm")
+    );
+    assert!(
+        stage
+            .refused(2, &["recipe", "install", lock, "--signature", &file("gone")])
+            .contains("gone")
+    );
 }
 
 #[test]
@@ -605,7 +763,9 @@ fn bad_input_is_refused_by_name() {
     assert!(stage.refused(6, &["recipe", "describe", "nothing"]).contains("nothing"));
     bad(&["recipe", "uninstall", "xyz"], "no hash");
     let not_one = stage.file("not.wasm");
-    let write = |bytes: &[u8]| fs::File::create(&not_one).and_then(|mut file| file.write_all(bytes)).expect("writable");
+    let write = |bytes: &[u8]| {
+        fs::File::create(&not_one).and_then(|mut file| file.write_all(bytes)).expect("writable")
+    };
     let path = |path: &Path| path.display().to_string();
     write(b"hello");
     bad(&["recipe", "install", &path(&not_one)], "component");

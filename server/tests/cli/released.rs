@@ -1,8 +1,9 @@
-//! Tests that data of earlier releases can be opened completely: a data directory whose node was killed, a backup, a
-//! recording. This file has the data that are part of the repository, `shared` those beside it.
+//! Tests that data of earlier releases can be opened completely: a data directory whose node was
+//! killed, a backup, a recording. This file has the data that are part of the repository, `shared`
+//! those beside it.
 //!
-//! Not here: clients and nodes of earlier releases together with the current ones. Examples of their messages are in
-//! `core/proto` and `server/raft/src/codec.rs`.
+//! Not here: clients and nodes of earlier releases together with the current ones. Examples of
+//! their messages are in `core/proto` and `server/raft/src/codec.rs`.
 
 mod shared;
 
@@ -26,10 +27,18 @@ fn released(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/0e1b707").join(file)
 }
 
-/// Returns a file that a release has left in `../shared/released`. These are too large for the repository.
+/// Returns a file that a release has left in `../shared/released`. These are too large for the
+/// repository.
 pub(crate) fn shared_file(release: &str, file: &str) -> PathBuf {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/released").join(release).join(file);
-    assert!(path.exists(), "{} is missing; see \"Tests that need more\" in CONTRIBUTING.md", path.display());
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../../shared/released")
+        .join(release)
+        .join(file);
+    assert!(
+        path.exists(),
+        "{} is missing; see \"Tests that need more\" in CONTRIBUTING.md",
+        path.display()
+    );
     path
 }
 
@@ -66,9 +75,11 @@ async fn znode(client: &Client, path: &str) -> Option<Value> {
     };
     let acl = client.get_acl(path).await.expect("it is there").0;
     let stat = &node.stat;
-    let hash: String = Sha256::digest(node.bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash: String =
+        Sha256::digest(node.bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
     let bytes = node.data.as_ref().map_or(-1, |data| data.len() as i64);
-    let acl: Vec<String> = acl.iter().map(|entry| format!("{}:{}", entry.identity, entry.permissions.0)).collect();
+    let acl: Vec<String> =
+        acl.iter().map(|entry| format!("{}:{}", entry.identity, entry.permissions.0)).collect();
     Some(json!({
         "path": path, "sha256": hash, "bytes": bytes, "czxid": stat.czxid.0.to_string(), "mzxid": stat.mzxid.0.to_string(),
         "version": stat.version, "cversion": stat.cversion, "aversion": stat.aversion,
@@ -113,10 +124,12 @@ async fn a_data_directory_opens_with_all_that_it_held() {
     ];
     for (name, arguments) in commands {
         let output = node.run(&[arguments, &["-o", "json"]].concat());
-        let output: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{name}: {output:?}"));
+        let output: Value =
+            serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{name}: {output:?}"));
         assert_eq!(output, expected["shown"][name], "{name}");
     }
-    let limited = node.run(&["call", "rate-limiter", "hit", r#"{"key":"a","limit":2,"window-ms":86400000}"#]);
+    let limited =
+        node.run(&["call", "rate-limiter", "hit", r#"{"key":"a","limit":2,"window-ms":86400000}"#]);
     assert!(String::from_utf8_lossy(&limited.stdout).contains(r#""allowed":false"#), "{limited:?}");
 }
 
@@ -124,7 +137,12 @@ async fn a_data_directory_opens_with_all_that_it_held() {
 async fn a_backup_is_restored() {
     let dir = tempfile::tempdir().expect("a folder");
     let (data, backup) = (dir.path().join("data"), released("data/snapshots/1892-1.qs"));
-    let restored = Command::new(BINARY).args(["snapshot", "restore"]).arg(backup).arg("--data").arg(&data).output();
+    let restored = Command::new(BINARY)
+        .args(["snapshot", "restore"])
+        .arg(backup)
+        .arg("--data")
+        .arg(&data)
+        .output();
     let restored = restored.expect("the binary runs");
     assert!(restored.status.success(), "{restored:?}");
     let _node = Serve::start(&data, "true", &[]);
@@ -144,7 +162,14 @@ async fn a_backup_is_restored() {
 fn a_recording_is_replayed_to_the_same_state() {
     let mut command = Command::new(BINARY);
     command.args(["recipe", "replay"]).arg(released("recording.qrec"));
-    let replayed = command.arg("--against").arg(released("rate-limiter.wasm")).output().expect("the binary runs");
+    let replayed = command
+        .arg("--against")
+        .arg(released("rate-limiter.wasm"))
+        .output()
+        .expect("the binary runs");
     let digest = expected()["shown"]["status"]["digest"].as_str().expect("a digest").to_owned();
-    assert!(replayed.status.success() && String::from_utf8_lossy(&replayed.stdout).contains(&digest), "{replayed:?}");
+    assert!(
+        replayed.status.success() && String::from_utf8_lossy(&replayed.stdout).contains(&digest),
+        "{replayed:?}"
+    );
 }

@@ -1,4 +1,5 @@
-//! Tests a node whose clients use up resources of the operating system: the node and its other clients continue.
+//! Tests a node whose clients use up resources of the operating system: the node and its other
+//! clients continue.
 //!
 //! Not here: full disks (`disk_full.rs`).
 
@@ -31,7 +32,10 @@ async fn write(client: &Client, count: usize, bytes: usize) {
 
 #[tokio::test]
 async fn idle_connections_leave_the_log_its_files() {
-    assert!(quorate_seam::raise_open_files_max() > IDLE as u64 + 200, "this test needs more open files: ulimit -n");
+    assert!(
+        quorate_seam::raise_open_files_max() > IDLE as u64 + 200,
+        "this test needs more open files: ulimit -n"
+    );
     let dir = tempfile::tempdir().expect("a directory");
     let mut node = one_node(&dir, "ulimit -n 1024", &[]);
     let client = Client::connect(&format!("quorate://{}", node.client)).await.expect("connects");
@@ -48,7 +52,10 @@ async fn idle_connections_leave_the_log_its_files() {
     }
     let log = node.log().join("\n");
     assert!(node.is_running() && log.contains("too many open files: a new connection"), "{log}");
-    assert!(log.contains("limits.connections is 20000, but this process may open only 1024 files"), "{log}");
+    assert!(
+        log.contains("limits.connections is 20000, but this process may open only 1024 files"),
+        "{log}"
+    );
     // The idle connections were closed, so other clients can connect.
     let deadline = Instant::now() + PATIENCE;
     while Client::connect(&format!("quorate://{}", node.client)).await.is_err() {
@@ -88,8 +95,8 @@ async fn half_sent_frames_take_little_memory_and_keep_nobody_waiting() {
     let mut connections = Vec::new();
     let mut most = 0;
     let deadline = Instant::now() + PATIENCE;
-    // Each frame is either sent except for its last byte, or its connection is closed in favour of others. Some may
-    // have to wait until the end.
+    // Each frame is either sent except for its last byte, or its connection is closed in favour of
+    // others. Some may have to wait until the end.
     while halves.len() > 50 {
         assert!(Instant::now() < deadline, "{} frames still wait", halves.len());
         write(&client, 1, 100).await;

@@ -1,5 +1,6 @@
-//! Runs the steps for restoring and moving nodes in docs/backup.md and docs/members.md exactly as they are
-//! written. Only hosts, ports and folders are replaced. Each host is a separate loopback address.
+//! Runs the steps for restoring and moving nodes in docs/backup.md and docs/members.md exactly as
+//! they are written. Only hosts, ports and folders are replaced. Each host is a separate loopback
+//! address.
 //!
 //! Not here: certificates (`tls.rs`), clients whose cluster was restored (`node.rs`).
 
@@ -18,7 +19,8 @@ use serde_json::Value;
 use crate::support::PATIENCE;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
-const DOCS: &str = concat!(include_str!("../../../docs/backup.md"), include_str!("../../../docs/members.md"));
+const DOCS: &str =
+    concat!(include_str!("../../../docs/backup.md"), include_str!("../../../docs/members.md"));
 
 /// Hosts db1, db2 and so on, each with a folder and at most one node.
 struct Hosts {
@@ -32,9 +34,16 @@ impl Hosts {
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("a folder");
         let free = free_ports(3).expect("free ports").into_iter().map(|port| format!(":{port}"));
-        fs::write(dir.path().join("quorate.toml"), "[listen]\nzookeeper = \"\"\n[recipes]\nstandard = false\n")
-            .expect("a file");
-        Self { dir, ports: [":2281", ":2381", ":9181"].into_iter().zip(free).collect(), nodes: BTreeMap::new() }
+        fs::write(
+            dir.path().join("quorate.toml"),
+            "[listen]\nzookeeper = \"\"\n[recipes]\nstandard = false\n",
+        )
+        .expect("a file");
+        Self {
+            dir,
+            ports: [":2281", ":2381", ":9181"].into_iter().zip(free).collect(),
+            nodes: BTreeMap::new(),
+        }
     }
 
     fn folder(&self, host: &str) -> PathBuf {
@@ -47,13 +56,15 @@ impl Hosts {
 
     /// Replaces the hosts, ports and folders in a documented word, for a command on `host`.
     fn argument(&self, host: &str, argument: &str) -> String {
-        let mut argument = argument.replace("/var/lib/quorate", &self.data(host).display().to_string());
+        let mut argument =
+            argument.replace("/var/lib/quorate", &self.data(host).display().to_string());
         argument = argument.replace("/etc/quorate", &self.dir.path().display().to_string());
         for (documented, here) in &self.ports {
             argument = argument.replace(documented, here);
         }
-        (1..=4)
-            .fold(argument, |argument, number| argument.replace(&format!("db{number}:"), &format!("127.0.0.{number}:")))
+        (1..=4).fold(argument, |argument, number| {
+            argument.replace(&format!("db{number}:"), &format!("127.0.0.{number}:"))
+        })
     }
 
     fn command(&self, host: &str, line: &str) -> Command {
@@ -72,7 +83,11 @@ impl Hosts {
     fn types(&mut self, host: &str, line: &str) -> String {
         let mut command = self.command(host, line);
         if line.starts_with("quorate serve") {
-            let log = File::options().create(true).append(true).open(self.folder(host).join("log")).expect("a file");
+            let log = File::options()
+                .create(true)
+                .append(true)
+                .open(self.folder(host).join("log"))
+                .expect("a file");
             let errors = log.try_clone().expect("a file");
             let node = command.stdout(log).stderr(errors).spawn().expect("starts");
             assert!(self.nodes.insert(host.into(), node).is_none(), "a node runs on {host}");
@@ -98,7 +113,9 @@ impl Hosts {
         let mut host = "db1".to_owned();
         for line in block.replace("\\\n", " ").lines().filter(|line| !line.is_empty()) {
             match line.strip_prefix("# on ") {
-                Some(place) => host = if place.starts_with("db") { place.into() } else { "db1".into() },
+                Some(place) => {
+                    host = if place.starts_with("db") { place.into() } else { "db1".into() }
+                }
                 None => drop(self.types(&host, line)),
             }
         }
@@ -111,17 +128,20 @@ impl Hosts {
     }
 
     fn logs(&self) -> String {
-        let log = |host: &String| fs::read_to_string(self.folder(host).join("log")).unwrap_or_default();
+        let log =
+            |host: &String| fs::read_to_string(self.folder(host).join("log")).unwrap_or_default();
         self.nodes.keys().map(|host| format!("{host}:\n{}\n", log(host))).collect()
     }
 
     /// Returns the roles and peer addresses of all members, from a node on this host.
     fn members(&mut self, host: &str) -> Vec<(String, String)> {
-        let listed = self.types(host, &format!("quorate member ls -o json --endpoints {host}:2281"));
+        let listed =
+            self.types(host, &format!("quorate member ls -o json --endpoints {host}:2281"));
         let listed: Value = serde_json::from_str(&listed).expect("JSON");
         let text = |member: &Value, key: &str| member[key].as_str().expect("text").to_owned();
         let members = listed.as_array().expect("a list").iter();
-        let mut members: Vec<_> = members.map(|member| (text(member, "peer_address"), text(member, "role"))).collect();
+        let mut members: Vec<_> =
+            members.map(|member| (text(member, "peer_address"), text(member, "role"))).collect();
         members.sort();
         members
     }
@@ -135,7 +155,8 @@ impl Hosts {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let members = self.members(host);
-            let leader = members.into_iter().find(|(_, role)| role == "leader").map(|(peer, _)| peer);
+            let leader =
+                members.into_iter().find(|(_, role)| role == "leader").map(|(peer, _)| peer);
             if let Some(host) = self.nodes.keys().find(|host| Some(self.peer(host)) == leader) {
                 return host.clone();
             }
@@ -179,26 +200,39 @@ fn a_cluster_of_three_is_restored_and_moved_as_the_documentation_says() {
     hosts.follow("Restore a cluster of three");
     let voters = |hosts: &Hosts, at: [&str; 3]| at.map(|host| hosts.peer(host)).to_vec();
     let listed = hosts.members("db2");
-    assert_eq!(listed.iter().map(|(peer, _)| peer.clone()).collect::<Vec<_>>(), voters(&hosts, all));
+    assert_eq!(
+        listed.iter().map(|(peer, _)| peer.clone()).collect::<Vec<_>>(),
+        voters(&hosts, all)
+    );
     assert!(listed.iter().all(|(_, role)| role != "learner"), "{listed:?}");
     for host in all {
-        assert_eq!(hosts.types(host, &format!("quorate get /kept --endpoints {host}:2281")).trim(), "yes");
+        assert_eq!(
+            hosts.types(host, &format!("quorate get /kept --endpoints {host}:2281")).trim(),
+            "yes"
+        );
     }
 
-    // Another node becomes the leader, and then fails. The restored node must still be found at its new address.
+    // Another node becomes the leader, and then fails. The restored node must still be found at its
+    // new address.
     hosts.types("db1", "quorate cluster transfer --endpoints db1:2281");
     let leader = hosts.leader("db1");
     assert_ne!(leader, "db1");
     hosts.stop(&leader);
     let other = if leader == "db2" { "db3" } else { "db2" };
     hosts.types("db1", "quorate create /later yes --endpoints db1:2281 --timeout 30s");
-    assert_eq!(hosts.types(other, &format!("quorate get /later --endpoints {other}:2281")).trim(), "yes");
+    assert_eq!(
+        hosts.types(other, &format!("quorate get /later --endpoints {other}:2281")).trim(),
+        "yes"
+    );
     let back = format!(
         "quorate serve --data /var/lib/quorate --join db1:2381,db2:2381,db3:2381 --listen {leader}:2281 --peer-listen \
          {leader}:2381 --http-listen {leader}:9181 --config /etc/quorate/quorate.toml"
     );
     hosts.types(&leader, &back);
-    assert_eq!(hosts.types(&leader, &format!("quorate get /later --endpoints {leader}:2281")).trim(), "yes");
+    assert_eq!(
+        hosts.types(&leader, &format!("quorate get /later --endpoints {leader}:2281")).trim(),
+        "yes"
+    );
 
     hosts.stop("db3");
     hosts.follow("Move a node to another address");

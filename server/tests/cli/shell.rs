@@ -1,5 +1,5 @@
-//! Tests the command line as scripts and operators use it: pipes, signals, files that have changed, names instead of
-//! ids.
+//! Tests the command line as scripts and operators use it: pipes, signals, files that have changed,
+//! names instead of ids.
 //!
 //! Not here: what each command does (`cli.rs`, `verbs.rs`, `recipes_cli.rs`).
 
@@ -23,8 +23,12 @@ use crate::{
 fn run_with(endpoints: &str, arguments: &[&str], input: &[u8]) -> Output {
     let mut command = Command::new(BINARY);
     command.args(["--endpoints", endpoints]).args(arguments);
-    let mut child =
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the binary runs");
     child.stdin.take().expect("piped").write_all(input).expect("it reads");
     child.wait_with_output().expect("ours")
 }
@@ -70,7 +74,11 @@ fn an_import_follows_files_that_became_folders_and_leaves_nothing_of_what_was_re
     assert!(cluster.run(&["create", "/q", ""]).status.success());
     assert!(cluster.run(&["setquota", "-B", "1200000", "/q"]).status.success());
     let refused = cluster.run(&["import", "dir", &text(&source), "--at", "/q"]);
-    assert!(!refused.status.success() && stderr(&refused).contains("quota"), "{}", stderr(&refused));
+    assert!(
+        !refused.status.success() && stderr(&refused).contains("quota"),
+        "{}",
+        stderr(&refused)
+    );
     assert_eq!(cluster.json(&["ls", "/q", "--all"]), json!([]));
 }
 
@@ -80,7 +88,11 @@ fn backups_go_through_pipes() {
     let cluster = Dev::start(&dir.path().join("data"), &["--nodes", "1"], false);
     assert!(cluster.run(&["create", "/saved", "x"]).status.success());
     let backup = cluster.run(&["snapshot", "save", "-"]);
-    assert!(backup.status.success() && stderr(&backup).contains("bytes written"), "{}", stderr(&backup));
+    assert!(
+        backup.status.success() && stderr(&backup).contains("bytes written"),
+        "{}",
+        stderr(&backup)
+    );
     let verified = run_with("", &["snapshot", "verify", "-", "-o", "json"], &backup.stdout);
     let verified: Value = serde_json::from_slice(&verified.stdout).expect("JSON");
     assert_eq!(verified["bytes"], backup.stdout.len(), "{verified}");
@@ -112,7 +124,8 @@ impl Background {
     fn start(cluster: &Dev, arguments: &[&str]) -> (Self, String) {
         let mut command = dev::with_default_signals();
         command.args(["--endpoints", &cluster.endpoints]).args(arguments);
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the binary runs");
+        let mut child =
+            command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the binary runs");
         let mut line = String::new();
         BufReader::new(child.stdout.take().expect("piped")).read_line(&mut line).expect("a line");
         (Self(child), line)
@@ -130,7 +143,8 @@ fn an_ephemeral_znode_is_gone_when_its_command_was_stopped_by_any_signal() {
     let dir = tempfile::tempdir().expect("a folder");
     let cluster = Dev::start(&dir.path().join("data"), &["--nodes", "1"], false);
     for signal in [Signal::TERM, Signal::HUP, Signal::INT] {
-        let (mut owner, line) = Background::start(&cluster, &["create", "/me", "10.0.0.5:80", "--ephemeral"]);
+        let (mut owner, line) =
+            Background::start(&cluster, &["create", "/me", "10.0.0.5:80", "--ephemeral"]);
         assert_eq!(line, "/me\n", "nothing is left of the one before");
         assert_eq!(owner.signal(signal), Some(0));
         assert_eq!(cluster.run(&["stat", "/me"]).status.code(), Some(6), "{signal:?}");
@@ -162,7 +176,10 @@ fn members_have_names_and_sessions_have_addresses() {
     for endpoint in cluster.endpoints.split(',') {
         let listed = dev::quorate(endpoint, &["session", "ls", "-o", "json"]);
         let listed: Value = serde_json::from_slice(&listed.stdout).expect("JSON");
-        assert!(listed[0]["address"].as_str().is_some_and(|address| address.starts_with("127.0.0.1:")), "{listed}");
+        assert!(
+            listed[0]["address"].as_str().is_some_and(|address| address.starts_with("127.0.0.1:")),
+            "{listed}"
+        );
     }
 }
 
@@ -172,9 +189,13 @@ fn programs_get_errors_as_json() {
     let cluster = Dev::start(&dir.path().join("data"), &["--nodes", "1"], false);
     let refused = |arguments: &[&str], code: &str, detail: &str| {
         let output = cluster.run(&[arguments, &["-o", "json"]].concat());
-        let error: Value = serde_json::from_slice(&output.stderr).unwrap_or_else(|_| panic!("{}", stderr(&output)));
+        let error: Value = serde_json::from_slice(&output.stderr)
+            .unwrap_or_else(|_| panic!("{}", stderr(&output)));
         assert_eq!(error["error"]["code"], code, "{error}");
-        assert!(error["error"]["detail"].as_str().is_some_and(|text| text.contains(detail)), "{error}");
+        assert!(
+            error["error"]["detail"].as_str().is_some_and(|text| text.contains(detail)),
+            "{error}"
+        );
     };
     refused(&["get", "/none"], "NoNode", "/none: no such znode; check the path");
     refused(&["create", "/a/b"], "NoNode", "add --parents");
@@ -195,9 +216,17 @@ async fn locks_are_listed_with_their_hosts_however_many_wait() {
     let show = "exec \"$QUORATE\" lock show nightly -o json";
     let mut command = Command::new(BINARY);
     command.args(["lock", "run", "nightly", "--", "sh", "-c", show]);
-    let holders = command.env("QUORATE", BINARY).env("QUORATE_ENDPOINTS", &cluster.endpoints).output().expect("runs");
-    let holders: Value = serde_json::from_slice(&holders.stdout).unwrap_or_else(|_| panic!("{}", stderr(&holders)));
-    assert!(holders[0]["meta"]["host"].is_string() && holders[0]["meta"]["pid"].is_u64(), "{holders}");
+    let holders = command
+        .env("QUORATE", BINARY)
+        .env("QUORATE_ENDPOINTS", &cluster.endpoints)
+        .output()
+        .expect("runs");
+    let holders: Value =
+        serde_json::from_slice(&holders.stdout).unwrap_or_else(|_| panic!("{}", stderr(&holders)));
+    assert!(
+        holders[0]["meta"]["host"].is_string() && holders[0]["meta"]["pid"].is_u64(),
+        "{holders}"
+    );
 
     let client = Client::connect(&cluster.endpoints).await.expect("connects");
     let guard = client.lock("busy").acquire().await.expect("nobody has it");
@@ -209,7 +238,9 @@ async fn locks_are_listed_with_their_hosts_however_many_wait() {
         let lock = client.lock("busy");
         waiting.spawn(async move { lock.acquire().await });
     }
-    wait("all of them wait", || cluster.json(&["lock", "ls"]) == json!([{"key": "busy", "clients": WAITING + 1}]));
+    wait("all of them wait", || {
+        cluster.json(&["lock", "ls"]) == json!([{"key": "busy", "clients": WAITING + 1}])
+    });
     let holders = cluster.json(&["lock", "show", "busy"]);
     assert_eq!(holders.as_array().map(Vec::len), Some(WAITING + 1));
     waiting.shutdown().await;
@@ -228,7 +259,8 @@ fn nobody_elses_control_characters_reach_the_terminal() {
     let dir = tempfile::tempdir().expect("a folder");
     let cluster = Dev::start(&dir.path().join("data"), &["--nodes", "1"], true);
     let meta = "\u{1b}]0;owned\u{7}\u{1b}[31mred";
-    let (_member, _) = Background::start(&cluster, &["group", "join", "g", "--id", "m", "--meta", meta]);
+    let (_member, _) =
+        Background::start(&cluster, &["group", "join", "g", "--id", "m", "--meta", meta]);
     let text = cluster.run(&["group", "show", "g"]);
     let text = String::from_utf8(text.stdout).expect("UTF-8");
     assert!(text.contains("owned") && !text.contains(['\u{1b}', '\u{7}']), "{text:?}");

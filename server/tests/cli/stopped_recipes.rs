@@ -1,8 +1,8 @@
-//! What an operator sees and does when a recipe stops working: the reports of a suspended instance, and a recovery that
-//! leaves out the end of the log.
+//! What an operator sees and does when a recipe stops working: the reports of a suspended instance,
+//! and a recovery that leaves out the end of the log.
 //!
-//! The component is plugins/host/tests/guests/basic.wat. Its method `x` makes its hooks trap. In looping.wasm it makes
-//! them run out of fuel.
+//! The component is plugins/host/tests/guests/basic.wat. Its method `x` makes its hooks trap. In
+//! looping.wasm it makes them run out of fuel.
 
 use std::{
     io::{Read, Write},
@@ -20,7 +20,8 @@ use crate::{
 
 const BASIC: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/host/tests/guests/basic.wasm");
 
-const LOOPING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/host/tests/guests/looping.wasm");
+const LOOPING: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/host/tests/guests/looping.wasm");
 
 fn start_with_basic(data: &Path) -> Serve {
     start_with(BASIC, data)
@@ -62,7 +63,9 @@ fn a_suspended_instance_is_reported_everywhere_with_its_reason() {
     assert_eq!(check.status.code(), Some(2), "{findings}");
     assert!(findings.contains(suspended) && findings.contains("Trapped"), "{findings}");
     assert!(stdout(&node, &["cluster", "status", "-o", "json"]).contains(suspended));
-    assert!(metrics(&node).contains(r#"quorate_recipe_failing{recipe="basic",status="suspended",reason="Trapped"} 1"#));
+    assert!(metrics(&node).contains(
+        r#"quorate_recipe_failing{recipe="basic",status="suspended",reason="Trapped"} 1"#
+    ));
 
     node.succeeds(&["recipe", "deactivate", "basic"]);
     node.wait_for("a recipe instance is no longer suspended or degraded");
@@ -105,11 +108,13 @@ fn a_recovery_keeps_what_came_before_an_entry() {
     node.succeeds(&["create", "/at", "gone"]);
     node.succeeds(&["create", "/after", "gone"]);
     // In a cluster that was never restored, the zxid is the index of the entry.
-    let stat: Value = serde_json::from_str(&stdout(&node, &["stat", "/at", "-o", "json"])).expect("JSON");
+    let stat: Value =
+        serde_json::from_str(&stdout(&node, &["stat", "/at", "-o", "json"])).expect("JSON");
     let entry = stat["czxid"].as_str().expect("a zxid").to_owned();
     drop(node);
 
-    for (flags, problem) in [(["--stop-before", "99999"], "the log ends before"), (["--suspend", "nothing"], "nothing")]
+    for (flags, problem) in
+        [(["--stop-before", "99999"], "the log ends before"), (["--suspend", "nothing"], "nothing")]
     {
         let refused = recover(dir.path(), &flags);
         assert!(String::from_utf8_lossy(&refused.stderr).contains(problem), "{refused:?}");
@@ -120,6 +125,9 @@ fn a_recovery_keeps_what_came_before_an_entry() {
     assert!(recovered.status.success(), "{recovered:?}");
     let node = Serve::start(dir.path(), "true", &[]);
     assert_eq!(stdout(&node, &["get", "/before", "--timeout", "60s"]).trim(), "kept");
-    assert!(!node.run(&["get", "/at"]).status.success() && !node.run(&["get", "/after"]).status.success());
+    assert!(
+        !node.run(&["get", "/at"]).status.success()
+            && !node.run(&["get", "/after"]).status.success()
+    );
     assert!(stdout(&node, &["check"]).contains("basic is suspended by an operator"));
 }

@@ -1,4 +1,5 @@
-//! A short torture test: three real processes are killed or drained under load. `cargo xtask torture` runs longer.
+//! A short torture test: three real processes are killed or drained under load.
+//! `cargo xtask torture` runs longer.
 //!
 //! Not here: what is checked, and how nodes are started and killed (`quorate-torture`).
 
@@ -33,7 +34,8 @@ async fn kill_9_loses_nothing_acknowledged_and_doubles_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
     let quorate = PathBuf::from(env!("CARGO_BIN_EXE_quorate"));
     // With this seed, single nodes and all three nodes are killed.
-    let settings = Settings { quorate, dir: dir.path().to_path_buf(), rounds: 6, clients: 6, seed: 1 };
+    let settings =
+        Settings { quorate, dir: dir.path().to_path_buf(), rounds: 6, clients: 6, seed: 1 };
     match run(&settings).await {
         Ok(Report { rounds, kills, acked, .. }) => {
             assert_eq!(rounds, 6);
@@ -81,14 +83,18 @@ async fn a_leader_that_drains_takes_no_session_and_no_write_along() {
         let stop = stop.clone();
         async move {
             while !stop.load(Relaxed) {
-                let created = client.create("/writes/w-", "").sequential().await.expect("no write fails");
+                let created =
+                    client.create("/writes/w-", "").sequential().await.expect("no write fails");
                 acked.lock().await.push(created.path);
             }
         }
     });
     let more = async || {
         let before = acked.lock().await.len();
-        until("more writes", async || acked.lock().await.len() > before + 10 || writing.is_finished()).await;
+        until("more writes", async || {
+            acked.lock().await.len() > before + 10 || writing.is_finished()
+        })
+        .await;
     };
     more().await;
     let at = usize::try_from(home).expect("a small id") - 1;
@@ -99,7 +105,12 @@ async fn a_leader_that_drains_takes_no_session_and_no_write_along() {
         status.is_some()
     })
     .await;
-    assert_eq!(status.and_then(|status| status.code()), Some(0), "{}", cluster.log(at).unwrap_or_default());
+    assert_eq!(
+        status.and_then(|status| status.code()),
+        Some(0),
+        "{}",
+        cluster.log(at).unwrap_or_default()
+    );
     led_by(&|leader| leader != home).await;
     more().await;
     stop.store(true, Relaxed);
@@ -121,17 +132,22 @@ async fn all_recipes_keep_their_promises_in_a_storm() {
     let _alone = ONE_AT_A_TIME.lock().await;
     let dir = tempfile::tempdir().expect("a directory");
     let quorate = PathBuf::from(env!("CARGO_BIN_EXE_quorate"));
-    let settings = Settings { quorate, dir: dir.path().to_path_buf(), rounds: 4, clients: 2, seed: 1 };
+    let settings =
+        Settings { quorate, dir: dir.path().to_path_buf(), rounds: 4, clients: 2, seed: 1 };
     let storm = storm::run(&settings).await;
-    let storm = storm.unwrap_or_else(|found| panic!("{found:#}; data and logs are kept in {}", dir.keep().display()));
+    let storm = storm.unwrap_or_else(|found| {
+        panic!("{found:#}; data and logs are kept in {}", dir.keep().display())
+    });
     println!("{storm:#?}");
-    // The leader, a follower, and all three nodes are killed. Each fault occurs once in four rounds.
+    // The leader, a follower, and all three nodes are killed. Each fault occurs once in four
+    // rounds.
     assert_eq!((storm.rounds, storm.kills, storm.transfers), (4, 5, 1), "{storm:?}");
     assert!(storm.cycles.values().all(|cycles| *cycles > 0), "{storm:?}");
     assert!(storm.guarded > 0 && storm.items > 0 && storm.installed > 0, "{storm:?}");
 }
 
-/// The same test with disk faults. `cargo xtask torture --fsync-delay 300` and `--fsync-error 60` run longer.
+/// The same test with disk faults. `cargo xtask torture --fsync-delay 300` and `--fsync-error 60`
+/// run longer.
 #[tokio::test]
 #[ignore = "needs strace: `cargo xtask verify disks`"]
 async fn nothing_is_acknowledged_before_it_is_synced_nor_after_a_sync_failed() {
@@ -140,12 +156,14 @@ async fn nothing_is_acknowledged_before_it_is_synced_nor_after_a_sync_failed() {
     let quorate = PathBuf::from(env!("CARGO_BIN_EXE_quorate"));
     let dir = tempfile::tempdir().expect("a directory");
     let delayed = run_delay(&quorate, dir.path(), Duration::from_millis(300), 5).await;
-    let delayed = delayed.unwrap_or_else(|found| panic!("{found:#}; logs are kept in {}", dir.keep().display()));
+    let delayed = delayed
+        .unwrap_or_else(|found| panic!("{found:#}; logs are kept in {}", dir.keep().display()));
     assert!(delayed.acked == 5 && delayed.quickest >= Duration::from_millis(300), "{delayed:?}");
     let dir = tempfile::tempdir().expect("a directory");
     let failed = run_error(&quorate, dir.path(), 40).await;
-    let failed = failed.unwrap_or_else(|found| panic!("{found:#}; logs are kept in {}", dir.keep().display()));
-    // strace counts calls for each thread. Until the process has exited, another thread can get to its own failing
-    // call.
+    let failed = failed
+        .unwrap_or_else(|found| panic!("{found:#}; logs are kept in {}", dir.keep().display()));
+    // strace counts calls for each thread. Until the process has exited, another thread can get to
+    // its own failing call.
     assert!(failed.acked > 0 && failed.injected >= 1, "{failed:?}");
 }

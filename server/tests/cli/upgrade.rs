@@ -1,8 +1,9 @@
-//! Upgrades from the released binaries. Sessions, locks and other recipes of native clients and of ZooKeeper's clients
-//! must survive a rolling upgrade under load, and clients and nodes of both versions must work together.
+//! Upgrades from the released binaries. Sessions, locks and other recipes of native clients and of
+//! ZooKeeper's clients must survive a rolling upgrade under load, and clients and nodes of both
+//! versions must work together.
 //!
-//! Not here: the steps of the upgrade and the checks of its writes (`quorate_torture::upgrade`), files of earlier
-//! releases (`released.rs`).
+//! Not here: the steps of the upgrade and the checks of its writes (`quorate_torture::upgrade`),
+//! files of earlier releases (`released.rs`).
 
 mod mixed;
 mod stuck;
@@ -34,12 +35,15 @@ const NEW: &str = env!("CARGO_BIN_EXE_quorate");
 fn unpack(release: &str, dir: &Path) -> Result<PathBuf> {
     let packed = shared_file(release, "quorate.zst");
 
-    // Another program writes the file. If this one did, a child that another test starts meanwhile would inherit the
-    // open file, and the binary couldn't be run.
+    // Another program writes the file. If this one did, a child that another test starts meanwhile
+    // would inherit the open file, and the binary couldn't be run.
     let binary = dir.join(format!("quorate-{release}"));
     let unpacked = dir.join("unpacked");
     zstd::stream::copy_decode(fs::File::open(packed)?, fs::File::create(&unpacked)?)?;
-    ensure!(Command::new("cp").arg(&unpacked).arg(&binary).status()?.success(), "cannot copy the binary");
+    ensure!(
+        Command::new("cp").arg(&unpacked).arg(&binary).status()?.success(),
+        "cannot copy the binary"
+    );
     fs::set_permissions(&binary, fs::Permissions::from_mode(0o755))?;
     Ok(binary)
 }
@@ -47,7 +51,10 @@ fn unpack(release: &str, dir: &Path) -> Result<PathBuf> {
 /// Runs a command of one version against one node, and returns its output.
 fn output(binary: &Path, cluster: &Cluster, node: usize, arguments: &[&str]) -> Result<String> {
     let mut command = Command::new(binary);
-    command.args(["--endpoints", &cluster.endpoint(node)]).args(arguments).env_remove("QUORATE_AUTH");
+    command
+        .args(["--endpoints", &cluster.endpoint(node)])
+        .args(arguments)
+        .env_remove("QUORATE_AUTH");
     let output = command.output()?;
     let error = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{} {arguments:?}: {error}", binary.display());
@@ -84,27 +91,47 @@ async fn upgrade_from(release: &str) -> Result<()> {
             held = Some((client, lock, leader));
         }
         let (client, lock, leader) = held.as_ref().expect("set above");
-        ensure!(!lock.is_lost() && !leader.is_lost(), "{upgraded} nodes upgraded: lost {:?}", lock.loss());
-        ensure!(client.lock("upgrade").holders().await?.len() == 1, "{upgraded} nodes upgraded: no holder");
+        ensure!(
+            !lock.is_lost() && !leader.is_lost(),
+            "{upgraded} nodes upgraded: lost {:?}",
+            lock.loss()
+        );
+        ensure!(
+            client.lock("upgrade").holders().await?.len() == 1,
+            "{upgraded} nodes upgraded: no holder"
+        );
         let owner = client.get("/ephemeral").await?.stat.ephemeral_owner;
         ensure!(Some(owner) == client.session_id(), "{upgraded} nodes upgraded: another session");
         // A ZooKeeper client connects to the next node with the same session.
         let at = upgraded % 3;
         let (session, password) = zookeeper.take().unwrap_or((0, Bytes::from_static(&[0; 16])));
         let mut raw = Raw::hello(cluster.zookeeper(at), session, password).await?;
-        ensure!(session == 0 || raw.session == session, "{upgraded} nodes upgraded: ZooKeeper's session has expired");
+        ensure!(
+            session == 0 || raw.session == session,
+            "{upgraded} nodes upgraded: ZooKeeper's session has expired"
+        );
         if session == 0 {
-            raw.request(create("/zookeeper-client", EPHEMERAL)).await?.ok().context("cannot create")?;
+            raw.request(create("/zookeeper-client", EPHEMERAL))
+                .await?
+                .ok()
+                .context("cannot create")?;
         }
-        let found = raw.request(Request::Exists { path: "/zookeeper-client".into(), watch: false }).await?;
-        ensure!(found.is_ok(), "{upgraded} nodes upgraded: the ephemeral znode of ZooKeeper's client is gone");
+        let found =
+            raw.request(Request::Exists { path: "/zookeeper-client".into(), watch: false }).await?;
+        ensure!(
+            found.is_ok(),
+            "{upgraded} nodes upgraded: the ephemeral znode of ZooKeeper's client is gone"
+        );
         zookeeper = Some((raw.session, raw.password.clone()));
         // Commands of both versions, against every node.
         for node in 0..3 {
             for binary in [&old, &new] {
                 output(binary, cluster, node, &["lock", "run", "short", "--", "true"])?;
                 output(binary, cluster, node, &["counter", "add", "steps", "1"])?;
-                ensure!(output(binary, cluster, node, &["ls", "/"])?.contains("ephemeral"), "no znode");
+                ensure!(
+                    output(binary, cluster, node, &["ls", "/"])?.contains("ephemeral"),
+                    "no znode"
+                );
             }
         }
         if upgraded == 3 {

@@ -1,4 +1,5 @@
-//! Tests commands that no other test needs, each as a process against a real cluster, and the prompt of `dev`.
+//! Tests commands that no other test needs, each as a process against a real cluster, and the
+//! prompt of `dev`.
 //!
 //! Not here: commands with their own tests (`cli.rs`, `recipes_cli.rs`, `cert.rs`, `migrate.rs`).
 
@@ -40,7 +41,10 @@ fn verbs_say_what_is_there() {
         ("getAllChildrenNumber /app -o json", "{\"path\":\"/app\",\"count\":4}\n"),
         ("getEphemerals /", ""),
         ("setAcl /app/d world:anyone:cdr", ""),
-        ("getAcl /app/d -o json", "[{\"scheme\":\"world\",\"id\":\"anyone\",\"permissions\":\"cdr\"}]\n"),
+        (
+            "getAcl /app/d -o json",
+            "[{\"scheme\":\"world\",\"id\":\"anyone\",\"permissions\":\"cdr\"}]\n",
+        ),
         ("setquota -n 100 /app", ""),
         ("setquota -B 5000 /app", ""),
         ("delquota -n /app", ""),
@@ -51,18 +55,32 @@ fn verbs_say_what_is_there() {
         let output = cluster.run(&line.split(' ').collect::<Vec<_>>());
         let output_text = String::from_utf8_lossy(&output.stdout);
         let complaint = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() && output_text == expected, "{line}: {output_text}{complaint}");
+        assert!(
+            output.status.success() && output_text == expected,
+            "{line}: {output_text}{complaint}"
+        );
     }
     let quota = cluster.json(&["listquota", "/app"]);
-    assert_eq!((&quota["count_limit"], &quota["bytes_hard_limit"]), (&Value::Null, &json!(5000)), "{quota}");
+    assert_eq!(
+        (&quota["count_limit"], &quota["bytes_hard_limit"]),
+        (&Value::Null, &json!(5000)),
+        "{quota}"
+    );
     assert!(cluster.run(&["delquota", "/app"]).status.success());
     let missing = cluster.run(&["listquota", "/app"]);
     assert_eq!(missing.status.code(), Some(6), "there is none any more");
-    assert!(String::from_utf8_lossy(&missing.stderr).contains("/app: it has no quota"), "the znode is there");
+    assert!(
+        String::from_utf8_lossy(&missing.stderr).contains("/app: it has no quota"),
+        "the znode is there"
+    );
     let before = cluster.json(&["create", "/last", ""])["stat"]["czxid"].clone();
     assert!(number(&cluster.json(&["sync"])["zxid"]) >= number(&before));
     let keys = cluster.json(&["options"]);
-    assert!(keys.as_array().is_some_and(|keys| keys.iter().any(|key| key["key"] == "raft.heartbeat_ms")), "{keys}");
+    assert!(
+        keys.as_array()
+            .is_some_and(|keys| keys.iter().any(|key| key["key"] == "raft.heartbeat_ms")),
+        "{keys}"
+    );
     assert!(String::from_utf8_lossy(&cluster.run(&["options"]).stdout).contains("--endpoints"));
 }
 
@@ -72,7 +90,8 @@ fn sessions_are_listed_and_ended() {
     let cluster = Dev::start(&dir.path().join("data"), &["--nodes", "1"], false);
     let mut owner = Command::new(BINARY);
     owner.args(["--endpoints", &cluster.endpoints, "create", "/here", "--ephemeral"]);
-    let mut owner = Ends(owner.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts"));
+    let mut owner =
+        Ends(owner.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts"));
     let mut line = String::new();
     BufReader::new(owner.0.stdout.take().expect("piped")).read_line(&mut line).expect("a line");
     assert_eq!(line, "/here\n");
@@ -85,7 +104,11 @@ fn sessions_are_listed_and_ended() {
     assert_eq!(cluster.json(&["getEphemerals"]), json!([{"path": "/here", "session": id}]));
     assert_eq!(cluster.json(&["session", "close", id])["session"], id);
     assert_eq!(cluster.run(&["session", "show", id]).status.code(), Some(6));
-    assert_eq!(cluster.run(&["stat", "/here"]).status.code(), Some(6), "its ephemeral goes with it");
+    assert_eq!(
+        cluster.run(&["stat", "/here"]).status.code(),
+        Some(6),
+        "its ephemeral goes with it"
+    );
     assert_eq!(owner.0.wait().expect("ours").code(), Some(1), "its owner is told");
     let mut message = String::new();
     owner.0.stderr.take().expect("piped").read_to_string(&mut message).expect("text");
@@ -98,11 +121,17 @@ fn members_come_vote_and_go_by_command() {
     let cluster = Dev::start(&dir.path().join("data"), &[], false);
     let leader = cluster.leader();
     let next = leader as u64 % 3 + 1;
-    assert_eq!(cluster.json(&["cluster", "transfer", &next.to_string()])["members"].as_array().map(Vec::len), Some(3));
+    assert_eq!(
+        cluster.json(&["cluster", "transfer", &next.to_string()])["members"]
+            .as_array()
+            .map(Vec::len),
+        Some(3)
+    );
     let leads = |condition: &dyn Fn(&Value) -> bool| {
         wait("the other to lead", || {
             let output = cluster.run(&["cluster", "status", "-o", "json"]);
-            serde_json::from_slice(&output.stdout).is_ok_and(|status: Value| condition(&status["leader"]))
+            serde_json::from_slice(&output.stdout)
+                .is_ok_and(|status: Value| condition(&status["leader"]))
         });
     };
     leads(&|now| *now == next);
@@ -116,7 +145,12 @@ fn members_come_vote_and_go_by_command() {
         ["fourth", "fifth"].iter().map(|name| empty(&dir.path().join(name))).unzip();
     let member = |peer: &str| {
         let all = cluster.json(&["member", "ls"]);
-        let found = all.as_array().expect("a list").iter().find(|member| member["peer_address"] == peer).cloned();
+        let found = all
+            .as_array()
+            .expect("a list")
+            .iter()
+            .find(|member| member["peer_address"] == peer)
+            .cloned();
         found.map(|member| (member["id"].to_string(), member["role"].clone()))
     };
     wait("the node to listen", || cluster.run(&["member", "add", &peers[0]]).status.success());
@@ -124,7 +158,11 @@ fn members_come_vote_and_go_by_command() {
     assert_eq!(role, "learner");
     let run = |arguments: &[&str]| {
         let output = cluster.run(arguments);
-        assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{arguments:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
     };
     run(&["member", "promote", &fourth]);
     assert_ne!(member(&peers[0]).expect("it is one").1, "learner");
@@ -153,26 +191,39 @@ fn every_load_is_measured() {
     let dir = tempfile::tempdir().expect("a folder");
     let cluster = Dev::start(&dir.path().join("data"), &["--nodes", "1"], true);
     let scratch = dir.path().to_str().expect("UTF-8");
-    let tiny = ["--clients", "2", "--count", "20", "--seconds", "1", "--parents", "2", "--dir", scratch];
+    let tiny =
+        ["--clients", "2", "--count", "20", "--seconds", "1", "--parents", "2", "--dir", scratch];
     let port = ["--protocol", "zookeeper", "--target", &cluster.zookeeper];
     // All at the same time, because each spends most of its time measuring the disk.
     std::thread::scope(|scope| {
-        for load in ["put", "get", "create", "mixed", "watch", "session", "lock", "elect", "queue", "call"] {
+        for load in
+            ["put", "get", "create", "mixed", "watch", "session", "lock", "elect", "queue", "call"]
+        {
             scope.spawn(|| measured(load, &cluster.json(&[&["bench", load], &tiny[..]].concat())));
         }
         for load in ["hold", "get", "lock"] {
-            scope.spawn(|| measured(load, &cluster.json(&[&["bench", load], &port[..], &tiny].concat())));
+            scope.spawn(|| {
+                measured(load, &cluster.json(&[&["bench", load], &port[..], &tiny].concat()))
+            });
         }
     });
-    assert_eq!(cluster.json(&["ls", "/"]), json!(["quorate", "zookeeper"]), "nothing is left behind");
+    assert_eq!(
+        cluster.json(&["ls", "/"]),
+        json!(["quorate", "zookeeper"]),
+        "nothing is left behind"
+    );
 }
 
 fn measured(load: &str, report: &Value) {
     assert_eq!((&report["load"], &report["failed"]), (&json!(load), &json!(0)), "{report}");
-    // With --count 20, watches may receive more events until the load stops, and `hold` counts sessions and watches.
+    // With --count 20, watches may receive more events until the load stops, and `hold` counts
+    // sessions and watches.
     let ops = report["ops"].as_u64().expect("a number");
     assert!(ops == 20 || ops > 20 && ["watch", "hold"].contains(&load), "{report}");
-    assert!(report["floor_before"]["fdatasync_p50_us"].as_f64().is_some_and(|time| time > 0.0), "{report}");
+    assert!(
+        report["floor_before"]["fdatasync_p50_us"].as_f64().is_some_and(|time| time > 0.0),
+        "{report}"
+    );
 }
 
 fn number(text: &Value) -> u64 {
@@ -193,7 +244,11 @@ impl Terminal {
         let mut command = Command::new("script");
         command.args(["--quiet", "--flush", "--return", "--command", &dev, "/dev/null"]);
         command.env("SHELL", "/bin/sh").env("QUORATE_RECIPES__STANDARD", "false");
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("util-linux is here");
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("util-linux is here");
         let mut out = child.stdout.take().expect("piped");
         let output = Arc::new(Mutex::new(String::new()));
         let received = output.clone();
@@ -201,7 +256,8 @@ impl Terminal {
         std::thread::spawn(move || {
             let mut bytes = [0; 4096];
             while let Ok(count @ 1..) = out.read(&mut bytes) {
-                *received.lock().expect("nobody panics with it") += &String::from_utf8_lossy(&bytes[..count]);
+                *received.lock().expect("nobody panics with it") +=
+                    &String::from_utf8_lossy(&bytes[..count]);
             }
         });
         let terminal = Self { process: Ends(child), output };
@@ -233,16 +289,23 @@ impl Terminal {
 fn the_prompt_of_dev_kills_pauses_and_brings_back() {
     let dir = tempfile::tempdir().expect("a folder");
     let mut terminal = Terminal::start(dir.path());
-    let layout: Value = serde_json::from_slice(&fs::read(dir.path().join("dev.json")).expect("kept")).expect("JSON");
+    let layout: Value =
+        serde_json::from_slice(&fs::read(dir.path().join("dev.json")).expect("kept"))
+            .expect("JSON");
     let address = |node: u64| format!("127.0.0.1:{}", layout["ports"][node as usize - 1][0]);
     let status = |node: u64| -> Value {
-        let output = quorate(&address(node), &["cluster", "status", "-o", "json", "--timeout", "2s"]);
+        let output =
+            quorate(&address(node), &["cluster", "status", "-o", "json", "--timeout", "2s"]);
         serde_json::from_slice(&output.stdout).unwrap_or_default()
     };
     let leader = status(1)["leader"].as_u64().expect("it is ready");
     let next = leader % 3 + 1;
     assert!(terminal.command("leader").contains(&format!("node {leader} leads, term ")));
-    assert!(terminal.command("frobnicate").contains("kill N, restart N, pause N, resume N (N from 1 to 3)"));
+    assert!(
+        terminal
+            .command("frobnicate")
+            .contains("kill N, restart N, pause N, resume N (N from 1 to 3)")
+    );
     assert!(terminal.command("kill 4").contains("kill N, restart N"), "there is no fourth");
     let members = terminal.command("status");
     assert!((1..=3).all(|node| members.contains(&address(node))), "{members}");
@@ -254,13 +317,23 @@ fn the_prompt_of_dev_kills_pauses_and_brings_back() {
     wait("it is back", || reachable(next));
 
     terminal.command(&format!("kill {leader}"));
-    terminal.until(&format!("node {leader} has exited (signal: 9 (SIGKILL)); `restart {leader}` starts it again"));
-    assert!(terminal.command(&format!("pause {leader}")).contains(&format!("node {leader} is not running")));
+    terminal.until(&format!(
+        "node {leader} has exited (signal: 9 (SIGKILL)); `restart {leader}` starts it again"
+    ));
+    assert!(
+        terminal
+            .command(&format!("pause {leader}"))
+            .contains(&format!("node {leader} is not running"))
+    );
     wait("another leads", || {
         let answer = terminal.command("leader");
         answer.contains(" leads, term ") && !answer.contains(&format!("node {leader} leads"))
     });
-    assert!(terminal.command(&format!("restart {leader}")).contains(&format!("node {leader} is starting")));
+    assert!(
+        terminal
+            .command(&format!("restart {leader}"))
+            .contains(&format!("node {leader} is starting"))
+    );
     wait("it serves again", || !status(leader)["leader"].is_null());
 
     let input = terminal.process.0.stdin.as_mut().expect("piped");

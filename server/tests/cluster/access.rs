@@ -1,4 +1,5 @@
-//! Tests who may administrate: every call on the client port, without a permission and with each way to have one.
+//! Tests who may administrate: every call on the client port, without a permission and with each
+//! way to have one.
 //!
 //! Not here: ACLs of znodes (client.rs), certificates themselves (tls.rs).
 
@@ -38,7 +39,8 @@ fn guarded(options: &mut NodeOptions) {
 async fn every_call_that_administrates_is_refused_without_a_permission() {
     let cluster = LocalCluster::start_with(1, guarded).await.expect("starts");
     let address = cluster.target().replace("quorate://", "http://");
-    let channel = Endpoint::from_shared(address).expect("well-formed").connect().await.expect("connects");
+    let channel =
+        Endpoint::from_shared(address).expect("well-formed").connect().await.expect("connects");
     let descriptors = FileDescriptorSet::decode(quorate_proto::DESCRIPTORS).expect("our own");
     let mut open = Vec::new();
     let mut closed = 0;
@@ -52,7 +54,8 @@ async fn every_call_that_administrates_is_refused_without_a_permission() {
             let mut client = Grpc::new(channel.clone());
             client.ready().await.expect("the connection goes on");
             let uri = path.parse().expect("a path");
-            let answer = client.unary(tonic::Request::new(()), uri, ProstCodec::<(), ()>::default()).await;
+            let answer =
+                client.unary(tonic::Request::new(()), uri, ProstCodec::<(), ()>::default()).await;
             match answer {
                 Err(status) if status.code() == tonic::Code::PermissionDenied => {
                     assert!(status.message().contains("access.admins"), "{path}: {status}");
@@ -70,24 +73,39 @@ async fn every_call_that_administrates_is_refused_without_a_permission() {
 #[tokio::test]
 async fn the_super_user_a_listed_certificate_and_the_local_socket_may_administrate() {
     let certificates = Certificates::new();
-    let cluster = LocalCluster::secure_with(1, guarded, |at| certificates.node(at as u64 + 1)).await.expect("starts");
+    let cluster = LocalCluster::secure_with(1, guarded, |at| certificates.node(at as u64 + 1))
+        .await
+        .expect("starts");
     let ca = certificates.client_ca().display().to_string();
     let of = |name: &str| {
         let (cert, key) = certificates.client(name);
         format!("{}?ca={ca}&cert={}&key={}", cluster.target(), cert.display(), key.display())
     };
-    let refused =
-        Admin::new(&of("billing")).expect("well-formed").sessions(SessionId(0), 1).await.expect_err("is refused");
+    let refused = Admin::new(&of("billing"))
+        .expect("well-formed")
+        .sessions(SessionId(0), 1)
+        .await
+        .expect_err("is refused");
     assert_eq!(refused.code(), Code::NoAuth);
     assert!(refused.to_string().contains("x509:CN=billing"), "{refused}");
-    Admin::new(&of("ops")).expect("well-formed").sessions(SessionId(0), 1).await.expect("is listed");
-    let superuser = Admin::new(&of("billing")).expect("well-formed").credential("digest", "super:secret");
+    Admin::new(&of("ops"))
+        .expect("well-formed")
+        .sessions(SessionId(0), 1)
+        .await
+        .expect("is listed");
+    let superuser =
+        Admin::new(&of("billing")).expect("well-formed").credential("digest", "super:secret");
     superuser.sessions(SessionId(0), 1).await.expect("shows the credential");
 
     let socket = format!("unix:{}", cluster.dir(0).join("admin.sock").display());
-    Admin::new(&socket).expect("well-formed").sessions(SessionId(0), 1).await.expect("can open the socket");
+    Admin::new(&socket)
+        .expect("well-formed")
+        .sessions(SessionId(0), 1)
+        .await
+        .expect("can open the socket");
     // A connection through the socket has every permission, also for znodes.
-    let ann = Client::builder().digest("ann", "secret").connect(&of("billing")).await.expect("connects");
+    let ann =
+        Client::builder().digest("ann", "secret").connect(&of("billing")).await.expect("connects");
     ann.create("/vault", "gold").acl(Acl::creator()).await.expect("creates");
     let operator = Client::connect(&socket).await.expect("connects");
     assert_eq!(operator.get("/vault").await.expect("reads").data.as_deref(), Some(&b"gold"[..]));

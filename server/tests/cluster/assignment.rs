@@ -1,5 +1,5 @@
-//! Tests partition assignment on three real nodes: each member runs in its own task, the leader makes the plans, and
-//! members and leaders fail.
+//! Tests partition assignment on three real nodes: each member runs in its own task, the leader
+//! makes the plans, and members and leaders fail.
 //!
 //! Not here: all orders of events (plugins/recipes/assignment), the command line (parts_cli.rs).
 
@@ -40,11 +40,15 @@ async fn client(cluster: &LocalCluster) -> Client {
 }
 
 fn settings(partitions: u32, replicas: u8) -> ResourceSettings {
-    ResourceSettings { partitions: Some(partitions), replicas: Some(replicas), ..Default::default() }
+    ResourceSettings {
+        partitions: Some(partitions),
+        replicas: Some(replicas),
+        ..Default::default()
+    }
 }
 
-/// The partitions that members believe to own: partition, epoch, member. Each member adds its entry at once when it
-/// gets an order, so that two owners in one epoch are noticed.
+/// The partitions that members believe to own: partition, epoch, member. Each member adds its entry
+/// at once when it gets an order, so that two owners in one epoch are noticed.
 type Owners = Arc<Mutex<BTreeMap<(u32, u64), String>>>;
 
 /// Runs a worker that carries out its orders, and records what it owns.
@@ -57,8 +61,14 @@ fn work(member: Membership, owners: Owners) -> JoinHandle<()> {
                 _ => return,
             };
             if order.kind == OrderKind::Acquire && order.state == "leader" {
-                let before = owners.lock().expect("whole").insert((order.partition, order.epoch.0), member.id().into());
-                assert!(before.is_none_or(|before| before == member.id()), "two owners of one epoch: {order:?}");
+                let before = owners
+                    .lock()
+                    .expect("whole")
+                    .insert((order.partition, order.epoch.0), member.id().into());
+                assert!(
+                    before.is_none_or(|before| before == member.id()),
+                    "two owners of one epoch: {order:?}"
+                );
             }
             if member.confirm(&order).await.is_err() {
                 return;
@@ -72,7 +82,9 @@ async fn settled(table: &mut Table, members: usize) -> BTreeMap<String, usize> {
     let count = |state: &TableState| {
         let stored = state.resource("r").expect("it is there");
         let mut led = BTreeMap::<String, usize>::new();
-        for entry in stored.partitions().filter(quorate_client::recipes::assignment::planner::layout::Entry::is_settled)
+        for entry in stored
+            .partitions()
+            .filter(quorate_client::recipes::assignment::planner::layout::Entry::is_settled)
         {
             *led.entry(state.id_of(entry.leader().expect("it is settled"))).or_default() += 1;
         }
@@ -81,7 +93,8 @@ async fn settled(table: &mut Table, members: usize) -> BTreeMap<String, usize> {
     let whole = |state: &TableState| {
         let led = count(state);
         led.len() == members
-            && led.values().sum::<usize>() == state.resource("r").expect("there").settings.partitions as usize
+            && led.values().sum::<usize>()
+                == state.resource("r").expect("there").settings.partitions as usize
     };
     if timeout(PATIENCE, table.wait_for(whole)).await.is_err() {
         panic!("it does not settle with {members} members: {:?}", count(&table.now()));
@@ -100,7 +113,13 @@ async fn the_leader_plans_and_members_share_the_partitions_whoever_is_lost() {
     let mut clients = BTreeMap::new();
     for id in ["a", "b", "c"] {
         let client = client(&cluster).await;
-        let member = client.assignment("g").member(id).meta(format!("{id}:9092")).join().await.expect("joins");
+        let member = client
+            .assignment("g")
+            .member(id)
+            .meta(format!("{id}:9092"))
+            .join()
+            .await
+            .expect("joins");
         work(member, owners.clone());
         clients.insert(id, client);
     }
@@ -108,9 +127,13 @@ async fn the_leader_plans_and_members_share_the_partitions_whoever_is_lost() {
     let led = settled(&mut table, 3).await;
     assert!(led.values().all(|count| *count == 10), "{led:?}");
     let owner = table.owner("r", b"customer-42").expect("a resource").expect("an owner");
-    assert_eq!(owner.member.meta.expect("as it joined"), format!("{}:9092", owner.member.id).into());
+    assert_eq!(
+        owner.member.meta.expect("as it joined"),
+        format!("{}:9092", owner.member.id).into()
+    );
 
-    // One member leaves. Other members lead its partitions at once, and the missing replicas are replaced.
+    // One member leaves. Other members lead its partitions at once, and the missing replicas are
+    // replaced.
     clients.remove("a").expect("it is there").close().await;
     let led = settled(&mut table, 2).await;
     assert!(led.values().all(|count| *count == 15), "{led:?}");
@@ -123,10 +146,21 @@ async fn the_leader_plans_and_members_share_the_partitions_whoever_is_lost() {
     let led = settled(&mut table, 3).await;
     assert!(led.values().all(|count| *count == 10), "{led:?}");
     let leader = cluster.leader().await.expect("one leads");
-    let view = cluster.node(leader).expect("it runs").context().active().expect("it serves").reader.clone();
+    let view = cluster
+        .node(leader)
+        .expect("it runs")
+        .context()
+        .active()
+        .expect("it serves")
+        .reader
+        .clone();
     let view = view.view(Instant::now() + PATIENCE).await.expect("a view");
     let count = partitions::groups(&view).pop().expect("a group");
-    assert_eq!((count.members, count.partitions, count.unowned, count.moving), (3, 30, 0, 0), "{count:?}");
+    assert_eq!(
+        (count.members, count.partitions, count.unowned, count.moving),
+        (3, 30, 0, 0),
+        "{count:?}"
+    );
     let plans = group.info().await.expect("a group").plans;
     assert!(plans.iter().any(|plan| plan.cause.starts_with("d joined")), "{plans:?}");
 }
@@ -140,7 +174,10 @@ async fn what_a_former_owner_does_is_refused() {
     group.create("r", &settings(1, 1)).await.expect("created");
     let first = group.member("a").join().await.expect("joins");
     let acquired = first.next().await.expect("asked").expect("open");
-    assert_eq!((acquired.kind, acquired.partition, acquired.state.as_str()), (OrderKind::Acquire, 0, "leader"));
+    assert_eq!(
+        (acquired.kind, acquired.partition, acquired.state.as_str()),
+        (OrderKind::Acquire, 0, "leader")
+    );
     let (path, token) = first.fence("r", 0, acquired.epoch).await.expect("it owns it");
     ann.create("/work", "").await.expect("created");
     let guarded = || vec![step::guard(&path, token), step::set("/work", "done")];
@@ -156,10 +193,16 @@ async fn what_a_former_owner_does_is_refused() {
     assert_eq!((order.kind, order.partition), (OrderKind::Acquire, 0));
     assert!(order.epoch > acquired.epoch);
 
-    assert_eq!(ann.multi(guarded()).await.expect_err("it is not the owner").code(), Code::GuardFailed);
+    assert_eq!(
+        ann.multi(guarded()).await.expect_err("it is not the owner").code(),
+        Code::GuardFailed
+    );
     let stale = group.commit("r", &[(0, 11, acquired.epoch.0)]).await.expect_err("the same");
     assert_eq!(stale.code(), Code::StaleFence);
-    assert_eq!(first.fence("r", 0, acquired.epoch).await.expect_err("the same").code(), Code::StaleFence);
+    assert_eq!(
+        first.fence("r", 0, acquired.epoch).await.expect_err("the same").code(),
+        Code::StaleFence
+    );
     group.commit("r", &[(0, 12, order.epoch.0)]).await.expect("it owns it");
     let offsets = group.offsets("r").await.expect("offsets");
     assert_eq!((offsets[0].offset, offsets[0].lag), (Some(12), None));
@@ -183,7 +226,10 @@ async fn a_table_that_is_read_again_takes_nothing_back() {
                 loop {
                     table.refresh().await.expect("reads");
                     let epochs = epochs(&table.now());
-                    assert!(before.iter().zip(&epochs).all(|(before, now)| before <= now), "{before:?} {epochs:?}");
+                    assert!(
+                        before.iter().zip(&epochs).all(|(before, now)| before <= now),
+                        "{before:?} {epochs:?}"
+                    );
                     before = epochs;
                 }
             })
@@ -196,19 +242,29 @@ async fn a_table_that_is_read_again_takes_nothing_back() {
     }
     let last = members.last().expect("many").guard().token().0;
     let newest = |state: &TableState| epochs(state).into_iter().all(|epoch| epoch >= last);
-    timeout(PATIENCE, table.wait_for(newest)).await.expect("it shows the last change").expect("open");
+    timeout(PATIENCE, table.wait_for(newest))
+        .await
+        .expect("it shows the last change")
+        .expect("open");
     for reader in readers {
         assert!(!reader.is_finished(), "its assertion has failed");
         reader.abort();
     }
 }
 
-/// Starts a node whose assignment is version 1.0.0 of the recipe, as in a cluster that was upgraded.
+/// Starts a node whose assignment is version 1.0.0 of the recipe, as in a cluster that was
+/// upgraded.
 async fn cluster_with_released_recipe() -> LocalCluster {
     let cluster = LocalCluster::start(1).await.expect("a node");
     let admin = Admin::new(&cluster.target()).expect("well formed").timeout(PATIENCE);
-    let plugin = admin.install(&include_bytes!("../released/05db317/assignment.wasm")[..]).await.expect("admitted");
-    admin.activate("assignment", PluginId::parse(&plugin.id).expect("a hash"), "").await.expect("activated");
+    let plugin = admin
+        .install(&include_bytes!("../released/05db317/assignment.wasm")[..])
+        .await
+        .expect("admitted");
+    admin
+        .activate("assignment", PluginId::parse(&plugin.id).expect("a hash"), "")
+        .await
+        .expect("activated");
     cluster
 }
 
@@ -234,7 +290,8 @@ async fn a_replaced_member_owns_nothing_and_its_successor_only_new_epochs() {
         assert_eq!(owned.len(), 2_000);
 
         // These are more fences than one log entry can delete.
-        let fences = owned[1_700..].iter().map(|(partition, epoch)| old.fence("r", *partition, *epoch));
+        let fences =
+            owned[1_700..].iter().map(|(partition, epoch)| old.fence("r", *partition, *epoch));
         let fences = futures::future::try_join_all(fences).await.expect("it owns them");
         let new = bob.assignment("g").member("w").takeover().join().await.expect("joins");
         let token = new.guard().token();
@@ -265,8 +322,14 @@ async fn a_successor_does_not_own_what_the_takeover_has_not_renewed_yet() {
 
     let new = bob.assignment("g").member("w").takeover().join().await.expect("joins");
     assert!(new.owned("r").iter().all(|(_, epoch)| *epoch >= new.guard().token()));
-    assert_eq!(group.commit("r", &[(partition, 1, epoch.0)]).await.expect_err("replaced").code(), Code::StaleFence);
-    assert_eq!(new.fence("r", partition, epoch).await.expect_err("not its epoch").code(), Code::StaleFence);
+    assert_eq!(
+        group.commit("r", &[(partition, 1, epoch.0)]).await.expect_err("replaced").code(),
+        Code::StaleFence
+    );
+    assert_eq!(
+        new.fence("r", partition, epoch).await.expect_err("not its epoch").code(),
+        Code::StaleFence
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -278,16 +341,27 @@ async fn long_lists_are_sent_in_pieces_that_each_version_of_the_recipe_manages()
         let member = group.member("w").join().await.expect("joins");
         until_all_are_led(member.table()).await;
 
-        let offsets = |offset: u64| member.owned("r").into_iter().rev().map(move |(at, epoch)| (at, offset, epoch.0));
-        group.commit("r", &offsets(u64::MAX - 3).step_by(10).collect::<Vec<_>>()).await.expect("500 offsets");
+        let offsets = |offset: u64| {
+            member.owned("r").into_iter().rev().map(move |(at, epoch)| (at, offset, epoch.0))
+        };
+        group
+            .commit("r", &offsets(u64::MAX - 3).step_by(10).collect::<Vec<_>>())
+            .await
+            .expect("500 offsets");
         group.commit("r", &offsets(u64::MAX - 2).collect::<Vec<_>>()).await.expect("all offsets");
-        group.ends("r", &(0..5_000).map(|at| (at, u64::MAX - 1)).collect::<Vec<_>>()).await.expect("all ends");
+        group
+            .ends("r", &(0..5_000).map(|at| (at, u64::MAX - 1)).collect::<Vec<_>>())
+            .await
+            .expect("all ends");
         let stored = group.offsets("r").await.expect("offsets");
         assert_eq!(stored.iter().filter(|offset| offset.lag == Some(1)).count(), 5_000);
 
         let weights: Vec<u32> = (0..5_000).map(|at| u32::MAX - at).collect();
         group.weigh("r", "load", &weights).await.expect("all weights");
-        assert!(group.read_for_planning().await.expect("a group").snapshot.resources[0].weights[0] == weights);
+        assert!(
+            group.read_for_planning().await.expect("a group").snapshot.resources[0].weights[0]
+                == weights
+        );
     }
 }
 
@@ -313,7 +387,8 @@ async fn groups_are_counted_when_grants_are_required() {
     let admin = Admin::new(&cluster.target()).expect("well formed").timeout(PATIENCE);
     admin.require_grants(true).await.expect("an administrator");
 
-    let reader = cluster.node(0).expect("it runs").context().active().expect("it serves").reader.clone();
+    let reader =
+        cluster.node(0).expect("it runs").context().active().expect("it serves").reader.clone();
     let view = reader.view(Instant::now() + PATIENCE).await.expect("a view");
     let count = partitions::group(&view, "assignment", "g").expect("the planner sees the group");
     assert_eq!(count.unowned, 4);
@@ -331,7 +406,11 @@ async fn a_lost_member_gets_no_unread_orders() {
     let group = client.assignment("g");
     group.create("r", &settings(8, 1)).await.expect("created");
     let member = group.member("a").join().await.expect("joins");
-    timeout(PATIENCE, member.next()).await.expect("in time").expect("a member").expect("the first of eight orders");
+    timeout(PATIENCE, member.next())
+        .await
+        .expect("in time")
+        .expect("a member")
+        .expect("the first of eight orders");
     client.close().await;
     timeout(PATIENCE, member.guard().lost()).await.expect("lost with the session");
     assert_eq!(member.next().await.expect_err("no further order").code(), Code::SessionExpired);

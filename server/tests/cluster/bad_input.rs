@@ -1,5 +1,5 @@
-//! Tests hostile and broken input on the client port: it is refused with a reason, the connection is closed, and other
-//! clients aren't affected.
+//! Tests hostile and broken input on the client port: it is refused with a reason, the connection
+//! is closed, and other clients aren't affected.
 //!
 //! Not here: fuzzing of single decoders (in their crates), the ZooKeeper port.
 
@@ -47,15 +47,32 @@ async fn hello_that_is_wrong_is_refused_by_code() {
         secret: Bytes::from_static(&[1; 32]),
         timeout_ms: 0,
     });
-    let stranger = v1::hello::Kind::Attach(v1::AttachSession { session: 99_999, secret: Bytes::from_static(&[1; 32]) });
+    let stranger = v1::hello::Kind::Attach(v1::AttachSession {
+        session: 99_999,
+        secret: Bytes::from_static(&[1; 32]),
+    });
     for (what, first, code) in [
         ("no hello", v1::ClientFrame::default(), Code::MarshallingError),
-        ("no kind", frame(v1::Hello { protocol: PROTOCOL, ..Default::default() }), Code::MarshallingError),
+        (
+            "no kind",
+            frame(v1::Hello { protocol: PROTOCOL, ..Default::default() }),
+            Code::MarshallingError,
+        ),
         ("another protocol", bad(|h| h.protocol = 99, sessionless()), Code::Unimplemented),
-        ("another cluster", bad(|h| h.cluster = Bytes::from_static(&[1; 16]), sessionless()), Code::WrongCluster),
+        (
+            "another cluster",
+            bad(|h| h.cluster = Bytes::from_static(&[1; 16]), sessionless()),
+            Code::WrongCluster,
+        ),
         (
             "an unknown scheme",
-            bad(|h| h.credentials.push(v1::Credential { scheme: "magic".into(), ..Default::default() }), sessionless()),
+            bad(
+                |h| {
+                    h.credentials
+                        .push(v1::Credential { scheme: "magic".into(), ..Default::default() })
+                },
+                sessionless(),
+            ),
             Code::AuthFailed,
         ),
         ("a short nonce", frame(hello(nonce)), Code::BadArguments),
@@ -87,14 +104,20 @@ async fn wrong_frames(transport: Transport) {
     let at = address(&cluster);
     let mut raw = Raw::open_by(transport, &at, frame(hello(opening()))).await;
     let welcome = raw.next().await.and_then(|frame| frame.welcome).expect("is welcome");
-    // A write with a wrong sequence number gets an error and isn't applied. The connection continues.
-    let skipping = v1::ClientFrame { requests: vec![set(1, 5, Bytes::new())], ..Default::default() };
+    // A write with a wrong sequence number gets an error and isn't applied. The connection
+    // continues.
+    let skipping =
+        v1::ClientFrame { requests: vec![set(1, 5, Bytes::new())], ..Default::default() };
     raw.frames.send(skipping).await.expect("is sent");
     let reply = raw.next().await.expect("answers").replies.remove(0);
     assert_eq!((reply.xid, Code::from_number(reply.error)), (1, Some(Code::OutOfOrder)));
-    // A value above the limit doesn't use up its sequence number. So the client has a bug, and the node says so.
+    // A value above the limit doesn't use up its sequence number. So the client has a bug, and the
+    // node says so.
     let large = Bytes::from(vec![0; quorate_model::limits::DATA_MAX_BYTES + 1]);
-    raw.frames.send(v1::ClientFrame { requests: vec![set(2, 1, large)], ..Default::default() }).await.expect("is sent");
+    raw.frames
+        .send(v1::ClientFrame { requests: vec![set(2, 1, large)], ..Default::default() })
+        .await
+        .expect("is sent");
     assert_eq!(raw.goodbye().await, Code::TooLarge);
     for broken in [
         v1::ClientFrame { hello: Some(hello(opening())), ..Default::default() },
@@ -114,9 +137,14 @@ async fn wrong_frames(transport: Transport) {
         assert_eq!(raw.goodbye().await, Code::MarshallingError);
     }
     // An attempt with another secret doesn't get the session, and its owner isn't disturbed.
-    let thief =
-        v1::hello::Kind::Attach(v1::AttachSession { session: welcome.session, secret: Bytes::from_static(&[9; 32]) });
-    assert_eq!(Raw::open_by(transport, &at, frame(hello(thief))).await.goodbye().await, Code::AuthFailed);
+    let thief = v1::hello::Kind::Attach(v1::AttachSession {
+        session: welcome.session,
+        secret: Bytes::from_static(&[9; 32]),
+    });
+    assert_eq!(
+        Raw::open_by(transport, &at, frame(hello(thief))).await.goodbye().await,
+        Code::AuthFailed
+    );
     alive(&cluster).await;
 }
 
@@ -131,9 +159,12 @@ async fn oversized_frame_is_refused_before_memory_is_spent() {
         raw.frames.send(v1::ClientFrame { requests, ..Default::default() }).await.expect("is sent");
         assert_eq!(raw.goodbye().await, Code::MarshallingError, "{transport:?}");
     }
-    // An empty request has two bytes, but needs a hundred when it is decoded. So an unknown client can't send many of
-    // them.
-    let first = v1::ClientFrame { requests: vec![v1::Request::default(); HELLO_MAX_BYTES], ..frame(hello(opening())) };
+    // An empty request has two bytes, but needs a hundred when it is decoded. So an unknown client
+    // can't send many of them.
+    let first = v1::ClientFrame {
+        requests: vec![v1::Request::default(); HELLO_MAX_BYTES],
+        ..frame(hello(opening()))
+    };
     let mut raw = Raw::open_by(Transport::Plain, &address(&cluster), first).await;
     assert_eq!(raw.goodbye().await, Code::MarshallingError);
     alive(&cluster).await;
@@ -162,7 +193,9 @@ async fn garbage_and_silence_on_the_socket_are_closed() {
 async fn dormant_node_says_what_to_do() {
     let dir = tempfile::tempdir().expect("a directory");
     let options = quorate_server::node::NodeOptions::new(dir.path());
-    let node = quorate_server::node::Node::start(options, quorate_server::testing::system()).await.expect("starts");
+    let node = quorate_server::node::Node::start(options, quorate_server::testing::system())
+        .await
+        .expect("starts");
     let at = node.context().address().client;
     for transport in TRANSPORTS {
         let mut raw = Raw::open_by(transport, &at, frame(hello(opening()))).await;
@@ -180,7 +213,8 @@ fn configured(options: &mut quorate_server::node::NodeOptions) {
         flags: vec![flag("limits.connections", "10"), flag("limits.outstanding_bytes", "4MiB")],
         ..Default::default()
     };
-    let read = quorate_server::node::NodeOptions::from(&layers.load().expect("a good configuration"));
+    let read =
+        quorate_server::node::NodeOptions::from(&layers.load().expect("a good configuration"));
     options.connections_max = read.connections_max;
     options.outstanding_bytes = read.outstanding_bytes;
 }
@@ -196,11 +230,18 @@ async fn limits_connections_refuses_those_beyond_it_and_takes_the_next_when_one_
         assert!(raw.next().await.and_then(|frame| frame.welcome).is_some());
         all.push(raw);
     }
-    let goodbye = Raw::open(&at, first()).await.next().await.and_then(|frame| frame.goodbye).expect("is refused");
+    let goodbye = Raw::open(&at, first())
+        .await
+        .next()
+        .await
+        .and_then(|frame| frame.goodbye)
+        .expect("is refused");
     assert_eq!(Code::from_number(goodbye.code), Some(Code::Overloaded));
     assert!(goodbye.message.contains("limit 10 (limits.connections)"), "{}", goodbye.message);
     let meters = cluster.node(0).expect("runs").context().meters().clone();
-    assert!(meters.refused_connections().any(|(code, count)| code == Code::Overloaded && count == 1));
+    assert!(
+        meters.refused_connections().any(|(code, count)| code == Code::Overloaded && count == 1)
+    );
     drop(all.pop());
     let again = async {
         loop {
@@ -232,13 +273,24 @@ async fn limits_outstanding_bytes_refuses_what_does_not_fit_and_loses_nothing_el
         raw.frames.send(v1::ClientFrame { requests, ..Default::default() }).await.expect("is sent");
     }
     let refused = raw.next().await.expect("an answer").replies;
-    assert_eq!((refused.len(), refused[0].xid), (1, 4), "three fit into 4 MiB, the fourth with its frame does not");
+    assert_eq!(
+        (refused.len(), refused[0].xid),
+        (1, 4),
+        "three fit into 4 MiB, the fourth with its frame does not"
+    );
     assert_eq!(Code::from_number(refused[0].error), Some(Code::Overloaded));
     assert!(refused[0].detail.contains("limit 4194304"), "{}", refused[0].detail);
     go_on.send(()).expect("is held");
     let mut answered = Vec::new();
     while answered.len() < 3 {
-        answered.extend(raw.next().await.expect("an answer").replies.into_iter().map(|reply| (reply.xid, reply.error)));
+        answered.extend(
+            raw.next()
+                .await
+                .expect("an answer")
+                .replies
+                .into_iter()
+                .map(|reply| (reply.xid, reply.error)),
+        );
     }
     assert_eq!(answered, [(1, 0), (2, 0), (3, 0)]);
     raw.frames
@@ -254,7 +306,8 @@ fn get(xid: u64) -> v1::Request {
     v1::Request { xid, op: Some(v1::request::Op::Read(read)), ..Default::default() }
 }
 
-/// docs/rules.md 16: on every connection, an event of zxid z comes in the same frame or before any reply that shows z.
+/// docs/rules.md 16: on every connection, an event of zxid z comes in the same frame or before any
+/// reply that shows z.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_leave_before_replies_that_show_their_zxid() {
     const WRITES: u64 = 400;
@@ -263,20 +316,31 @@ async fn events_leave_before_replies_that_show_their_zxid() {
     client.create("/a", "").await.expect("creates");
     client.close().await;
     let at = address(&cluster);
-    let order =
-        || v1::WatchOrder { id: 1, path: "/a".into(), mode: v1::WatchMode::Persistent.into(), ..Default::default() };
+    let order = || v1::WatchOrder {
+        id: 1,
+        path: "/a".into(),
+        mode: v1::WatchMode::Persistent.into(),
+        ..Default::default()
+    };
     // The first client writes and watches, the second one watches and reads.
     let mut writer = Raw::open(&at, frame(hello(opening()))).await;
     let sessionless = v1::hello::Kind::Sessionless(true);
     let mut reader = Raw::open(&at, frame(hello(sessionless))).await;
     for raw in [&mut writer, &mut reader] {
         assert!(raw.next().await.and_then(|frame| frame.welcome).is_some());
-        raw.frames.send(v1::ClientFrame { watches: vec![order()], ..Default::default() }).await.expect("is sent");
+        raw.frames
+            .send(v1::ClientFrame { watches: vec![order()], ..Default::default() })
+            .await
+            .expect("is sent");
         let armed = raw.next().await.expect("is armed").events;
         assert!(matches!(armed[0].event, Some(v1::watch_event::Event::Established(_))));
     }
     /// Checks a frame: its events first, then its replies. Returns the number of replies.
-    fn check(frame: &v1::ServerFrame, newest_event: &mut u64, shown_zxid: impl Fn(&v1::Reply) -> u64) -> usize {
+    fn check(
+        frame: &v1::ServerFrame,
+        newest_event: &mut u64,
+        shown_zxid: impl Fn(&v1::Reply) -> u64,
+    ) -> usize {
         for event in &frame.events {
             if let Some(v1::watch_event::Event::Changed(changed)) = &event.event {
                 assert!(changed.zxid > *newest_event, "once, in order");
@@ -302,7 +366,11 @@ async fn events_leave_before_replies_that_show_their_zxid() {
                 sent += 1;
                 let requests = vec![set(sent, sent, Bytes::from_static(b"x"))];
                 let acked = answered;
-                writer.frames.send(v1::ClientFrame { requests, acked, ..Default::default() }).await.expect("is sent");
+                writer
+                    .frames
+                    .send(v1::ClientFrame { requests, acked, ..Default::default() })
+                    .await
+                    .expect("is sent");
             }
             let frame = writer.next().await.expect("goes on");
             answered += check(&frame, &mut newest_event, |reply| reply.zxid) as u64;
@@ -324,11 +392,15 @@ async fn events_leave_before_replies_that_show_their_zxid() {
             let mut replies = 0;
             while replies == 0 {
                 let frame = reader.next().await.expect("goes on");
-                changes +=
-                    frame.events.iter().filter(|e| matches!(e.event, Some(v1::watch_event::Event::Changed(_)))).count()
-                        as u64;
+                changes += frame
+                    .events
+                    .iter()
+                    .filter(|e| matches!(e.event, Some(v1::watch_event::Event::Changed(_))))
+                    .count() as u64;
                 replies = check(&frame, &mut newest_event, |reply| match &reply.body {
-                    Some(v1::reply::Body::Read(v1::Answer { answer: Some(v1::answer::Answer::Node(node)) })) => {
+                    Some(v1::reply::Body::Read(v1::Answer {
+                        answer: Some(v1::answer::Answer::Node(node)),
+                    })) => {
                         let stat = node.stat.as_ref().expect("a stat");
                         if stat.version == 0 { 0 } else { stat.mzxid }
                     }
@@ -342,38 +414,48 @@ async fn events_leave_before_replies_that_show_their_zxid() {
     assert_eq!(written, read, "both were told of the last change");
 }
 
-/// A connection isn't read any more when too many answers are waiting to be sent, and continues after that.
+/// A connection isn't read any more when too many answers are waiting to be sent, and continues
+/// after that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_asks_faster_than_it_reads_is_answered_in_full() {
     const ASKED: u64 = 200;
     let cluster = LocalCluster::start(1).await.expect("starts");
     let client = Client::connect(&cluster.target()).await.expect("connects");
     client.create("/a", vec![b'x'; 1 << 20]).await.expect("creates");
-    // Waits until the znode is visible. Earlier reads would wait, and then all be answered at the same time.
+    // Waits until the znode is visible. Earlier reads would wait, and then all be answered at the
+    // same time.
     client.get("/a").await.expect("is there to be read");
     let at = address(&cluster);
     let meters = cluster.node(0).expect("runs").context().meters().clone();
     for transport in TRANSPORTS {
-        let mut raw = Raw::open_by(transport, &at, frame(hello(v1::hello::Kind::Sessionless(true)))).await;
+        let mut raw =
+            Raw::open_by(transport, &at, frame(hello(v1::hello::Kind::Sessionless(true)))).await;
         assert!(raw.next().await.and_then(|frame| frame.welcome).is_some());
         let served = || meters.requests().iter().map(|(.., count)| count).sum::<u64>();
         let before = served();
-        let requests = |first: u64| (first..first + 10).map(|xid| v1::Request { local: true, ..get(xid) }).collect();
+        let requests = |first: u64| {
+            (first..first + 10).map(|xid| v1::Request { local: true, ..get(xid) }).collect()
+        };
         for first in (1..=ASKED).step_by(10) {
             let frame = v1::ClientFrame { requests: requests(first), ..Default::default() };
             raw.frames.send(frame).await.expect("is sent");
         }
-        // Other requests are served in the meantime. That takes long enough to answer all 200 MiB if nothing limited
-        // them.
+        // Other requests are served in the meantime. That takes long enough to answer all 200 MiB
+        // if nothing limited them.
         let other_reads = 200;
         for _ in 0..other_reads {
             client.exists("/a").await.expect("is served");
         }
-        assert!(served() - before < other_reads + ASKED / 2, "{transport:?}: it is read from, whatever waits for it");
+        assert!(
+            served() - before < other_reads + ASKED / 2,
+            "{transport:?}: it is read from, whatever waits for it"
+        );
         let mut answered = std::collections::BTreeSet::new();
         while answered.len() < ASKED as usize {
             let frame = raw.next().await.expect("goes on");
-            answered.extend(frame.replies.iter().filter(|reply| reply.error == 0).map(|reply| reply.xid));
+            answered.extend(
+                frame.replies.iter().filter(|reply| reply.error == 0).map(|reply| reply.xid),
+            );
         }
         assert_eq!(answered, (1..=ASKED).collect(), "{transport:?}");
     }

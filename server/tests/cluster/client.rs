@@ -16,7 +16,11 @@ use quorate_server::testing::LocalCluster;
 #[tokio::test]
 async fn every_call_does_what_it_says() {
     let cluster = LocalCluster::start(1).await.expect("starts");
-    let client = Client::builder().digest("ann", "secret").connect(&cluster.target()).await.expect("connects");
+    let client = Client::builder()
+        .digest("ann", "secret")
+        .connect(&cluster.target())
+        .await
+        .expect("connects");
 
     client.ensure_path("/a/b/c").await.expect("makes all three");
     client.ensure_path("/a/b/c").await.expect("is idempotent");
@@ -28,15 +32,25 @@ async fn every_call_does_what_it_says() {
     client.create("/ttl", "").ttl(Duration::from_secs(60)).await.expect("creates");
     client.create("/box", "").container().await.expect("creates");
 
-    let entries: Vec<_> =
-        client.children("/a").page_size(1).with_data().stream().map(|entry| entry.expect("listed")).collect().await;
-    let data: Vec<_> = entries.iter().map(|entry| entry.data.as_deref().unwrap_or_default()).collect();
+    let entries: Vec<_> = client
+        .children("/a")
+        .page_size(1)
+        .with_data()
+        .stream()
+        .map(|entry| entry.expect("listed"))
+        .collect()
+        .await;
+    let data: Vec<_> =
+        entries.iter().map(|entry| entry.data.as_deref().unwrap_or_default()).collect();
     assert_eq!(data, [&b""[..], b"1", b"2"]);
     assert_eq!(client.children("/a").prefix("n-").await.expect("lists").len(), 2);
 
     let stat = client.set("/a/b", "x").version(0).await.expect("sets");
     assert_eq!(client.exists("/a/b").local().await.expect("looks"), Some(stat));
-    let read = client.multi_read(vec![Read::Get("/a/b".into()), Read::Get("/none".into())]).await.expect("reads");
+    let read = client
+        .multi_read(vec![Read::Get("/a/b".into()), Read::Get("/none".into())])
+        .await
+        .expect("reads");
     assert!(read[0].is_ok() && read[1].as_ref().is_err_and(|error| error.code() == Code::NoNode));
 
     let steps = vec![step::create("/m", ""), step::check("/a/b", 0)];
@@ -52,14 +66,22 @@ async fn every_call_does_what_it_says() {
         .commit()
         .await
         .expect("commits");
-    assert!(outcome.succeeded && matches!(outcome.steps[..], [StepReply::Created { .. }, StepReply::Deleted]));
+    assert!(
+        outcome.succeeded
+            && matches!(outcome.steps[..], [StepReply::Created { .. }, StepReply::Deleted])
+    );
 
     let identities = client.who_am_i().await.expect("is told");
-    assert!(identities.iter().any(|identity| identity.scheme == "digest" && identity.id.starts_with("ann:")));
+    assert!(
+        identities
+            .iter()
+            .any(|identity| identity.scheme == "digest" && identity.id.starts_with("ann:"))
+    );
     client.create("/mine", "").acl(Acl::creator()).await.expect("creates");
     let stranger = Client::connect(&cluster.target()).await.expect("connects");
     assert_eq!(stranger.get("/mine").await.expect_err("is refused").code(), Code::NoAuth);
-    let all = vec![Acl { permissions: Permissions::READ, identity: Identity::new("world", "anyone") }];
+    let all =
+        vec![Acl { permissions: Permissions::READ, identity: Identity::new("world", "anyone") }];
     client.set_acl("/mine", all.clone()).version(0).await.expect("sets");
     assert_eq!(stranger.get_acl("/mine").await.expect("reads").0, all);
 
@@ -67,7 +89,10 @@ async fn every_call_does_what_it_says() {
     client.set_quota("/a", limits).await.expect("sets");
     let Quota { count, limits: found, .. } = client.quota("/a").await.expect("reads");
     assert_eq!((count, found), (4, limits));
-    assert_eq!(client.create("/a/more", "").await.expect_err("is refused").code(), Code::QuotaExceeded);
+    assert_eq!(
+        client.create("/a/more", "").await.expect_err("is refused").code(),
+        Code::QuotaExceeded
+    );
     client.set_quota("/a", QuotaLimits::default()).await.expect("removes");
     client.create("/a/more", "").await.expect("creates");
 
@@ -82,10 +107,16 @@ async fn every_call_does_what_it_says() {
 async fn a_namespace_is_a_tree_of_its_own() {
     let cluster = LocalCluster::start(1).await.expect("starts");
     let client = Client::connect(&format!("{}/app/x", cluster.target())).await.expect("connects");
-    assert_eq!(client.create("/a", "").await.expect_err("the namespace is not there").code(), Code::NoNode);
+    assert_eq!(
+        client.create("/a", "").await.expect_err("the namespace is not there").code(),
+        Code::NoNode
+    );
     client.ensure_path("/").await.expect("makes it");
     let mut watch = client.watch("/").recursive().with_values().await.expect("is armed");
-    assert_eq!(client.create("/n-", "v").sequential().await.expect("creates").path, "/n-0000000000");
+    assert_eq!(
+        client.create("/n-", "v").sequential().await.expect("creates").path,
+        "/n-0000000000"
+    );
     match watch.next().await.expect("goes on").expect("no error") {
         WatchItem::Event { event, value: Some((data, _)) } => {
             assert_eq!(
@@ -108,7 +139,8 @@ async fn two_clients_with_many_writes_at_once_lose_none() {
     let first = Client::connect(&cluster.target()).await.expect("connects");
     let second = Client::connect(&cluster.target()).await.expect("connects");
     first.create("/n", "").await.expect("creates");
-    let all = (0..2_000).map(|n| if n % 2 == 0 { first.set("/n", "x") } else { second.set("/n", "x") });
+    let all =
+        (0..2_000).map(|n| if n % 2 == 0 { first.set("/n", "x") } else { second.set("/n", "x") });
     let done = futures::future::join_all(all.map(IntoFuture::into_future)).await;
     assert!(done.iter().all(Result::is_ok));
     assert_eq!(first.get("/n").await.expect("reads").stat.version, 2_000);

@@ -1,4 +1,5 @@
-//! Tests the routes of the web console: permissions, protection from other web pages, pages and limits.
+//! Tests the routes of the web console: permissions, protection from other web pages, pages and
+//! limits.
 //!
 //! Not here: the page itself, which `console-tests` opens in a browser.
 
@@ -36,9 +37,15 @@ impl Answer {
 }
 
 /// Sends a request. Of a stream, only the beginning up to the first event is read.
-async fn send(address: &str, request: &str, headers: &[(&str, &str)], body: &str) -> Result<Answer> {
+async fn send(
+    address: &str,
+    request: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> Result<Answer> {
     let mut socket = TcpStream::connect(address).await?;
-    let mut text = format!("{request} HTTP/1.1\r\nConnection: close\r\nContent-Length: {}\r\n", body.len());
+    let mut text =
+        format!("{request} HTTP/1.1\r\nConnection: close\r\nContent-Length: {}\r\n", body.len());
     if !headers.iter().any(|(name, _)| *name == "host") {
         text += "Host: localhost\r\n";
     }
@@ -57,23 +64,32 @@ async fn send(address: &str, request: &str, headers: &[(&str, &str)], body: &str
     };
     timeout(PATIENCE, read).await.with_context(|| format!("{request}: no answer"))??;
     let answer = String::from_utf8(answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").with_context(|| format!("{request}: no head in {answer:?}"))?;
+    let (head, body) = answer
+        .split_once("\r\n\r\n")
+        .with_context(|| format!("{request}: no head in {answer:?}"))?;
     let status = head.split(' ').nth(1).context("an answer has a status")?.parse()?;
     Ok(Answer { status, head: head.to_lowercase(), body: body.to_owned() })
 }
 
 async fn get(address: &str, path: &str, secret: Option<&str>) -> Result<Answer> {
     let credential = secret.map(|secret| format!("Bearer {secret}"));
-    let headers: Vec<_> = credential.iter().map(|credential| ("authorization", credential.as_str())).collect();
+    let headers: Vec<_> =
+        credential.iter().map(|credential| ("authorization", credential.as_str())).collect();
     send(address, &format!("GET {path}"), &headers, "").await
 }
 
 /// Sends a change as the page does.
 async fn change(address: &str, path: &str, secret: Option<&str>, body: &Value) -> Result<Answer> {
-    let csrf = get(address, "/v1/whoami", secret).await?.json()["csrf"].as_str().context("a secret")?.to_owned();
+    let csrf = get(address, "/v1/whoami", secret).await?.json()["csrf"]
+        .as_str()
+        .context("a secret")?
+        .to_owned();
     let credential = format!("Bearer {}", secret.unwrap_or_default());
-    let mut headers =
-        vec![("content-type", "application/json"), ("x-quorate-csrf", &csrf), ("origin", "http://localhost")];
+    let mut headers = vec![
+        ("content-type", "application/json"),
+        ("x-quorate-csrf", &csrf),
+        ("origin", "http://localhost"),
+    ];
     if secret.is_some() {
         headers.push(("authorization", &credential));
     }
@@ -90,8 +106,11 @@ async fn serve(cluster: &LocalCluster) -> Result<String> {
 
 /// Only connections through the socket can administrate; the standard recipes are there.
 fn guarded(options: &mut NodeOptions) {
-    options.administrators =
-        Administrators { everybody: false, identities: Vec::new(), socket: options.data.join("admin.sock") };
+    options.administrators = Administrators {
+        everybody: false,
+        identities: Vec::new(),
+        socket: options.data.join("admin.sock"),
+    };
     options.standard_recipes = true;
 }
 
@@ -128,7 +147,9 @@ async fn every_route_needs_its_grant() -> Result<()> {
     let letter = dead_letter(&highest).await?;
     let address = serve(&cluster).await?;
 
-    for path in ["/v1/whoami", "/v1/status", "/v1/recipes", "/console/cluster", "/console/assets/main.js"] {
+    for path in
+        ["/v1/whoami", "/v1/status", "/v1/recipes", "/console/cluster", "/console/assets/main.js"]
+    {
         let answer = get(&address, path, None).await?;
         ensure!(answer.status == 200, "{path} is open: {answer:?}");
     }
@@ -139,7 +160,11 @@ async fn every_route_needs_its_grant() -> Result<()> {
         ("/v1/sessions", "members", "sessions"),
         ("/v1/recipes/lock", "read:/elsewhere", "read:/quorate/recipes/lock"),
         ("/v1/recipes/lock/nightly", "call:/quorate/recipes/queue", "call:/quorate/recipes/lock"),
-        ("/v1/query/lock/holders?args=%7B%22key%22:%22nightly%22%7D", "read:/", "call:/quorate/recipes/lock"),
+        (
+            "/v1/query/lock/holders?args=%7B%22key%22:%22nightly%22%7D",
+            "read:/",
+            "call:/quorate/recipes/lock",
+        ),
         ("/v1/partitions", "read:/", "call:/quorate/recipes/assignment"),
     ];
     for (at, (path, wrong, right)) in reads.into_iter().enumerate() {
@@ -148,10 +173,16 @@ async fn every_route_needs_its_grant() -> Result<()> {
         for (secret, expected) in [(None, 403), (Some(&wrong), 403), (Some(&right), 200)] {
             let answer = get(&address, path, secret.map(String::as_str)).await?;
             ensure!(answer.status == expected, "{path} with {secret:?}: {answer:?}");
-            ensure!(expected == 200 || answer.detail().contains("quorate access grant"), "{path}: {answer:?}");
+            ensure!(
+                expected == 200 || answer.detail().contains("quorate access grant"),
+                "{path}: {answer:?}"
+            );
         }
         let unknown = get(&address, path, Some("qt_unknown")).await?;
-        ensure!(unknown.status == 403 && unknown.detail().contains("isn't known here"), "{path}: {unknown:?}");
+        ensure!(
+            unknown.status == 403 && unknown.detail().contains("isn't known here"),
+            "{path}: {unknown:?}"
+        );
     }
 
     let writer = Client::connect(&socket).await?;
@@ -183,14 +214,19 @@ async fn every_route_needs_its_grant() -> Result<()> {
         for (secret, expected) in [(None, 403), (Some(&wrong), 403), (Some(&right), 200)] {
             let answer = change(&address, path, secret.map(String::as_str), &body).await?;
             ensure!(answer.status == expected, "{path} with {secret:?}: {answer:?}");
-            ensure!(expected == 200 || answer.detail().contains("quorate access grant"), "{path}: {answer:?}");
+            ensure!(
+                expected == 200 || answer.detail().contains("quorate access grant"),
+                "{path}: {answer:?}"
+            );
         }
     }
     ensure!(highest.get("/app/x").await?.bytes() == b"new", "the value was set");
     ensure!(highest.lock("nightly").holders().await?.is_empty(), "the lock was released");
     ensure!(highest.queue("jobs").stats().await?.ready == 1, "the item is in the queue again");
     let log = operator.audit(100, false).await?.try_collect::<Vec<_>>().await?.join("\n");
-    for part in ["\"action\":\"Cluster/CloseSession\"", "token:yes-3", "\"event\":\"denied\"", "token:no-0"] {
+    for part in
+        ["\"action\":\"Cluster/CloseSession\"", "token:yes-3", "\"event\":\"denied\"", "token:no-0"]
+    {
         ensure!(log.contains(part), "{part} is missing in the audit log:\n{log}");
     }
     Ok(())
@@ -202,7 +238,10 @@ async fn other_web_pages_can_change_nothing() -> Result<()> {
     let client = Client::connect(&cluster.target()).await?;
     client.create("/a", "old").await?;
     let address = serve(&cluster).await?;
-    let csrf = get(&address, "/v1/whoami", None).await?.json()["csrf"].as_str().context("a secret")?.to_owned();
+    let csrf = get(&address, "/v1/whoami", None).await?.json()["csrf"]
+        .as_str()
+        .context("a secret")?
+        .to_owned();
     let body = json!({"path": "/a", "data": "new", "encoding": "utf8"}).to_string();
     let good = [
         ("host", "localhost"),
@@ -211,7 +250,9 @@ async fn other_web_pages_can_change_nothing() -> Result<()> {
         ("x-quorate-csrf", &csrf),
     ];
     let with = |name: &str, value: &'static str| -> Vec<(&str, &str)> {
-        good.iter().map(|(known, old)| if *known == name { (*known, value) } else { (*known, *old) }).collect()
+        good.iter()
+            .map(|(known, old)| if *known == name { (*known, value) } else { (*known, *old) })
+            .collect()
     };
     let attempts = [
         ("another Origin", with("origin", "http://evil.example"), 403),
@@ -228,14 +269,26 @@ async fn other_web_pages_can_change_nothing() -> Result<()> {
         ensure!(answer.status == expected, "{what}: {answer:?}");
     }
     ensure!(client.get("/a").await?.bytes() == b"old", "nothing was changed");
-    ensure!(send(&address, "POST /v1/set", &good, &body).await?.status == 200, "the page itself may");
+    ensure!(
+        send(&address, "POST /v1/set", &good, &body).await?.status == 200,
+        "the page itself may"
+    );
     // An outdated version, and a request that is too large.
-    let outdated =
-        change(&address, "/v1/set", None, &json!({"path": "/a", "data": "", "encoding": "utf8", "version": 0})).await?;
+    let outdated = change(
+        &address,
+        "/v1/set",
+        None,
+        &json!({"path": "/a", "data": "", "encoding": "utf8", "version": 0}),
+    )
+    .await?;
     ensure!(outdated.status == 409, "{outdated:?}");
-    let large =
-        change(&address, "/v1/set", None, &json!({"path": "/a", "data": "x".repeat(2 << 20), "encoding": "utf8"}))
-            .await?;
+    let large = change(
+        &address,
+        "/v1/set",
+        None,
+        &json!({"path": "/a", "data": "x".repeat(2 << 20), "encoding": "utf8"}),
+    )
+    .await?;
     ensure!(large.status == 400, "{}", large.head);
     Ok(())
 }
@@ -244,22 +297,43 @@ async fn other_web_pages_can_change_nothing() -> Result<()> {
 async fn the_page_is_protected_and_browsers_are_led_to_it() -> Result<()> {
     let cluster = LocalCluster::start(1).await?;
     let address = serve(&cluster).await?;
-    for path in ["/console/cluster", "/console/tree?path=/a", "/console/assets/main.js", "/v1/status"] {
+    for path in
+        ["/console/cluster", "/console/tree?path=/a", "/console/assets/main.js", "/v1/status"]
+    {
         let Answer { status, head, .. } = get(&address, path, None).await?;
         ensure!(status == 200, "{path}: {head}");
-        for header in ["default-src 'none'; script-src 'self'", "frame-ancestors 'none'", "nosniff", "no-referrer"] {
+        for header in [
+            "default-src 'none'; script-src 'self'",
+            "frame-ancestors 'none'",
+            "nosniff",
+            "no-referrer",
+        ] {
             ensure!(head.contains(header), "{path}: {header} is missing in {head}");
         }
     }
     let browser = send(&address, "GET /", &[("accept", "text/html,*/*;q=0.8")], "").await?;
-    ensure!(browser.status == 303 && browser.head.contains("location: /console/cluster"), "{browser:?}");
+    ensure!(
+        browser.status == 303 && browser.head.contains("location: /console/cluster"),
+        "{browser:?}"
+    );
     let program = get(&address, "/", None).await?;
-    ensure!(program.head.contains("text/plain") && program.body.contains("node 1 leads"), "{program:?}");
+    ensure!(
+        program.head.contains("text/plain") && program.body.contains("node 1 leads"),
+        "{program:?}"
+    );
     let page = get(&address, "/console/cluster", None).await?;
-    let etag = page.head.lines().find_map(|line| line.strip_prefix("etag: ")).context("an ETag")?.to_owned();
+    let etag = page
+        .head
+        .lines()
+        .find_map(|line| line.strip_prefix("etag: "))
+        .context("an ETag")?
+        .to_owned();
     let again = send(&address, "GET /console/cluster", &[("if-none-match", &etag)], "").await?;
     ensure!(again.status == 304 && again.body.is_empty(), "{again:?}");
-    ensure!(get(&address, "/console/assets/no.js", None).await?.status == 404, "there is no such file");
+    ensure!(
+        get(&address, "/console/assets/no.js", None).await?.status == 404,
+        "there is no such file"
+    );
     Ok(())
 }
 
@@ -267,7 +341,12 @@ async fn the_page_is_protected_and_browsers_are_led_to_it() -> Result<()> {
 async fn without_the_console_there_are_only_reads() -> Result<()> {
     let cluster = LocalCluster::start_with(1, |options| options.console = false).await?;
     let address = serve(&cluster).await?;
-    for request in ["GET /console/cluster", "GET /console/assets/main.js", "POST /v1/set", "POST /v1/session/close"] {
+    for request in [
+        "GET /console/cluster",
+        "GET /console/assets/main.js",
+        "POST /v1/set",
+        "POST /v1/session/close",
+    ] {
         ensure!(send(&address, request, &[], "").await?.status == 404, "{request}");
     }
     ensure!(get(&address, "/v1/whoami", None).await?.status == 200, "reads are there");
@@ -289,9 +368,18 @@ async fn lists_are_read_by_pages_and_changes_as_they_happen() -> Result<()> {
     let mut found = Vec::new();
     let mut after = String::new();
     loop {
-        let page = get(&address, &format!("/v1/children?path=/p&limit=3&stats=true{after}"), None).await?.json();
+        let page = get(&address, &format!("/v1/children?path=/p&limit=3&stats=true{after}"), None)
+            .await?
+            .json();
         ensure!(page["stats"][0]["data_length"] == 2, "{page}");
-        found.extend(page["children"].as_array().context("names")?.iter().filter_map(Value::as_str).map(str::to_owned));
+        found.extend(
+            page["children"]
+                .as_array()
+                .context("names")?
+                .iter()
+                .filter_map(Value::as_str)
+                .map(str::to_owned),
+        );
         if page["more"] == false {
             break;
         }
@@ -301,21 +389,29 @@ async fn lists_are_read_by_pages_and_changes_as_they_happen() -> Result<()> {
     sorted.sort_unstable();
     ensure!(found == sorted, "{found:?}");
 
-    let _others = [Client::connect(&cluster.target()).await?, Client::connect(&cluster.target()).await?];
+    let _others =
+        [Client::connect(&cluster.target()).await?, Client::connect(&cluster.target()).await?];
     let first = get(&address, "/v1/sessions?limit=2", None).await?.json();
     let last = first["sessions"][1]["id"].as_str().context("two sessions")?;
     let rest = get(&address, &format!("/v1/sessions?after={last}"), None).await?.json();
     ensure!((&first["more"], &rest["more"]) == (&json!(true), &json!(false)), "{first} {rest}");
     ensure!(rest["sessions"].as_array().is_some_and(|rest| rest.len() == 1), "{rest}");
-    ensure!(get(&address, "/v1/sessions?after=x", None).await?.status == 400, "it names the problem");
+    ensure!(
+        get(&address, "/v1/sessions?after=x", None).await?.status == 400,
+        "it names the problem"
+    );
 
     let mut socket = TcpStream::connect(&address).await?;
     socket.write_all(b"GET /v1/changes?path=/p HTTP/1.1\r\nHost: localhost\r\n\r\n").await?;
     let mut text = Vec::new();
     let mut has_changed = false;
-    let contains = |text: &[u8], part: &str| text.windows(part.len()).any(|found| found == part.as_bytes());
+    let contains =
+        |text: &[u8], part: &str| text.windows(part.len()).any(|found| found == part.as_bytes());
     while !contains(&text, "\"path\":\"/p/z\"") {
-        ensure!(timeout(PATIENCE, socket.read_buf(&mut text)).await?? > 0, "the stream has ended: {text:?}");
+        ensure!(
+            timeout(PATIENCE, socket.read_buf(&mut text)).await?? > 0,
+            "the stream has ended: {text:?}"
+        );
         if !has_changed && contains(&text, "event: ready") {
             client.delete("/p/z").await?;
             has_changed = true;

@@ -1,5 +1,5 @@
-//! Tests feature flags of an app against real nodes: without a network, with a damaged cache, and with invalid
-//! documents.
+//! Tests feature flags of an app against real nodes: without a network, with a damaged cache, and
+//! with invalid documents.
 //!
 //! Not here: evaluation (`core/flags`), publishing (`flags_cli.rs`).
 
@@ -59,17 +59,20 @@ async fn next<T>(stream: &mut (impl futures::Stream<Item = T> + Unpin)) -> T {
 
 /// Returns the files of the cache, except one that is being written.
 fn cached_files(folder: &Path) -> Vec<PathBuf> {
-    let files = fs::read_dir(folder).into_iter().flatten().map(|entry| entry.expect("an entry").path());
+    let files =
+        fs::read_dir(folder).into_iter().flatten().map(|entry| entry.expect("an entry").path());
     files.filter(|file| file.extension().is_some_and(|extension| extension == "flags")).collect()
 }
 
 #[tokio::test]
 async fn changes_arrive_by_name_and_a_snapshot_stays() {
     let (cluster, publisher) = cluster_with(&document(false, "hello")).await;
-    let context = Context::from_json(r#"{"targetingKey": "ann", "plan": "pro"}"#).expect("an object");
+    let context =
+        Context::from_json(r#"{"targetingKey": "ann", "plan": "pro"}"#).expect("an object");
     let defaults = json!({"flags": {"new": {"state": "ENABLED", "variants": {"a": 7}, "defaultVariant": "a"}}});
     let client = device(&cluster.target());
-    let flags = client.flags("app").context(context).defaults(defaults.to_string()).open().expect("a name");
+    let flags =
+        client.flags("app").context(context).defaults(defaults.to_string()).open().expect("a name");
     assert_eq!(flags.integer("new", 0), 7, "the app's own document counts at once");
     assert!(flags.wait_until_live(PATIENCE).await);
     assert_eq!(flags.string("title", ""), "hello for pros");
@@ -101,7 +104,11 @@ async fn changes_arrive_by_name_and_a_snapshot_stays() {
     flags.set_context(Context::default());
     assert_eq!(next(&mut changes).await, ["title"]);
     drop((flags, screen));
-    assert_eq!(timeout(PATIENCE, changes.next()).await.expect("in time"), None, "it ends with its flags");
+    assert_eq!(
+        timeout(PATIENCE, changes.next()).await.expect("in time"),
+        None,
+        "it ends with its flags"
+    );
 }
 
 #[tokio::test]
@@ -138,7 +145,11 @@ async fn an_app_starts_from_its_cache_and_catches_up() {
     assert_eq!(flags.string("title", ""), "two");
 
     // Another user of the same device has a separate cache.
-    let other = Client::builder().sessionless().digest("bob", "secret").connect_lazy(&target).expect("connects");
+    let other = Client::builder()
+        .sessionless()
+        .digest("bob", "secret")
+        .connect_lazy(&target)
+        .expect("connects");
     assert_eq!(open(&other, &cache).status().source, Source::Default);
 }
 
@@ -158,9 +169,11 @@ async fn a_cache_that_cannot_be_used_is_reported_and_the_app_goes_on() {
     until("it is disconnected", async || client.state() == State::Suspended).await;
 
     let lines = |first: &str| {
-        [first.as_bytes(), &good[good.iter().position(|&byte| byte == b'\n').expect("a line")..]].concat()
+        [first.as_bytes(), &good[good.iter().position(|&byte| byte == b'\n').expect("a line")..]]
+            .concat()
     };
-    let damaged: [&[u8]; 5] = [b"", b"\n\n", &good[..good.len() - 1], &good[..40], &lines("something else")];
+    let damaged: [&[u8]; 5] =
+        [b"", b"\n\n", &good[..good.len() - 1], &good[..40], &lines("something else")];
     for damage in damaged {
         fs::write(&file, damage).expect("writes");
         let flags = open(&client, cache);
@@ -195,7 +208,10 @@ async fn a_cache_that_cannot_be_used_is_reported_and_the_app_goes_on() {
     assert_eq!(flags.status().source, Source::Cache);
     client.resume();
     assert!(flags.wait_until_live(PATIENCE).await);
-    let replaced = || cached_files(cache) == [file.clone()] && fs::read(&file).is_ok_and(|now| now.len() == good.len());
+    let replaced = || {
+        cached_files(cache) == [file.clone()]
+            && fs::read(&file).is_ok_and(|now| now.len() == good.len())
+    };
     until("only its own is left", async || replaced()).await;
 
     // The cache can't be written, or its folder is a file.
@@ -223,7 +239,11 @@ async fn a_revoked_token_stops_updates_but_not_the_app() {
         }
     };
     let secret = timeout(PATIENCE, creating).await.expect("in time");
-    let client = Client::builder().sessionless().token(&secret).connect_lazy(&cluster.target()).expect("connects");
+    let client = Client::builder()
+        .sessionless()
+        .token(&secret)
+        .connect_lazy(&cluster.target())
+        .expect("connects");
     let flags = client.flags("app").open().expect("a name");
     assert!(flags.wait_until_live(PATIENCE).await);
     admin.revoke_token("phone").await.expect("revokes");

@@ -1,4 +1,5 @@
-//! Tests feature flags for OpenFeature clients: flagd's protocol on the client port, and OFREP on the HTTP port.
+//! Tests feature flags for OpenFeature clients: flagd's protocol on the client port, and OFREP on
+//! the HTTP port.
 //!
 //! Not here: how flags are evaluated (core/flags), the original providers of other projects.
 
@@ -59,8 +60,11 @@ fn document(size: i32) -> String {
 
 /// Only connections through the socket can administrate.
 fn guarded(options: &mut NodeOptions) {
-    options.administrators =
-        Administrators { everybody: false, identities: Vec::new(), socket: options.data.join("admin.sock") };
+    options.administrators = Administrators {
+        everybody: false,
+        identities: Vec::new(),
+        socket: options.data.join("admin.sock"),
+    };
     options.flag_origins = vec!["https://app.example".into()];
 }
 
@@ -92,17 +96,24 @@ fn request<T>(message: T, secret: Option<&str>) -> Result<Request<T>> {
     Ok(request)
 }
 
-async fn sync(channel: &Channel, selector: &str, secret: Option<&str>) -> Result<Streaming<SyncFlagsResponse>> {
+async fn sync(
+    channel: &Channel,
+    selector: &str,
+    secret: Option<&str>,
+) -> Result<Streaming<SyncFlagsResponse>> {
     let message = SyncFlagsRequest { provider_id: "test".into(), selector: selector.into() };
     let request = request(message, secret)?;
-    let opened = timeout(PATIENCE, FlagSyncServiceClient::new(channel.clone()).sync_flags(request)).await?;
+    let opened =
+        timeout(PATIENCE, FlagSyncServiceClient::new(channel.clone()).sync_flags(request)).await?;
     Ok(opened?.into_inner())
 }
 
 async fn fetch(channel: &Channel, selector: &str, secret: Option<&str>) -> Result<String, Status> {
     let message = FetchAllFlagsRequest { provider_id: String::new(), selector: selector.into() };
     let request = request(message, secret).expect("well-formed");
-    let fetched = timeout(PATIENCE, FlagSyncServiceClient::new(channel.clone()).fetch_all_flags(request)).await;
+    let fetched =
+        timeout(PATIENCE, FlagSyncServiceClient::new(channel.clone()).fetch_all_flags(request))
+            .await;
     Ok(fetched.expect("in time")?.into_inner().flag_configuration)
 }
 
@@ -117,7 +128,12 @@ async fn ended(stream: &mut Streaming<SyncFlagsResponse>) -> Result<Status> {
     last.err().context("the stream ended without an error, or goes on")
 }
 
-async fn token(operator: &Admin, name: &str, grant: &str, valid: Option<Duration>) -> Result<String> {
+async fn token(
+    operator: &Admin,
+    name: &str,
+    grant: &str,
+    valid: Option<Duration>,
+) -> Result<String> {
     let grant: Grant = grant.parse()?;
     Ok(operator.create_token(name, &[grant], valid, "").await?.secret)
 }
@@ -178,7 +194,8 @@ async fn a_selector_chooses_the_set() -> Result<()> {
     }
     let mut by_header = Request::new(SyncFlagsRequest::default());
     by_header.metadata_mut().insert("flagd-selector", "web".parse()?);
-    let mut stream = FlagSyncServiceClient::new(channel.clone()).sync_flags(by_header).await?.into_inner();
+    let mut stream =
+        FlagSyncServiceClient::new(channel.clone()).sync_flags(by_header).await?.into_inner();
     assert_eq!(next(&mut stream).await?, document(2));
     for wrong in [".history", "source=file", "/app"] {
         let refused = fetch(&channel, wrong, None).await.expect_err(wrong);
@@ -204,7 +221,11 @@ async fn flags_need_a_grant_and_streams_end_with_it() -> Result<()> {
         assert_eq!(refused.code(), tonic::Code::PermissionDenied, "{selector}");
         ensure!(refused.message().contains("quorate access grant"), "{refused}");
     }
-    assert_eq!(fetch(&channel, "", Some(&phone)).await?, document(1), "the only one that it may read");
+    assert_eq!(
+        fetch(&channel, "", Some(&phone)).await?,
+        document(1),
+        "the only one that it may read"
+    );
     let unknown = fetch(&channel, "app", Some("qt_unknown")).await.expect_err("is unknown");
     assert_eq!(unknown.code(), tonic::Code::PermissionDenied);
 
@@ -215,7 +236,10 @@ async fn flags_need_a_grant_and_streams_end_with_it() -> Result<()> {
     assert_eq!((next(&mut lost).await?, next(&mut remaining).await?), (document(1), document(1)));
     operator.revoke_token("phone").await?;
     let why = ended(&mut lost).await?;
-    ensure!(why.code() == tonic::Code::PermissionDenied && why.message().contains("revoked"), "{why}");
+    ensure!(
+        why.code() == tonic::Code::PermissionDenied && why.message().contains("revoked"),
+        "{why}"
+    );
     client.set("/flags/app", document(3)).await?;
     assert_eq!(next(&mut remaining).await?, document(3));
     // An ACL also restricts clients with a grant.
@@ -244,24 +268,28 @@ async fn a_stream_ends_when_the_certificate_of_its_client_is_revoked() -> Result
         for der in tls::certificates(&pem(made.client_ca())).expect("a CA") {
             roots.add(der).expect("a CA");
         }
-        let mut config =
-            rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-                .with_safe_default_protocol_versions()
-                .expect("has them")
-                .with_root_certificates(roots)
-                .with_client_auth_cert(
-                    tls::certificates(&pem(cert)).expect("a certificate"),
-                    rustls::pki_types::PrivateKeyDer::from_pem_slice(&pem(key)).expect("a key"),
-                )
-                .expect("belong together");
+        let mut config = rustls::ClientConfig::builder_with_provider(Arc::new(
+            rustls::crypto::ring::default_provider(),
+        ))
+        .with_safe_default_protocol_versions()
+        .expect("has them")
+        .with_root_certificates(roots)
+        .with_client_auth_cert(
+            tls::certificates(&pem(cert)).expect("a certificate"),
+            rustls::pki_types::PrivateKeyDer::from_pem_slice(&pem(key)).expect("a key"),
+        )
+        .expect("belong together");
         config.alpn_protocols = vec![b"h2".to_vec()];
         let connector = TlsConnector::from(Arc::new(config));
         let connect = tower::service_fn(move |uri: ::http::Uri| {
             let connector = connector.clone();
             async move {
                 let socket = TcpStream::connect(uri.authority().expect("has one").as_str()).await?;
-                let name = rustls::pki_types::ServerName::try_from("127.0.0.1").expect("an address");
-                std::io::Result::Ok(hyper_util::rt::TokioIo::new(connector.connect(name, socket).await?))
+                let name =
+                    rustls::pki_types::ServerName::try_from("127.0.0.1").expect("an address");
+                std::io::Result::Ok(hyper_util::rt::TokioIo::new(
+                    connector.connect(name, socket).await?,
+                ))
             }
         });
         let endpoint = Endpoint::from_shared(target.clone()).expect("well-formed");
@@ -271,12 +299,16 @@ async fn a_stream_ends_when_the_certificate_of_its_client_is_revoked() -> Result
     let remaining = connect("kept").await?;
     let mut lost = sync(&lost, "app", None).await?;
     let mut remaining = sync(&remaining, "app", None).await?;
-    assert_eq!((next(&mut lost).await?, next(&mut remaining).await?), (EMPTY.to_owned(), EMPTY.to_owned()));
+    assert_eq!(
+        (next(&mut lost).await?, next(&mut remaining).await?),
+        (EMPTY.to_owned(), EMPTY.to_owned())
+    );
     made.revoke("lost");
     cluster.node(0)?.context().tls().reload();
     let why = ended(&mut lost).await?;
     ensure!(why.message().contains("revoked"), "{why}");
-    let client = Client::connect(&format!("unix:{}", cluster.dir(0).join("admin.sock").display())).await?;
+    let client =
+        Client::connect(&format!("unix:{}", cluster.dir(0).join("admin.sock").display())).await?;
     client.create("/flags", "").await?;
     client.create("/flags/app", document(1)).await?;
     assert_eq!(next(&mut remaining).await?, document(1));
@@ -300,9 +332,16 @@ impl Answer {
     }
 }
 
-async fn send(address: &str, request: &str, headers: &[(&str, &str)], body: &str) -> Result<Answer> {
-    let mut text =
-        format!("{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: {}\r\n", body.len());
+async fn send(
+    address: &str,
+    request: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> Result<Answer> {
+    let mut text = format!(
+        "{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: {}\r\n",
+        body.len()
+    );
     for (name, value) in headers {
         text += &format!("{name}: {value}\r\n");
     }
@@ -329,7 +368,8 @@ const ALL: &str = "POST /flags/app/ofrep/v1/evaluate/flags";
 async fn ofrep_evaluates_one_flag() -> Result<()> {
     let Setting { cluster, client, .. } = start().await?;
     let address = serve_http(&cluster).await?;
-    let evaluate = async |key: &str, body: &str| send(&address, &format!("{ONE}{key}"), &[], body).await;
+    let evaluate =
+        async |key: &str, body: &str| send(&address, &format!("{ONE}{key}"), &[], body).await;
     let missing = evaluate("size", "{}").await?;
     assert_eq!((missing.status, &missing.json()["errorCode"]), (404, &json!("FLAG_NOT_FOUND")));
     client.create("/flags/app", document(1)).await?;
@@ -337,9 +377,14 @@ async fn ofrep_evaluates_one_flag() -> Result<()> {
     let found = evaluate("size", "{}").await?;
     assert_eq!((found.status, found.json()), (200, size.clone()));
     assert_eq!(found.header("content-type"), Some("application/json"));
-    assert_eq!(send(&address, "POST /ofrep/v1/evaluate/flags/size", &[], "{}").await?.json(), size, "the only set");
+    assert_eq!(
+        send(&address, "POST /ofrep/v1/evaluate/flags/size", &[], "{}").await?.json(),
+        size,
+        "the only set"
+    );
     for key in ["team/beta", "team%2Fbeta"] {
-        let beta = evaluate(key, r#"{"context": {"targetingKey": "ann", "plan": "pro"}}"#).await?.json();
+        let beta =
+            evaluate(key, r#"{"context": {"targetingKey": "ann", "plan": "pro"}}"#).await?.json();
         let metadata = json!({"team": "web", "owner": "ann"});
         let expected = json!({"key": "team/beta", "reason": "TARGETING_MATCH", "variant": "on", "value": true});
         assert_eq!(
@@ -348,17 +393,29 @@ async fn ofrep_evaluates_one_flag() -> Result<()> {
         );
     }
     let later = evaluate("later", "{}").await?;
-    assert_eq!((later.status, later.json().get("value")), (200, None), "the app's own default counts");
+    assert_eq!(
+        (later.status, later.json().get("value")),
+        (200, None),
+        "the app's own default counts"
+    );
     for (key, body, status, code) in [
         ("unknown", "{}", 404, "FLAG_NOT_FOUND"),
         ("broken", "{}", 400, "PARSE_ERROR"),
         ("size", r#"{"context": 7}"#, 400, "INVALID_CONTEXT"),
         ("size", "{", 400, "INVALID_CONTEXT"),
-        ("size", &format!(r#"{{"context": {{"long": "{}"}}}}"#, "x".repeat(65_536)), 400, "INVALID_CONTEXT"),
+        (
+            "size",
+            &format!(r#"{{"context": {{"long": "{}"}}}}"#, "x".repeat(65_536)),
+            400,
+            "INVALID_CONTEXT",
+        ),
     ] {
         let refused = evaluate(key, body).await?;
         let answer = refused.json();
-        assert_eq!((refused.status, &answer["errorCode"], &answer["key"]), (status, &json!(code), &json!(key)));
+        assert_eq!(
+            (refused.status, &answer["errorCode"], &answer["key"]),
+            (status, &json!(code), &json!(key))
+        );
     }
     client.set("/flags/app", "{").await?;
     assert_eq!(evaluate("size", "{}").await?.json(), size, "the last valid document stays");
@@ -378,16 +435,28 @@ async fn ofrep_evaluates_all_flags_and_says_when_nothing_has_changed() -> Result
     let free = r#"{"context": {"plan": "free"}}"#;
     let all = send(&address, ALL, &[], free).await?;
     let flags = all.json();
-    let keys: Vec<_> = flags["flags"].as_array().context("a list")?.iter().map(|flag| flag["key"].clone()).collect();
-    assert_eq!((all.status, keys), (200, ["broken", "later", "size", "team/beta"].map(Value::from).to_vec()));
-    assert_eq!((&flags["flags"][0]["errorCode"], &flags["metadata"]), (&json!("PARSE_ERROR"), &json!({"team": "web"})));
+    let keys: Vec<_> = flags["flags"]
+        .as_array()
+        .context("a list")?
+        .iter()
+        .map(|flag| flag["key"].clone())
+        .collect();
+    assert_eq!(
+        (all.status, keys),
+        (200, ["broken", "later", "size", "team/beta"].map(Value::from).to_vec())
+    );
+    assert_eq!(
+        (&flags["flags"][0]["errorCode"], &flags["metadata"]),
+        (&json!("PARSE_ERROR"), &json!({"team": "web"}))
+    );
     let etag = all.header("etag").context("an ETag")?;
     for known in [etag.to_owned(), format!("\"other\", W/{etag}")] {
         let same = send(&address, ALL, &[("if-none-match", &known)], free).await?;
         assert_eq!((same.status, &*same.body, same.header("etag")), (304, "", Some(etag)));
     }
     // For another user the values differ, and so does the ETag.
-    let pro = send(&address, ALL, &[("if-none-match", etag)], r#"{"context": {"plan": "pro"}}"#).await?;
+    let pro =
+        send(&address, ALL, &[("if-none-match", etag)], r#"{"context": {"plan": "pro"}}"#).await?;
     assert_eq!((pro.status, &pro.json()["flags"][3]["value"]), (200, &json!(true)));
     client.set("/flags/app", document(2)).await?;
     let new = send(&address, ALL, &[("if-none-match", etag)], free).await?;
@@ -402,13 +471,19 @@ async fn ofrep_needs_a_grant_and_answers_pages_of_known_origins() -> Result<()> 
     let Setting { cluster, client, operator } = start().await?;
     let address = serve_http(&cluster).await?;
     client.create("/flags/app", document(1)).await?;
-    for (origin, expected) in
-        [("http://localhost:3000", 204), ("https://app.example", 204), ("https://evil.example", 403)]
-    {
+    for (origin, expected) in [
+        ("http://localhost:3000", 204),
+        ("https://app.example", 204),
+        ("https://evil.example", 403),
+    ] {
         let headers = [("origin", origin), ("access-control-request-method", "POST")];
-        let question = send(&address, "OPTIONS /flags/app/ofrep/v1/evaluate/flags", &headers, "").await?;
+        let question =
+            send(&address, "OPTIONS /flags/app/ofrep/v1/evaluate/flags", &headers, "").await?;
         let allowed = (expected == 204).then_some(origin);
-        assert_eq!((question.status, question.header("access-control-allow-origin")), (expected, allowed));
+        assert_eq!(
+            (question.status, question.header("access-control-allow-origin")),
+            (expected, allowed)
+        );
         let headers = question.header("access-control-allow-headers");
         assert_eq!(headers, allowed.map(|_| "authorization, content-type, if-none-match"));
         let answer = send(&address, ALL, &[("origin", origin)], "{}").await?;
@@ -418,7 +493,9 @@ async fn ofrep_needs_a_grant_and_answers_pages_of_known_origins() -> Result<()> 
         // Pages of other origins can't use anything else.
         for other in ["OPTIONS /v1/znode?path=/flags/app", "GET /v1/znode?path=/flags/app"] {
             assert_eq!(
-                send(&address, other, &[("origin", origin)], "").await?.header("access-control-allow-origin"),
+                send(&address, other, &[("origin", origin)], "")
+                    .await?
+                    .header("access-control-allow-origin"),
                 None
             );
         }
@@ -426,7 +503,9 @@ async fn ofrep_needs_a_grant_and_answers_pages_of_known_origins() -> Result<()> 
     eventually("grants are known", || operator.require_grants(true)).await;
     let phone = format!("Bearer {}", token(&operator, "phone", "read:/flags/app", None).await?);
     let elsewhere = format!("Bearer {}", token(&operator, "elsewhere", "read:/other", None).await?);
-    for (credential, expected) in [(&*phone, 200), (&*elsewhere, 403), ("Bearer qt_unknown", 401), ("nonsense", 401)] {
+    for (credential, expected) in
+        [(&*phone, 200), (&*elsewhere, 403), ("Bearer qt_unknown", 401), ("nonsense", 401)]
+    {
         let headers = [("authorization", credential), ("origin", "http://localhost")];
         let answer = send(&address, ALL, &headers, "{}").await?;
         assert_eq!(answer.status, expected, "{credential}");
@@ -444,8 +523,10 @@ async fn ofrep_limits_the_work_and_the_size_of_an_answer() -> Result<()> {
     let address = serve_http(&cluster).await?;
 
     let appended = json!({"merge": [{"var": "accumulator"}, [{"var": "current"}]]});
-    let targeting = json!({"if": [{"in": ["beta", {"reduce": [{"var": "many"}, appended, []]}]}, "on", "off"]});
-    let greedy = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "targeting": targeting});
+    let targeting =
+        json!({"if": [{"in": ["beta", {"reduce": [{"var": "many"}, appended, []]}]}, "on", "off"]});
+    let greedy =
+        json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "targeting": targeting});
     let plain = json!({"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"});
     let mut document = json!({"flags": {"a": greedy}, "metadata": {"notes": "x".repeat(300_000)}});
     (1_000..9_000).for_each(|number| document["flags"][format!("f{number}")] = plain.clone());
@@ -460,7 +541,10 @@ async fn ofrep_limits_the_work_and_the_size_of_an_answer() -> Result<()> {
     ensure!(all.status == 200 && all.body.len() < 20 << 20, "{} bytes", all.body.len());
     let flags = &all.json()["flags"];
     assert_eq!((&flags[0]["errorCode"], &flags[1]["value"]), (&json!("GENERAL"), &json!(true)));
-    assert_eq!(flags[8_000]["errorDetails"], "the answer is too large, limit 16777216 bytes; ask for this flag alone");
+    assert_eq!(
+        flags[8_000]["errorDetails"],
+        "the answer is too large, limit 16777216 bytes; ask for this flag alone"
+    );
     assert_eq!(send(&address, &format!("{ONE}f8999"), &[], "{}").await?.json()["value"], true);
     Ok(())
 }

@@ -1,7 +1,8 @@
-//! Tests grants in a running cluster: every call of every protocol with and without them, tokens and certificates that
-//! become invalid, and changes while nodes restart.
+//! Tests grants in a running cluster: every call of every protocol with and without them, tokens
+//! and certificates that become invalid, and changes while nodes restart.
 //!
-//! Not here: property tests of what identities can see (core/tree), administration without grants (access.rs).
+//! Not here: property tests of what identities can see (core/tree), administration without grants
+//! (access.rs).
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -40,19 +41,24 @@ use crate::support::{
 
 /// Only connections through the socket can administrate.
 fn guarded(options: &mut NodeOptions) {
-    options.administrators =
-        Administrators { everybody: false, identities: Vec::new(), socket: options.data.join("admin.sock") };
+    options.administrators = Administrators {
+        everybody: false,
+        identities: Vec::new(),
+        socket: options.data.join("admin.sock"),
+    };
 }
 
 fn operator(cluster: &LocalCluster, at: usize) -> Admin {
-    Admin::new(&format!("unix:{}", cluster.dir(at).join("admin.sock").display())).expect("well-formed")
+    Admin::new(&format!("unix:{}", cluster.dir(at).join("admin.sock").display()))
+        .expect("well-formed")
 }
 
 fn grants(texts: &[&str]) -> Vec<Grant> {
     texts.iter().map(|text| text.parse().expect("a grant")).collect()
 }
 
-/// Starts a cluster that requires grants and has the znode `/app/x`. Returns it with an administrator.
+/// Starts a cluster that requires grants and has the znode `/app/x`. Returns it with an
+/// administrator.
 async fn granted() -> Result<(LocalCluster, Admin)> {
     let cluster = LocalCluster::start_with(1, guarded).await?;
     let operator = operator(&cluster, 0);
@@ -78,17 +84,26 @@ enum GrantKind {
     Right,
 }
 
-const GRANT_KINDS: [GrantKind; 4] = [GrantKind::Nobody, GrantKind::Others, GrantKind::Elsewhere, GrantKind::Right];
+const GRANT_KINDS: [GrantKind; 4] =
+    [GrantKind::Nobody, GrantKind::Others, GrantKind::Elsewhere, GrantKind::Right];
 
-/// Creates a token with these permissions, and returns its secret. Each token can be created only once.
-async fn secret(operator: &Admin, permission: Permission, kind: GrantKind) -> Result<Option<String>> {
+/// Creates a token with these permissions, and returns its secret. Each token can be created only
+/// once.
+async fn secret(
+    operator: &Admin,
+    permission: Permission,
+    kind: GrantKind,
+) -> Result<Option<String>> {
     let root = if permission == Permission::Call { "/quorate/recipes/it" } else { "/app" };
-    let grant =
-        |permission: Permission, path: &str| Grant::new(permission, if permission.has_path() { path } else { "/" });
+    let grant = |permission: Permission, path: &str| {
+        Grant::new(permission, if permission.has_path() { path } else { "/" })
+    };
     let allowed: Result<Vec<Grant>, _> = match kind {
         GrantKind::Nobody => return Ok(None),
         GrantKind::Others => {
-            let others = Permission::ALL.into_iter().filter(|other| ![permission, Permission::Admin].contains(other));
+            let others = Permission::ALL
+                .into_iter()
+                .filter(|other| ![permission, Permission::Admin].contains(other));
             others.map(|other| grant(other, "/")).collect()
         }
         GrantKind::Elsewhere if !permission.has_path() => return Ok(None),
@@ -102,7 +117,11 @@ async fn secret(operator: &Admin, permission: Permission, kind: GrantKind) -> Re
 /// Returns the fields of a message in session.proto, which are the possible requests.
 fn fields_of(message: &str) -> BTreeSet<String> {
     let descriptors = FileDescriptorSet::decode(quorate_proto::DESCRIPTORS).expect("our own");
-    let found = descriptors.file.iter().flat_map(|file| &file.message_type).find(|found| found.name() == message);
+    let found = descriptors
+        .file
+        .iter()
+        .flat_map(|file| &file.message_type)
+        .find(|found| found.name() == message);
     found.expect("it is there").field.iter().map(|field| field.name().to_owned()).collect()
 }
 
@@ -116,8 +135,16 @@ fn writes() -> Vec<(&'static str, Option<Permission>, Write)> {
         ("create", write, Write::Create(new_znode())),
         ("set", write, Write::Set { path: path.clone(), data: None, version: -1 }),
         ("set_acl", write, Write::SetAcl { path: path.clone(), acl: Acl::open(), version: -1 }),
-        ("multi", write, Write::Multi(vec![quorate_client::model::Step::CreateIfAbsent(new_znode())])),
-        ("txn", Some(Permission::Read), Write::Txn { compare, then: Vec::new(), or_else: Vec::new() }),
+        (
+            "multi",
+            write,
+            Write::Multi(vec![quorate_client::model::Step::CreateIfAbsent(new_znode())]),
+        ),
+        (
+            "txn",
+            Some(Permission::Read),
+            Write::Txn { compare, then: Vec::new(), or_else: Vec::new() },
+        ),
         ("call", Some(Permission::Call), Write::Call(call)),
         ("cancel", None, Write::Cancel { seq: 1 }),
         ("acknowledge", None, Write::Acknowledge(Acks::default())),
@@ -134,7 +161,11 @@ fn reads() -> Vec<(&'static str, Option<Permission>, Read)> {
     vec![
         ("get", read, Read::Get(path.clone())),
         ("exists", read, Read::Exists(path.clone())),
-        ("children", read, Read::Children(ListChildren { path: path.clone(), ..ListChildren::default() })),
+        (
+            "children",
+            read,
+            Read::Children(ListChildren { path: path.clone(), ..ListChildren::default() }),
+        ),
         ("get_acl", read, Read::GetAcl(path.clone())),
         ("count_descendants", read, Read::CountDescendants(path.clone())),
         ("quota", read, Read::Quota(path.clone())),
@@ -150,8 +181,16 @@ fn reads() -> Vec<(&'static str, Option<Permission>, Read)> {
 async fn every_native_call_needs_its_grant() -> Result<()> {
     let (cluster, operator) = granted().await?;
     let names = |names: Vec<&str>| names.into_iter().map(str::to_owned).collect::<BTreeSet<_>>();
-    assert_eq!(names(writes().iter().map(|call| call.0).collect()), fields_of("Write"), "each write has a row");
-    assert_eq!(names(reads().iter().map(|call| call.0).collect()), fields_of("Read"), "each read has a row");
+    assert_eq!(
+        names(writes().iter().map(|call| call.0).collect()),
+        fields_of("Write"),
+        "each write has a row"
+    );
+    assert_eq!(
+        names(reads().iter().map(|call| call.0).collect()),
+        fields_of("Read"),
+        "each read has a row"
+    );
     for permission in [Permission::Read, Permission::Write, Permission::Call] {
         for kind in GRANT_KINDS {
             let builder = match secret(&operator, permission, kind).await? {
@@ -168,13 +207,15 @@ async fn every_native_call_needs_its_grant() -> Result<()> {
             };
             for (name, needed, read) in reads() {
                 let refused = match client.submit_read(read, Consistency::Linearizable).await {
-                    Ok((Answer::Multi(answers), _)) => {
-                        answers.iter().any(|answer| answer.as_ref().is_err_and(|refusal| refusal.code == Code::NoAuth))
-                    }
+                    Ok((Answer::Multi(answers), _)) => answers.iter().any(|answer| {
+                        answer.as_ref().is_err_and(|refusal| refusal.code == Code::NoAuth)
+                    }),
                     Ok(_) => false,
                     Err(error) => {
                         let text = error.to_string();
-                        let named = needed.is_some_and(|needed| text.contains(&format!("has no permission {needed}")));
+                        let named = needed.is_some_and(|needed| {
+                            text.contains(&format!("has no permission {needed}"))
+                        });
                         assert!(error.code() != Code::NoAuth || named, "{name}: {text}");
                         error.code() == Code::NoAuth
                     }
@@ -182,7 +223,11 @@ async fn every_native_call_needs_its_grant() -> Result<()> {
                 judged(name, needed, refused);
             }
             for (name, needed, write) in writes() {
-                let refused = client.submit_write(write).await.err().filter(|error| error.code() == Code::NoAuth);
+                let refused = client
+                    .submit_write(write)
+                    .await
+                    .err()
+                    .filter(|error| error.code() == Code::NoAuth);
                 if let Some(error) = &refused {
                     assert!(error.to_string().contains("quorate access grant"), "{name}: {error}");
                 }
@@ -220,7 +265,11 @@ async fn every_zookeeper_call_needs_its_grant() -> Result<()> {
             if let Some(secret) = secret(&operator, permission, kind).await? {
                 let auth = Request::Auth { kind: 0, scheme: "token".into(), auth: secret.into() };
                 raw.send(|out| {
-                    quorate_jute::RequestHeader { xid: quorate_jute::codes::xid::AUTH, op: op::AUTH }.encode(out);
+                    quorate_jute::RequestHeader {
+                        xid: quorate_jute::codes::xid::AUTH,
+                        op: op::AUTH,
+                    }
+                    .encode(out);
                     auth.encode(out);
                 })
                 .await?;
@@ -234,10 +283,13 @@ async fn every_zookeeper_call_needs_its_grant() -> Result<()> {
                     assert_eq!(refused, kind != GrantKind::Right, "{text}");
                 }
             }
-            // After a reconnect, a client gets the events that it has missed, if it may read the znode.
-            let missed = SetWatches { relative_zxid: 0, data: vec![path()], ..SetWatches::default() };
+            // After a reconnect, a client gets the events that it has missed, if it may read the
+            // znode.
+            let missed =
+                SetWatches { relative_zxid: 0, data: vec![path()], ..SetWatches::default() };
             raw.pipeline(&[Request::SetWatches(missed)]).await?;
-            let notified = matches!(raw.receive(op::SET_WATCHES).await?.1, raw::Received::Event(..));
+            let notified =
+                matches!(raw.receive(op::SET_WATCHES).await?.1, raw::Received::Event(..));
             if permission == Permission::Read {
                 assert_eq!(notified, kind == GrantKind::Right, "missed events of {kind:?}");
             }
@@ -260,7 +312,11 @@ async fn every_administrative_call_needs_its_grant() -> Result<()> {
     let mut secrets = Vec::new();
     for permission in Permission::ALL.into_iter().filter(|permission| !permission.has_path()) {
         let right = secret(&operator, permission, GrantKind::Right).await?.context("a token")?;
-        secrets.push((permission, secret(&operator, permission, GrantKind::Others).await?.context("a token")?, right));
+        secrets.push((
+            permission,
+            secret(&operator, permission, GrantKind::Others).await?.context("a token")?,
+            right,
+        ));
     }
     let descriptors = FileDescriptorSet::decode(quorate_proto::DESCRIPTORS)?;
     let mut judged = 0;
@@ -272,8 +328,10 @@ async fn every_administrative_call_needs_its_grant() -> Result<()> {
             let call = format!("/quorate.v1.{}/{}", service.name(), method.name());
             let Some(needed) = permission_of(&call) else { continue };
             assert_ne!(needed, Permission::Admin, "{call} has a permission of its own");
-            let (_, others, right) =
-                secrets.iter().find(|(permission, ..)| *permission == needed).context("all are there")?;
+            let (_, others, right) = secrets
+                .iter()
+                .find(|(permission, ..)| *permission == needed)
+                .context("all are there")?;
             for (secret, expected) in [(None, true), (Some(others), true), (Some(right), false)] {
                 // These two would take effect.
                 let harmless = !["Init", "TransferLeader"].contains(&method.name());
@@ -284,11 +342,14 @@ async fn every_administrative_call_needs_its_grant() -> Result<()> {
                 client.ready().await?;
                 let mut request = tonic::Request::new(());
                 if let Some(secret) = secret {
-                    request.metadata_mut().insert("authorization", format!("Bearer {secret}").parse()?);
+                    request
+                        .metadata_mut()
+                        .insert("authorization", format!("Bearer {secret}").parse()?);
                 }
                 let answer = client.unary(request, call.parse()?, ProstCodec::<(), ()>::default());
                 let answer = timeout(PATIENCE, answer).await?;
-                let refused = answer.is_err_and(|status| status.code() == tonic::Code::PermissionDenied);
+                let refused =
+                    answer.is_err_and(|status| status.code() == tonic::Code::PermissionDenied);
                 assert_eq!(refused, expected, "{call} with {secret:?}");
                 judged += 1;
             }
@@ -300,10 +361,14 @@ async fn every_administrative_call_needs_its_grant() -> Result<()> {
 
 async fn http(address: &str, path: &str, secret: Option<&str>) -> Result<String> {
     let mut socket = TcpStream::connect(address).await?;
-    let credential = secret.map(|secret| format!("Authorization: Bearer {secret}\r\n")).unwrap_or_default();
+    let credential =
+        secret.map(|secret| format!("Authorization: Bearer {secret}\r\n")).unwrap_or_default();
     socket
         .write_all(
-            format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{credential}\r\n").as_bytes(),
+            format!(
+                "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{credential}\r\n"
+            )
+            .as_bytes(),
         )
         .await?;
     let mut answer = String::new();
@@ -321,11 +386,16 @@ async fn every_http_path_needs_its_grant() -> Result<()> {
         let answer = http(&address, path, None).await?;
         ensure!(answer.starts_with("HTTP/1.1 200"), "{path} is open: {answer}");
     }
-    let private = ["/commands/watches_by_path", "/commands/dump", "/commands/connections", "/commands/watches"];
-    let closed = private
-        .map(|path| (path, Permission::Sessions))
-        .into_iter()
-        .chain([("/v1/znode?path=/app/x", Permission::Read), ("/v1/children?path=/app/x", Permission::Read)]);
+    let private = [
+        "/commands/watches_by_path",
+        "/commands/dump",
+        "/commands/connections",
+        "/commands/watches",
+    ];
+    let closed = private.map(|path| (path, Permission::Sessions)).into_iter().chain([
+        ("/v1/znode?path=/app/x", Permission::Read),
+        ("/v1/children?path=/app/x", Permission::Read),
+    ]);
     for (path, needed) in closed {
         for kind in GRANT_KINDS {
             let secret = match kind {
@@ -342,7 +412,10 @@ async fn every_http_path_needs_its_grant() -> Result<()> {
         }
     }
     let unknown = http(&address, "/v1/znode?path=/app/x", Some("qt_unknown")).await?;
-    ensure!(unknown.starts_with("HTTP/1.1 403") && unknown.contains("isn't known here"), "{unknown}");
+    ensure!(
+        unknown.starts_with("HTTP/1.1 403") && unknown.contains("isn't known here"),
+        "{unknown}"
+    );
     Ok(())
 }
 
@@ -372,10 +445,14 @@ async fn a_token_stops_working_on_open_connections() -> Result<()> {
     let why = ended(&client).await?;
     ensure!(why.contains("revoked"), "{why}");
     assert!(watch.next().await.is_none_or(|item| item.is_err()), "it gets no more events");
-    let refused = Client::builder().token(&revoked).connect(&cluster.target()).await.expect_err("is refused");
+    let refused =
+        Client::builder().token(&revoked).connect(&cluster.target()).await.expect_err("is refused");
     assert_eq!(refused.code(), Code::AuthFailed);
     // A token that expires while its client sends nothing.
-    let short = operator.create_token("short", &grants(&["read:/app"]), Some(Duration::from_secs(3)), "").await?.secret;
+    let short = operator
+        .create_token("short", &grants(&["read:/app"]), Some(Duration::from_secs(3)), "")
+        .await?
+        .secret;
     let client = Client::builder().token(&short).sessionless().connect(&cluster.target()).await?;
     client.get("/app/x").await?;
     let why = ended(&client).await?;
@@ -387,7 +464,9 @@ async fn a_token_stops_working_on_open_connections() -> Result<()> {
         log += &entry?;
     }
     ensure!(
-        log.contains("auth_failed") && log.contains("revoke token phone") && log.contains("Access/CreateToken"),
+        log.contains("auth_failed")
+            && log.contains("revoke token phone")
+            && log.contains("Access/CreateToken"),
         "{log}"
     );
     ensure!(!log.contains(&revoked) && !log.contains(&short), "a secret is in the log");
@@ -397,7 +476,8 @@ async fn a_token_stops_working_on_open_connections() -> Result<()> {
 #[tokio::test]
 async fn a_revoked_certificate_stops_working_on_open_connections() -> Result<()> {
     let certificates = Certificates::new();
-    let cluster = LocalCluster::secure_with(1, guarded, |at| certificates.node(at as u64 + 1)).await?;
+    let cluster =
+        LocalCluster::secure_with(1, guarded, |at| certificates.node(at as u64 + 1)).await?;
     let ca = certificates.client_ca().display().to_string();
     let of = |name: &str| {
         let (cert, key) = certificates.client(name);
@@ -432,8 +512,14 @@ async fn the_configuration_of_all_nodes_can_require_grants() -> Result<()> {
         }
     })
     .await;
-    let refused = operator(&cluster, 0).require_grants(false).await.expect_err("the configuration says otherwise");
-    ensure!(refused.code() == Code::Conflict && refused.to_string().contains("access.mode"), "{refused}");
+    let refused = operator(&cluster, 0)
+        .require_grants(false)
+        .await
+        .expect_err("the configuration says otherwise");
+    ensure!(
+        refused.code() == Code::Conflict && refused.to_string().contains("access.mode"),
+        "{refused}"
+    );
     Ok(())
 }
 
@@ -455,7 +541,9 @@ async fn grants_change_while_nodes_restart() -> Result<()> {
         eventually("it has a role", || async {
             // A retry finds what the first attempt has created.
             let created = admin.create_role(&format!("role-{round}"), &grants(&["members"])).await;
-            created.map(drop).or_else(|error| if error.code() == Code::Conflict { Ok(()) } else { Err(error) })
+            created
+                .map(drop)
+                .or_else(|error| if error.code() == Code::Conflict { Ok(()) } else { Err(error) })
         })
         .await;
         if round > 0 {
@@ -464,7 +552,9 @@ async fn grants_change_while_nodes_restart() -> Result<()> {
             let allowed = [Grant::new(Permission::Write, &path)?];
             eventually("it is revoked", || async {
                 let revoked = admin.revoke(&before, &allowed).await;
-                revoked.map(drop).or_else(|error| if error.code() == Code::NotFound { Ok(()) } else { Err(error) })
+                revoked.map(drop).or_else(|error| {
+                    if error.code() == Code::NotFound { Ok(()) } else { Err(error) }
+                })
             })
             .await;
         }
@@ -484,7 +574,8 @@ async fn grants_change_while_nodes_restart() -> Result<()> {
             let holder = format!("x509:CN=app-{round}");
             let path = format!("/app/{round}");
             let grant = Grant::new(Permission::Write, &path)?;
-            let result = eventually("the node answers", || admin.test_access(Some(&holder), &grant)).await;
+            let result =
+                eventually("the node answers", || admin.test_access(Some(&holder), &grant)).await;
             answers.push(result.granted);
         }
         all.push(answers);
@@ -493,10 +584,15 @@ async fn grants_change_while_nodes_restart() -> Result<()> {
     eventually("the digests are equal", || async {
         let mut seen = Vec::new();
         for at in 0..3 {
-            let status = operator(&cluster, at).status().await.map_err(|error| error.to_string())?;
+            let status =
+                operator(&cluster, at).status().await.map_err(|error| error.to_string())?;
             seen.push((status.applied_zxid, status.digest));
         }
-        if seen.windows(2).all(|pair| pair[0] == pair[1]) { Ok(()) } else { Err(format!("{seen:?}")) }
+        if seen.windows(2).all(|pair| pair[0] == pair[1]) {
+            Ok(())
+        } else {
+            Err(format!("{seen:?}"))
+        }
     })
     .await;
     Ok(())
@@ -515,7 +611,10 @@ async fn a_change_of_grants_is_no_larger_than_a_write() -> Result<()> {
         operator.create_token("large", &many, None, "").await.map(drop),
     ] {
         let error = refused.expect_err("is too large");
-        ensure!(error.code() == Code::TooLarge && error.to_string().contains("limit 1310720"), "{error}");
+        ensure!(
+            error.code() == Code::TooLarge && error.to_string().contains("limit 1310720"),
+            "{error}"
+        );
     }
     assert_eq!(operator.access().await?, before);
     operator.grant("x509:CN=app", &many[..300]).await?;

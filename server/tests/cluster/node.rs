@@ -1,5 +1,5 @@
-//! Tests whole nodes in one process over loopback: a cluster is created, serves a client, loses its leader, and
-//! continues.
+//! Tests whole nodes in one process over loopback: a cluster is created, serves a client, loses its
+//! leader, and continues.
 //!
 //! Not here: faults of the disk and the network (server/sim), processes (cli.rs).
 
@@ -34,7 +34,8 @@ async fn watch_survives_the_node_it_is_on_and_tells_everything_once() {
     let mut cluster = LocalCluster::start(3).await.expect("starts");
     let writer = Client::connect(&cluster.target()).await.expect("connects");
     writer.create("/w", "").await.expect("creates");
-    let watcher = Client::builder().sessionless().connect(&cluster.target()).await.expect("connects");
+    let watcher =
+        Client::builder().sessionless().connect(&cluster.target()).await.expect("connects");
     let mut watch = watcher.watch("/w").recursive().await.expect("is armed");
     let leader = cluster.leader().await.expect("leads");
     for n in 0..30 {
@@ -48,8 +49,12 @@ async fn watch_survives_the_node_it_is_on_and_tells_everything_once() {
     }
     let mut last = Zxid(0);
     for n in 0..30 {
-        let item = tokio::time::timeout(Duration::from_secs(30), watch.next()).await.expect("is told in time");
-        let WatchItem::Event { event, .. } = item.expect("goes on").expect("no error") else { panic!("a resync") };
+        let item = tokio::time::timeout(Duration::from_secs(30), watch.next())
+            .await
+            .expect("is told in time");
+        let WatchItem::Event { event, .. } = item.expect("goes on").expect("no error") else {
+            panic!("a resync")
+        };
         assert_eq!((event.kind, event.path), (EventKind::Created, format!("/w/{n:02}")));
         assert!(event.zxid > last);
         last = event.zxid;
@@ -62,13 +67,19 @@ async fn watch_survives_the_node_it_is_on_and_tells_everything_once() {
 async fn ephemeral_goes_with_its_session_and_not_before() {
     let cluster = LocalCluster::start(1).await.expect("starts");
     let other = Client::connect(&cluster.target()).await.expect("connects");
-    let owner = Client::builder().timeout(Duration::from_secs(1)).connect(&cluster.target()).await.expect("connects");
+    let owner = Client::builder()
+        .timeout(Duration::from_secs(1))
+        .connect(&cluster.target())
+        .await
+        .expect("connects");
     owner.create("/e", "").ephemeral().await.expect("creates");
     let mut watch = other.watch("/e").await.expect("is armed");
     assert_eq!(owner.state(), State::Connected);
     drop(owner);
     let item = tokio::time::timeout(Duration::from_secs(30), watch.next()).await.expect("expires");
-    let WatchItem::Event { event, .. } = item.expect("goes on").expect("no error") else { panic!("a resync") };
+    let WatchItem::Event { event, .. } = item.expect("goes on").expect("no error") else {
+        panic!("a resync")
+    };
     assert_eq!(event.kind, EventKind::Deleted);
     other.close().await;
 }
@@ -81,14 +92,17 @@ async fn refusals_reach_the_client_with_their_code() {
     assert_eq!(client.create("/a/b", "").await.expect_err("is refused").code(), Code::NoNode);
     client.create("/a", "").await.expect("creates");
     assert_eq!(client.create("/a", "").await.expect_err("is refused").code(), Code::NodeExists);
-    assert_eq!(client.delete("/a").version(7).await.expect_err("is refused").code(), Code::BadVersion);
+    assert_eq!(
+        client.delete("/a").version(7).await.expect_err("is refused").code(),
+        Code::BadVersion
+    );
     client.create("/a/b", "").await.expect("creates");
     assert_eq!(client.delete("/a").await.expect_err("is refused").code(), Code::NotEmpty);
     client.close().await;
 }
 
-/// docs/rules.md 7: clients of the cluster that was backed up lose their session, and their watches have to read
-/// everything again.
+/// docs/rules.md 7: clients of the cluster that was backed up lose their session, and their watches
+/// have to read everything again.
 #[tokio::test]
 async fn a_restore_is_lost_to_sessions_and_a_resync_to_watches() {
     let mut cluster = LocalCluster::start(1).await.expect("starts");
@@ -96,7 +110,8 @@ async fn a_restore_is_lost_to_sessions_and_a_resync_to_watches() {
     holder.create("/kept", "").await.expect("creates");
     holder.create("/mine", "").ephemeral().await.expect("creates");
     let mut watch = holder.watch("/").recursive().await.expect("is armed");
-    let looker = Client::builder().sessionless().connect(&cluster.target()).await.expect("connects");
+    let looker =
+        Client::builder().sessionless().connect(&cluster.target()).await.expect("connects");
     let mut looking = looker.watch("/").recursive().await.expect("is armed");
     let backup = tempfile::tempdir().expect("a directory");
     let file = backup.path().join("backup.qs");
@@ -109,7 +124,9 @@ async fn a_restore_is_lost_to_sessions_and_a_resync_to_watches() {
     let mut states = holder.states();
     cluster.stop(0).await;
     cluster
-        .replace_dir(0, |dir, member| Ok(quorate_server::offline::restore(&file, dir, member).map(drop)?))
+        .replace_dir(0, |dir, member| {
+            Ok(quorate_server::offline::restore(&file, dir, member).map(drop)?)
+        })
         .expect("restores");
     cluster.restart(0).await.expect("starts again");
     let lost = async {
@@ -132,7 +149,9 @@ async fn a_restore_is_lost_to_sessions_and_a_resync_to_watches() {
                 }
             }
         };
-        let zxid = tokio::time::timeout(Duration::from_secs(60), resync).await.expect("hears of it in time");
+        let zxid = tokio::time::timeout(Duration::from_secs(60), resync)
+            .await
+            .expect("hears of it in time");
         assert!(zxid > after, "above everything that was ever seen");
     }
     let created = holder.create("/new", "").await.expect("a new session goes on");
@@ -153,15 +172,24 @@ async fn reflection_tells_services_and_their_descriptors() {
     };
     let cluster = LocalCluster::start(1).await.expect("starts");
     let at = cluster.node(0).expect("runs").context().address().client;
-    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{at}")).expect("an address");
+    let endpoint =
+        tonic::transport::Endpoint::from_shared(format!("http://{at}")).expect("an address");
     let mut client = ServerReflectionClient::new(endpoint.connect().await.expect("connects"));
     let mut reflect = async |what| {
         let request = ServerReflectionRequest { host: String::new(), message_request: Some(what) };
         let requests = futures::stream::iter([request]);
-        let mut answers = client.server_reflection_info(requests).await.expect("answers").into_inner();
-        answers.message().await.expect("no error").expect("one answer").message_response.expect("says something")
+        let mut answers =
+            client.server_reflection_info(requests).await.expect("answers").into_inner();
+        answers
+            .message()
+            .await
+            .expect("no error")
+            .expect("one answer")
+            .message_response
+            .expect("says something")
     };
-    let MessageResponse::ListServicesResponse(services) = reflect(MessageRequest::ListServices(String::new())).await
+    let MessageResponse::ListServicesResponse(services) =
+        reflect(MessageRequest::ListServices(String::new())).await
     else {
         panic!("no list of services")
     };
@@ -178,8 +206,8 @@ async fn reflection_tells_services_and_their_descriptors() {
     }
 }
 
-/// A machine was restored from an image, so its node has forgotten entries that it had acknowledged, and becomes the
-/// leader without them.
+/// A machine was restored from an image, so its node has forgotten entries that it had
+/// acknowledged, and becomes the leader without them.
 #[tokio::test]
 async fn a_node_that_knows_more_than_its_leader_says_so() {
     let mut cluster = LocalCluster::start(3).await.expect("starts");
@@ -204,7 +232,11 @@ async fn a_node_that_knows_more_than_its_leader_says_so() {
         .expect("a new directory");
     cluster.restart(1).await.expect("starts on the old copy");
     cluster.restart(2).await.expect("starts again");
-    let others = Admin::new(&format!("{},{}", cluster.target_of(1), cluster.target_of(2).replace("quorate://", "")));
+    let others = Admin::new(&format!(
+        "{},{}",
+        cluster.target_of(1),
+        cluster.target_of(2).replace("quorate://", "")
+    ));
     let others = others.expect("addresses");
     cluster.leader().await.expect("the other two are a majority");
     // In a later term, they can win every election against the node that knows more.
@@ -238,7 +270,8 @@ async fn a_node_that_knows_more_than_its_leader_says_so() {
         Err(_) => false,
     })
     .await;
-    let mut files = fs::read_dir(cluster.dir(0)).expect("lists").map(|entry| entry.expect("lists").file_name());
+    let mut files =
+        fs::read_dir(cluster.dir(0)).expect("lists").map(|entry| entry.expect("lists").file_name());
     assert!(files.any(|name| name.to_string_lossy().starts_with("dump-")), "no dump");
 }
 
@@ -251,7 +284,8 @@ fn term(cluster: &LocalCluster, at: usize) -> u64 {
 /// Copies a folder with everything in it.
 fn copy(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).expect("a folder") {
-        let (path, kind) = entry.and_then(|entry| Ok((entry.path(), entry.file_type()?))).expect("an entry");
+        let (path, kind) =
+            entry.and_then(|entry| Ok((entry.path(), entry.file_type()?))).expect("an entry");
         let target = to.join(path.file_name().expect("a name"));
         if kind.is_dir() {
             fs::create_dir(&target).expect("a folder");

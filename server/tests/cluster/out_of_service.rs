@@ -1,5 +1,5 @@
-//! Tests the answers of a node that can't serve requests, because it is starting or has lost its quorum: to operators,
-//! to monitoring, and to new clients.
+//! Tests the answers of a node that can't serve requests, because it is starting or has lost its
+//! quorum: to operators, to monitoring, and to new clients.
 //!
 //! Not here: what it still serves (node.rs), elections (server/raft/src).
 
@@ -73,7 +73,10 @@ async fn a_node_without_a_quorum_says_so_everywhere_and_keeps_no_client_waiting(
     handshake.extend([0; 8]);
     handshake.extend(16_u32.to_be_bytes());
     handshake.extend([0; 16]);
-    assert!(send(&address, &handshake).await.is_empty(), "the connection is closed without a session");
+    assert!(
+        send(&address, &handshake).await.is_empty(),
+        "the connection is closed without a session"
+    );
 
     cluster.restart(others[0]).await.expect("starts again");
     ask_until(&address, "srvr", |answer| answer.contains("Mode: ")).await;
@@ -85,7 +88,11 @@ async fn a_node_without_a_quorum_says_so_everywhere_and_keeps_no_client_waiting(
 
 /// Returns the status and the text of a page.
 async fn get(address: &str, path: &str) -> String {
-    send_text(address, &format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")).await
+    send_text(
+        address,
+        &format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"),
+    )
+    .await
 }
 
 #[tokio::test]
@@ -104,29 +111,44 @@ async fn a_starting_node_is_alive_but_not_ready() {
     assert!(get(&address, "/livez").await.starts_with("HTTP/1.1 200 "));
     let ready = get(&address, "/readyz").await;
     assert!(
-        ready.starts_with("HTTP/1.1 503 ") && ready.contains("this node is starting: it reads its data"),
+        ready.starts_with("HTTP/1.1 503 ")
+            && ready.contains("this node is starting: it reads its data"),
         "{ready}"
     );
-    let admin = Admin::new(&format!("quorate://{}", starting.context().address().client)).expect("well-formed");
+    let admin = Admin::new(&format!("quorate://{}", starting.context().address().client))
+        .expect("well-formed");
     let status = admin.status().await.expect("answers");
-    assert!(!status.healthy && status.warnings.iter().any(|text| text.contains("is starting")), "{status:?}");
+    assert!(
+        !status.healthy && status.warnings.iter().any(|text| text.contains("is starting")),
+        "{status:?}"
+    );
 
     // If the client only knows this node, it gets an error. If it knows another one, it uses that.
     let error = admin.sessions(SessionId(0), 0).await.expect_err("it serves nobody");
     assert!(error.code() == Code::Behind && error.detail().contains("is starting"), "{error}");
     let other = tempfile::tempdir().expect("a folder");
-    let options_of_other = NodeOptions { log_segment_bytes: 8 << 20, ..NodeOptions::new(other.path()) };
+    let options_of_other =
+        NodeOptions { log_segment_bytes: 8 << 20, ..NodeOptions::new(other.path()) };
     let other = Node::start(options_of_other, system()).await.expect("starts");
     init::init(other.context(), true).await.expect("a cluster of one");
-    let both = format!("quorate://{},{}", starting.context().address().client, other.context().address().client);
+    let both = format!(
+        "quorate://{},{}",
+        starting.context().address().client,
+        other.context().address().client
+    );
     for _ in 0..8 {
         let admin = Admin::new(&both).expect("well-formed");
-        admin.sessions(SessionId(0), 0).await.expect("the node that serves is found, in whatever order they are tried");
+        admin
+            .sessions(SessionId(0), 0)
+            .await
+            .expect("the node that serves is found, in whatever order they are tried");
     }
 
     let _node = starting.run().await.expect("reads its data");
-    ask_until(&address, "GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n", |answer| {
-        answer.starts_with("HTTP/1.1 200 ")
-    })
+    ask_until(
+        &address,
+        "GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n",
+        |answer| answer.starts_with("HTTP/1.1 200 "),
+    )
     .await;
 }

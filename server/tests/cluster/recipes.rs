@@ -1,4 +1,5 @@
-//! Tests recipes on three real nodes: calls, parked calls while nodes fail, hooks, timers, queries, events, restarts.
+//! Tests recipes on three real nodes: calls, parked calls while nodes fail, hooks, timers, queries,
+//! events, restarts.
 //!
 //! The component is plugins/host/tests/guests/basic.wat, which describes its methods.
 
@@ -20,8 +21,8 @@ const BASIC: &[u8] = include_bytes!("../../../plugins/host/tests/guests/basic.wa
 
 const MOVING: &[u8] = include_bytes!("../../../plugins/host/tests/guests/moving.wasm");
 
-/// Creates a new client each time, because within one process an idle connection would keep a stopped node's directory
-/// locked.
+/// Creates a new client each time, because within one process an idle connection would keep a
+/// stopped node's directory locked.
 fn admin(cluster: &LocalCluster) -> Admin {
     Admin::new(&cluster.target()).expect("well formed").timeout(PATIENCE)
 }
@@ -33,7 +34,10 @@ async fn cluster() -> LocalCluster {
     assert_eq!((plugin.name.as_str(), plugin.methods.len()), ("basic", 16));
     let id = PluginId::parse(&plugin.id).expect("a hash");
     let instance = admin.activate("basic", id, "").await.expect("all have compiled it");
-    assert_eq!((instance.status.as_str(), instance.root.as_str()), ("active", "/quorate/recipes/basic"));
+    assert_eq!(
+        (instance.status.as_str(), instance.root.as_str()),
+        ("active", "/quorate/recipes/basic")
+    );
     cluster
 }
 
@@ -47,7 +51,11 @@ async fn client(target: &str) -> Client {
 }
 
 /// Makes a call that parks, and waits until the cluster has it.
-async fn parked(client: &Client, cluster: &LocalCluster, count: u64) -> tokio::task::JoinHandle<Result<Called>> {
+async fn parked(
+    client: &Client,
+    cluster: &LocalCluster,
+    count: u64,
+) -> tokio::task::JoinHandle<Result<Called>> {
     let call = client.call("basic", "park", "").timeout(PATIENCE);
     let waiting = tokio::spawn(call);
     until_parked(cluster, count).await;
@@ -56,7 +64,10 @@ async fn parked(client: &Client, cluster: &LocalCluster, count: u64) -> tokio::t
 
 async fn until_parked(cluster: &LocalCluster, count: u64) {
     until(&format!("{count} calls are parked"), async || {
-        admin(cluster).list_recipes(Some("basic")).await.is_ok_and(|listed| listed.instances[0].parked == count)
+        admin(cluster)
+            .list_recipes(Some("basic"))
+            .await
+            .is_ok_and(|listed| listed.instances[0].parked == count)
     })
     .await;
 }
@@ -67,7 +78,8 @@ async fn text(call: impl IntoFuture<Output = Result<Called>>) -> String {
 }
 
 async fn came(waiting: tokio::task::JoinHandle<Result<Called>>) -> (String, u64) {
-    let called = timeout(PATIENCE, waiting).await.expect("in time").expect("no panic").expect("answered");
+    let called =
+        timeout(PATIENCE, waiting).await.expect("in time").expect("no panic").expect("answered");
     (String::from_utf8(called.reply.to_vec()).expect("text"), called.zxid.0)
 }
 
@@ -78,25 +90,41 @@ async fn calls_queries_and_refusals() {
     let ann = client(&cluster.target()).await;
     assert_eq!(text(ann.call("basic", "echo", "hello")).await, "hello");
     let refused = ann.call("basic", "fail", "no luck").await.expect_err("it fails");
-    assert_eq!((refused.code(), refused.about(), refused.detail()), (Code::Conflict, "basic.fail", "no luck"));
+    assert_eq!(
+        (refused.code(), refused.about(), refused.detail()),
+        (Code::Conflict, "basic.fail", "no luck")
+    );
     for (instance, method, code) in [
         ("basic", "bad", Code::Trapped),
         ("basic", "never", Code::OutOfFuel),
         ("basic", "nothing", Code::UnknownMethod),
         ("other", "echo", Code::UnknownInstance),
     ] {
-        assert_eq!(ann.call(instance, method, "").await.expect_err("refused").code(), code, "{instance}.{method}");
+        assert_eq!(
+            ann.call(instance, method, "").await.expect_err("refused").code(),
+            code,
+            "{instance}.{method}"
+        );
     }
     assert_eq!(ann.query("basic", "look", "").await.expect_err("not made").code(), Code::NotFound);
     assert_eq!(text(ann.call("basic", "make", "made")).await, "0");
     assert_eq!(text(ann.query("basic", "look", "")).await, "made");
-    assert_eq!(ann.query("basic", "echo", "").await.expect_err("it may change things").code(), Code::Unsupported);
     assert_eq!(
-        ann.set("/quorate/recipes/basic/made", "mine").await.expect_err("only the recipe writes there").code(),
+        ann.query("basic", "echo", "").await.expect_err("it may change things").code(),
+        Code::Unsupported
+    );
+    assert_eq!(
+        ann.set("/quorate/recipes/basic/made", "mine")
+            .await
+            .expect_err("only the recipe writes there")
+            .code(),
         Code::NoAuth
     );
     admin.deactivate("basic").await.expect("it goes");
-    assert_eq!(ann.call("basic", "echo", "").await.expect_err("no native twin").code(), Code::Inactive);
+    assert_eq!(
+        ann.call("basic", "echo", "").await.expect_err("no native twin").code(),
+        Code::Inactive
+    );
     let rolled_back = admin.rollback("basic").await.expect("back");
     assert_eq!(rolled_back.status, "active");
     assert_eq!(text(ann.query("basic", "look", "")).await, "made");
@@ -159,10 +187,18 @@ async fn a_call_that_is_withdrawn_is_gone_and_one_that_was_faster_is_told() {
     let waiting = tokio::spawn(call);
     until_parked(&cluster, 1).await;
     canceller.cancel();
-    let error = timeout(PATIENCE, waiting).await.expect("in time").expect("no panic").expect_err("withdrawn");
+    let error = timeout(PATIENCE, waiting)
+        .await
+        .expect("in time")
+        .expect("no panic")
+        .expect_err("withdrawn");
     assert_eq!((error.code(), error.retry()), (Code::Cancelled, Retry::Safe));
     until_parked(&cluster, 0).await;
-    let error = ann.call("basic", "park", "").timeout(Duration::from_millis(300)).await.expect_err("nobody frees it");
+    let error = ann
+        .call("basic", "park", "")
+        .timeout(Duration::from_millis(300))
+        .await
+        .expect_err("nobody frees it");
     assert_eq!((error.code(), error.retry()), (Code::OperationTimeout, Retry::Safe));
     until_parked(&cluster, 0).await;
     // Dropping the future cancels its call.
@@ -179,7 +215,8 @@ async fn rule_23_events_are_followed_like_changes_and_notices_reach_their_sessio
     let mut notices = ann.notices();
     let mut events = ann.watch("/quorate/recipes/basic/events").recursive().await.expect("armed");
     let reply = ann.call("basic", "tell", "first").await.expect("told");
-    let item = timeout(PATIENCE, events.next()).await.expect("in time").expect("open").expect("well");
+    let item =
+        timeout(PATIENCE, events.next()).await.expect("in time").expect("open").expect("well");
     let WatchItem::Event { event, value } = item else { panic!("{item:?}") };
     assert_eq!((event.kind, event.zxid), (EventKind::Emitted, reply.zxid));
     assert_eq!(event.path, "/quorate/recipes/basic/events/news");
@@ -193,7 +230,8 @@ async fn rule_23_events_are_followed_like_changes_and_notices_reach_their_sessio
         .from(quorate_client::model::Zxid(reply.zxid.0 - 1))
         .await
         .expect("armed");
-    let item = timeout(PATIENCE, again.next()).await.expect("in time").expect("open").expect("well");
+    let item =
+        timeout(PATIENCE, again.next()).await.expect("in time").expect("open").expect("well");
     let WatchItem::Event { event, value } = item else { panic!("{item:?}") };
     assert_eq!(event.zxid, reply.zxid);
     assert_eq!(value.and_then(|(data, _)| data).as_deref(), Some(&b"first"[..]));
@@ -222,10 +260,12 @@ async fn recipes_come_back_from_disk() {
 async fn a_migration_goes_on_over_the_death_of_its_leader_and_calls_wait_for_it() {
     let mut cluster = cluster().await;
     let ann = client(&cluster.target()).await;
-    // The leader raises the feature level in one of its rounds. Below the second level, a migration must fit into one
-    // entry.
+    // The leader raises the feature level in one of its rounds. Below the second level, a migration
+    // must fit into one entry.
     let deadline = Instant::now() + PATIENCE;
-    while admin(&cluster).status().await.expect("there").feature_level < FEATURE_LEVEL_SIGNED_RECIPES {
+    while admin(&cluster).status().await.expect("there").feature_level
+        < FEATURE_LEVEL_SIGNED_RECIPES
+    {
         assert!(Instant::now() < deadline, "all nodes can run the second level");
         sleep(Duration::from_millis(20)).await;
     }
@@ -234,25 +274,32 @@ async fn a_migration_goes_on_over_the_death_of_its_leader_and_calls_wait_for_it(
     let leader = cluster.leader().await.expect("one leads");
     let begun = admin(&cluster).activate("basic", moving, "").await.expect("all have compiled it");
     assert!(["migrating", "active"].contains(&begun.status.as_str()), "{begun:?}");
-    let waiting: Vec<_> =
-        (0..8).map(|n| tokio::spawn(ann.call("basic", "echo", n.to_string()).into_future())).collect();
+    let waiting: Vec<_> = (0..8)
+        .map(|n| tokio::spawn(ann.call("basic", "echo", n.to_string()).into_future()))
+        .collect();
     cluster.stop(leader).await;
     cluster.leader().await.expect("another leads");
     let migrated = admin(&cluster).migrated("basic", |_| ()).await.expect("it ends");
-    assert_eq!((migrated.status.as_str(), migrated.state_version, migrated.plugin), ("active", 2, id));
+    assert_eq!(
+        (migrated.status.as_str(), migrated.state_version, migrated.plugin),
+        ("active", 2, id)
+    );
     for (n, waiting) in waiting.into_iter().enumerate() {
         assert_eq!(came(waiting).await.0, n.to_string());
     }
     cluster.restart(leader).await.expect("it comes back");
     let last = ann.get("/quorate/recipes/basic/mMH").await.expect("the last step made it");
     assert_eq!(last.data.as_deref(), Some(&b"mMH"[..]));
-    let back = admin(&cluster).rollback("basic").await.expect("the old one takes its layout").status;
+    let back =
+        admin(&cluster).rollback("basic").await.expect("the old one takes its layout").status;
     assert_eq!(back, "active");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_24_the_standard_recipes_enter_the_log_at_the_clusters_birth() {
-    let cluster = LocalCluster::start_with(3, |options| options.standard_recipes = true).await.expect("three nodes");
+    let cluster = LocalCluster::start_with(3, |options| options.standard_recipes = true)
+        .await
+        .expect("three nodes");
     let deadline = Instant::now() + PATIENCE;
     let listed = loop {
         let listed = admin(&cluster).list_recipes(None).await.expect("listed");
@@ -262,10 +309,14 @@ async fn rule_24_the_standard_recipes_enter_the_log_at_the_clusters_birth() {
         assert!(Instant::now() < deadline, "never complete: {:?}", listed.instances);
         sleep(Duration::from_millis(50)).await;
     };
-    let mut names: Vec<_> =
-        listed.instances.iter().map(|instance| (instance.name.as_str(), instance.status.as_str())).collect();
+    let mut names: Vec<_> = listed
+        .instances
+        .iter()
+        .map(|instance| (instance.name.as_str(), instance.status.as_str()))
+        .collect();
     names.sort_unstable();
-    let expected = ["assignment", "barrier", "counter", "election", "group", "lock", "queue", "semaphore"];
+    let expected =
+        ["assignment", "barrier", "counter", "election", "group", "lock", "queue", "semaphore"];
     assert_eq!(names, expected.map(|name| (name, "active")));
     assert_eq!(listed.plugins.len(), expected.len());
 }
@@ -287,7 +338,10 @@ async fn recipe_calls(client: &Client) -> Vec<(&'static str, Result<()>)> {
         ("group?", client.group("a").members().await.map(drop)),
         ("lock", client.lock("a").acquire().await.map(drop)),
         ("lock?", client.lock("a").holders().await.map(drop)),
-        ("queue", client.queue("a").put(quorate_client::recipes::queue::Item::new("b")).await.map(drop)),
+        (
+            "queue",
+            client.queue("a").put(quorate_client::recipes::queue::Item::new("b")).await.map(drop),
+        ),
         ("queue?", client.queue("a").stats().await.map(drop)),
         ("semaphore", client.semaphore("a").acquire().await.map(drop)),
         ("semaphore?", client.semaphore("a").holders().await.map(drop)),
@@ -296,7 +350,9 @@ async fn recipe_calls(client: &Client) -> Vec<(&'static str, Result<()>)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_21_without_its_component_a_recipe_has_no_verbs() {
-    let cluster = LocalCluster::start_with(1, |options| options.standard_recipes = true).await.expect("a node");
+    let cluster = LocalCluster::start_with(1, |options| options.standard_recipes = true)
+        .await
+        .expect("a node");
     admin(&cluster).standard_recipes().await.expect("they come");
     let ann = client(&cluster.target()).await;
     for (call, done) in recipe_calls(&ann).await {
@@ -322,7 +378,10 @@ async fn rule_21_without_its_component_a_recipe_has_no_verbs() {
     let path = guard.path().to_owned();
     let token = guard.token();
     assert_eq!(guard.release().await.expect_err("no native twin").code(), Code::Inactive);
-    let guarded = vec![quorate_client::step::guard(&path, token), quorate_client::step::create("/guarded", "")];
+    let guarded = vec![
+        quorate_client::step::guard(&path, token),
+        quorate_client::step::create("/guarded", ""),
+    ];
     ann.multi(guarded).await.expect("the grant is there");
     for name in &names {
         assert_eq!(admin(&cluster).rollback(name).await.expect("back").status, "active");
@@ -334,7 +393,8 @@ async fn rule_21_without_its_component_a_recipe_has_no_verbs() {
     }
 }
 
-/// Counts entries of the log instead of time: a write of another client must not wait for all open calls.
+/// Counts entries of the log instead of time: a write of another client must not wait for all open
+/// calls.
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_that_run_out_of_fuel_do_not_fill_the_log() {
     let cluster = cluster().await;
@@ -344,7 +404,9 @@ async fn calls_that_run_out_of_fuel_do_not_fill_the_log() {
         greedy.push(client(&cluster.target_of(0)).await);
     }
 
-    let calls = greedy.iter().flat_map(|client| (0..128).map(|_| client.call("basic", "never", "").timeout(PATIENCE)));
+    let calls = greedy
+        .iter()
+        .flat_map(|client| (0..128).map(|_| client.call("basic", "never", "").timeout(PATIENCE)));
     let calls: Vec<_> = calls.map(|call| tokio::spawn(call.into_future())).collect();
     let first = other.create("/other", "").await.expect("creates").stat.mzxid;
     let mut writes = vec![first];
@@ -353,7 +415,10 @@ async fn calls_that_run_out_of_fuel_do_not_fill_the_log() {
     }
 
     for call in calls {
-        assert_eq!(call.await.expect("no panic").expect_err("it never ends").code(), Code::OutOfFuel);
+        assert_eq!(
+            call.await.expect("no panic").expect_err("it never ends").code(),
+            Code::OutOfFuel
+        );
     }
     let longest_wait = writes.windows(2).map(|pair| pair[1].0 - pair[0].0).max();
     assert!(longest_wait.is_some_and(|entries| entries < 100), "{writes:?}");

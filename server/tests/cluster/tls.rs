@@ -1,6 +1,8 @@
-//! Tests TLS with whole nodes: three nodes with certificates, clients with and without, renewal, and errors.
+//! Tests TLS with whole nodes: three nodes with certificates, clients with and without, renewal,
+//! and errors.
 //!
-//! Not here: single handshakes and files (server/common/src/tls/tests.rs), the command line (cert.rs).
+//! Not here: single handshakes and files (server/common/src/tls/tests.rs), the command line
+//! (cert.rs).
 
 use std::{
     fs,
@@ -16,8 +18,8 @@ use quorate_client::{
     model::{Acl, Code, Identity, NodeId, Permissions},
 };
 use quorate_jute::{
-    ConnectRequest, Reader, ReplyHeader, Request, RequestHeader, Response, begin_frame, codes::op, end_frame,
-    take_frame,
+    ConnectRequest, Reader, ReplyHeader, Request, RequestHeader, Response, begin_frame, codes::op,
+    end_frame, take_frame,
 };
 use quorate_seam::{SystemNet, free_ports};
 use quorate_server::{
@@ -71,11 +73,13 @@ async fn a_cluster_with_tls_knows_its_members_and_its_clients_by_their_certifica
     let numbers = [3, 1, 2];
     let mut cluster = LocalCluster::secure(3, |at| made.node(numbers[at])).await.expect("starts");
     for (at, number) in numbers.into_iter().enumerate() {
-        let active = cluster.node(at).expect("runs").context().active().expect("belongs to the cluster");
+        let active =
+            cluster.node(at).expect("runs").context().active().expect("belongs to the cluster");
         assert_eq!(active.identity.node, NodeId(number));
     }
     let target = cluster.target();
-    let app = Client::builder().tls(as_client(&made, "app")).connect(&target).await.expect("connects");
+    let app =
+        Client::builder().tls(as_client(&made, "app")).connect(&target).await.expect("connects");
     let identities = app.who_am_i().await.expect("is told");
     let named = Identity::new("x509", "CN=app");
     assert!(identities.contains(&named), "{identities:?}");
@@ -83,24 +87,32 @@ async fn a_cluster_with_tls_knows_its_members_and_its_clients_by_their_certifica
     app.create("/mine", "secret").acl(vec![mine]).await.expect("creates");
     app.create("/auth", "secret").acl(Acl::creator()).await.expect("creates");
 
-    // Only with the connection string. Without a certificate, the client has no identity of its own.
+    // Only with the connection string. Without a certificate, the client has no identity of its
+    // own.
     let ca = made.client_ca().display().to_string();
     let with_ca = format!("quorates{}?ca={ca}", target.strip_prefix("quorate").expect("plain"));
     let stranger = Client::connect(&with_ca).await.expect("connects");
-    let other = Client::builder().tls(as_client(&made, "other")).connect(&target).await.expect("connects");
+    let other =
+        Client::builder().tls(as_client(&made, "other")).connect(&target).await.expect("connects");
     for path in ["/mine", "/auth"] {
         assert_eq!(app.get(path).await.expect("is let in").data.as_deref(), Some(&b"secret"[..]));
         for refused in [&stranger, &other] {
-            assert_eq!(refused.get(path).await.map_err(|error| error.code()).err(), Some(Code::NoAuth), "{path}");
+            assert_eq!(
+                refused.get(path).await.map_err(|error| error.code()).err(),
+                Some(Code::NoAuth),
+                "{path}"
+            );
         }
     }
-    // Not connected to the node that is stopped below, because within one process the connection would continue after
-    // that.
-    let staying = cluster.target_of(numbers.iter().position(|number| *number == 1).expect("is there"));
+    // Not connected to the node that is stopped below, because within one process the connection
+    // would continue after that.
+    let staying =
+        cluster.target_of(numbers.iter().position(|number| *number == 1).expect("is there"));
     let admin = Admin::new(&format!("{staying}?ca={ca}")).expect("well-formed");
     assert_eq!(admin.status().await.expect("answers").members.len(), 3);
 
-    // A node that returns with an empty directory gets another id, for which its certificate is valid, too.
+    // A node that returns with an empty directory gets another id, for which its certificate is
+    // valid, too.
     let lost = (0..3).find(|at| numbers[*at] == 2).expect("is there");
     cluster.stop(lost).await;
     cluster.wipe(lost).expect("is stopped");
@@ -109,7 +121,9 @@ async fn a_cluster_with_tls_knows_its_members_and_its_clients_by_their_certifica
     loop {
         let members = admin.status().await.map(|status| status.members).unwrap_or_default();
         let fresh = |id: u64| id > tls::MEMBERS_MAX && id % tls::MEMBERS_MAX == 2;
-        if members.len() == 3 && members.iter().any(|seen| fresh(seen.id) && seen.role != "learner" && seen.reachable) {
+        if members.len() == 3
+            && members.iter().any(|seen| fresh(seen.id) && seen.role != "learner" && seen.reachable)
+        {
             break;
         }
         assert!(Instant::now() < deadline, "not taken in: {members:?}");
@@ -118,8 +132,8 @@ async fn a_cluster_with_tls_knows_its_members_and_its_clients_by_their_certifica
     app.set("/mine", "again").await.expect("goes on");
 }
 
-/// `quorate cert node --host db1` creates such certificates: they contain the host name, but the membership has the IP
-/// address.
+/// `quorate cert node --host db1` creates such certificates: they contain the host name, but the
+/// membership has the IP address.
 #[tokio::test]
 async fn a_lost_node_comes_back_where_certificates_have_names_alone() {
     let made = Certificates::new();
@@ -130,9 +144,15 @@ async fn a_lost_node_comes_back_where_certificates_have_names_alone() {
         let member = at as u64 + 1;
         let hosts = ["localhost".to_owned()];
         let mut tls = made.node(member);
-        (tls.peer.cert, tls.peer.key) =
-            made.issue(&format!("named-{member}"), |peers, _| peers.peer(member, &hosts, Duration::from_secs(86_400)));
-        let options = NodeOptions { listen_peer: join[at].clone(), join: join.clone(), tls, ..NodeOptions::new(dir) };
+        (tls.peer.cert, tls.peer.key) = made.issue(&format!("named-{member}"), |peers, _| {
+            peers.peer(member, &hosts, Duration::from_secs(86_400))
+        });
+        let options = NodeOptions {
+            listen_peer: join[at].clone(),
+            join: join.clone(),
+            tls,
+            ..NodeOptions::new(dir)
+        };
         Node::start(options, system()).await.expect("starts")
     };
     let mut nodes = Vec::new();
@@ -141,8 +161,9 @@ async fn a_lost_node_comes_back_where_certificates_have_names_alone() {
     }
     init::init(nodes[0].context(), false).await.expect("initialises");
     let deadline = Instant::now() + PATIENCE;
-    let leads =
-        |node: &Node| node.context().active().is_some_and(|active| active.handle.leadership().borrow().is_leader);
+    let leads = |node: &Node| {
+        node.context().active().is_some_and(|active| active.handle.leadership().borrow().is_leader)
+    };
     while !nodes.iter().any(leads) {
         assert!(Instant::now() < deadline, "nobody leads");
         sleep(Duration::from_millis(20)).await;
@@ -174,15 +195,23 @@ async fn clients_are_told_why_they_are_not_let_in() {
     assert!(message.contains("it does not speak TLS"), "{message}");
     let message = trouble(Some(as_client(&other, "app")), &closed.target()).await;
     assert!(message.contains("signed by no CA that is trusted here"), "{message}");
-    let message = trouble(Some(as_client(&made, "app").server_name("elsewhere")), &closed.target()).await;
+    let message =
+        trouble(Some(as_client(&made, "app").server_name("elsewhere")), &closed.target()).await;
     assert!(message.contains("not for elsewhere, but for"), "{message}");
     let message = trouble(Some(Tls::new().ca_file(made.client_ca())), &closed.target()).await;
     assert!(message.contains("it asks for a client certificate"), "{message}");
     let (cert, key) = other.client("app");
     let foreign = Tls::new().ca_file(made.client_ca()).cert_file(cert).key_file(key);
     let message = trouble(Some(foreign), &closed.target()).await;
-    assert!(message.contains("does not trust the CA") || message.contains("does not accept"), "{message}");
-    Client::builder().tls(as_client(&made, "app")).connect(&closed.target()).await.expect("is let in");
+    assert!(
+        message.contains("does not trust the CA") || message.contains("does not accept"),
+        "{message}"
+    );
+    Client::builder()
+        .tls(as_client(&made, "app"))
+        .connect(&closed.target())
+        .await
+        .expect("is let in");
 }
 
 #[tokio::test]
@@ -207,13 +236,17 @@ async fn a_peer_is_only_the_member_of_its_certificate() {
     let error = as_peer(&other, 3).await.expect_err("is of another CA").to_string();
     assert!(error.contains("no CA that is trusted here"), "{error}");
     let plain = Peers::new(raft::Identity { cluster: 0, id: NodeId(0) }, Arc::new(SystemNet), None);
-    plain.call_address(&address, wire::INFO, Bytes::new(), PATIENCE).await.expect_err("speaks plain text");
+    plain
+        .call_address(&address, wire::INFO, Bytes::new(), PATIENCE)
+        .await
+        .expect_err("speaks plain text");
 }
 
 #[tokio::test]
 async fn nodes_with_the_same_number_found_no_cluster() {
     let made = Certificates::new();
-    let error = LocalCluster::secure(2, |_| made.node(1)).await.expect_err("both are member 1").to_string();
+    let error =
+        LocalCluster::secure(2, |_| made.node(1)).await.expect_err("both are member 1").to_string();
     assert!(error.contains("are both for member 1"), "{error}");
 }
 
@@ -225,16 +258,22 @@ async fn new_certificates_are_taken_while_old_connections_go_on() {
     let with_name = |name: &str| Client::builder().tls(as_client(&made, "app").server_name(name));
     let old = with_name("localhost").connect(&cluster.target()).await.expect("connects");
     old.create("/a", "").ephemeral().await.expect("creates");
-    let fresh = made
-        .issue("fresh", |_, clients| clients.server(1, &["fresh.example".into()], Duration::from_secs(86_400 * 90)));
+    let fresh = made.issue("fresh", |_, clients| {
+        clients.server(1, &["fresh.example".into()], Duration::from_secs(86_400 * 90))
+    });
     fs::rename(fresh.1, &config.client.key).expect("ours");
     fs::rename(fresh.0, &config.client.cert).expect("ours");
     cluster.node(0).expect("runs").context().tls().reload();
     with_name("fresh.example").connect(&cluster.target()).await.expect("sees the new one");
-    let message = trouble(Some(as_client(&made, "app").server_name("localhost")), &cluster.target()).await;
+    let message =
+        trouble(Some(as_client(&made, "app").server_name("localhost")), &cluster.target()).await;
     assert!(message.contains("but for fresh.example"), "{message}");
     old.set("/a", "1").await.expect("goes on");
-    assert_eq!((old.state(), old.last_trouble().as_str()), (State::Connected, ""), "it never had to connect again");
+    assert_eq!(
+        (old.state(), old.last_trouble().as_str()),
+        (State::Connected, ""),
+        "it never had to connect again"
+    );
 }
 
 #[tokio::test]
@@ -244,10 +283,16 @@ async fn plain_clients_may_stay_while_others_move_over() {
     config.client.plain_too = true;
     let cluster = LocalCluster::secure(1, |_| config.clone()).await.expect("starts");
     let plain = Client::connect(&cluster.target()).await.expect("connects");
-    let with_tls = Client::builder().tls(as_client(&made, "app")).connect(&cluster.target()).await.expect("connects");
+    let with_tls = Client::builder()
+        .tls(as_client(&made, "app"))
+        .connect(&cluster.target())
+        .await
+        .expect("connects");
     plain.create("/a", "1").await.expect("creates");
     assert_eq!(with_tls.get("/a").await.expect("reads").data.as_deref(), Some(&b"1"[..]));
-    assert!(plain.who_am_i().await.expect("is told").iter().all(|identity| identity.scheme != "x509"));
+    assert!(
+        plain.who_am_i().await.expect("is told").iter().all(|identity| identity.scheme != "x509")
+    );
 }
 
 /// Returns TLS settings for a client that knows nothing about Quorate.
@@ -283,7 +328,8 @@ async fn who_am_i(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Vec<(Strin
     let mut out = BytesMut::new();
     let at = begin_frame(&mut out);
     let password = Bytes::from_static(&[0; 16]);
-    ConnectRequest { timeout_ms: 30_000, password, read_only: Some(false), ..Default::default() }.encode(&mut out);
+    ConnectRequest { timeout_ms: 30_000, password, read_only: Some(false), ..Default::default() }
+        .encode(&mut out);
     end_frame(&mut out, at);
     let at = begin_frame(&mut out);
     RequestHeader { xid: 1, op: op::WHO_AM_I }.encode(&mut out);
@@ -295,12 +341,18 @@ async fn who_am_i(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Vec<(Strin
     while frames.len() < 2 {
         match take_frame(&mut input, 1 << 20).expect("whole") {
             Some(frame) => frames.push(frame),
-            None => assert_ne!(stream.read_buf(&mut input).await.expect("is answered"), 0, "closed instead"),
+            None => assert_ne!(
+                stream.read_buf(&mut input).await.expect("is answered"),
+                0,
+                "closed instead"
+            ),
         }
     }
     let mut reader = Reader::new(&frames[1]);
     assert_eq!(ReplyHeader::decode(&mut reader).expect("a header").error, 0);
-    let Ok(Response::Who(who)) = Response::decode(op::WHO_AM_I, &mut reader) else { panic!("another answer") };
+    let Ok(Response::Who(who)) = Response::decode(op::WHO_AM_I, &mut reader) else {
+        panic!("another answer")
+    };
     who.into_iter().map(|info| (info.scheme, info.user)).collect()
 }
 
@@ -313,9 +365,12 @@ async fn zookeepers_clients_have_tls_on_the_port_they_know() {
     let address = cluster.zookeeper(0).expect("is spoken");
     let name = || rustls::pki_types::ServerName::try_from("127.0.0.1").expect("an address");
     let ip = ("ip".to_owned(), "127.0.0.1".to_owned());
-    for (identity, more) in [(Some("kazoo"), vec![("x509".to_owned(), "CN=kazoo".to_owned())]), (None, Vec::new())] {
+    for (identity, more) in
+        [(Some("kazoo"), vec![("x509".to_owned(), "CN=kazoo".to_owned())]), (None, Vec::new())]
+    {
         let socket = TcpStream::connect(&address).await.expect("connects");
-        let stream = plain_tls(&made, identity).connect(name(), socket).await.expect("shakes hands");
+        let stream =
+            plain_tls(&made, identity).connect(name(), socket).await.expect("shakes hands");
         assert_eq!(who_am_i(stream).await, [vec![ip.clone()], more].concat());
     }
     assert_eq!(who_am_i(TcpStream::connect(&address).await.expect("connects")).await, [ip]);
@@ -334,12 +389,15 @@ async fn an_expired_certificate_is_refused_on_resumed_sessions_too() {
     let address = cluster.zookeeper(0).expect("is spoken");
     // Certificates are valid from a time in the past, because clocks may differ.
     let begins = |cert: &Path| {
-        let der = tls::certificates(&fs::read(cert).expect("made")).expect("a certificate").remove(0);
-        u64::try_from(tls::Certificate::read(&der).expect("well-formed").not_before).expect("after 1970")
+        let der =
+            tls::certificates(&fs::read(cert).expect("made")).expect("a certificate").remove(0);
+        u64::try_from(tls::Certificate::read(&der).expect("well-formed").not_before)
+            .expect("after 1970")
     };
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970");
     let valid = now - Duration::from_secs(begins(&made.client("other").0)) + Duration::from_secs(3);
-    let connector = tls_with(&made, Some(made.issue("short", |_, clients| clients.client("short", valid))));
+    let connector =
+        tls_with(&made, Some(made.issue("short", |_, clients| clients.client("short", valid))));
     let name = rustls::pki_types::ServerName::try_from("127.0.0.1").expect("an address");
     let resume = async || {
         let socket = TcpStream::connect(&address).await.expect("connects");

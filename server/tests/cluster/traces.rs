@@ -1,4 +1,5 @@
-//! Tests traces with a collector that speaks OpenTelemetry's protocol: requests continue the trace of their caller.
+//! Tests traces with a collector that speaks OpenTelemetry's protocol: requests continue the trace
+//! of their caller.
 //!
 //! Not here: which requests begin a trace of their own (`src/traces.rs`).
 
@@ -31,7 +32,11 @@ impl TraceService for Collector {
         &self,
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
-        let scopes = request.into_inner().resource_spans.into_iter().flat_map(|resource| resource.scope_spans);
+        let scopes = request
+            .into_inner()
+            .resource_spans
+            .into_iter()
+            .flat_map(|resource| resource.scope_spans);
         for span in scopes.flat_map(|scope| scope.spans) {
             // The test may be over.
             let _ = self.0.send(span);
@@ -68,8 +73,14 @@ async fn requests_continue_the_trace_of_their_caller() -> Result<()> {
     let names: Vec<&str> = received.iter().map(|span| span.name.as_str()).collect();
     ensure!(names == ["create", "get"], "{received:?}");
     for span in &received {
-        ensure!(span.trace_id[..2] == [0x4b, 0xf9] && span.parent_span_id[..2] == [0x00, 0xf0], "{span:?}");
-        ensure!(span.span_id.len() == 8 && span.start_time_unix_nano <= span.end_time_unix_nano, "{span:?}");
+        ensure!(
+            span.trace_id[..2] == [0x4b, 0xf9] && span.parent_span_id[..2] == [0x00, 0xf0],
+            "{span:?}"
+        );
+        ensure!(
+            span.span_id.len() == 8 && span.start_time_unix_nano <= span.end_time_unix_nano,
+            "{span:?}"
+        );
     }
     let attributes = format!("{:?}", received[0].attributes);
     ensure!(attributes.contains(&created.stat.czxid.to_string()), "{attributes}");

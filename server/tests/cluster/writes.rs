@@ -1,6 +1,7 @@
 //! Tests writes that arrive in one frame: the node admits them together, and no client can tell.
 //!
-//! Not here: the limits for unanswered writes (`session/writes.rs`), what each kind of write does (client.rs).
+//! Not here: the limits for unanswered writes (`session/writes.rs`), what each kind of write does
+//! (client.rs).
 
 use bytes::Bytes;
 use quorate_client::Client;
@@ -25,10 +26,17 @@ async fn writes_of_any_size_in_one_frame_are_applied_once_and_in_order() {
         let size = |seq: u64| [0, 100, 20_000, 7, 9_000][seq as usize % 5];
         // The second frame repeats half of the first one, as after a lost reply.
         for numbers in [1..=60, 31..=100] {
-            let requests = numbers.map(|seq| set(seq, seq, vec![seq as u8; size(seq)].into())).collect();
+            let requests =
+                numbers.map(|seq| set(seq, seq, vec![seq as u8; size(seq)].into())).collect();
             for (seq, result) in raw.exchange(requests).await {
-                let Ok(Body::Write(Reply::Set { stat })) = result else { panic!("{seq}: {result:?}") };
-                assert_eq!((stat.version as u64, stat.data_length as usize), (seq, size(seq)), "{transport:?}");
+                let Ok(Body::Write(Reply::Set { stat })) = result else {
+                    panic!("{seq}: {result:?}")
+                };
+                assert_eq!(
+                    (stat.version as u64, stat.data_length as usize),
+                    (seq, size(seq)),
+                    "{transport:?}"
+                );
             }
         }
         assert_eq!(client.get("/a").await.expect("reads").stat.version, 100);
@@ -44,10 +52,16 @@ async fn the_writes_before_an_invalid_request_are_carried_out() {
         let (cluster, client) = cluster_with_a_znode().await;
         let mut raw = connect(&cluster, TRANSPORTS[0], opening()).await;
         let data = Bytes::from_static;
-        let requests = vec![set(1, 1, data(b"first")), set(2, 2, data(b"second")), invalid, set(4, 3, data(b"late"))];
+        let requests = vec![
+            set(1, 1, data(b"first")),
+            set(2, 2, data(b"second")),
+            invalid,
+            set(4, 3, data(b"late")),
+        ];
         raw.frames.send(v1::ClientFrame { requests, ..Default::default() }).await.expect("is sent");
         assert_eq!(raw.goodbye().await, code);
-        // A single node applies writes in the order of their admission, so this one shows all earlier ones.
+        // A single node applies writes in the order of their admission, so this one shows all
+        // earlier ones.
         client.create("/later", "").await.expect("creates");
         assert_eq!(client.get("/a").await.expect("reads").bytes(), b"second");
         client.close().await;

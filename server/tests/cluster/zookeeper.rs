@@ -1,7 +1,8 @@
-//! Tests the ZooKeeper port byte by byte: what a client sends, and which replies come in which order.
+//! Tests the ZooKeeper port byte by byte: what a client sends, and which replies come in which
+//! order.
 //!
-//! Each test has its own cluster in its process, and connects over a socket with the records of `quorate-jute`. Not
-//! here: the comparison with the original server, real clients.
+//! Each test has its own cluster in its process, and connects over a socket with the records of
+//! `quorate-jute`. Not here: the comparison with the original server, real clients.
 
 use std::time::Duration;
 
@@ -50,7 +51,9 @@ fn created(path: &str) -> Result<Response, i32> {
 
 fn stat_of(response: Result<Response, i32>) -> Result<Stat> {
     match response {
-        Ok(Response::Stat(stat) | Response::Data { stat, .. } | Response::Created { stat, .. }) => Ok(stat),
+        Ok(Response::Stat(stat) | Response::Data { stat, .. } | Response::Created { stat, .. }) => {
+            Ok(stat)
+        }
         other => bail!("{other:?} has no stat"),
     }
 }
@@ -66,12 +69,19 @@ async fn the_handshake_answers_in_the_length_that_was_asked() -> Result<()> {
     let (_cluster, address) = start_one().await?;
     for (read_only, length) in [(None, 36), (Some(false), 37)] {
         let mut raw = Raw::plug(&address).await?;
-        let request =
-            ConnectRequest { timeout_ms: 1, password: Bytes::from_static(&[0; 16]), read_only, ..Default::default() };
+        let request = ConnectRequest {
+            timeout_ms: 1,
+            password: Bytes::from_static(&[0; 16]),
+            read_only,
+            ..Default::default()
+        };
         raw.send(|out| request.encode(out)).await?;
         let frame = raw.frame().await?.expect("an answer");
         let response = ConnectResponse::decode(&frame)?;
-        assert_eq!((frame.len(), response.timeout_ms, response.read_only), (length, 4_000, read_only));
+        assert_eq!(
+            (frame.len(), response.timeout_ms, response.read_only),
+            (length, 4_000, read_only)
+        );
         assert!(response.session > 0 && response.password.len() == 16);
     }
     Ok(())
@@ -82,8 +92,11 @@ async fn a_session_is_attached_with_its_password_and_no_other() -> Result<()> {
     let (_cluster, address) = start_one().await?;
     let mut first = Raw::open(&address).await?;
     assert_eq!(first.request(create("/e", codes::create::EPHEMERAL)).await?, created("/e"));
-    // Wrong password, unknown session, password of another length: the server reports that the session has expired.
-    for (session, password) in [(first.session, vec![1; 16]), (12_345_678, vec![0; 16]), (first.session, vec![])] {
+    // Wrong password, unknown session, password of another length: the server reports that the
+    // session has expired.
+    for (session, password) in
+        [(first.session, vec![1; 16]), (12_345_678, vec![0; 16]), (first.session, vec![])]
+    {
         let mut stranger = Raw::hello(&address, session, password.into()).await?;
         assert_eq!((stranger.session, &stranger.password[..]), (0, &[0; 16][..]));
         stranger.closed().await?;
@@ -108,7 +121,8 @@ async fn a_session_is_attached_with_its_password_and_no_other() -> Result<()> {
 async fn a_client_that_has_seen_more_is_sent_away() -> Result<()> {
     let (_cluster, address) = start_one().await?;
     let mut raw = Raw::plug(&address).await?;
-    let request = ConnectRequest { last_zxid_seen: 1 << 40, timeout_ms: 5_000, ..Default::default() };
+    let request =
+        ConnectRequest { last_zxid_seen: 1 << 40, timeout_ms: 5_000, ..Default::default() };
     raw.send(|out| request.encode(out)).await?;
     raw.closed().await
 }
@@ -150,7 +164,10 @@ async fn a_four_letter_word_is_answered_and_closed() -> Result<()> {
     ];
     for (word, beginning) in beginnings {
         let text = four_letter_word(&address, word).await?;
-        assert!(text.starts_with(beginning) && text.is_empty() == beginning.is_empty(), "{word}: {text}");
+        assert!(
+            text.starts_with(beginning) && text.is_empty() == beginning.is_empty(),
+            "{word}: {text}"
+        );
     }
     Ok(())
 }
@@ -170,28 +187,39 @@ async fn words_tell_what_happens_here() -> Result<()> {
     assert_eq!((value("zk_watch_count"), value("zk_global_sessions")), ("1".into(), "1".into()));
     assert_eq!((value("zk_packets_received"), value("zk_packets_sent")), ("3".into(), "3".into()));
     assert!(value("zk_znode_count").parse::<u64>()? >= 4);
-    assert_eq!(four_letter_word(&address, "wchs").await?, "1 connections watching 1 paths\nTotal watches:1\n");
+    assert_eq!(
+        four_letter_word(&address, "wchs").await?,
+        "1 connections watching 1 paths\nTotal watches:1\n"
+    );
     let stat = four_letter_word(&address, "stat").await?;
     assert!(stat.contains("Clients:\n\nLatency"), "clients are no part of it by default: {stat}");
     assert!(four_letter_word(&address, "conf").await?.contains("dataDir=\n"));
     let server = four_letter_word(&address, "srvr").await?;
-    assert!(server.starts_with("Zookeeper version: 3.9") && server.contains("\nMode: standalone\n"), "{server}");
+    assert!(
+        server.starts_with("Zookeeper version: 3.9") && server.contains("\nMode: standalone\n"),
+        "{server}"
+    );
     Ok(())
 }
 
 #[tokio::test]
 async fn words_that_the_operator_has_chosen_name_clients() -> Result<()> {
-    let cluster = LocalCluster::start_with(1, |options| options.zookeeper.words = vec!["*".into()]).await?;
+    let cluster =
+        LocalCluster::start_with(1, |options| options.zookeeper.words = vec!["*".into()]).await?;
     let address = cluster.zookeeper(0)?;
     let mut raw = Raw::open(&address).await?;
     raw.request(get("/", false)).await?.expect("succeeds");
     let stat = four_letter_word(&address, "stat").await?;
-    assert!(stat.contains("Clients:\n /127.0.0.1:") && stat.contains("(queued=0,recved=2,sent=2)"), "{stat}");
+    assert!(
+        stat.contains("Clients:\n /127.0.0.1:") && stat.contains("(queued=0,recved=2,sent=2)"),
+        "{stat}"
+    );
     assert!(!four_letter_word(&address, "conf").await?.contains("dataDir=\n"));
     Ok(())
 }
 
-/// Waits until `/zookeeper/config` has the expected contents, and returns them. A watch must report each change.
+/// Waits until `/zookeeper/config` has the expected contents, and returns them. A watch must report
+/// each change.
 async fn config(address: &str, condition: impl Fn(&str) -> bool) -> Result<(String, Stat)> {
     // A separate connection, because the last watch remains set.
     let mut raw = Raw::open(address).await?;
@@ -204,7 +232,11 @@ async fn config(address: &str, condition: impl Fn(&str) -> bool) -> Result<(Stri
         if condition(&text) {
             return Ok((text, stat));
         }
-        assert_eq!(raw.event().await?, (event::DATA_CHANGED, "/zookeeper/config".to_owned()), "after {text}");
+        assert_eq!(
+            raw.event().await?,
+            (event::DATA_CHANGED, "/zookeeper/config".to_owned()),
+            "after {text}"
+        );
     }
 }
 
@@ -259,10 +291,16 @@ async fn the_members_are_told_as_zookeeper_tells_them() -> Result<()> {
 
 fn reconfig(joining: &str, leaving: &str, members: &str, version: i64) -> Request {
     let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-    Request::Reconfig { joining: some(joining), leaving: some(leaving), new_members: some(members), config: version }
+    Request::Reconfig {
+        joining: some(joining),
+        leaving: some(leaving),
+        new_members: some(members),
+        config: version,
+    }
 }
 
-/// Starts three nodes that allow changes of the membership, for the super user and clients with permission.
+/// Starts three nodes that allow changes of the membership, for the super user and clients with
+/// permission.
 async fn cluster_with_reconfig() -> Result<(LocalCluster, [String; 3])> {
     let cluster = LocalCluster::start_with(3, |options| {
         options.zookeeper.reconfig_enabled = true;
@@ -281,7 +319,9 @@ fn auth(credential: &'static str) -> Request {
 
 /// Returns the text of `/zookeeper/config` without its version, and the version from its stat.
 fn text_and_version(answer: Result<Response, i32>) -> Result<(String, i64)> {
-    let Ok(Response::Data { data: Some(data), stat }) = answer else { bail!("{answer:?} is no configuration") };
+    let Ok(Response::Data { data: Some(data), stat }) = answer else {
+        bail!("{answer:?} is no configuration")
+    };
     let text = String::from_utf8(data.to_vec())?;
     let (lines, version) = text.split_once("version=").context("a version")?;
     let version = i64::from_str_radix(version, 16)?;
@@ -331,8 +371,8 @@ async fn reconfig_is_refused_as_zookeeper_refuses_it() -> Result<()> {
         before,
         "a stranger that goes is nobody"
     );
-    // One of three nodes has failed. The two others are a quorum of three, but after the removal of one of them, the
-    // remaining two members would have none.
+    // One of three nodes has failed. The two others are a quorum of three, but after the removal of
+    // one of them, the remaining two members would have none.
     cluster.stop(2).await;
     let handle = {
         let leader = cluster.leader().await?;
@@ -361,11 +401,19 @@ async fn reconfig_changes_the_members_and_tells_them() -> Result<()> {
     let mut raw = Raw::open(&cluster.zookeeper(receiver)?).await?;
     let (_, version) = text_and_version(raw.request(get("/zookeeper/config", true)).await?)?;
     assert_eq!(raw.request(auth("super:secret")).await?, Ok(Response::Empty));
-    let rest: String =
-        lines.iter().enumerate().filter(|(at, _)| *at != removed).map(|(_, line)| line.as_str()).collect();
+    let rest: String = lines
+        .iter()
+        .enumerate()
+        .filter(|(at, _)| *at != removed)
+        .map(|(_, line)| line.as_str())
+        .collect();
     let leave = reconfig("", &(removed + 1).to_string(), "", version);
     raw.pipeline(&[leave.clone(), get("/zookeeper/config", false)]).await?;
-    assert_eq!(raw.event().await?, (event::DATA_CHANGED, "/zookeeper/config".into()), "before the reply");
+    assert_eq!(
+        raw.event().await?,
+        (event::DATA_CHANGED, "/zookeeper/config".into()),
+        "before the reply"
+    );
     let Received::Reply(_, answer) = raw.receive(op::RECONFIG).await?.1 else { bail!("no reply") };
     let (text, less) = text_and_version(answer.clone())?;
     assert_eq!(text, rest);
@@ -390,13 +438,16 @@ async fn reconfig_changes_the_members_and_tells_them() -> Result<()> {
     assert_eq!(operator.request(auth("joe:pw")).await?, Ok(Response::Empty));
     assert_eq!(operator.request(reconfig(&join, "", "", -1)).await?, Err(-102));
     raw.request(auth("joe:pw")).await?.flat()?;
-    raw.request(Request::SetAcl { path: "/zookeeper/config".into(), acl, version: -1 }).await?.flat()?;
+    raw.request(Request::SetAcl { path: "/zookeeper/config".into(), acl, version: -1 })
+        .await?
+        .flat()?;
     let (text, more) = text_and_version(operator.request(reconfig(&join, "", "", less)).await?)?;
     let back = line(&cluster, removed)?;
     assert!(text.starts_with(&rest) && text.ends_with(&back) && more > less, "{text}");
     assert_eq!(voters(&cluster), 3);
     // Sets all members at once: those that aren't named are removed.
-    let (text, last) = text_and_version(operator.request(reconfig("", "", rest.trim_end(), more)).await?)?;
+    let (text, last) =
+        text_and_version(operator.request(reconfig("", "", rest.trim_end(), more)).await?)?;
     assert_eq!(text, rest);
     assert!(last > more);
     assert_eq!(voters(&cluster), 2);
@@ -413,9 +464,17 @@ async fn what_does_not_decode_has_zookeepers_answer() -> Result<()> {
     let mixed = vec![get("/", false), Request::Check { path: "/".into(), version: -1 }];
     assert_eq!(raw.request(Request::Multi(mixed)).await?, Err(-5));
     assert_eq!(raw.request(Request::Multi(vec![get("/", false)])).await?, Err(-5));
-    let reconfig = Request::Reconfig { joining: None, leaving: Some("1".into()), new_members: None, config: -1 };
+    let reconfig = Request::Reconfig {
+        joining: None,
+        leaving: Some("1".into()),
+        new_members: None,
+        config: -1,
+    };
     assert_eq!(raw.request(reconfig).await?, Err(codes::RECONFIG_DISABLED));
-    assert_eq!(raw.request(Request::Sasl { token: Some(Bytes::new()) }).await?, Ok(Response::Token(None)));
+    assert_eq!(
+        raw.request(Request::Sasl { token: Some(Bytes::new()) }).await?,
+        Ok(Response::Token(None))
+    );
     // A single check isn't a valid operation.
     raw.pipeline(&[Request::Check { path: "/".into(), version: 0 }]).await?;
     let (header, received) = raw.receive(op::CHECK).await?;
@@ -456,7 +515,11 @@ async fn replies_come_in_the_order_of_the_requests() -> Result<()> {
         Ok(Response::Data { data, .. }) => data.clone().unwrap_or_default(),
         other => panic!("{other:?}"),
     };
-    assert_eq!((data(1), data(4)), ("x".into(), "2".into()), "a read sees the session's earlier writes");
+    assert_eq!(
+        (data(1), data(4)),
+        ("x".into(), "2".into()),
+        "a read sees the session's earlier writes"
+    );
     assert_eq!(results[5], created("/a"));
     assert_eq!((&results[6], &results[7], &results[10]), (&Err(-101), &Err(-101), &Err(-101)));
     assert_eq!(results[8], Ok(Response::Names(vec!["a".into(), "zookeeper".into()])));
@@ -467,14 +530,18 @@ async fn replies_come_in_the_order_of_the_requests() -> Result<()> {
 async fn more_than_a_window_of_writes_waits_its_turn() -> Result<()> {
     let (_cluster, address) = start_one().await?;
     let mut raw = Raw::open(&address).await?;
-    let requests: Vec<_> =
-        (0..1_000).flat_map(|n| [create(&format!("/n{n}"), 0), get(&format!("/n{n}"), false)]).collect();
+    let requests: Vec<_> = (0..1_000)
+        .flat_map(|n| [create(&format!("/n{n}"), 0), get(&format!("/n{n}"), false)])
+        .collect();
     raw.pipeline(&requests).await?;
     for (at, request) in requests.iter().enumerate() {
         let (header, received) = raw.receive(request.op()).await?;
         assert_eq!((header.xid, header.error), (at as i32 + 1, 0), "{received:?}");
     }
-    assert_eq!(raw.request(Request::GetAllChildrenNumber { path: "/".into() }).await?, Ok(Response::Number(1_003)));
+    assert_eq!(
+        raw.request(Request::GetAllChildrenNumber { path: "/".into() }).await?,
+        Ok(Response::Number(1_003))
+    );
     Ok(())
 }
 
@@ -486,7 +553,14 @@ async fn a_notification_comes_before_the_writers_own_reply() -> Result<()> {
     for watch in [get("/a", true), get("/a", true), children("/a", true), exists("/b", true)] {
         let _ = raw.request(watch).await?;
     }
-    raw.pipeline(&[set("/a", "1"), create("/b", 0), create("/a/c", 0), set("/a", "2"), delete("/b")]).await?;
+    raw.pipeline(&[
+        set("/a", "1"),
+        create("/b", 0),
+        create("/a/c", 0),
+        set("/a", "2"),
+        delete("/b"),
+    ])
+    .await?;
     let mut order = Vec::new();
     for op in [0, op::SET_DATA, 0, op::CREATE, 0, op::CREATE, op::SET_DATA, op::DELETE] {
         order.push(match raw.receive(op).await?.1 {
@@ -494,12 +568,17 @@ async fn a_notification_comes_before_the_writers_own_reply() -> Result<()> {
             Received::Reply(xid, _) => format!("#{}", xid - 5),
         });
     }
-    assert_eq!(order, ["3 /a", "#1", "1 /b", "#2", "4 /a", "#3", "#4", "#5"], "once each, registered twice or not");
+    assert_eq!(
+        order,
+        ["3 /a", "#1", "1 /b", "#2", "4 /a", "#3", "#4", "#5"],
+        "once each, registered twice or not"
+    );
     Ok(())
 }
 
-/// After a connection was closed, it gets no more events. If its reads were still answered from a newer state, the
-/// client would report this zxid when it reconnects, and would never get the event.
+/// After a connection was closed, it gets no more events. If its reads were still answered from a
+/// newer state, the client would report this zxid when it reconnects, and would never get the
+/// event.
 #[tokio::test]
 async fn a_connection_that_is_closed_is_answered_nothing_that_it_was_not_told_of() -> Result<()> {
     let (cluster, address) = start_one().await?;
@@ -512,9 +591,12 @@ async fn a_connection_that_is_closed_is_answered_nothing_that_it_was_not_told_of
     let (go_on, stopped) = std::sync::mpsc::channel::<()>();
     active.handle.on_state(Box::new(move |_| assert!(stopped.recv().is_err())));
     let mut connections = Vec::new();
-    for (raw, requests) in [(&mut other, vec![set("/a", "new")]), (&mut raw, vec![delete("/b"), get("/a", false)])] {
+    for (raw, requests) in
+        [(&mut other, vec![set("/a", "new")]), (&mut raw, vec![delete("/b"), get("/a", false)])]
+    {
         raw.pipeline(&requests).await?;
-        let connection = active.registry.holder(SessionId(raw.session as u64)).context("it is attached")?;
+        let connection =
+            active.registry.holder(SessionId(raw.session as u64)).context("it is attached")?;
         let written = async {
             while connection.inflight() == 0 {
                 sleep(Duration::from_millis(1)).await;
@@ -526,7 +608,12 @@ async fn a_connection_that_is_closed_is_answered_nothing_that_it_was_not_told_of
     // Simulates that the deletion was applied first, and the connection was closed then.
     let outbox = &connections[1].outbox;
     let xid = connections[1].unanswered()[0];
-    outbox.push(Out::Written { xid, zxid: active.handle.zxid(), result: Ok(Reply::Deleted), detail: String::new() });
+    outbox.push(Out::Written {
+        xid,
+        zxid: active.handle.zxid(),
+        result: Ok(Reply::Deleted),
+        detail: String::new(),
+    });
     outbox.push(Out::Goodbye { code: Code::Closing, message: String::new() });
     active.handle.want_view();
     drop(go_on);
@@ -552,10 +639,18 @@ async fn lasting_watches_stay_until_they_are_removed() -> Result<()> {
     raw.make("/p").await?.flat()?;
     let add = |path: &str, mode| Request::AddWatch { path: path.into(), mode };
     assert_eq!(raw.request(add("/p", add_watch::PERSISTENT)).await?, Ok(Response::Number(0)));
-    assert_eq!(raw.request(add("/r", add_watch::PERSISTENT_RECURSIVE)).await?, Ok(Response::Number(0)));
-    for request in
-        [create("/p/a", 0), set("/p", "1"), create("/r", 0), create("/r/a", 0), set("/r/a", "1"), delete("/p/a")]
-    {
+    assert_eq!(
+        raw.request(add("/r", add_watch::PERSISTENT_RECURSIVE)).await?,
+        Ok(Response::Number(0))
+    );
+    for request in [
+        create("/p/a", 0),
+        set("/p", "1"),
+        create("/r", 0),
+        create("/r/a", 0),
+        set("/r/a", "1"),
+        delete("/p/a"),
+    ] {
         other.request(request).await?.flat()?;
     }
     let mut events = Vec::new();
@@ -615,7 +710,10 @@ async fn watches_are_registered_again_with_what_was_missed() -> Result<()> {
     for (kind, path) in missed {
         assert_eq!(raw.event().await?, (kind, path.to_owned()));
     }
-    assert_eq!(raw.receive(op::SET_WATCHES2).await?.1, Received::Reply(raw.xid, Ok(Response::Empty)));
+    assert_eq!(
+        raw.receive(op::SET_WATCHES2).await?.1,
+        Received::Reply(raw.xid, Ok(Response::Empty))
+    );
     for (request, kind, path) in [
         (set("/same", "1"), event::DATA_CHANGED, "/same"),
         (create("/later", 0), event::CREATED, "/later"),
@@ -644,7 +742,9 @@ async fn a_multi_is_all_or_nothing_and_tells_each_step() -> Result<()> {
         Request::Check { path: "/a".into(), version: 1 },
         delete("/a/b"),
     ];
-    let Ok(Response::Multi(results)) = raw.request(Request::Multi(steps)).await? else { bail!("results") };
+    let Ok(Response::Multi(results)) = raw.request(Request::Multi(steps)).await? else {
+        bail!("results")
+    };
     let [
         MultiResult::Created { path: first, stat: None },
         MultiResult::Created { path: second, stat: Some(stat) },
@@ -661,8 +761,13 @@ async fn a_multi_is_all_or_nothing_and_tells_each_step() -> Result<()> {
     assert_eq!(raw.request(Request::Multi(failing)).await?, Ok(Response::Multi(failed)));
     assert_eq!(raw.request(Request::Multi(Vec::new())).await?, Ok(Response::Multi(Vec::new())));
     let reads = vec![get("/a", false), get("/none", false), children("/a", false)];
-    let Ok(Response::Multi(results)) = raw.request(Request::MultiRead(reads)).await? else { bail!("results") };
-    assert!(matches!(&results[0], MultiResult::Data { data: Some(data), .. } if data == "1"), "{results:?}");
+    let Ok(Response::Multi(results)) = raw.request(Request::MultiRead(reads)).await? else {
+        bail!("results")
+    };
+    assert!(
+        matches!(&results[0], MultiResult::Data { data: Some(data), .. } if data == "1"),
+        "{results:?}"
+    );
     assert_eq!(results[1..], [MultiResult::Error(-101), MultiResult::Children(vec!["c".into()])]);
     Ok(())
 }
@@ -672,10 +777,18 @@ async fn credentials_count_from_the_moment_they_are_shown() -> Result<()> {
     let (_cluster, address) = start_one().await?;
     let mut raw = Raw::open(&address).await?;
     let mut other = Raw::open(&address).await?;
-    let auth = |scheme: &str, auth: &'static str| Request::Auth { kind: 0, scheme: scheme.into(), auth: auth.into() };
+    let auth = |scheme: &str, auth: &'static str| Request::Auth {
+        kind: 0,
+        scheme: scheme.into(),
+        auth: auth.into(),
+    };
     let Request::Create(mut secret) = create("/secret", 0) else { bail!("a create") };
     secret.acl = vec![Acl { permissions: Permissions::ALL, identity: Identity::new("auth", "") }];
-    assert_eq!(raw.request(Request::Create(secret.clone())).await?, Err(-114), "nobody in particular yet");
+    assert_eq!(
+        raw.request(Request::Create(secret.clone())).await?,
+        Err(-114),
+        "nobody in particular yet"
+    );
     assert_eq!(raw.request(auth("digest", "joe:pw")).await?, Ok(Response::Empty));
     assert_eq!(raw.request(Request::Create(secret)).await?, created("/secret"));
     let Ok(Response::Who(who)) = raw.request(Request::WhoAmI).await? else { bail!("an answer") };
@@ -711,7 +824,8 @@ async fn both_protocols_see_one_world() -> Result<()> {
     native.set("/n", "again").await?;
     assert_eq!(raw.event().await?, (event::DATA_CHANGED, "/n".into()));
     // The session moves to another node, and the old connection is closed.
-    let mut reattached = Raw::hello(&cluster.zookeeper(2)?, raw.session, raw.password.clone()).await?;
+    let mut reattached =
+        Raw::hello(&cluster.zookeeper(2)?, raw.session, raw.password.clone()).await?;
     assert_eq!(reattached.session, raw.session);
     raw.closed().await?;
     assert_eq!(

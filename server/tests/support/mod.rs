@@ -1,6 +1,7 @@
 //! What all tests of the server share: one deadline, and the functions that wait for a condition.
 //!
-//! Not here: ports, which come from `quorate_seam::free_ports`; starting nodes (`LocalCluster`, `cli/dev`, `cli/serve`).
+//! Not here: ports, which come from `quorate_seam::free_ports`; starting nodes (`LocalCluster`,
+//! `cli/dev`, `cli/serve`).
 
 #![allow(dead_code, reason = "each test program uses its part")]
 
@@ -11,13 +12,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The deadline of every wait. It is longer than anything takes on a busy machine, so reaching it is a failure.
+/// The deadline of every wait. It is longer than anything takes on a busy machine, so reaching it
+/// is a failure.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Repeats an attempt until it succeeds, and returns its result. At the deadline, panics with the last error.
+/// Repeats an attempt until it succeeds, and returns its result. At the deadline, panics with the
+/// last error.
 pub(crate) async fn eventually<T, E: Debug, F: Future<Output = Result<T, E>>>(
     what: &str,
     mut attempt: impl FnMut() -> F,
@@ -56,5 +59,8 @@ pub(crate) fn print_log(node: &str, log: &str) {
     const LINES: usize = 60;
 
     let lines: Vec<&str> = log.lines().collect();
-    eprintln!("---- the end of the log of {node} ----\n{}", lines[lines.len().saturating_sub(LINES)..].join("\n"));
+    eprintln!(
+        "---- the end of the log of {node} ----\n{}",
+        lines[lines.len().saturating_sub(LINES)..].join("\n")
+    );
 }

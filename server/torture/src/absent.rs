@@ -1,10 +1,12 @@
-//! Measures the cost of a failed member: the same load on a cluster with a killed follower and on one from which that
-//! follower was removed.
+//! Measures the cost of a failed member: the same load on a cluster with a killed follower and on
+//! one from which that follower was removed.
 //!
-//! Both clusters run side by side and get the load in turn, so that a slow moment of the machine affects both.
-//! Meanwhile the warnings in the leader's log are counted: a failed member must not fill the log.
+//! Both clusters run side by side and get the load in turn, so that a slow moment of the machine
+//! affects both. Meanwhile the warnings in the leader's log are counted: a failed member must not
+//! fill the log.
 //!
-//! It prints numbers for people and has no pass or fail. Not here: the time until another node leads (`gaps.rs`).
+//! It prints numbers for people and has no pass or fail. Not here: the time until another node
+//! leads (`gaps.rs`).
 
 use std::{path::Path, time::Duration};
 
@@ -24,7 +26,8 @@ pub struct Cost {
     pub failed: Vec<f64>,
     /// Writes per second of the cluster without that member, by round.
     pub removed: Vec<f64>,
-    /// Number of warnings and errors that the first cluster's leader has logged since the member failed.
+    /// Number of warnings and errors that the first cluster's leader has logged since the member
+    /// failed.
     pub warnings: usize,
 }
 
@@ -37,7 +40,11 @@ pub async fn run(quorate: &Path, dir: &Path, rounds: u32, load: Duration) -> Res
     let leader = wait_until_healthy(&failed).await?;
     let down = (leader + 1) % NODES;
     let logged = |failed: &Cluster| -> Result<usize> {
-        Ok(failed.log(leader)?.lines().filter(|line| line.contains(" WARN ") || line.contains(" ERROR ")).count())
+        Ok(failed
+            .log(leader)?
+            .lines()
+            .filter(|line| line.contains(" WARN ") || line.contains(" ERROR "))
+            .count())
     };
     let before = logged(&failed)?;
     failed.kill(down)?;
@@ -46,7 +53,9 @@ pub async fn run(quorate: &Path, dir: &Path, rounds: u32, load: Duration) -> Res
     let mut cost = Cost::default();
     let seconds = load.as_secs().to_string();
     for _ in 0..rounds {
-        for (cluster, absent, rates) in [(&failed, down, &mut cost.failed), (&removed, without, &mut cost.removed)] {
+        for (cluster, absent, rates) in
+            [(&failed, down, &mut cost.failed), (&removed, without, &mut cost.removed)]
+        {
             let hosts: Vec<String> =
                 (0..NODES).filter(|node| *node != absent).map(|node| host(cluster, node)).collect();
             let writes = ["put", "--clients", "16", "--outstanding", "1", "--seconds", &seconds];
@@ -61,7 +70,8 @@ async fn remove(cluster: &Cluster, node: usize) -> Result<()> {
     let admin = Admin::new(&cluster.target())?.timeout(PATIENCE);
     let members = admin.status().await?.members;
     let address = host(cluster, node);
-    let member = members.iter().find(|member| member.client_address == address).context("no such member")?;
+    let member =
+        members.iter().find(|member| member.client_address == address).context("no such member")?;
     admin.remove_member(NodeId(member.id)).await?;
     Ok(())
 }

@@ -1,9 +1,9 @@
 //! [`Cluster`]: three `quorate serve` processes that can be killed and started again.
 //!
-//! Settings are passed by environment, and the output of each node goes to a log file. Ports are free ones outside the
-//! range that the system uses for outgoing connections: otherwise a client that connects to a stopped node could get
-//! the node's own port, connect to itself, and prevent the node from starting again. Dropping the cluster kills running
-//! nodes.
+//! Settings are passed by environment, and the output of each node goes to a log file. Ports are
+//! free ones outside the range that the system uses for outgoing connections: otherwise a client
+//! that connects to a stopped node could get the node's own port, connect to itself, and prevent
+//! the node from starting again. Dropping the cluster kills running nodes.
 //!
 //! Not here: `quorate dev`, which handles Ctrl-C in its own way.
 
@@ -59,8 +59,8 @@ impl Cluster {
         Self::start_with(quorate, dir, NODES, &[None; NODES], START, &WITHOUT_RECIPES).await
     }
 
-    /// As [`Cluster::start`], with `count` nodes, a disk fault for each or none, `patience` as the time limit, and
-    /// other settings.
+    /// As [`Cluster::start`], with `count` nodes, a disk fault for each or none, `patience` as the
+    /// time limit, and other settings.
     ///
     /// Errors: as [`Cluster::start`].
     pub async fn start_with(
@@ -72,7 +72,8 @@ impl Cluster {
         environment: &'static [(&'static str, &'static str)],
     ) -> Result<Self> {
         let mut ports = free_ports(4 * count)?.into_iter();
-        let mut address = || format!("127.0.0.1:{}", ports.next().expect("as many ports as addresses"));
+        let mut address =
+            || format!("127.0.0.1:{}", ports.next().expect("as many ports as addresses"));
         let mut nodes = Vec::new();
         for (number, &fault) in (1..=count).zip(faults) {
             let data = dir.join(format!("node-{number}"));
@@ -84,7 +85,18 @@ impl Cluster {
             let http = address();
             let zookeeper = address();
             let quorate = quorate.to_path_buf();
-            nodes.push(Node { quorate, data, log, client, peer, http, zookeeper, fault, seen, process: None });
+            nodes.push(Node {
+                quorate,
+                data,
+                log,
+                client,
+                peer,
+                http,
+                zookeeper,
+                fault,
+                seen,
+                process: None,
+            });
         }
         let mut cluster = Self { quorate: quorate.to_path_buf(), nodes, environment };
         cluster.restart_killed()?;
@@ -98,9 +110,17 @@ impl Cluster {
         let wait = format!("{}s", patience.as_secs());
         loop {
             let mut init = Command::new(&self.quorate);
-            init.args(["cluster", "init", "--timeout", &wait, "--endpoints", &self.nodes[0].client]);
+            init.args([
+                "cluster",
+                "init",
+                "--timeout",
+                &wait,
+                "--endpoints",
+                &self.nodes[0].client,
+            ]);
             init.stdin(Stdio::null());
-            let output = init.output().with_context(|| format!("cannot run {}", self.quorate.display()))?;
+            let output =
+                init.output().with_context(|| format!("cannot run {}", self.quorate.display()))?;
             if output.status.success() {
                 return Ok(());
             }
@@ -142,12 +162,14 @@ impl Cluster {
         Ok(())
     }
 
-    /// Asks one node, counted from 0, to exit cleanly, with SIGTERM; [`Cluster::ended`] returns the result.
+    /// Asks one node, counted from 0, to exit cleanly, with SIGTERM; [`Cluster::ended`] returns the
+    /// result.
     pub fn drain(&self, node: usize) -> Result<()> {
         self.signal(node, Signal::TERM)
     }
 
-    /// Pauses one node, counted from 0, with SIGSTOP: its connections stay open, but it does not answer.
+    /// Pauses one node, counted from 0, with SIGSTOP: its connections stay open, but it does not
+    /// answer.
     pub fn pause(&self, node: usize) -> Result<()> {
         self.signal(node, Signal::STOP)
     }
@@ -196,7 +218,8 @@ impl Cluster {
         self.nodes.iter_mut().for_each(|node| node.fault = None);
     }
 
-    /// Returns the exit status of a node, counted from 0, if it has exited; it may then be started again.
+    /// Returns the exit status of a node, counted from 0, if it has exited; it may then be started
+    /// again.
     pub fn ended(&mut self, node: usize) -> Result<Option<ExitStatus>> {
         let Some(process) = &mut self.nodes[node].process else { return Ok(None) };
         let status = process.try_wait()?;
@@ -217,10 +240,18 @@ impl Cluster {
             };
             serve.arg("serve").stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
             serve.env("QUORATE_NODE__DATA", &node.data).env("QUORATE_CLUSTER__JOIN", &join);
-            serve.env("QUORATE_LISTEN__CLIENT", &node.client).env("QUORATE_LISTEN__PEER", &node.peer);
+            serve
+                .env("QUORATE_LISTEN__CLIENT", &node.client)
+                .env("QUORATE_LISTEN__PEER", &node.peer);
             serve.envs(self.environment.iter().copied());
-            serve.env("QUORATE_LISTEN__HTTP", &node.http).env("QUORATE_LISTEN__ZOOKEEPER", &node.zookeeper);
-            node.process = Some(serve.spawn().with_context(|| format!("cannot start {}", node.quorate.display()))?);
+            serve
+                .env("QUORATE_LISTEN__HTTP", &node.http)
+                .env("QUORATE_LISTEN__ZOOKEEPER", &node.zookeeper);
+            node.process = Some(
+                serve
+                    .spawn()
+                    .with_context(|| format!("cannot start {}", node.quorate.display()))?,
+            );
         }
         Ok(())
     }
@@ -232,9 +263,20 @@ impl Cluster {
                 && let Some(status) = process.try_wait()?
             {
                 let log = std::fs::read_to_string(&node.log).unwrap_or_default();
-                let last =
-                    log.lines().rev().take(5).collect::<Vec<_>>().into_iter().rev().collect::<Vec<_>>().join("\n");
-                bail!("node {} exited: {status}; the end of its log {}:\n{last}", at + 1, node.log.display());
+                let last = log
+                    .lines()
+                    .rev()
+                    .take(5)
+                    .collect::<Vec<_>>()
+                    .into_iter()
+                    .rev()
+                    .collect::<Vec<_>>()
+                    .join("\n");
+                bail!(
+                    "node {} exited: {status}; the end of its log {}:\n{last}",
+                    at + 1,
+                    node.log.display()
+                );
             }
         }
         Ok(())

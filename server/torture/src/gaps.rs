@@ -1,14 +1,16 @@
-//! Measures how long a cluster accepts no writes when the leader is killed or stops answering, and how long a killed
-//! node with a million znodes needs to restart. Also measures the memory of such a node, the speed of writes while it
-//! is filled, and writes under full load while snapshots are written and the log is purged.
+//! Measures how long a cluster accepts no writes when the leader is killed or stops answering, and
+//! how long a killed node with a million znodes needs to restart. Also measures the memory of such
+//! a node, the speed of writes while it is filled, and writes under full load while snapshots are
+//! written and the log is purged.
 //!
-//! One client writes without pause, one write at a time, through a follower. The gap of a round is the longest time
-//! between two acknowledged writes around the fault, so parallel requests can't make it look shorter. A leader that
-//! stops answering is simulated with SIGSTOP: connections stay open without an answer, as behind a cut cable.
+//! One client writes without pause, one write at a time, through a follower. The gap of a round is
+//! the longest time between two acknowledged writes around the fault, so parallel requests can't
+//! make it look shorter. A leader that stops answering is simulated with SIGSTOP: connections stay
+//! open without an answer, as behind a cut cable.
 //!
-//! It prints numbers for people and has no pass or fail. Not here: a client of the node that stops answering, which
-//! notices it by its pings after up to two thirds of its session's timeout; other products (`cargo xtask peers`
-//! measures them).
+//! It prints numbers for people and has no pass or fail. Not here: a client of the node that stops
+//! answering, which notices it by its pings after up to two thirds of its session's timeout; other
+//! products (`cargo xtask peers` measures them).
 
 use std::{
     fs,
@@ -58,13 +60,20 @@ pub enum Fault {
 /// Runs rounds with a fault of the leader; returns the gap of each.
 ///
 /// Errors: a cluster does not start or does not recover.
-pub async fn leader(quorate: &Path, dir: &Path, fault: Fault, rounds: u32) -> Result<Vec<Duration>> {
+pub async fn leader(
+    quorate: &Path,
+    dir: &Path,
+    fault: Fault,
+    rounds: u32,
+) -> Result<Vec<Duration>> {
     let mut cluster = start(quorate, dir).await?;
     let mut gaps = Vec::new();
     for round in 1..=rounds {
         let leader = wait_until_healthy(&cluster).await?;
-        // Only followers, so that the client need not reconnect, and the result shows the cluster alone.
-        let hosts: Vec<String> = (1..NODES).map(|step| host(&cluster, (leader + step) % NODES)).collect();
+        // Only followers, so that the client need not reconnect, and the result shows the cluster
+        // alone.
+        let hosts: Vec<String> =
+            (1..NODES).map(|step| host(&cluster, (leader + step) % NODES)).collect();
         let (stop, writer) = write(&format!("quorate://{}", hosts.join(","))).await?;
         sleep(CALM).await;
         match fault {
@@ -73,7 +82,9 @@ pub async fn leader(quorate: &Path, dir: &Path, fault: Fault, rounds: u32) -> Re
         }
         let at = Instant::now();
         // Wait until the cluster accepts writes again, and a little longer.
-        wait_for(async || Ok(other_leader(&cluster, leader).await)).await.context("no other node leads")?;
+        wait_for(async || Ok(other_leader(&cluster, leader).await))
+            .await
+            .context("no other node leads")?;
         sleep(2 * CALM).await;
         let _ = stop.send(true);
         let acked = timeout(PATIENCE, writer).await.context("the client does not finish")???;
@@ -130,8 +141,9 @@ pub struct Large {
     pub steady: Steady,
 }
 
-/// Fills a cluster with `count` znodes of 100 bytes, waits, restarts one node several times, and then sets znodes for
-/// the duration `load`. This comes last, because a later restart would have to read its log.
+/// Fills a cluster with `count` znodes of 100 bytes, waits, restarts one node several times, and
+/// then sets znodes for the duration `load`. This comes last, because a later restart would have to
+/// read its log.
 ///
 /// Errors: as [`leader`].
 pub async fn large(
@@ -147,7 +159,10 @@ pub async fn large(
     let parents = (PARENTS / TENTHS).to_string();
     let mut filling = Vec::new();
     for _ in 0..TENTHS {
-        filling.push(full(quorate, &cluster, &["create", "--keep", "--count", &part, "--parents", &parents]).await?);
+        filling.push(
+            full(quorate, &cluster, &["create", "--keep", "--count", &part, "--parents", &parents])
+                .await?,
+        );
     }
     sleep(wait).await;
     let mut memory = Vec::new();
@@ -162,7 +177,9 @@ pub async fn large(
         cluster.restart_killed()?;
         let target = cluster.endpoint(node);
         wait_for(async || {
-            let Ok(client) = Client::builder().never_reopen().operation_timeout(PATIENCE).connect(&target).await else {
+            let Ok(client) =
+                Client::builder().never_reopen().operation_timeout(PATIENCE).connect(&target).await
+            else {
                 return Ok(None);
             };
             client.get("/").await?;
@@ -176,9 +193,12 @@ pub async fn large(
     wait_until_healthy(&cluster).await?;
     let snapshots = snapshots(&cluster)?;
     let term = term(&cluster).await?;
-    let load = full(quorate, &cluster, &["put", "--keep", "--seconds", &load.as_secs().to_string()]).await?;
+    let load =
+        full(quorate, &cluster, &["put", "--keep", "--seconds", &load.as_secs().to_string()])
+            .await?;
     let snapshots = self::snapshots(&cluster)?.saturating_sub(snapshots);
-    let steady = Steady { load, snapshots, terms: self::term(&cluster).await?.saturating_sub(term) };
+    let steady =
+        Steady { load, snapshots, terms: self::term(&cluster).await?.saturating_sub(term) };
     Ok(Large { filling, memory, restarts, steady })
 }
 
@@ -194,13 +214,20 @@ pub(crate) async fn bench(quorate: &Path, hosts: &[String], load: &[&str]) -> Re
     bench.arg("bench").args(load).args(["--timeout", "60s", "-o", "json"]);
     bench.args(["--target", &hosts.join(",")]).stdin(Stdio::null());
     let output = bench.output().await.context("cannot run the benchmark")?;
-    ensure!(output.status.success(), "the benchmark failed: {}", String::from_utf8_lossy(&output.stderr).trim());
+    ensure!(
+        output.status.success(),
+        "the benchmark failed: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
     parse_report(&output.stdout)
 }
 
 fn parse_report(report: &[u8]) -> Result<Load> {
-    let report: Value = serde_json::from_slice(report).context("the benchmark's report is no JSON")?;
-    let field = |name: &str| report[name].as_f64().with_context(|| format!("no {name} in the benchmark's report"));
+    let report: Value =
+        serde_json::from_slice(report).context("the benchmark's report is no JSON")?;
+    let field = |name: &str| {
+        report[name].as_f64().with_context(|| format!("no {name} in the benchmark's report"))
+    };
     let mut millis = [0.0; 4];
     for (millis, name) in millis.iter_mut().zip(["p50_us", "p99_us", "p999_us", "max_us"]) {
         *millis = field(name)? / 1e3;
@@ -231,9 +258,11 @@ pub fn median(mut of: Vec<f64>) -> f64 {
     of.get(of.len() / 2).copied().unwrap_or_default()
 }
 
-/// Starts a task that writes without pause until it is stopped; it returns the time of each acknowledgement.
+/// Starts a task that writes without pause until it is stopped; it returns the time of each
+/// acknowledgement.
 async fn write(target: &str) -> Result<(watch::Sender<bool>, JoinHandle<Result<Vec<Instant>>>)> {
-    let client = Client::builder().never_reopen().operation_timeout(PATIENCE).connect(target).await?;
+    let client =
+        Client::builder().never_reopen().operation_timeout(PATIENCE).connect(target).await?;
     client.ensure_path(PATH).await?;
     let (stop, stopped) = watch::channel(false);
     let writer = tokio::spawn(async move {
@@ -258,20 +287,26 @@ pub(crate) fn host(cluster: &Cluster, node: usize) -> String {
     cluster.endpoint(node).trim_start_matches("quorate://").to_owned()
 }
 
-/// Waits until all nodes answer and name the same leader, and returns its number, from 0: a leader that was paused may
-/// still assume that it leads.
+/// Waits until all nodes answer and name the same leader, and returns its number, from 0: a leader
+/// that was paused may still assume that it leads.
 pub(crate) async fn wait_until_healthy(cluster: &Cluster) -> Result<usize> {
     wait_for(async || {
         let mut leaders = Vec::new();
         for node in 0..NODES {
-            let Ok(status) = Admin::new(&cluster.endpoint(node))?.timeout(Duration::from_secs(5)).status().await else {
+            let Ok(status) =
+                Admin::new(&cluster.endpoint(node))?.timeout(Duration::from_secs(5)).status().await
+            else {
                 return Ok(None);
             };
-            if status.members.len() != NODES || !status.members.iter().all(|member| member.reachable) {
+            if status.members.len() != NODES
+                || !status.members.iter().all(|member| member.reachable)
+            {
                 return Ok(None);
             }
             let leader = status.members.iter().find(|member| member.id == status.leader);
-            leaders.push(leader.and_then(|leader| (0..NODES).find(|at| host(cluster, *at) == leader.client_address)));
+            leaders.push(leader.and_then(|leader| {
+                (0..NODES).find(|at| host(cluster, *at) == leader.client_address)
+            }));
         }
         leaders.dedup();
         Ok(if let [leader] = leaders[..] { leader } else { None })
@@ -282,7 +317,8 @@ pub(crate) async fn wait_until_healthy(cluster: &Cluster) -> Result<usize> {
 
 /// Returns `Some` if the other nodes have a new leader.
 async fn other_leader(cluster: &Cluster, old: usize) -> Option<()> {
-    let other = Admin::new(&cluster.endpoint((old + 1) % NODES)).ok()?.timeout(Duration::from_secs(1));
+    let other =
+        Admin::new(&cluster.endpoint((old + 1) % NODES)).ok()?.timeout(Duration::from_secs(1));
     let status = other.status().await.ok()?;
     let leader = status.members.iter().find(|member| member.id == status.leader)?;
     (leader.client_address != host(cluster, old)).then_some(())
@@ -303,9 +339,13 @@ async fn wait_for<T>(mut check: impl AsyncFnMut() -> Result<Option<T>>) -> Resul
 
 /// Returns the resident memory of a process in bytes, now and at its maximum.
 fn memory_of(pid: u32) -> Result<(u64, u64)> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).context("no process status: is this Linux?")?;
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))
+        .context("no process status: is this Linux?")?;
     let field = |name: &str| -> Result<u64> {
-        let line = status.lines().find_map(|line| line.strip_prefix(name)).with_context(|| format!("no {name}"))?;
+        let line = status
+            .lines()
+            .find_map(|line| line.strip_prefix(name))
+            .with_context(|| format!("no {name}"))?;
         let number = line.split_whitespace().next().context("no number")?;
         Ok(number.parse::<u64>()? * 1024)
     };
@@ -330,7 +370,8 @@ mod tests {
         let report = r#"{"ops_per_second":2.5,"p50_us":1000,"p99_us":2000,"p999_us":3000,"max_us":4500,"failed":1}"#;
         let load = parse_report(report.as_bytes()).expect("complete");
         assert_eq!(load, Load { rate: 2.5, millis: [1.0, 2.0, 3.0, 4.5], failed: 1 });
-        let refused = parse_report(report.replace("p999_us", "other").as_bytes()).expect_err("not complete");
+        let refused =
+            parse_report(report.replace("p999_us", "other").as_bytes()).expect_err("not complete");
         assert_eq!(refused.to_string(), "no p999_us in the benchmark's report");
     }
 

@@ -1,7 +1,8 @@
-//! [`Tally`] and [`Found`]: the results that the clients got, and the content of the cluster; and their comparison.
+//! [`Tally`] and [`Found`]: the results that the clients got, and the content of the cluster; and
+//! their comparison.
 //!
-//! Each write of a client has a unique name, so that it can be checked separately. [`check`] names the first write that
-//! is lost, doubled or invented. Not here: I/O.
+//! Each write of a client has a unique name, so that it can be checked separately. [`check`] names
+//! the first write that is lost, doubled or invented. Not here: I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,8 +49,9 @@ impl Counter {
     pub fn decode(version: i32, data: &[u8]) -> Result<Self> {
         let mut shares = BTreeMap::new();
         for line in std::str::from_utf8(data)?.lines() {
-            let pair: Option<(u32, u64)> =
-                line.split_once('=').and_then(|(client, share)| Some((client.parse().ok()?, share.parse().ok()?)));
+            let pair: Option<(u32, u64)> = line
+                .split_once('=')
+                .and_then(|(client, share)| Some((client.parse().ok()?, share.parse().ok()?)));
             ensure!(pair.is_some(), "a counter holds `{line}`, which no client wrote");
             shares.extend(pair);
         }
@@ -95,7 +97,9 @@ pub fn check(tallies: &[Tally], found: &Found) -> Result<()> {
     let mut seen: BTreeMap<(u32, u64), &str> = BTreeMap::new();
     for (path, client, number) in &found.created {
         if let Some(before) = seen.insert((*client, *number), path) {
-            anyhow::bail!("create {number} of client {client} was applied twice: {before} and {path}");
+            anyhow::bail!(
+                "create {number} of client {client} was applied twice: {before} and {path}"
+            );
         }
         let Some(tally) = tallies.iter().find(|tally| tally.client == *client) else {
             anyhow::bail!("{path} was made by client {client}, who does not exist");
@@ -155,9 +159,12 @@ mod tests {
     fn fair() -> (Vec<Tally>, Found) {
         let increments = Tally { client: 0, increments: [3, 0], ..Tally::default() };
         let created = BTreeMap::from([(1, "/s/n-0".to_owned()), (2, "/s/n-1".to_owned())]);
-        let creates = Tally { client: 1, created, maybe: BTreeSet::from([3, 4]), ..Tally::default() };
-        let counters = vec![Counter { version: 3, shares: BTreeMap::from([(0, 3)]) }, Counter::default()];
-        let created = vec![("/s/n-0".into(), 1, 1), ("/s/n-1".into(), 1, 2), ("/s/n-2".into(), 1, 4)];
+        let creates =
+            Tally { client: 1, created, maybe: BTreeSet::from([3, 4]), ..Tally::default() };
+        let counters =
+            vec![Counter { version: 3, shares: BTreeMap::from([(0, 3)]) }, Counter::default()];
+        let created =
+            vec![("/s/n-0".into(), 1, 1), ("/s/n-1".into(), 1, 2), ("/s/n-2".into(), 1, 4)];
         (vec![increments, creates], Found { counters, created })
     }
 
@@ -180,14 +187,16 @@ mod tests {
                 .contains("create 2 of client 1 was acknowledged as /s/n-1 and is lost")
         );
         assert!(
-            verdict(|found| found.created.push(("/s/n-9".into(), 1, 2))).contains("applied twice: /s/n-1 and /s/n-9")
+            verdict(|found| found.created.push(("/s/n-9".into(), 1, 2)))
+                .contains("applied twice: /s/n-1 and /s/n-9")
         );
         assert!(
             verdict(|found| found.created.push(("/s/n-9".into(), 1, 7)))
                 .contains("which got the reply that it did not happen")
         );
         assert!(
-            verdict(|found| found.created[0].0 = "/s/n-8".into()).contains("was acknowledged as /s/n-0, but is /s/n-8")
+            verdict(|found| found.created[0].0 = "/s/n-8".into())
+                .contains("was acknowledged as /s/n-0, but is /s/n-8")
         );
     }
 

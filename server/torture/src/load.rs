@@ -1,9 +1,10 @@
-//! The clients: increments and sequential creates, each client with one write at a time, and reading everything at the
-//! end.
+//! The clients: increments and sequential creates, each client with one write at a time, and
+//! reading everything at the end.
 //!
-//! A client continues after every error that leaves the outcome unknown, as a careful program would. An incrementing
-//! client resolves that by reading: its share of the counter is either unchanged, or one more. All values that it reads
-//! are checked, too, so a stale linearizable read ends the run at once.
+//! A client continues after every error that leaves the outcome unknown, as a careful program
+//! would. An incrementing client resolves that by reading: its share of the counter is either
+//! unchanged, or one more. All values that it reads are checked, too, so a stale linearizable read
+//! ends the run at once.
 //!
 //! There are no retries on other nodes here: the client library does that, and is tested with it.
 
@@ -28,7 +29,8 @@ use crate::{
     random::Random,
 };
 
-/// Pause after a failed call, so that a cluster without a leader does not get requests in a tight loop.
+/// Pause after a failed call, so that a cluster without a leader does not get requests in a tight
+/// loop.
 const PAUSE: Duration = Duration::from_millis(10);
 
 const COUNTER: &str = "/torture/counter-";
@@ -89,7 +91,11 @@ impl Progress {
 
     /// Waits until another write may start; returns `false` if the client should end.
     pub(crate) async fn begin(&self) -> bool {
-        self.until(|| self.stopped() || self.begun.load(Ordering::SeqCst) < self.allowed.load(Ordering::SeqCst)).await;
+        self.until(|| {
+            self.stopped()
+                || self.begun.load(Ordering::SeqCst) < self.allowed.load(Ordering::SeqCst)
+        })
+        .await;
         self.begun.fetch_add(1, Ordering::SeqCst);
         !self.stopped()
     }
@@ -107,8 +113,8 @@ enum Outcome {
 }
 
 fn outcome(error: &Error) -> Outcome {
-    // If a session has ended, the write may have been applied before, so only an error that is certainly safe means
-    // that it was not.
+    // If a session has ended, the write may have been applied before, so only an error that is
+    // certainly safe means that it was not.
     if error.retry() == Retry::Safe { Outcome::NotDone } else { Outcome::Unknown }
 }
 
@@ -122,7 +128,12 @@ pub(crate) async fn prepare(client: &Client) -> Result<()> {
 }
 
 /// Runs one client until it has to end.
-pub(crate) async fn run(id: u32, client: Client, progress: Arc<Progress>, random: Random) -> Result<Tally> {
+pub(crate) async fn run(
+    id: u32,
+    client: Client,
+    progress: Arc<Progress>,
+    random: Random,
+) -> Result<Tally> {
     let tally = Tally { client: id, ..Tally::default() };
     let done = if id.is_multiple_of(2) {
         increment(tally, &client, &progress, random).await
@@ -133,19 +144,25 @@ pub(crate) async fn run(id: u32, client: Client, progress: Arc<Progress>, random
     done.with_context(|| format!("client {id}"))
 }
 
-async fn increment(mut tally: Tally, client: &Client, progress: &Progress, mut random: Random) -> Result<Tally> {
+async fn increment(
+    mut tally: Tally,
+    client: &Client,
+    progress: &Progress,
+    mut random: Random,
+) -> Result<Tally> {
     while progress.begin().await {
         let at = random.below(COUNTERS as u64) as usize;
         let path = format!("{COUNTER}{at}");
         let mut in_doubt = false;
-        // Repeat until this increment is known to be applied once. A read that fails has changed nothing, so read
-        // again.
+        // Repeat until this increment is known to be applied once. A read that fails has changed
+        // nothing, so read again.
         loop {
             let Ok(node) = client.get(&path).await else {
                 sleep(PAUSE).await;
                 continue;
             };
-            let mut counter = Counter::decode(node.stat.version, node.data.as_deref().unwrap_or_default())?;
+            let mut counter =
+                Counter::decode(node.stat.version, node.data.as_deref().unwrap_or_default())?;
             let mine = counter.share(tally.client);
             let expected = tally.increments[at];
             if in_doubt && mine == expected + 1 {
@@ -159,8 +176,8 @@ async fn increment(mut tally: Tally, client: &Client, progress: &Progress, mut r
             *counter.shares.entry(tally.client).or_default() += 1;
             match client.set(&path, counter.encode()).version(node.stat.version).await {
                 Ok(stat) => {
-                    // The version has increased by one only, so an earlier set with an unknown outcome and the same
-                    // version was not applied.
+                    // The version has increased by one only, so an earlier set with an unknown
+                    // outcome and the same version was not applied.
                     ensure!(
                         stat.version == node.stat.version + 1,
                         "{path}: version {} after {}",
@@ -218,15 +235,20 @@ pub(crate) async fn read_all(client: &Client) -> Result<Found> {
     let mut found = Found::default();
     for at in 0..COUNTERS {
         let node = client.get(format!("{COUNTER}{at}")).await?;
-        found.counters.push(Counter::decode(node.stat.version, node.data.as_deref().unwrap_or_default())?);
+        found
+            .counters
+            .push(Counter::decode(node.stat.version, node.data.as_deref().unwrap_or_default())?);
     }
     let mut children = client.children(CREATED).with_data().stream();
     while let Some(child) = children.next().await {
         let child = child?;
         let data = child.data.unwrap_or_default();
         let text = std::str::from_utf8(&data)?;
-        let pair = text.split_once(' ').and_then(|(client, number)| Some((client.parse().ok()?, number.parse().ok()?)));
-        let (client, number) = pair.with_context(|| format!("{} holds `{text}`, which no client wrote", child.name))?;
+        let pair = text
+            .split_once(' ')
+            .and_then(|(client, number)| Some((client.parse().ok()?, number.parse().ok()?)));
+        let (client, number) =
+            pair.with_context(|| format!("{} holds `{text}`, which no client wrote", child.name))?;
         found.created.push((format!("{CREATED}/{}", child.name), client, number));
     }
     Ok(found)

@@ -1,8 +1,8 @@
 //! `torture`: the command line of this crate; `cargo xtask torture` builds and starts it.
 //!
-//! Some options run a benchmark instead. Prints the seed before and the counts after the run. The exit code is 1 if a
-//! write was lost, doubled or stale, or a step hung; then the nodes' data and logs are kept, and their place is
-//! printed.
+//! Some options run a benchmark instead. Prints the seed before and the counts after the run. The
+//! exit code is 1 if a write was lost, doubled or stale, or a step hung; then the nodes' data and
+//! logs are kept, and their place is printed.
 
 use std::{
     path::{Path, PathBuf},
@@ -34,12 +34,12 @@ struct Args {
     /// Clients that write at the same time.
     #[arg(long, default_value_t = 8)]
     clients: u32,
-    /// Use all standard recipes instead of plain writes; besides kills, there are changes of leader, snapshots and
-    /// ended sessions; --clients is the number for each recipe.
+    /// Use all standard recipes instead of plain writes; besides kills, there are changes of
+    /// leader, snapshots and ended sessions; --clients is the number for each recipe.
     #[arg(long, conflicts_with_all = ["fsync_delay", "fsync_error"])]
     recipes: bool,
-    /// Instead of kills: each fdatasync takes so many ms longer on two of three nodes (strace), and no write may be
-    /// faster.
+    /// Instead of kills: each fdatasync takes so many ms longer on two of three nodes (strace), and
+    /// no write may be faster.
     #[arg(long, value_name = "MS", conflicts_with_all = ["rounds", "fsync_error"])]
     fsync_delay: Option<u64>,
     /// Instead of kills: the n-th fdatasync of a node's log fails (strace), and the node must exit.
@@ -48,20 +48,23 @@ struct Args {
     /// Benchmark: time without writes when the leader is killed or stops answering, --rounds times.
     #[arg(long, value_enum, conflicts_with_all = ["fsync_delay", "fsync_error", "recipes"])]
     gap: Option<Gap>,
-    /// Benchmark: create so many znodes; prints speed, memory, the evenness of later writes, and the restart time of a
-    /// killed node, --rounds times.
+    /// Benchmark: create so many znodes; prints speed, memory, the evenness of later writes, and
+    /// the restart time of a killed node, --rounds times.
     #[arg(long, value_name = "COUNT", conflicts_with_all = ["fsync_delay", "fsync_error", "recipes", "gap"])]
     large: Option<u64>,
-    /// Benchmark: writes while a follower is down, compared with a cluster from which it was removed.
+    /// Benchmark: writes while a follower is down, compared with a cluster from which it was
+    /// removed.
     #[arg(long, conflicts_with_all = ["fsync_delay", "fsync_error", "recipes", "gap", "large"])]
     absent: bool,
-    /// Benchmark: an assignment with so many members that join within a second; then a tenth of them is killed.
+    /// Benchmark: an assignment with so many members that join within a second; then a tenth of
+    /// them is killed.
     #[arg(long, value_name = "COUNT", conflicts_with_all = ["fsync_delay", "fsync_error", "recipes", "gap", "large", "absent"])]
     members: Option<u32>,
     /// With --members: number of partitions, with three replicas each.
     #[arg(long, default_value_t = 10_000, requires = "members")]
     partitions: u32,
-    /// With --large: seconds of sets under full load; with --absent: seconds of a round on each cluster.
+    /// With --large: seconds of sets under full load; with --absent: seconds of a round on each
+    /// cluster.
     #[arg(long, default_value_t = 60)]
     load: u64,
     /// Seed for the kills; taken from the clock by default. The machine's timing is not repeated.
@@ -86,7 +89,12 @@ fn print_durations(what: &str, of: Vec<Duration>) {
     let least = of.iter().min().copied();
     let most = of.iter().max().copied();
     let rounds = of.len();
-    println!("{what}: median {} ms, {} to {} ms, {rounds} rounds", ms(gaps::median_duration(of)), ms(least), ms(most));
+    println!(
+        "{what}: median {} ms, {} to {} ms, {rounds} rounds",
+        ms(gaps::median_duration(of)),
+        ms(least),
+        ms(most)
+    );
 }
 
 fn print_load(what: &str, Load { rate, millis: [p50, p99, p999, most], failed }: Load) {
@@ -102,7 +110,8 @@ fn measure(
     rounds: u32,
 ) -> Result<()> {
     let dir = tempfile::Builder::new().prefix("quorate-torture-").tempdir()?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     if let Some(gap) = gap {
         let (fault, what) = match gap {
             Gap::Killed => (gaps::Fault::Killed, "leader killed"),
@@ -111,13 +120,19 @@ fn measure(
         print_durations(what, runtime.block_on(gaps::leader(quorate, dir.path(), fault, rounds))?);
     }
     if absent {
-        let Cost { failed, removed, warnings } = runtime.block_on(absent::run(quorate, dir.path(), rounds, load))?;
-        let share =
-            gaps::median(failed.iter().zip(&removed).map(|(failed, removed)| 100.0 * failed / removed).collect());
+        let Cost { failed, removed, warnings } =
+            runtime.block_on(absent::run(quorate, dir.path(), rounds, load))?;
+        let share = gaps::median(
+            failed.iter().zip(&removed).map(|(failed, removed)| 100.0 * failed / removed).collect(),
+        );
         let failed = gaps::median(failed);
         let removed = gaps::median(removed);
-        println!("writes with a failed follower: median {failed:.0}/s; with that follower removed: {removed:.0}/s");
-        println!("median of the rounds' ratios: {share:.0} %; the leader has logged {warnings} warnings since");
+        println!(
+            "writes with a failed follower: median {failed:.0}/s; with that follower removed: {removed:.0}/s"
+        );
+        println!(
+            "median of the rounds' ratios: {share:.0} %; the leader has logged {warnings} warnings since"
+        );
     }
     if let Some(count) = large {
         let seen = runtime.block_on(gaps::large(quorate, dir.path(), count, REST, load, rounds))?;
@@ -141,7 +156,8 @@ fn measure(
 }
 
 fn measure_members(quorate: &Path, members: u32, partitions: u32, rounds: u32) -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     println!("{members} members, {partitions} partitions with 3 replicas; seconds");
     for _ in 0..rounds {
         let dir = tempfile::Builder::new().prefix("quorate-torture-").tempdir()?;
@@ -166,10 +182,13 @@ fn measure_members(quorate: &Path, members: u32, partitions: u32, rounds: u32) -
 /// Runs a test with a disk fault from strace.
 fn disk(run: impl AsyncFnOnce(&Path) -> Result<Seen>) -> Result<ExitCode> {
     let mut dir = tempfile::Builder::new().prefix("quorate-torture-").tempdir()?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     match runtime.block_on(run(dir.path())) {
         Ok(Seen { acked, quickest, injected }) => {
-            println!("{acked} acked, the quickest after {quickest:?}; {injected} calls changed by strace");
+            println!(
+                "{acked} acked, the quickest after {quickest:?}; {injected} calls changed by strace"
+            );
             println!("nothing was acknowledged before it was synced");
             Ok(ExitCode::SUCCESS)
         }
@@ -183,7 +202,9 @@ fn disk(run: impl AsyncFnOnce(&Path) -> Result<Seen>) -> Result<ExitCode> {
 
 fn show(report: &Report) {
     let Report { rounds, kills, acked, unknown, resolved } = report;
-    println!("{rounds} rounds, {kills} kills, {acked} acked, {unknown} unknown, {resolved} resolved as happened");
+    println!(
+        "{rounds} rounds, {kills} kills, {acked} acked, {unknown} unknown, {resolved} resolved as happened"
+    );
     println!("nothing acknowledged was lost, nothing was applied twice");
 }
 
@@ -207,23 +228,31 @@ fn main() -> Result<ExitCode> {
         return measure_members(&quorate, members, partitions, rounds).map(|()| ExitCode::SUCCESS);
     }
     if gap.is_some() || large.is_some() || absent {
-        return measure(&quorate, (gap, large, absent), Duration::from_secs(load), rounds).map(|()| ExitCode::SUCCESS);
+        return measure(&quorate, (gap, large, absent), Duration::from_secs(load), rounds)
+            .map(|()| ExitCode::SUCCESS);
     }
     if let Some(ms) = fsync_delay {
-        return disk(async |dir| strace::run_delay(&quorate, dir, Duration::from_millis(ms), 30).await);
+        return disk(async |dir| {
+            strace::run_delay(&quorate, dir, Duration::from_millis(ms), 30).await
+        });
     }
     if let Some(nth) = fsync_error {
         return disk(async |dir| strace::run_error(&quorate, dir, nth).await);
     }
     let seed = seed.unwrap_or_else(|| {
-        SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |now| now.subsec_nanos().into())
+        SystemTime::now()
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .map_or(0, |now| now.subsec_nanos().into())
     });
     let mut dir = tempfile::Builder::new().prefix("quorate-torture-").tempdir()?;
     println!("seed {seed}, {rounds} rounds, {clients} clients");
     let settings = Settings { quorate, dir: dir.path().to_path_buf(), rounds, clients, seed };
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let ran = if recipes {
-        runtime.block_on(storm::run(&settings)).map(|storm| println!("{storm:#?}\nevery recipe kept its promises"))
+        runtime
+            .block_on(storm::run(&settings))
+            .map(|storm| println!("{storm:#?}\nevery recipe kept its promises"))
     } else {
         runtime.block_on(run(&settings)).map(|report| show(&report))
     };
@@ -231,7 +260,10 @@ fn main() -> Result<ExitCode> {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(found) => {
             dir.disable_cleanup(true);
-            eprintln!("torture: {found:#}\nseed {seed}; data and logs are kept in {}", dir.path().display());
+            eprintln!(
+                "torture: {found:#}\nseed {seed}; data and logs are kept in {}",
+                dir.path().display()
+            );
             Ok(ExitCode::FAILURE)
         }
     }

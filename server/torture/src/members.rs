@@ -1,9 +1,12 @@
-//! Measures an assignment with many members: all of them join within a second, and later a tenth is lost at once.
+//! Measures an assignment with many members: all of them join within a second, and later a tenth is
+//! lost at once.
 //!
-//! The members are sessions of real clients, in ten processes (`src/bin/members.rs`); one of those is killed. Meanwhile
-//! other clients write, and their p99 latency is compared with that without the loss.
+//! The members are sessions of real clients, in ten processes (`src/bin/members.rs`); one of those
+//! is killed. Meanwhile other clients write, and their p99 latency is compared with that without
+//! the loss.
 //!
-//! It prints numbers for people and has no pass or fail. Not here: the planner alone (`cargo xtask planner-bench`).
+//! It prints numbers for people and has no pass or fail. Not here: the planner alone
+//! (`cargo xtask planner-bench`).
 
 use std::{
     collections::BTreeMap,
@@ -15,7 +18,9 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use quorate_client::{
     Client,
-    recipes::assignment::{Assignment, ResourceSettings, Table, TableState, planner::layout::Entry},
+    recipes::assignment::{
+        Assignment, ResourceSettings, Table, TableState, planner::layout::Entry,
+    },
 };
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
@@ -51,7 +56,8 @@ pub struct Settled {
     pub plans: usize,
     /// Time from the end of the last lost session until every partition has an owner.
     pub owned: Duration,
-    /// Time from the end of the last lost session until all replicas are replaced and the load is even.
+    /// Time from the end of the last lost session until all replicas are replaced and the load is
+    /// even.
     pub even: Duration,
     /// Writes of other clients without a loss, and around the loss.
     pub writes: [Load; 2],
@@ -62,15 +68,23 @@ pub struct Settled {
 /// Errors: a cluster does not start, or a group does not settle.
 pub async fn run(quorate: &Path, dir: &Path, members: u32, partitions: u32) -> Result<Settled> {
     let cluster = start(quorate, dir).await?;
-    let client = Client::builder().never_reopen().operation_timeout(PATIENCE).connect(&cluster.target()).await?;
+    let client = Client::builder()
+        .never_reopen()
+        .operation_timeout(PATIENCE)
+        .connect(&cluster.target())
+        .await?;
     let group = client.assignment(GROUP);
-    let settings = ResourceSettings { partitions: Some(partitions), replicas: Some(3), ..Default::default() };
+    let settings =
+        ResourceSettings { partitions: Some(partitions), replicas: Some(3), ..Default::default() };
     group.create(RESOURCE, &settings).await?;
     let mut table = group.table().await?;
     for node in 0..NODES {
         // The long timeout is needed because each node compiles the recipe first.
-        let client =
-            Client::builder().never_reopen().operation_timeout(PATIENCE).connect(&cluster.endpoint(node)).await?;
+        let client = Client::builder()
+            .never_reopen()
+            .operation_timeout(PATIENCE)
+            .connect(&cluster.endpoint(node))
+            .await?;
         client.query("assignment", "groups", "{}").local().await?;
     }
     let mut processes = Vec::new();
@@ -81,7 +95,9 @@ pub async fn run(quorate: &Path, dir: &Path, members: u32, partitions: u32) -> R
     for process in &mut processes {
         process.stdin.as_mut().context("piped")?.write_all(b"join\n").await?;
     }
-    wait_for(&mut table, |state| present(state) == members as usize).await.context("not all members have joined")?;
+    wait_for(&mut table, |state| present(state) == members as usize)
+        .await
+        .context("not all members have joined")?;
     let joined = begun.elapsed();
     wait_for(&mut table, is_even).await.context("the partitions are not shared")?;
     let shared = begun.elapsed();
@@ -93,7 +109,9 @@ pub async fn run(quorate: &Path, dir: &Path, members: u32, partitions: u32) -> R
         sleep(CALM).await;
         processes.remove(0).kill().await?;
         let left = (members - members / PROCESSES) as usize;
-        wait_for(&mut table, |state| present(state) == left).await.context("the sessions do not end")?;
+        wait_for(&mut table, |state| present(state) == left)
+            .await
+            .context("the sessions do not end")?;
         let ended = Instant::now();
         wait_for(&mut table, is_owned).await.context("partitions are without an owner")?;
         let owned = ended.elapsed();
@@ -111,10 +129,13 @@ async fn start_members(cluster: &Cluster, process: u32, count: u32) -> Result<Ch
     let mut command = Command::new(&program);
     command.args([cluster.target(), (process * count).to_string(), count.to_string()]);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
-    let mut child = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
+    let mut child =
+        command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
     let mut ready = String::new();
     let mut output = BufReader::new(child.stdout.take().context("piped")?);
-    timeout(PATIENCE, output.read_line(&mut ready)).await.context("the members do not connect")??;
+    timeout(PATIENCE, output.read_line(&mut ready))
+        .await
+        .context("the members do not connect")??;
     ensure!(ready == "ready\n", "the members have ended: {ready:?}");
     Ok(child)
 }
@@ -126,14 +147,18 @@ async fn wait_for(table: &mut Table, condition: impl FnMut(&TableState) -> bool)
 
 /// Describes a group that does not settle, for the error message.
 fn describe(state: &TableState) -> String {
-    let partitions: Vec<Entry> = state.resource(RESOURCE).into_iter().flat_map(|stored| stored.partitions()).collect();
+    let partitions: Vec<Entry> =
+        state.resource(RESOURCE).into_iter().flat_map(|stored| stored.partitions()).collect();
     let moving: Vec<&Entry> = partitions.iter().filter(|entry| !entry.is_complete()).collect();
     let members = present(state);
     let led = leaders(state);
     let least = led.values().min();
     let most = led.values().max();
     let first = moving.first();
-    format!("{members} members, each leads {least:?} to {most:?}; {} partitions move, such as {first:?}", moving.len())
+    format!(
+        "{members} members, each leads {least:?} to {most:?}; {} partitions move, such as {first:?}",
+        moving.len()
+    )
 }
 
 fn present(state: &TableState) -> usize {
@@ -142,24 +167,30 @@ fn present(state: &TableState) -> usize {
 
 fn is_owned(state: &TableState) -> bool {
     let owns = |leader| state.members.get(&leader).is_some_and(|member| member.present);
-    let mut partitions = state.resource(RESOURCE).into_iter().flat_map(|stored| stored.partitions());
+    let mut partitions =
+        state.resource(RESOURCE).into_iter().flat_map(|stored| stored.partitions());
     partitions.all(|entry| entry.leader().is_some_and(owns))
 }
 
-/// Whether all replicas are on their planned members, and the numbers of partitions that two members lead differ by
-/// less than two.
+/// Whether all replicas are on their planned members, and the numbers of partitions that two
+/// members lead differ by less than two.
 fn is_even(state: &TableState) -> bool {
-    let mut partitions = state.resource(RESOURCE).into_iter().flat_map(|stored| stored.partitions());
+    let mut partitions =
+        state.resource(RESOURCE).into_iter().flat_map(|stored| stored.partitions());
     let led = leaders(state);
     let difference = led.values().max().zip(led.values().min()).map(|(most, least)| most - least);
-    partitions.all(|entry| entry.is_complete()) && difference.is_some_and(|difference| difference < 2)
+    partitions.all(|entry| entry.is_complete())
+        && difference.is_some_and(|difference| difference < 2)
 }
 
 /// Returns how many partitions each member leads.
 fn leaders(state: &TableState) -> BTreeMap<u16, usize> {
     let mut led: BTreeMap<u16, usize> = state.members.keys().map(|member| (*member, 0)).collect();
-    for leader in
-        state.resource(RESOURCE).into_iter().flat_map(|stored| stored.partitions()).filter_map(|entry| entry.leader())
+    for leader in state
+        .resource(RESOURCE)
+        .into_iter()
+        .flat_map(|stored| stored.partitions())
+        .filter_map(|entry| entry.leader())
     {
         *led.entry(leader).or_default() += 1;
     }

@@ -1,5 +1,5 @@
-//! Seeded random numbers: they decide which node is killed, and when. SplitMix64 (Steele, Lea, Flood 2014); not for
-//! secrets.
+//! Seeded random numbers: they decide which node is killed, and when. SplitMix64 (Steele, Lea,
+//! Flood 2014); not for secrets.
 
 /// A generator.
 #[derive(Debug)]
@@ -10,8 +10,8 @@ impl Random {
         Self(seed)
     }
 
-    /// Returns a number below `bound`, which is at least 1. The bias of the modulus does not matter for such small
-    /// bounds.
+    /// Returns a number below `bound`, which is at least 1. The bias of the modulus does not matter
+    /// for such small bounds.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;

@@ -1,13 +1,13 @@
 //! Tests slow and failing disks: strace changes the effect of `fdatasync` on a node.
 //!
-//! There are two tests. [`run_delay`]: on two of three nodes every fdatasync takes a given time longer; each write
-//! needs one of them, so none may be acknowledged sooner. [`run_error`]: the n-th fdatasync of the log fails once. The
-//! node must exit with a failure, acknowledge nothing after it, and have everything that it acknowledged when it is
-//! started again.
+//! There are two tests. [`run_delay`]: on two of three nodes every fdatasync takes a given time
+//! longer; each write needs one of them, so none may be acknowledged sooner. [`run_error`]: the
+//! n-th fdatasync of the log fails once. The node must exit with a failure, acknowledge nothing
+//! after it, and have everything that it acknowledged when it is started again.
 //!
-//! strace runs as a grandchild (`-D`), so that a node stays a direct child, with its own exit status. The injected
-//! faults are counted in its output: a run without any counts as failed. Not here: other system calls, torn writes
-//! (`server/sim` has them).
+//! strace runs as a grandchild (`-D`), so that a node stays a direct child, with its own exit
+//! status. The injected faults are counted in its output: a run without any counts as failed. Not
+//! here: other system calls, torn writes (`server/sim` has them).
 
 use std::{
     ffi::OsString,
@@ -44,7 +44,9 @@ impl Fault {
             Self::Error(nth) => format!("inject=fdatasync:error=EIO:when={nth}"),
         };
         let mut all: Vec<OsString> =
-            ["-D", "-f", "-qq", "-e", "trace=fdatasync", "-e", &inject, "-o"].map(Into::into).into();
+            ["-D", "-f", "-qq", "-e", "trace=fdatasync", "-e", &inject, "-o"]
+                .map(Into::into)
+                .into();
         all.push(seen.into());
         all
     }
@@ -65,11 +67,14 @@ impl Fault {
     }
 }
 
-/// Returns the strace that `cargo xtask tools` has installed, if it did: in `tools` of the target directory, where this
-/// program is, too. Otherwise the system's.
+/// Returns the strace that `cargo xtask tools` has installed, if it did: in `tools` of the target
+/// directory, where this program is, too. Otherwise the system's.
 fn program_of_strace() -> PathBuf {
     let own = std::env::current_exe().unwrap_or_default();
-    let brought = own.ancestors().map(|folder| folder.join("tools/strace-1/bin/strace")).find(|path| path.is_file());
+    let brought = own
+        .ancestors()
+        .map(|folder| folder.join("tools/strace-1/bin/strace"))
+        .find(|path| path.is_file());
     brought.unwrap_or_else(|| "strace".into())
 }
 
@@ -100,14 +105,19 @@ pub struct Seen {
     pub injected: usize,
 }
 
-/// Sends writes one after the other, while each fdatasync on two of three nodes takes `delay` longer.
+/// Sends writes one after the other, while each fdatasync on two of three nodes takes `delay`
+/// longer.
 ///
 /// Errors: a write was acknowledged sooner; the nodes do not start.
 pub async fn run_delay(quorate: &Path, dir: &Path, delay: Duration, writes: u32) -> Result<Seen> {
     usable()?;
     let faults = [Some(Fault::Delay(delay)), Some(Fault::Delay(delay)), None];
-    let cluster = Cluster::start_with(quorate, dir, NODES, &faults, PATIENCE, &WITHOUT_RECIPES).await?;
-    let builder = Client::builder().never_reopen().operation_timeout(PATIENCE).timeout(Duration::from_secs(60));
+    let cluster =
+        Cluster::start_with(quorate, dir, NODES, &faults, PATIENCE, &WITHOUT_RECIPES).await?;
+    let builder = Client::builder()
+        .never_reopen()
+        .operation_timeout(PATIENCE)
+        .timeout(Duration::from_secs(60));
     let client = builder.connect(&cluster.target()).await.context("cannot connect")?;
     client.create(VALUE, "").await?;
     let mut quickest = Duration::MAX;
@@ -123,18 +133,26 @@ pub async fn run_delay(quorate: &Path, dir: &Path, delay: Duration, writes: u32)
     }
     client.close().await;
     let injected = count(&cluster.seen(0), faults[0])? + count(&cluster.seen(1), faults[1])?;
-    ensure!(injected >= writes as usize, "strace delayed {injected} calls only, for {writes} writes");
+    ensure!(
+        injected >= writes as usize,
+        "strace delayed {injected} calls only, for {writes} writes"
+    );
     Ok(Seen { acked: writes, quickest, injected })
 }
 
-/// Sends writes one after the other to a single node until the `nth` fdatasync of its log fails; then checks the node.
+/// Sends writes one after the other to a single node until the `nth` fdatasync of its log fails;
+/// then checks the node.
 ///
 /// Errors: the node continues, or exits without a failure; an acknowledged write is lost.
 pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
     usable()?;
-    ensure!(nth >= 20, "--fsync-error {nth}: 20 at least, since a node syncs some times before it takes a write");
+    ensure!(
+        nth >= 20,
+        "--fsync-error {nth}: 20 at least, since a node syncs some times before it takes a write"
+    );
     let fault = Fault::Error(nth);
-    let mut cluster = Cluster::start_with(quorate, dir, 1, &[Some(fault)], PATIENCE, &WITHOUT_RECIPES).await?;
+    let mut cluster =
+        Cluster::start_with(quorate, dir, 1, &[Some(fault)], PATIENCE, &WITHOUT_RECIPES).await?;
     let builder = Client::builder().never_reopen().operation_timeout(Duration::from_secs(5));
     let client = builder.connect(&cluster.target()).await.context("cannot connect")?;
     client.create(VALUE, "").await?;
@@ -146,7 +164,10 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
             break status;
         }
         // Each write needs a sync of its own, so there can't be more of them.
-        ensure!(sent <= 2 * nth, "{acked} of {sent} writes were acknowledged, and the node goes on after sync {nth}");
+        ensure!(
+            sent <= 2 * nth,
+            "{acked} of {sent} writes were acknowledged, and the node goes on after sync {nth}"
+        );
         sent += 1;
         let begun = Instant::now();
         if client.set(VALUE, sent.to_string()).await.is_ok() {
@@ -161,7 +182,9 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
                     }
                 }
             };
-            break timeout(PATIENCE, end).await.context("a write failed, but the node goes on")??;
+            break timeout(PATIENCE, end)
+                .await
+                .context("a write failed, but the node goes on")??;
         }
     };
     drop(client);
@@ -192,7 +215,8 @@ pub async fn run_error(quorate: &Path, dir: &Path, nth: u32) -> Result<Seen> {
 }
 
 fn lines(seen: &Path) -> Result<String> {
-    std::fs::read_to_string(seen).with_context(|| format!("what strace saw in {} cannot be read", seen.display()))
+    std::fs::read_to_string(seen)
+        .with_context(|| format!("what strace saw in {} cannot be read", seen.display()))
 }
 
 /// Returns the number of changed calls.

@@ -1,10 +1,12 @@
-//! A rolling upgrade: replaces the binary of one node after the other, while clients write without pause.
+//! A rolling upgrade: replaces the binary of one node after the other, while clients write without
+//! pause.
 //!
-//! The first node also goes back to the old version once, as an operator may do who has found a problem. No write may
-//! be lost or applied twice. After the last node, the cluster switches to the new feature level by itself, and the old
-//! version must refuse to start.
+//! The first node also goes back to the old version once, as an operator may do who has found a
+//! problem. No write may be lost or applied twice. After the last node, the cluster switches to the
+//! new feature level by itself, and the old version must refuse to start.
 //!
-//! Not here: sessions, recipes and clients of the old version, which the caller checks after each step.
+//! Not here: sessions, recipes and clients of the old version, which the caller checks after each
+//! step.
 
 use std::{
     os::unix::process::ExitStatusExt,
@@ -48,11 +50,17 @@ pub struct Settings {
     pub dir: PathBuf,
 }
 
-/// Upgrades a cluster. `check` is called with the number of nodes of the new version: at first, and after each node.
+/// Upgrades a cluster. `check` is called with the number of nodes of the new version: at first, and
+/// after each node.
 ///
 /// Errors: those of `check`; a step takes too long; a write is lost or was applied twice.
-pub async fn run(settings: &Settings, mut check: impl AsyncFnMut(&Cluster, usize) -> Result<()>) -> Result<()> {
-    let mut cluster = Cluster::start_with(&settings.old, &settings.dir, NODES, &[None; NODES], PATIENCE, &[]).await?;
+pub async fn run(
+    settings: &Settings,
+    mut check: impl AsyncFnMut(&Cluster, usize) -> Result<()>,
+) -> Result<()> {
+    let mut cluster =
+        Cluster::start_with(&settings.old, &settings.dir, NODES, &[None; NODES], PATIENCE, &[])
+            .await?;
     let admin = Admin::new(&cluster.target())?.timeout(PATIENCE);
     admin.standard_recipes().await?;
     let old_level = admin.status().await?.feature_level;
@@ -65,7 +73,9 @@ pub async fn run(settings: &Settings, mut check: impl AsyncFnMut(&Cluster, usize
         tasks.spawn(load::run(id, client, progress.clone(), Random::new(u64::from(id + 1))));
     }
     check(&cluster, 0).await?;
-    for (node, binary) in [(0, &settings.new), (0, &settings.old), (0, &settings.new), (1, &settings.new)] {
+    for (node, binary) in
+        [(0, &settings.new), (0, &settings.old), (0, &settings.new), (1, &settings.new)]
+    {
         replace(&mut cluster, node, binary).await?;
         write(&progress).await?;
         check(&cluster, if binary == &settings.new { node + 1 } else { 0 }).await?;
@@ -78,13 +88,18 @@ pub async fn run(settings: &Settings, mut check: impl AsyncFnMut(&Cluster, usize
     write(&progress).await?;
     progress.stop();
     let mut tallies = Vec::new();
-    while let Some(done) = timeout(PATIENCE, tasks.join_next()).await.context("the clients don't end")? {
+    while let Some(done) =
+        timeout(PATIENCE, tasks.join_next()).await.context("the clients don't end")?
+    {
         tallies.push(done??);
     }
     for node in 0..NODES {
         let found = load::read_all(&Client::connect(&cluster.endpoint(node)).await?).await?;
         ledger::check(&tallies, &found).with_context(|| format!("node {}", node + 1))?;
-        ensure!(!cluster.log(node)?.contains("its state differs"), "the states of the nodes differ");
+        ensure!(
+            !cluster.log(node)?.contains("its state differs"),
+            "the states of the nodes differ"
+        );
     }
     Ok(())
 }
@@ -99,7 +114,9 @@ async fn replace(cluster: &mut Cluster, node: usize, binary: &Path) -> Result<()
     loop {
         cluster.check_alive().with_context(step)?;
         // A linearizable read needs a leader, and the node must have caught up with it.
-        if let Ok(Ok(client)) = timeout(Duration::from_secs(5), Client::connect(&cluster.endpoint(node))).await {
+        if let Ok(Ok(client)) =
+            timeout(Duration::from_secs(5), Client::connect(&cluster.endpoint(node))).await
+        {
             let answer = client.get("/").await;
             client.close().await;
             if answer.is_ok() {
@@ -141,7 +158,8 @@ async fn wait_for_level(admin: &Admin, level: u32) -> Result<()> {
     }
 }
 
-/// Starts the old version on the data of an upgraded node: it must exit without a change. Then starts the new one again.
+/// Starts the old version on the data of an upgraded node: it must exit without a change. Then
+/// starts the new one again.
 async fn refuses_old_version(cluster: &mut Cluster, settings: &Settings) -> Result<()> {
     stop(cluster, 0).await?;
     cluster.set_binary(0, &settings.old);

@@ -1,9 +1,9 @@
-//! Measures how long an append takes to be durable, and compares it with the minimum of this machine: an overwrite of a
-//! preallocated file and its fdatasync. Run: `cargo run --profile dist -p quorate-wal --example sync_latency --
-//! [directory]`.
+//! Measures how long an append takes to be durable, and compares it with the minimum of this
+//! machine: an overwrite of a preallocated file and its fdatasync. Run: `cargo run --profile dist
+//! -p quorate-wal --example sync_latency -- [directory]`.
 //!
-//! Rounds of both alternate, so that both are exposed to the same noise. Not here: consensus, network, warm-up of
-//! anything but the first 50 appends of a round.
+//! Rounds of both alternate, so that both are exposed to the same noise. Not here: consensus,
+//! network, warm-up of anything but the first 50 appends of a round.
 
 use bytes::Bytes;
 use quorate_seam::{Disk, Open, SystemDisk};
@@ -18,7 +18,8 @@ const WARM: usize = 50;
 const VALUE: usize = 200;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let dir = std::env::args().nth(1).unwrap_or_else(|| format!("sync-latency-{}", std::process::id()));
+    let dir =
+        std::env::args().nth(1).unwrap_or_else(|| format!("sync-latency-{}", std::process::id()));
     let dir = Path::new(&dir);
     let disk = Arc::new(SystemDisk);
     disk.create_dir_all(dir)?;
@@ -83,7 +84,11 @@ fn measure(disk: Arc<SystemDisk>, dir: &Path) -> Result<(), Box<dyn std::error::
 }
 
 /// Appends one by one, each with its own callback, and waits for the last.
-fn append(wal: &Wal, index: &mut u64, count: usize) -> Result<Duration, Box<dyn std::error::Error>> {
+fn append(
+    wal: &Wal,
+    index: &mut u64,
+    count: usize,
+) -> Result<Duration, Box<dyn std::error::Error>> {
     let (send, receive) = mpsc::sync_channel(count);
     let payload = Bytes::from(vec![7; VALUE]);
     let start = Instant::now();

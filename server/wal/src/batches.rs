@@ -1,8 +1,10 @@
-//! Written batches, and reading them back: entries that are no longer in memory are read from their segment.
+//! Written batches, and reading them back: entries that are no longer in memory are read from their
+//! segment.
 //!
-//! Guarantees: the result is what was appended, or an error; each batch is validated as a whole, by its checksums and
-//! its number; entries own their bytes. Not here: which entries are still valid (`tail.rs`), and whether an error means
-//! damage or a segment that was recycled meanwhile (`Wal::read`).
+//! Guarantees: the result is what was appended, or an error; each batch is validated as a whole, by
+//! its checksums and its number; entries own their bytes. Not here: which entries are still valid
+//! (`tail.rs`), and whether an error means damage or a segment that was recycled meanwhile
+//! (`Wal::read`).
 
 use crate::format::{Entry, FRAME, Frame, Record, SECTOR, Seed, decode_body};
 use parking_lot::Mutex;
@@ -11,8 +13,9 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// Size up to which adjacent batches are joined, in bytes: for half a million single entries, memory then has to hold
-/// only a few thousand positions, and reading one of them costs at most this much.
+/// Size up to which adjacent batches are joined, in bytes: for half a million single entries,
+/// memory then has to hold only a few thousand positions, and reading one of them costs at most
+/// this much.
 const JOINED: u64 = 64 << 10;
 
 /// One or several adjacent batches in one segment.
@@ -31,7 +34,8 @@ pub(crate) struct Batches {
 }
 
 impl Batches {
-    /// Whether these and later batches are a small part of one segment. There are no valid entries between them.
+    /// Whether these and later batches are a small part of one segment. There are no valid entries
+    /// between them.
     pub(crate) fn can_join(&self, later: &Batches) -> bool {
         self.sequence == later.sequence && later.to - self.from <= JOINED
     }
@@ -47,7 +51,8 @@ impl Batches {
         let mut batch = self.batch;
         while at < bytes.len() {
             let broken = |what: &str| self.broken(at as u64, &format!("batch {batch}: {what}"));
-            // The number is checked, too: a valid batch from another place in the segment is also damage.
+            // The number is checked, too: a valid batch from another place in the segment is also
+            // damage.
             let frame = Frame::decode(self.seed, &bytes[at..]).filter(|f| f.batch == batch);
             let frame = frame.ok_or_else(|| broken("its frame is missing"))?;
             let body = &bytes[at + FRAME..];
@@ -67,7 +72,8 @@ impl Batches {
     }
 
     fn broken(&self, at: u64, what: &str) -> io::Error {
-        let what = format!("log segment {} is damaged at byte {}: {what}", self.sequence, self.from + at);
+        let what =
+            format!("log segment {} is damaged at byte {}: {what}", self.sequence, self.from + at);
         io::Error::new(io::ErrorKind::InvalidData, what)
     }
 }
@@ -80,8 +86,8 @@ struct CachedBatch {
     entries: Arc<Vec<Entry>>,
 }
 
-/// Reads batches, and keeps the last one that was read only in part: a batch has up to 4 MiB, and should not be decoded
-/// again for each small read.
+/// Reads batches, and keeps the last one that was read only in part: a batch has up to 4 MiB, and
+/// should not be decoded again for each small read.
 #[derive(Default)]
 pub(crate) struct Reader {
     cached: Mutex<Option<CachedBatch>>,
@@ -91,13 +97,26 @@ impl Reader {
     /// Adds the wanted entries to `out`.
     ///
     /// Errors: disk I/O; `InvalidData` if one of them is missing or damaged.
-    pub(crate) fn read(&self, at: &Batches, wanted: &RangeInclusive<u64>, out: &mut Vec<Entry>) -> io::Result<()> {
-        let cached = self.cached.lock().clone().filter(|cached| (cached.batch, cached.to) == (at.batch, at.to));
-        let entries = cached.map_or_else(|| at.entries().map(Arc::new), |cached| Ok(cached.entries))?;
+    pub(crate) fn read(
+        &self,
+        at: &Batches,
+        wanted: &RangeInclusive<u64>,
+        out: &mut Vec<Entry>,
+    ) -> io::Result<()> {
+        let cached = self
+            .cached
+            .lock()
+            .clone()
+            .filter(|cached| (cached.batch, cached.to) == (at.batch, at.to));
+        let entries =
+            cached.map_or_else(|| at.entries().map(Arc::new), |cached| Ok(cached.entries))?;
         let start = entries.partition_point(|e| e.index < *wanted.start());
         let end = entries.partition_point(|e| e.index <= *wanted.end());
         if (end - start) as u64 != wanted.end() - wanted.start() + 1 {
-            return Err(at.broken(0, &format!("entries {} to {} are not all there", wanted.start(), wanted.end())));
+            return Err(at.broken(
+                0,
+                &format!("entries {} to {} are not all there", wanted.start(), wanted.end()),
+            ));
         }
         out.extend_from_slice(&entries[start..end]);
         if end - start < entries.len() {

@@ -1,4 +1,5 @@
-//! Why a log cannot be opened. There is no repair: a node with a damaged log has to join as a new one (rules.md 1).
+//! Why a log cannot be opened. There is no repair: a node with a damaged log has to join as a new
+//! one (rules.md 1).
 
 use std::fmt;
 use std::io;
@@ -24,7 +25,8 @@ impl fmt::Display for Place {
 /// Why [`crate::Wal::open`] fails.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Data that were, or may have been, acknowledged are missing or altered. Opening again gives the same result.
+    /// Data that were, or may have been, acknowledged are missing or altered. Opening again gives
+    /// the same result.
     #[error("the log is damaged: {0}; do not go on under this node's old id")]
     Damaged(Place),
     /// Another process, or this one, has the directory open.
@@ -49,7 +51,11 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    pub(crate) fn damaged(file: impl Into<PathBuf>, offset: u64, what: impl Into<String>) -> OpenError {
+    pub(crate) fn damaged(
+        file: impl Into<PathBuf>,
+        offset: u64,
+        what: impl Into<String>,
+    ) -> OpenError {
         OpenError::Damaged(Place { file: file.into(), offset, what: what.into() })
     }
 }

@@ -1,26 +1,28 @@
-//! The bytes of the log: records, batch frames, segment heads. The golden bytes in `format_test.rs` keep them
-//! unchanged; docs/log-format.md describes them in tables.
+//! The bytes of the log: records, batch frames, segment heads. The golden bytes in `format_test.rs`
+//! keep them unchanged; docs/log-format.md describes them in tables.
 //!
-//! Guarantees: every value can be encoded; decoding accepts any bytes, never panics, and uses nothing that its checksum
-//! does not cover. Every checksum of records and frames starts from a seed of (the log's secret salt, the segment's
-//! sequence number), so neither a recycled segment's old bytes nor bytes that a client put into a value are ever valid.
-//! Not here: files, order of records, recovery.
+//! Guarantees: every value can be encoded; decoding accepts any bytes, never panics, and uses
+//! nothing that its checksum does not cover. Every checksum of records and frames starts from a
+//! seed of (the log's secret salt, the segment's sequence number), so neither a recycled segment's
+//! old bytes nor bytes that a client put into a value are ever valid. Not here: files, order of
+//! records, recovery.
 
 use crate::tail::Marks;
 use bytes::Bytes;
 use std::fmt;
 
-/// The unit that a disk writes whole or not at all. Frames start on its multiples, so no acknowledged sector is written
-/// twice.
+/// The unit that a disk writes whole or not at all. Frames start on its multiples, so no
+/// acknowledged sector is written twice.
 pub(crate) const SECTOR: u64 = 512;
-/// The page size: size of the head, and the size to which writes are padded so that the kernel never reads before
-/// writing.
+/// The page size: size of the head, and the size to which writes are padded so that the kernel
+/// never reads before writing.
 pub(crate) const BLOCK: u64 = 4096;
 /// Size of a frame without its records, in bytes.
 pub(crate) const FRAME: usize = 28;
 /// Size of a record without its payload, in bytes.
 pub(crate) const RECORD: usize = 25;
-/// Maximum size of a vote, committed mark or purge metadata, in bytes: three of them fit into a head.
+/// Maximum size of a vote, committed mark or purge metadata, in bytes: three of them fit into a
+/// head.
 pub(crate) const MARK_LIMIT: usize = 1024;
 /// Version of all files of the log.
 pub(crate) const VERSION: u32 = 1;
@@ -30,7 +32,8 @@ const HEAD_MAGIC: [u8; 8] = *b"QUORWAL\n";
 
 /// One entry of the log; index and term are the caller's, the payload is opaque.
 ///
-/// The payload may stay in memory until purged: copy it out of a socket buffer first, or the whole buffer stays too.
+/// The payload may stay in memory until purged: copy it out of a socket buffer first, or the whole
+/// buffer stays too.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Entry {
     /// Position in the log; each index is one more than the previous one.
@@ -154,7 +157,8 @@ pub(crate) struct Frame {
     pub(crate) body: u32,
     /// Number of records.
     pub(crate) records: u32,
-    /// Checksum of all records' bytes, so that no mixture of two attempts to write a batch is valid.
+    /// Checksum of all records' bytes, so that no mixture of two attempts to write a batch is
+    /// valid.
     pub(crate) body_crc: u32,
 }
 
@@ -185,7 +189,11 @@ impl Frame {
 }
 
 /// Decodes all records of a frame.
-pub(crate) fn decode_body(seed: Seed, frame: &Frame, body: &[u8]) -> Result<Vec<Record>, &'static str> {
+pub(crate) fn decode_body(
+    seed: Seed,
+    frame: &Frame,
+    body: &[u8],
+) -> Result<Vec<Record>, &'static str> {
     if body.len() != frame.body as usize {
         return Err("a batch is cut short");
     }
@@ -205,8 +213,8 @@ pub(crate) fn decode_body(seed: Seed, frame: &Frame, body: &[u8]) -> Result<Vec<
     Ok(records)
 }
 
-/// The first block of a segment: its identity, and all marks as of the batch before its first one, so that older
-/// segments can be removed.
+/// The first block of a segment: its identity, and all marks as of the batch before its first one,
+/// so that older segments can be removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Head {
     pub(crate) salt: u64,
@@ -238,7 +246,11 @@ impl Head {
         out.push(flags);
         out.extend_from_slice(&marks.last.unwrap_or(0).to_le_bytes());
         out.extend_from_slice(&marks.purged.as_ref().map_or(0, |(index, _)| *index).to_le_bytes());
-        for bytes in [marks.purged.as_ref().map(|(_, meta)| meta), marks.vote.as_ref(), marks.committed.as_ref()] {
+        for bytes in [
+            marks.purged.as_ref().map(|(_, meta)| meta),
+            marks.vote.as_ref(),
+            marks.committed.as_ref(),
+        ] {
             let bytes = bytes.map_or(&[][..], |b| &b[..]);
             out.extend_from_slice(&(bytes.len() as u16).to_le_bytes());
             out.extend_from_slice(bytes);
@@ -259,7 +271,10 @@ impl Head {
             let len = u32_at(block, 12)? as usize;
             let bytes = block.get(..len)?;
             let crc = u32_at(block, len)?;
-            (block.starts_with(&HEAD_MAGIC) && len <= BLOCK as usize && crc32c::crc32c(bytes) == crc).then_some(bytes)
+            (block.starts_with(&HEAD_MAGIC)
+                && len <= BLOCK as usize
+                && crc32c::crc32c(bytes) == crc)
+                .then_some(bytes)
         };
         let Some(bytes) = sealed() else { return Ok(None) };
         match u32_at(bytes, 8) {

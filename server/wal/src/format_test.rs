@@ -54,7 +54,10 @@ fn record_golden_bytes() {
 #[test]
 fn frame_head_and_mark_golden_bytes() {
     let frame = Frame { batch: 11, body: 30, records: 1, body_crc: 0xdead_beef };
-    assert_eq!(hex(&frame.encode(Seed::new(SALT, 3))), "514241541e0000000b0000000000000001000000efbeadde8a3fbdf4");
+    assert_eq!(
+        hex(&frame.encode(Seed::new(SALT, 3))),
+        "514241541e0000000b0000000000000001000000efbeadde8a3fbdf4"
+    );
     let bytes = head().encode();
     assert_eq!(bytes.len(), 4096);
     let (used, zeros) = bytes.split_at(91);
@@ -100,7 +103,8 @@ fn head_round_trip_and_every_flipped_bit_is_refused() {
     assert_eq!(Head::decode(&newer), Err(2));
 }
 
-/// Flips and changes bytes of the golden records and head: each result must be refused or decode to the same value.
+/// Flips and changes bytes of the golden records and head: each result must be refused or decode to
+/// the same value.
 #[test]
 fn damaged_records_and_heads_are_refused_or_unchanged() {
     let random = quorate_seam::sim::SimRandom::new(7);
@@ -109,20 +113,29 @@ fn damaged_records_and_heads_are_refused_or_unchanged() {
         for _ in 0..4_000 {
             let bytes = quorate_seam::sim::mutated(&encoded(&record), &random);
             assert!(
-                Record::decode(seed, &bytes).is_ok_and(|read| read == record) || Record::decode(seed, &bytes).is_err()
+                Record::decode(seed, &bytes).is_ok_and(|read| read == record)
+                    || Record::decode(seed, &bytes).is_err()
             );
         }
     }
     for _ in 0..4_000 {
         let bytes = quorate_seam::sim::mutated(&head().encode(), &random);
-        assert!(matches!(Head::decode(&bytes), Ok(None) | Err(_)) || Head::decode(&bytes) == Ok(Some(head())));
+        assert!(
+            matches!(Head::decode(&bytes), Ok(None) | Err(_))
+                || Head::decode(&bytes) == Ok(Some(head()))
+        );
     }
 }
 
 #[test]
 fn full_marks_fit_a_head() {
     let full = Some(Bytes::from(vec![1; MARK_LIMIT]));
-    let marks = Marks { last: Some(1), purged: full.clone().map(|b| (1, b)), vote: full.clone(), committed: full };
+    let marks = Marks {
+        last: Some(1),
+        purged: full.clone().map(|b| (1, b)),
+        vote: full.clone(),
+        committed: full,
+    };
     let head = Head { marks, ..head() };
     assert_eq!(Head::decode(&head.encode()), Ok(Some(head)));
 }
@@ -133,14 +146,16 @@ fn mixture_of_two_attempts_at_one_batch_is_refused() {
     let body = |n: u8| {
         let mut out = Vec::new();
         for index in 1..=2 {
-            Record::Append(Entry { index, term: 1, payload: Bytes::from(vec![n; 40]) }).encode(seed, &mut out);
+            Record::Append(Entry { index, term: 1, payload: Bytes::from(vec![n; 40]) })
+                .encode(seed, &mut out);
         }
         out
     };
     // Crashes interrupted both attempts, so sectors of both may be on the disk side by side.
     let first = body(1);
     let second = body(2);
-    let frame = Frame { batch: 1, body: first.len() as u32, records: 2, body_crc: seed.crc(&first) };
+    let frame =
+        Frame { batch: 1, body: first.len() as u32, records: 2, body_crc: seed.crc(&first) };
     assert_eq!(decode_body(seed, &frame, &first).unwrap().len(), 2);
     let half = first.len() / 2;
     let mixture = [&first[..half], &second[half..]].concat();

@@ -1,7 +1,7 @@
 //! Reads a stopped log and reports its content, without writing.
 //!
-//! Guarantees: the same scan and the same result as [`crate::Wal::open`]. Not here: a lock (the caller holds the
-//! node's), and the meaning of payloads.
+//! Guarantees: the same scan and the same result as [`crate::Wal::open`]. Not here: a lock (the
+//! caller holds the node's), and the meaning of payloads.
 
 use crate::error::{OpenError, Place};
 use crate::format::Record;
@@ -38,11 +38,15 @@ pub struct Inspection {
     pub torn: Option<Place>,
 }
 
-/// Passes every valid record to `show`, in order, and returns a summary. Records before a damaged place are passed,
-/// too.
+/// Passes every valid record to `show`, in order, and returns a summary. Records before a damaged
+/// place are passed, too.
 ///
 /// Errors: as [`crate::Wal::open`], without `Locked`.
-pub fn inspect(disk: &dyn Disk, dir: &Path, mut show: impl FnMut(Seen<'_>)) -> Result<Inspection, OpenError> {
+pub fn inspect(
+    disk: &dyn Disk,
+    dir: &Path,
+    mut show: impl FnMut(Seen<'_>),
+) -> Result<Inspection, OpenError> {
     let scan = scan(disk, dir, Open::Read, 0, &mut |met| {
         show(Seen { file: met.file, offset: met.offset, batch: met.batch, record: met.record });
     })?;

@@ -1,10 +1,12 @@
-//! The mark: a small file beside the segments that records up to which batch the log was acknowledged.
+//! The mark: a small file beside the segments that records up to which batch the log was
+//! acknowledged.
 //!
-//! Guarantees: a slot is written after the batch that it names was synced, so it is never ahead of the log; two slots
-//! are used in turn, so that a torn write leaves the other intact; the log's identity has a block of its own that is
-//! written once. After a killed process the mark is exact (the page cache remains); after a power cut it may be older,
-//! by what the kernel had not yet written back (about 30 s), never newer. It is not synced with each batch, but at
-//! open, at each change of segment, and when the log is closed.
+//! Guarantees: a slot is written after the batch that it names was synced, so it is never ahead of
+//! the log; two slots are used in turn, so that a torn write leaves the other intact; the log's
+//! identity has a block of its own that is written once. After a killed process the mark is exact
+//! (the page cache remains); after a power cut it may be older, by what the kernel had not yet
+//! written back (about 30 s), never newer. It is not synced with each batch, but at open, at each
+//! change of segment, and when the log is closed.
 
 use crate::error::OpenError;
 use crate::format::{BLOCK, Seed, VERSION, u32_at, u64_at};
@@ -70,7 +72,11 @@ fn decode_slot(salt: u64, bytes: &[u8]) -> Option<Acknowledged> {
     if u32_at(bytes, SLOT)? != seed(salt).crc(&bytes[..SLOT]) {
         return None;
     }
-    Some(Acknowledged { batch: u64_at(bytes, 0)?, sequence: u64_at(bytes, 8)?, end: u64_at(bytes, 16)? })
+    Some(Acknowledged {
+        batch: u64_at(bytes, 0)?,
+        sequence: u64_at(bytes, 8)?,
+        end: u64_at(bytes, 16)?,
+    })
 }
 
 impl Mark {
@@ -89,29 +95,44 @@ impl Mark {
     }
 
     /// Opens the file and reads the last acknowledged position; `None` if there is no file.
-    pub(crate) fn open(disk: &dyn Disk, dir: &Path, how: Open) -> Result<Option<(Mark, Acknowledged)>, OpenError> {
+    pub(crate) fn open(
+        disk: &dyn Disk,
+        dir: &Path,
+        how: Open,
+    ) -> Result<Option<(Mark, Acknowledged)>, OpenError> {
         let path = dir.join("mark");
         if !disk.exists(&path)? {
             return Ok(None);
         }
         let file = disk.open(&path, how)?;
         if file.len()? != LEN {
-            return Err(OpenError::damaged(path, 0, format!("the mark has {} bytes instead of {LEN}", file.len()?)));
+            return Err(OpenError::damaged(
+                path,
+                0,
+                format!("the mark has {} bytes instead of {LEN}", file.len()?),
+            ));
         }
         let mut bytes = vec![0; LEN as usize];
         file.read_exact_at(&mut bytes, 0)?;
-        let sealed = bytes.starts_with(&MAGIC) && u32_at(&bytes, IDENTITY) == Some(crc32c::crc32c(&bytes[..IDENTITY]));
-        let (Some(version), Some(salt), true) = (u32_at(&bytes, 8), u64_at(&bytes, 12), sealed) else {
+        let sealed = bytes.starts_with(&MAGIC)
+            && u32_at(&bytes, IDENTITY) == Some(crc32c::crc32c(&bytes[..IDENTITY]));
+        let (Some(version), Some(salt), true) = (u32_at(&bytes, 8), u64_at(&bytes, 12), sealed)
+        else {
             return Err(OpenError::damaged(path, 0, "the log's identity fails its checksum"));
         };
         if version != VERSION {
             return Err(OpenError::Unsupported { file: path, found: version, known: VERSION });
         }
         let slots = [BLOCK, 2 * BLOCK].map(|at| decode_slot(salt, &bytes[at as usize..]));
-        // If one slot is damaged, the position may only be older; the log itself is still checked completely.
+        // If one slot is damaged, the position may only be older; the log itself is still checked
+        // completely.
         match slots.into_iter().flatten().max_by_key(|s| s.batch) {
-            Some(best) if best.batch > 0 || slots.iter().all(Option::is_some) => Ok(Some((Mark { file, salt }, best))),
-            _ => Err(OpenError::damaged(path, BLOCK, "no acknowledgement mark passes its checksum")),
+            Some(best) if best.batch > 0 || slots.iter().all(Option::is_some) => {
+                Ok(Some((Mark { file, salt }, best)))
+            }
+            _ => {
+                Err(OpenError::damaged(path, BLOCK, "no acknowledgement mark passes its checksum"))
+            }
         }
     }
 

@@ -1,22 +1,25 @@
-//! Recovery: reads every byte of the log, replays it, and distinguishes a torn end from damage. Writes nothing.
+//! Recovery: reads every byte of the log, replays it, and distinguishes a torn end from damage.
+//! Writes nothing.
 //!
-//! Batches are numbered, and batch k+1 is written only after the sync of batch k has succeeded. So a batch that is not
-//! valid is
-//! - **damage**, if anything proves that it was synced: a valid frame or segment head of a later batch anywhere, or the
-//!   mark (`mark.rs`) naming it or a later one. (A later valid *record* proves nothing: the sectors of one unsynced
-//!   batch may be written in any order. Therefore frames have numbers, and batches are accepted whole or not at all.)
-//! - **damage**, if it is exactly one flipped bit away from valid: a torn write leaves whole 512-byte sectors of other
-//!   bytes, never one bit (`onebit.rs`). This protects the last batch if the mark is older (after a power cut).
+//! Batches are numbered, and batch k+1 is written only after the sync of batch k has succeeded. So
+//! a batch that is not valid is
+//! - **damage**, if anything proves that it was synced: a valid frame or segment head of a later
+//!   batch anywhere, or the mark (`mark.rs`) naming it or a later one. (A later valid *record*
+//!   proves nothing: the sectors of one unsynced batch may be written in any order. Therefore
+//!   frames have numbers, and batches are accepted whole or not at all.)
+//! - **damage**, if it is exactly one flipped bit away from valid: a torn write leaves whole
+//!   512-byte sectors of other bytes, never one bit (`onebit.rs`). This protects the last batch if
+//!   the mark is older (after a power cut).
 //! - a **torn end** otherwise: it was never acknowledged, and is removed.
 //!
-//! These also prevent opening: a missing segment or mark, a short file, a segment of another log, an index that does
-//! not follow, entries whose segment is missing and that no purge covers.
+//! These also prevent opening: a missing segment or mark, a short file, a segment of another log,
+//! an index that does not follow, entries whose segment is missing and that no purge covers.
 //!
-//! This can't be detected: damage of more than one bit (or loss) in the last acknowledged batch alone, if a power cut
-//! also lost the mark of that batch, that is within about 30 s of its write and with no batch after it; and a
-//! consistent older copy of the whole directory, which only the other nodes can notice. Assumptions: a successful sync
-//! has written the data, and a write that a power cut interrupts alters no 512-byte sector besides those it was to
-//! write.
+//! This can't be detected: damage of more than one bit (or loss) in the last acknowledged batch
+//! alone, if a power cut also lost the mark of that batch, that is within about 30 s of its write
+//! and with no batch after it; and a consistent older copy of the whole directory, which only the
+//! other nodes can notice. Assumptions: a successful sync has written the data, and a write that a
+//! power cut interrupts alters no 512-byte sector besides those it was to write.
 
 use crate::batches::Batches;
 use crate::error::{OpenError, Place};
@@ -62,7 +65,8 @@ pub(crate) struct Scan {
     pub(crate) next_batch: u64,
     /// Offset of the next batch in the active segment.
     pub(crate) end: u64,
-    /// Start and end of the last batch in the active segment (with the head, if it is the first one).
+    /// Start and end of the last batch in the active segment (with the head, if it is the first
+    /// one).
     pub(crate) last_unit: Option<(u64, u64)>,
     /// A torn batch at the end that is to be removed.
     pub(crate) cut: Option<Place>,
@@ -72,8 +76,8 @@ fn round_up(n: u64, to: u64) -> u64 {
     n.div_ceil(to) * to
 }
 
-/// Reads the whole log; `see` gets every valid record in order. The tail holds the newest entries, up to
-/// `memory_bytes`; apart from that, memory holds one segment.
+/// Reads the whole log; `see` gets every valid record in order. The tail holds the newest entries,
+/// up to `memory_bytes`; apart from that, memory holds one segment.
 pub(crate) fn scan(
     disk: &dyn Disk,
     dir: &Path,
@@ -87,10 +91,20 @@ pub(crate) fn scan(
     let (mark, acknowledged) = match Mark::open(disk, dir, how)? {
         Some((mark, acknowledged)) => (Some(mark), acknowledged),
         None if files.is_empty() => (None, Acknowledged::default()),
-        None => return Err(OpenError::damaged(dir.join("mark"), 0, "the mark is missing beside segments")),
+        None => {
+            return Err(OpenError::damaged(
+                dir.join("mark"),
+                0,
+                "the mark is missing beside segments",
+            ));
+        }
     };
     if let Some(pair) = files.windows(2).find(|w| w[1].0 != w[0].0 + 1) {
-        return Err(OpenError::damaged(&pair[1].1, 0, format!("segment {} before it is missing", pair[1].0 - 1)));
+        return Err(OpenError::damaged(
+            &pair[1].1,
+            0,
+            format!("segment {} before it is missing", pair[1].0 - 1),
+        ));
     }
     let mut scanner = Scanner {
         salt: mark.as_ref().map_or(0, |m| m.salt),
@@ -118,8 +132,8 @@ pub(crate) fn scan(
 struct Scanner<'a> {
     salt: u64,
     acknowledged: Acknowledged,
-    /// The current segment's bytes. A mapping returns its pages to the system when it is dropped; an allocator would
-    /// keep them.
+    /// The current segment's bytes. A mapping returns its pages to the system when it is dropped;
+    /// an allocator would keep them.
     buffer: MmapMut,
     memory_bytes: u64,
     see: &'a mut dyn FnMut(ScannedRecord<'_>),
@@ -127,7 +141,14 @@ struct Scanner<'a> {
 }
 
 impl Scanner<'_> {
-    fn segment(&mut self, d: &dyn Disk, how: Open, sequence: u64, path: &Path, first: bool) -> Result<(), OpenError> {
+    fn segment(
+        &mut self,
+        d: &dyn Disk,
+        how: Open,
+        sequence: u64,
+        path: &Path,
+        first: bool,
+    ) -> Result<(), OpenError> {
         let file = d.open(path, how)?;
         let len = file.len()?;
         if len < BLOCK || len % BLOCK != 0 {
@@ -140,10 +161,8 @@ impl Scanner<'_> {
         file.read_exact_at(&mut self.buffer, 0)?;
         let k = self.scan.next_batch;
         let seed = Seed::new(self.salt, sequence);
-        let head = Head::decode(&self.buffer[..BLOCK as usize]).map_err(|found| OpenError::Unsupported {
-            file: path.to_owned(),
-            found,
-            known: VERSION,
+        let head = Head::decode(&self.buffer[..BLOCK as usize]).map_err(|found| {
+            OpenError::Unsupported { file: path.to_owned(), found, known: VERSION }
         })?;
         // A recycled file keeps its old head until it is used again; a new one has zeros.
         let blank = head.is_some() || self.buffer.starts_with(&[0; 8]);
@@ -154,24 +173,42 @@ impl Scanner<'_> {
             return Err(OpenError::damaged(path, 0, "the segment belongs to another log"));
         }
         if len < head.bytes {
-            return Err(OpenError::damaged(path, len, format!("the file was cut short: it had {} bytes", head.bytes)));
+            return Err(OpenError::damaged(
+                path,
+                len,
+                format!("the file was cut short: it had {} bytes", head.bytes),
+            ));
         }
         if let Some((_, unused)) = self.scan.unused.first() {
-            return Err(OpenError::damaged(unused, 0, "the segment's head is missing, and a later segment is in use"));
+            return Err(OpenError::damaged(
+                unused,
+                0,
+                "the segment's head is missing, and a later segment is in use",
+            ));
         }
         if first {
             self.scan.tail = Tail::from_head(head.marks.clone(), self.memory_bytes);
             self.scan.next_batch = head.batch;
         } else if head.batch != k || head.previous_end != self.scan.end {
-            let what = format!("batch {k} is damaged or missing, segment {sequence} begins with batch {}", head.batch);
+            let what = format!(
+                "batch {k} is damaged or missing, segment {sequence} begins with batch {}",
+                head.batch
+            );
             return Err(self.damage_in_last(what));
         } else if head.marks != self.scan.tail.marks {
             return Err(OpenError::damaged(path, 0, "the head contradicts the records before it"));
         }
-        // The segment's valid head proves that the batch before it, which looked torn, was not the last one.
+        // The segment's valid head proves that the batch before it, which looked torn, was not the
+        // last one.
         self.scan.cut = None;
         let last_before = head.marks.last;
-        self.scan.segments.push(Segment { sequence, path: path.to_owned(), file, bytes: head.bytes, last_before });
+        self.scan.segments.push(Segment {
+            sequence,
+            path: path.to_owned(),
+            file,
+            bytes: head.bytes,
+            last_before,
+        });
         self.batches(path, seed, head.bytes)
     }
 
@@ -180,7 +217,8 @@ impl Scanner<'_> {
         OpenError::damaged(&last.path, self.scan.end, what)
     }
 
-    /// Handles a segment without a valid head of its own: prepared and never used, begun by a torn write, or damaged.
+    /// Handles a segment without a valid head of its own: prepared and never used, begun by a torn
+    /// write, or damaged.
     fn not_begun(
         &mut self,
         (sequence, path): (u64, &Path),
@@ -193,9 +231,14 @@ impl Scanner<'_> {
             return Err(OpenError::damaged(path, 0, "the first segment's head is broken"));
         }
         if let Some((offset, batch)) = self.later_frame(seed, 0, k) {
-            return Err(OpenError::damaged(path, 0, format!("the head is broken, batch {batch} follows at {offset}")));
+            return Err(OpenError::damaged(
+                path,
+                0,
+                format!("the head is broken, batch {batch} follows at {offset}"),
+            ));
         }
-        let is_head = |b: &[u8]| matches!(Head::decode(b), Ok(Some(head)) if head.sequence == sequence);
+        let is_head =
+            |b: &[u8]| matches!(Head::decode(b), Ok(Some(head)) if head.sequence == sequence);
         if !blank && any_flip(&mut self.buffer[..BLOCK as usize], is_head) {
             return Err(OpenError::damaged(path, 0, "the head has a flipped bit"));
         }
@@ -220,7 +263,9 @@ impl Scanner<'_> {
             let offset = self.scan.end;
             let batch = self.scan.next_batch;
             let bytes = &self.buffer[(offset.min(limit)) as usize..limit as usize];
-            let Some(frame) = Frame::decode(seed, bytes).filter(|f| f.batch == batch) else { break None };
+            let Some(frame) = Frame::decode(seed, bytes).filter(|f| f.batch == batch) else {
+                break None;
+            };
             let end = offset + FRAME as u64 + u64::from(frame.body);
             let body = &bytes[FRAME..bytes.len().min(FRAME + frame.body as usize)];
             let records = match decode_body(seed, &frame, body) {
@@ -239,9 +284,10 @@ impl Scanner<'_> {
             let segment = self.scan.segments.last().expect("the caller added it");
             let file = segment.file.clone();
             let sequence = segment.sequence;
-            drop(
-                self.scan.tail.record_written(&outcome, Batches { file, sequence, seed, batch, from: offset, to: end }),
-            );
+            drop(self.scan.tail.record_written(
+                &outcome,
+                Batches { file, sequence, seed, batch, from: offset, to: end },
+            ));
             let start = if offset == BLOCK { 0 } else { offset };
             self.scan.last_unit = Some((start, end));
             self.scan.end = round_up(end, SECTOR);
@@ -269,26 +315,42 @@ impl Scanner<'_> {
         }
         if let Some((frame, what)) = broken {
             if self.body_is_one_bit_off(seed, offset, &frame) {
-                return Err(OpenError::damaged(path, offset, format!("batch {batch} has a flipped bit ({what})")));
+                return Err(OpenError::damaged(
+                    path,
+                    offset,
+                    format!("batch {batch} has a flipped bit ({what})"),
+                ));
             }
-            self.scan.cut = Some(Place { file: path.to_owned(), offset, what: format!("torn batch {batch}: {what}") });
+            self.scan.cut = Some(Place {
+                file: path.to_owned(),
+                offset,
+                what: format!("torn batch {batch}: {what}"),
+            });
             return Ok(());
         }
         let at = offset as usize;
         let (head, rest) = self.buffer[at..limit as usize].split_at_mut(FRAME);
         let valid = |head: &[u8]| {
             let frame = Frame::decode(seed, head).filter(|f| f.batch == batch);
-            frame.is_some_and(|f| rest.get(..f.body as usize).is_some_and(|body| seed.crc(body) == f.body_crc))
+            frame.is_some_and(|f| {
+                rest.get(..f.body as usize).is_some_and(|body| seed.crc(body) == f.body_crc)
+            })
         };
         if any_flip(head, valid) {
-            return Err(OpenError::damaged(path, offset, format!("batch {batch} has a flipped bit in its frame")));
+            return Err(OpenError::damaged(
+                path,
+                offset,
+                format!("batch {batch} has a flipped bit in its frame"),
+            ));
         }
         Ok(())
     }
 
     fn body_is_one_bit_off(&mut self, seed: Seed, offset: u64, frame: &Frame) -> bool {
         let start = offset as usize + FRAME;
-        let Some(body) = self.buffer.get_mut(start..start + frame.body as usize) else { return false };
+        let Some(body) = self.buffer.get_mut(start..start + frame.body as usize) else {
+            return false;
+        };
         match wrong_bit(body.len(), frame.body_crc, seed.crc(body)) {
             Some(bit) if bit < body.len() as u64 * 8 => {
                 body[(bit / 8) as usize] ^= 1 << (bit % 8);
@@ -315,8 +377,11 @@ impl Scanner<'_> {
             );
             return Err(OpenError::damaged(file, offset, what));
         }
-        if let (Some((from, to)), Some(first)) = (scan.tail.missing_entries(), scan.segments.first()) {
-            let what = format!("entries {from} to {to} were in an earlier segment, which is missing");
+        if let (Some((from, to)), Some(first)) =
+            (scan.tail.missing_entries(), scan.segments.first())
+        {
+            let what =
+                format!("entries {from} to {to} were in an earlier segment, which is missing");
             return Err(OpenError::damaged(&first.path, 0, what));
         }
         Ok(scan)

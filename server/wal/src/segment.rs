@@ -1,8 +1,9 @@
 //! Segment files: their names, and preparing the next one.
 //!
-//! Guarantees: a file has a segment's name only when its full length is allocated, written and synced; names are
-//! durable before the segment is used; segments are removed in order, oldest first, one durable step at a time, so that
-//! a crash leaves no gap. Every step can be tried again after the system lacked a resource. Not here: their content.
+//! Guarantees: a file has a segment's name only when its full length is allocated, written and
+//! synced; names are durable before the segment is used; segments are removed in order, oldest
+//! first, one durable step at a time, so that a crash leaves no gap. Every step can be tried again
+//! after the system lacked a resource. Not here: their content.
 
 use crate::format::BLOCK;
 use quorate_seam::{Disk, File, Open};
@@ -15,8 +16,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 /// Number of bytes that are written at once to fill a new segment.
 const FILL: usize = 1 << 20;
 
-/// Maximum number of retired segments that are kept for recycling. A purge frees several at once, and each one that is
-/// missing later has to be filled with zeros again.
+/// Maximum number of retired segments that are kept for recycling. A purge frees several at once,
+/// and each one that is missing later has to be filled with zeros again.
 const KEPT: usize = 3;
 
 /// Returns the file of a segment.
@@ -39,13 +40,16 @@ pub(crate) struct Spares {
     /// Length of a new segment, in bytes.
     pub(crate) bytes: u64,
     pub(crate) next: Option<(u64, Arc<dyn File>)>,
-    /// Sequence number of the last segment in use: a late request to prepare it must not replace it.
+    /// Sequence number of the last segment in use: a late request to prepare it must not replace
+    /// it.
     pub(crate) last_used: u64,
     /// Retired segments, oldest first, still under their old names; at most [`KEPT`] between calls.
     pub(crate) pool: VecDeque<PathBuf>,
-    /// Whether names were changed and are not durable yet: they must be before anything else is done.
+    /// Whether names were changed and are not durable yet: they must be before anything else is
+    /// done.
     pub(crate) unsynced: bool,
-    /// Size of the retired segments, in bytes; readable without waiting while a segment is being prepared.
+    /// Size of the retired segments, in bytes; readable without waiting while a segment is being
+    /// prepared.
     pub(crate) pooled: Arc<AtomicU64>,
 }
 
@@ -53,7 +57,9 @@ impl Spares {
     /// Prepares a segment; reuses a retired file if there is one.
     pub(crate) fn prepare(&mut self, sequence: u64) -> io::Result<()> {
         self.sync_names()?;
-        if sequence <= self.last_used || self.next.as_ref().is_some_and(|(ready, _)| *ready == sequence) {
+        if sequence <= self.last_used
+            || self.next.as_ref().is_some_and(|(ready, _)| *ready == sequence)
+        {
             return Ok(());
         }
         let path = path_of(&self.dir, sequence);
@@ -115,7 +121,8 @@ impl Spares {
                 file.write_all_at(&zeros[..n as usize], at)?;
                 at += n;
             }
-            // Written and synced, not only allocated: a later fdatasync then has no unwritten extents to convert.
+            // Written and synced, not only allocated: a later fdatasync then has no unwritten
+            // extents to convert.
             file.sync_data()?;
             self.disk.rename(&temporary, path)?;
             Ok(file)
@@ -163,9 +170,13 @@ mod tests {
         let dir = Path::new("/wal");
         assert_eq!(path_of(dir, 7).to_str(), Some("/wal/00000000000000000007.wal"));
         assert_eq!(sequence_of(&path_of(dir, u64::MAX)), Some(u64::MAX));
-        for name in
-            ["mark", "7.wal", "00000000000000000007.tmp", "+0000000000000000007.wal", "0000000000000000000x.wal"]
-        {
+        for name in [
+            "mark",
+            "7.wal",
+            "00000000000000000007.tmp",
+            "+0000000000000000007.wal",
+            "0000000000000000000x.wal",
+        ] {
             assert_eq!(sequence_of(&dir.join(name)), None, "{name}");
         }
     }

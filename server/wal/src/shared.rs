@@ -1,4 +1,5 @@
-//! Data shared by the callers and the log lane: the tail in memory, the first failure, the counters.
+//! Data shared by the callers and the log lane: the tail in memory, the first failure, the
+//! counters.
 //!
 //! Guarantees: the first failure is kept, and every caller gets it. Not here: files, order.
 
@@ -28,7 +29,8 @@ pub struct Metrics {
     pub max_sync_us: u64,
     /// Duration of all fdatasyncs together, in us.
     pub total_sync_us: u64,
-    /// Number of syncs that took less than 2^n us, and not less than half of that; the last bucket has no bound.
+    /// Number of syncs that took less than 2^n us, and not less than half of that; the last bucket
+    /// has no bound.
     pub sync_us_below: [u64; SYNC_BUCKETS],
     /// Number of segments in use.
     pub segments: u64,

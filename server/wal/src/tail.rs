@@ -1,8 +1,9 @@
-//! The log in memory: the current marks, the newest entries, and the positions of the older ones on disk. The same
-//! records change it in normal operation and in replay.
+//! The log in memory: the current marks, the newest entries, and the positions of the older ones on
+//! disk. The same records change it in normal operation and in replay.
 //!
-//! Guarantees: indexes are contiguous; purged or truncated entries never come back; a record that would break this is
-//! refused and changes nothing; an entry leaves memory only when it is written. Not here: locks, and reading from disk.
+//! Guarantees: indexes are contiguous; purged or truncated entries never come back; a record that
+//! would break this is refused and changes nothing; an entry leaves memory only when it is written.
+//! Not here: locks, and reading from disk.
 
 use crate::batches::Batches;
 use crate::format::{Entry, Record};
@@ -37,7 +38,9 @@ impl Marks {
             Record::Append(entry) => self.last = Some(entry.index),
             Record::Vote(bytes) => self.vote = Some(bytes.clone()),
             Record::Committed(bytes) => self.committed = Some(bytes.clone()),
-            Record::TruncateAfter(Some(index)) => self.last = self.last.map(|last| last.min(*index)),
+            Record::TruncateAfter(Some(index)) => {
+                self.last = self.last.map(|last| last.min(*index))
+            }
             Record::TruncateAfter(None) => self.last = self.purged_index(),
             Record::Purge { index, meta } => {
                 self.purged = Some((*index, meta.clone()));
@@ -50,7 +53,8 @@ impl Marks {
 /// The effect of a batch on the entries, as needed to find them on disk.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
-    /// First and last index that the batch appended and did not truncate again. Purges are recorded in the tail.
+    /// First and last index that the batch appended and did not truncate again. Purges are recorded
+    /// in the tail.
     appended: Option<(u64, u64)>,
     truncations: usize,
 }
@@ -97,16 +101,19 @@ pub(crate) struct Found {
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
     pub(crate) marks: Marks,
-    /// Payload size of each unpurged entry, up to `marks.last`: 4 bytes per entry, so that the number of entries that
-    /// fit into a read, and the bytes that a purge frees, are known without the disk.
+    /// Payload size of each unpurged entry, up to `marks.last`: 4 bytes per entry, so that the
+    /// number of entries that fit into a read, and the bytes that a purge frees, are known without
+    /// the disk.
     lengths: VecDeque<u32>,
     /// First index and term of each sequence of entries with the same term, for the same reason.
     terms: VecDeque<(u64, u64)>,
     /// The newest entries, including all that are not written yet.
     entries: VecDeque<Entry>,
-    /// Positions on disk, in order and without a gap, from the first unpurged entry to the last written one.
+    /// Positions on disk, in order and without a gap, from the first unpurged entry to the last
+    /// written one.
     written: VecDeque<Written>,
-    /// Truncations that are not written yet: the writer still has to report batches with entries that they made void.
+    /// Truncations that are not written yet: the writer still has to report batches with entries
+    /// that they made void.
     truncations: VecDeque<Option<u64>>,
     /// Size of all unpurged entries with their payloads, in bytes.
     pub(crate) bytes: u64,
@@ -114,7 +121,8 @@ pub(crate) struct Tail {
     pub(crate) memory: u64,
     /// Size above which written entries are removed from memory, in bytes.
     bound: u64,
-    /// During replay: entries up to this index were in segments that were removed before; a purge must cover them.
+    /// During replay: entries up to this index were in segments that were removed before; a purge
+    /// must cover them.
     pub(crate) absent: Option<u64>,
 }
 
@@ -122,7 +130,8 @@ fn weight(payload: usize) -> u64 {
     payload as u64 + ENTRY_BYTES
 }
 
-/// Frees unused capacity: between two snapshots a whole log needs megabytes, which are not needed afterwards.
+/// Frees unused capacity: between two snapshots a whole log needs megabytes, which are not needed
+/// afterwards.
 fn free_unused<T>(deque: &mut VecDeque<T>) {
     if deque.capacity() > (4 * deque.len()).max(CAPACITY_MIN) {
         deque.shrink_to((2 * deque.len()).max(CAPACITY_MIN));
@@ -151,8 +160,8 @@ impl Tail {
         }
     }
 
-    /// Applies one record; if it is refused, nothing has changed. Returns the removed entries, so that the caller can
-    /// free them outside a lock.
+    /// Applies one record; if it is refused, nothing has changed. Returns the removed entries, so
+    /// that the caller can free them outside a lock.
     pub(crate) fn apply(&mut self, record: &Record) -> Result<Vec<Entry>, String> {
         if let Some(refusal) = self.refusal(record) {
             return Err(refusal);
@@ -172,8 +181,10 @@ impl Tail {
             }
             Record::TruncateAfter(after) => {
                 let keep = count_up_to(first, self.lengths.len(), *after);
-                self.bytes -= self.lengths.drain(keep..).map(|len| weight(len as usize)).sum::<u64>();
-                self.terms.truncate(self.terms.partition_point(|(first, _)| Some(*first) <= *after));
+                self.bytes -=
+                    self.lengths.drain(keep..).map(|len| weight(len as usize)).sum::<u64>();
+                self.terms
+                    .truncate(self.terms.partition_point(|(first, _)| Some(*first) <= *after));
                 let keep = self.entries.partition_point(|e| Some(e.index) <= *after);
                 removed.extend(self.entries.drain(keep..));
                 self.written.truncate(self.written.partition_point(|w| Some(w.first) <= *after));
@@ -185,10 +196,15 @@ impl Tail {
             }
             Record::Purge { index, .. } => {
                 let count = count_up_to(first, self.lengths.len(), Some(*index));
-                self.bytes -= self.lengths.drain(..count).map(|len| weight(len as usize)).sum::<u64>();
+                self.bytes -=
+                    self.lengths.drain(..count).map(|len| weight(len as usize)).sum::<u64>();
                 // The sequence in which the purge ends is still needed for the entries after it.
-                self.terms.drain(..self.terms.partition_point(|(first, _)| first <= index).saturating_sub(1));
-                removed.extend(self.entries.drain(..self.entries.partition_point(|e| e.index <= *index)));
+                self.terms.drain(
+                    ..self.terms.partition_point(|(first, _)| first <= index).saturating_sub(1),
+                );
+                removed.extend(
+                    self.entries.drain(..self.entries.partition_point(|e| e.index <= *index)),
+                );
                 self.written.drain(..self.written.partition_point(|w| w.last <= *index));
                 free_unused(&mut self.lengths);
                 free_unused(&mut self.entries);
@@ -199,13 +215,15 @@ impl Tail {
         Ok(removed)
     }
 
-    /// Records that a batch is synced, and removes the oldest entries beyond the bound from memory. Returns them, as
-    /// `apply`.
+    /// Records that a batch is synced, and removes the oldest entries beyond the bound from memory.
+    /// Returns them, as `apply`.
     ///
-    /// Shape: each batch once, in order, after its records went through `apply`; later ones may have gone through, too.
+    /// Shape: each batch once, in order, after its records went through `apply`; later ones may
+    /// have gone through, too.
     pub(crate) fn record_written(&mut self, outcome: &Outcome, at: Batches) -> Vec<Entry> {
         self.truncations.drain(..outcome.truncations);
-        // Entries that are already truncated or purged in memory, which is ahead of the disk, are void on disk, too.
+        // Entries that are already truncated or purged in memory, which is ahead of the disk, are
+        // void on disk, too.
         let appended = match self.truncations.iter().min() {
             Some(after) => up_to(outcome.appended, *after),
             None => outcome.appended,
@@ -220,7 +238,9 @@ impl Tail {
         let mut count = 0;
         let mut beyond = self.memory.saturating_sub(self.bound);
         let written = self.written.back().map(|w| w.last);
-        while let Some(entry) = self.entries.get(count).filter(|e| beyond > 0 && Some(e.index) <= written) {
+        while let Some(entry) =
+            self.entries.get(count).filter(|e| beyond > 0 && Some(e.index) <= written)
+        {
             beyond = beyond.saturating_sub(weight(entry.payload.len()));
             count += 1;
         }
@@ -253,10 +273,12 @@ impl Tail {
         self.terms.back().map(|(_, term)| (last, *term))
     }
 
-    /// Returns the entries of the range, as many as fit into `max_bytes` of payload, but at least one.
+    /// Returns the entries of the range, as many as fit into `max_bytes` of payload, but at least
+    /// one.
     pub(crate) fn read(&self, range: Range<u64>, max_bytes: usize) -> Found {
         let Some((first, _)) = self.indexes() else { return Found::default() };
-        let place = |index: u64| (index.saturating_sub(first).min(self.lengths.len() as u64)) as usize;
+        let place =
+            |index: u64| (index.saturating_sub(first).min(self.lengths.len() as u64)) as usize;
         let start = place(range.start);
         let end = place(range.end);
         if start >= end {
@@ -270,7 +292,11 @@ impl Tail {
         };
         let end = start + self.lengths.range(start..end).take_while(fits).count();
         let let_go = self.lengths.len() - self.entries.len();
-        let newer = self.entries.range(start.max(let_go) - let_go..end.max(let_go) - let_go).cloned().collect();
+        let newer = self
+            .entries
+            .range(start.max(let_go) - let_go..end.max(let_go) - let_go)
+            .cloned()
+            .collect();
         let mut older = Vec::new();
         if start < let_go {
             let from = first + start as u64;
@@ -286,7 +312,9 @@ impl Tail {
 /// Returns how many of `len` entries from `first` on have an index up to `last`.
 fn count_up_to(first: Option<u64>, len: usize, last: Option<u64>) -> usize {
     match first.zip(last) {
-        Some((first, last)) if first <= last => (last - first).saturating_add(1).min(len as u64) as usize,
+        Some((first, last)) if first <= last => {
+            (last - first).saturating_add(1).min(len as u64) as usize
+        }
         _ => 0,
     }
 }
@@ -357,7 +385,8 @@ mod tests {
     #[test]
     fn read_gives_one_at_least_and_stops_at_the_limit() {
         let t = tail(&[entry(3), entry(4), entry(5)]);
-        let read = |range, max| t.read(range, max).newer.iter().map(|e| e.index).collect::<Vec<_>>();
+        let read =
+            |range, max| t.read(range, max).newer.iter().map(|e| e.index).collect::<Vec<_>>();
         assert_eq!(read(0..9, 1000), [3, 4, 5]);
         assert_eq!(read(4..9, 0), [4]);
         assert_eq!(read(3..6, 20), [3, 4]);
@@ -372,14 +401,22 @@ mod tests {
         let mut outcome = Outcome::default();
         records.iter().for_each(|r| outcome.note(r));
         let from = batch << 20;
-        t.record_written(&outcome, Batches { file, sequence: 1, seed: Seed::new(1, 1), batch, from, to: from + 99 })
-            .len()
+        t.record_written(
+            &outcome,
+            Batches { file, sequence: 1, seed: Seed::new(1, 1), batch, from, to: from + 99 },
+        )
+        .len()
     }
 
-    /// Returns first index, last index and batch of the entries that are read from disk, and the indexes in memory.
+    /// Returns first index, last index and batch of the entries that are read from disk, and the
+    /// indexes in memory.
     fn places(t: &Tail) -> (Vec<(u64, u64, u64)>, Vec<u64>) {
         let found = t.read(0..99, 9999);
-        let older = found.older.iter().map(|(wanted, at)| (*wanted.start(), *wanted.end(), at.batch)).collect();
+        let older = found
+            .older
+            .iter()
+            .map(|(wanted, at)| (*wanted.start(), *wanted.end(), at.batch))
+            .collect();
         (older, found.newer.iter().map(|e| e.index).collect())
     }
 
@@ -409,7 +446,11 @@ mod tests {
         assert_eq!(record_written(&mut t, 2, &records[3..]), 2);
         assert_eq!(places(&t), (vec![(1, 3, 1), (4, 5, 2)], vec![6, 7, 8, 9]));
         let found = t.read(3..8, 30);
-        assert_eq!((found.older.len(), found.newer.len()), (2, 0), "the limit counts what is on the disk");
+        assert_eq!(
+            (found.older.len(), found.newer.len()),
+            (2, 0),
+            "the limit counts what is on the disk"
+        );
     }
 
     #[test]

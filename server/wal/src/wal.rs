@@ -1,8 +1,10 @@
-//! The API of the log: appends, votes, marks, truncation, purge; reads from memory and, for old entries, from disk.
+//! The API of the log: appends, votes, marks, truncation, purge; reads from memory and, for old
+//! entries, from disk.
 //!
-//! Guarantees: the effect of a call is readable when it returns, and durable when its callback gets Ok; callbacks run
-//! on the log lane, in the order of the calls; a read shows the log at one moment, and no lock is held while it waits
-//! for the disk. There is no async API, and a callback that blocks stops the log.
+//! Guarantees: the effect of a call is readable when it returns, and durable when its callback gets
+//! Ok; callbacks run on the log lane, in the order of the calls; a read shows the log at one
+//! moment, and no lock is held while it waits for the disk. There is no async API, and a callback
+//! that blocks stops the log.
 
 use crate::batches::Reader;
 use crate::error::{OpenError, Place};
@@ -23,19 +25,19 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Called once: on the log lane, with Ok after the fdatasync that covers the call, or with the error that stopped the
-/// log; or at once, on the caller's thread, if the call was refused.
+/// Called once: on the log lane, with Ok after the fdatasync that covers the call, or with the
+/// error that stopped the log; or at once, on the caller's thread, if the call was refused.
 pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// The options of a log.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Size of a new segment, in bytes, a multiple of 4096 between 16 KiB and 1 GiB; 64 MiB by default. Existing
-    /// segments keep their length.
+    /// Size of a new segment, in bytes, a multiple of 4096 between 16 KiB and 1 GiB; 64 MiB by
+    /// default. Existing segments keep their length.
     pub segment_bytes: u64,
-    /// Approximate size of the entries in memory, in bytes, measured as [`Wal::bytes`] does; 16 MiB by default. The
-    /// oldest are removed first; those that are not written stay in any case. In addition, the last batch that was read
-    /// back in part stays until the next purge.
+    /// Approximate size of the entries in memory, in bytes, measured as [`Wal::bytes`] does; 16 MiB
+    /// by default. The oldest are removed first; those that are not written stay in any case. In
+    /// addition, the last batch that was read back in part stays until the next purge.
     pub memory_bytes: u64,
     /// Whether the log lane and the lane that prepares segments are threads or tasks.
     pub lane: WorkerKind,
@@ -46,7 +48,12 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Options {
         let random = Arc::new(SystemRandom);
-        Options { segment_bytes: 64 << 20, memory_bytes: 16 << 20, lane: WorkerKind::Thread, random }
+        Options {
+            segment_bytes: 64 << 20,
+            memory_bytes: 16 << 20,
+            lane: WorkerKind::Thread,
+            random,
+        }
     }
 }
 
@@ -54,8 +61,8 @@ impl Default for Options {
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Recovered {
-    /// Whether the directory had no log: it was just created, or its content was deleted. The caller's identity record
-    /// shows which.
+    /// Whether the directory had no log: it was just created, or its content was deleted. The
+    /// caller's identity record shows which.
     pub fresh: bool,
     /// Number of unpurged entries.
     pub entries: u64,
@@ -66,8 +73,8 @@ pub struct Recovered {
 /// An open log. Dropping it writes the pending marks and waits for the log lane.
 pub struct Wal {
     shared: Arc<Shared>,
-    /// Locked for each change, so that memory and lane see the same order. Contains the marks and purges that are
-    /// written with the next job.
+    /// Locked for each change, so that memory and lane see the same order. Contains the marks and
+    /// purges that are written with the next job.
     order: Mutex<Vec<Record>>,
     lane: Option<Worker<Job>>,
     spares: Arc<Mutex<Spares>>,
@@ -76,12 +83,17 @@ pub struct Wal {
 }
 
 impl Wal {
-    /// Opens or creates the log in `dir`, and reads all of it. Blocks meanwhile, even with `WorkerKind::Task`.
+    /// Opens or creates the log in `dir`, and reads all of it. Blocks meanwhile, even with
+    /// `WorkerKind::Task`.
     ///
-    /// Before: the parent of `dir` exists durably. With `WorkerKind::Task`, inside a tokio runtime. After:  everything
-    /// found is synced, even if an earlier process wrote it. Errors: see [`OpenError`]; if the scan ended in `Damaged`,
-    /// nothing was changed.
-    pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<(Wal, Recovered), OpenError> {
+    /// Before: the parent of `dir` exists durably. With `WorkerKind::Task`, inside a tokio runtime.
+    /// After:  everything found is synced, even if an earlier process wrote it. Errors: see
+    /// [`OpenError`]; if the scan ended in `Damaged`, nothing was changed.
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        options: Options,
+    ) -> Result<(Wal, Recovered), OpenError> {
         check_bytes(options.segment_bytes).map_err(OpenError::Options)?;
         disk.create_dir_synced(dir)?;
         let lock = disk.lock(&dir.join("lock")).map_err(|e| match e.kind() {
@@ -131,16 +143,18 @@ impl Wal {
         Ok((wal, recovered))
     }
 
-    /// Returns the maximum payload of one entry, in bytes: what fits into a segment. Larger ones are refused.
+    /// Returns the maximum payload of one entry, in bytes: what fits into a segment. Larger ones
+    /// are refused.
     pub fn max_payload(&self) -> usize {
         self.max_payload
     }
 
     /// Adds entries at the end; readable at once.
     ///
-    /// Shape:  indexes are contiguous and follow the last one, purged ones included; a new log may begin anywhere.
-    /// Payloads are not copied: copy them out of larger buffers first. Errors: `InvalidInput` for a gap or an oversized
-    /// payload; then no entry was added, and the log can still be used.
+    /// Shape:  indexes are contiguous and follow the last one, purged ones included; a new log may
+    /// begin anywhere. Payloads are not copied: copy them out of larger buffers first. Errors:
+    /// `InvalidInput` for a gap or an oversized payload; then no entry was added, and the log can
+    /// still be used.
     pub fn append(&self, entries: Vec<Entry>, done: Done) {
         let large = entries.iter().find(|e| e.payload.len() > self.max_payload);
         let mut refusal = large.map(|e| format!("entry {} of {} bytes", e.index, e.payload.len()));
@@ -156,7 +170,9 @@ impl Wal {
                 last = Some(e.index);
                 !follows
             });
-            refusal = gap.map(|e| format!("entry {} does not follow the log's end {:?}", e.index, tail.marks.last));
+            refusal = gap.map(|e| {
+                format!("entry {} does not follow the log's end {:?}", e.index, tail.marks.last)
+            });
             if refusal.is_none() {
                 for entry in &entries {
                     drop(tail.apply(&Record::Append(entry.clone())).expect("checked above"));
@@ -177,22 +193,24 @@ impl Wal {
         self.write_record(Record::Vote(vote), done);
     }
 
-    /// Stores the committed mark; it is written with the next batch and never causes a sync of its own. At most 1024
-    /// bytes; more stops the log, because there is no callback for the error.
+    /// Stores the committed mark; it is written with the next batch and never causes a sync of its
+    /// own. At most 1024 bytes; more stops the log, because there is no callback for the error.
     pub fn save_committed(&self, committed: Bytes) {
         self.add_to_next_batch(Record::Committed(committed));
     }
 
     /// Makes the entries above `index`, or all of them, void; readers no longer see them at once.
     ///
-    /// Errors: `InvalidInput` below the purged index; then nothing has changed, and the log can still be used.
+    /// Errors: `InvalidInput` below the purged index; then nothing has changed, and the log can
+    /// still be used.
     pub fn truncate_after(&self, index: Option<u64>, done: Done) {
         self.write_record(Record::TruncateAfter(index), done);
     }
 
-    /// Removes the entries up to `index` at once; `meta` (at most 1024 bytes) is stored with it. Written with the next
-    /// batch; then segments without other entries are recycled. `index` may be above the last entry: then the log
-    /// continues after it. At or below an earlier purge: does nothing.
+    /// Removes the entries up to `index` at once; `meta` (at most 1024 bytes) is stored with it.
+    /// Written with the next batch; then segments without other entries are recycled. `index` may
+    /// be above the last entry: then the log continues after it. At or below an earlier purge: does
+    /// nothing.
     pub fn purge(&self, index: u64, meta: Bytes) {
         if self.shared.tail.read().marks.purged_index() < Some(index) {
             self.add_to_next_batch(Record::Purge { index, meta });
@@ -205,10 +223,12 @@ impl Wal {
         self.send(&mut self.order.lock(), None, Vec::new(), done);
     }
 
-    /// Returns the existing entries of the range, as many as fit into `max_bytes` of payload, but at least one: the log
-    /// at one moment. Entries in memory are cheap to clone; older ones are read from disk, which blocks.
+    /// Returns the existing entries of the range, as many as fit into `max_bytes` of payload, but
+    /// at least one: the log at one moment. Entries in memory are cheap to clone; older ones are
+    /// read from disk, which blocks.
     ///
-    /// Errors: disk I/O, and `InvalidData` if acknowledged data are damaged. Both stop the log: exit the process.
+    /// Errors: disk I/O, and `InvalidData` if acknowledged data are damaged. Both stop the log:
+    /// exit the process.
     pub fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
         loop {
             let found = self.shared.tail.read().read(range.clone(), max_bytes);
@@ -224,8 +244,9 @@ impl Wal {
                 entries.extend(found.newer);
                 return Ok(entries);
             };
-            // A segment is recycled only when it has no valid entries any more, and memory is updated before that. So
-            // if these batches are still valid, this is damage; if not, the log has changed, and is read again.
+            // A segment is recycled only when it has no valid entries any more, and memory is
+            // updated before that. So if these batches are still valid, this is damage; if not, the
+            // log has changed, and is read again.
             if self.shared.tail.read().reads_from(batch) {
                 self.shared.fail(&error);
                 return Err(error);
@@ -253,8 +274,8 @@ impl Wal {
         self.shared.tail.read().marks.committed.clone()
     }
 
-    /// Returns the size of all unpurged entries, in memory or not, in bytes: payloads, and the memory of each entry's
-    /// struct.
+    /// Returns the size of all unpurged entries, in memory or not, in bytes: payloads, and the
+    /// memory of each entry's struct.
     pub fn bytes(&self) -> u64 {
         self.shared.tail.read().bytes
     }
@@ -269,14 +290,15 @@ impl Wal {
         self.shared.metrics()
     }
 
-    /// Returns why the log has stopped, if it has: then exit the process. Everything in memory may be ahead of the
-    /// disk.
+    /// Returns why the log has stopped, if it has: then exit the process. Everything in memory may
+    /// be ahead of the disk.
     pub fn failed(&self) -> Option<String> {
         self.shared.failed()
     }
 
-    /// Returns the reason if the log waits because the system has no space or no file descriptor for its next segment.
-    /// It continues by itself; if that takes more than five minutes, it fails.
+    /// Returns the reason if the log waits because the system has no space or no file descriptor
+    /// for its next segment. It continues by itself; if that takes more than five minutes, it
+    /// fails.
     pub fn waits_for(&self) -> Option<String> {
         self.shared.waits_for()
     }
@@ -329,7 +351,13 @@ impl Wal {
     }
 
     /// Called under the order lock. If the lane has ended (it panicked), the log fails.
-    fn send(&self, queued: &mut Vec<Record>, record: Option<Record>, entries: Vec<Entry>, done: Done) {
+    fn send(
+        &self,
+        queued: &mut Vec<Record>,
+        record: Option<Record>,
+        entries: Vec<Entry>,
+        done: Done,
+    ) {
         let mut before = std::mem::take(queued);
         before.extend(record);
         let job = Job { before, entries, done: Some(done) };
@@ -347,7 +375,10 @@ impl fmt::Debug for Wal {
     /// Without the entries, because they are users' data.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut f = f.debug_struct("Wal");
-        f.field("last", &self.last()).field("bytes", &self.bytes()).field("failed", &self.failed()).finish()
+        f.field("last", &self.last())
+            .field("bytes", &self.bytes())
+            .field("failed", &self.failed())
+            .finish()
     }
 }
 
@@ -357,7 +388,8 @@ impl Drop for Wal {
         self.shared.closing.store(true, Relaxed);
         let before = std::mem::take(self.order.get_mut());
         if let Some(lane) = self.lane.take() {
-            // If the lane has ended, the marks can't be written, and its failure was already reported.
+            // If the lane has ended, the marks can't be written, and its failure was already
+            // reported.
             let _ = lane.send(Job { before, entries: Vec::new(), done: None });
             lane.join();
         }

@@ -1,9 +1,11 @@
-//! The log lane: takes the queued jobs, writes them as one batch, syncs once, and runs the callbacks in order.
+//! The log lane: takes the queued jobs, writes them as one batch, syncs once, and runs the
+//! callbacks in order.
 //!
-//! Guarantees: one write and one fdatasync per batch (a batch above 4 MiB or at a segment's end is split, each part
-//! synced before its callbacks run and before the next is written); nothing is written after a failure, nothing is
-//! synced twice. In the path of a write, an entry becomes durable on this node here. It does not wait for more jobs to
-//! make a batch larger. Not here: reading.
+//! Guarantees: one write and one fdatasync per batch (a batch above 4 MiB or at a segment's end is
+//! split, each part synced before its callbacks run and before the next is written); nothing is
+//! written after a failure, nothing is synced twice. In the path of a write, an entry becomes
+//! durable on this node here. It does not wait for more jobs to make a batch larger. Not here:
+//! reading.
 
 use crate::batches::Batches;
 use crate::error::OpenError;
@@ -24,15 +26,17 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Maximum size of one batch, in bytes: limits the buffer, and the time until the first callback of a long queue runs.
+/// Maximum size of one batch, in bytes: limits the buffer, and the time until the first callback of
+/// a long queue runs.
 const BATCH: usize = 4 << 20;
 /// Stack size of the lanes' threads: callbacks of the caller run there, too.
 pub(crate) const STACK: usize = 1 << 20;
 
-/// Pause between two attempts, while the system has no space or no file descriptor for the next segment.
+/// Pause between two attempts, while the system has no space or no file descriptor for the next
+/// segment.
 const TRY_AGAIN: Duration = Duration::from_millis(50);
-/// Number of attempts before that counts as a failure: five minutes, in which an operator or a program can free
-/// resources.
+/// Number of attempts before that counts as a failure: five minutes, in which an operator or a
+/// program can free resources.
 const TRIES_MAX: u32 = 6000;
 
 /// A job that a call sends to the log lane.
@@ -60,7 +64,8 @@ pub(crate) struct Writer {
     pub(crate) next_batch: u64,
     /// Offset of the current unit.
     pub(crate) start: u64,
-    /// The data of the next write: the segment's head if it is the first in the segment, the frame, and the records.
+    /// The data of the next write: the segment's head if it is the first in the segment, the frame,
+    /// and the records.
     unit: Vec<u8>,
     frame_at: usize,
     records: u32,
@@ -93,8 +98,11 @@ impl Writer {
             for chore in chores.drain(..) {
                 let done = match chore {
                     SpareJob::Retire(path) => its_spares.lock().retire(path),
-                    // The mark is synced, too: then after a power cut it is at most one segment behind.
-                    SpareJob::Prepare(sequence) => its_mark.sync().and_then(|()| its_spares.lock().prepare(sequence)),
+                    // The mark is synced, too: then after a power cut it is at most one segment
+                    // behind.
+                    SpareJob::Prepare(sequence) => {
+                        its_mark.sync().and_then(|()| its_spares.lock().prepare(sequence))
+                    }
                 };
                 match done {
                     // The segment is not needed yet: the log lane tries again when it is.
@@ -125,8 +133,9 @@ impl Writer {
 
     /// Makes sure that everything found is durable, and writes an empty batch as proof.
     ///
-    /// The last batch may have been written by a process that crashed before its sync, or whose sync failed: then it is
-    /// in the page cache, and a sync succeeds although the disk never got it. So it is written again.
+    /// The last batch may have been written by a process that crashed before its sync, or whose
+    /// sync failed: then it is in the page cache, and a sync succeeds although the disk never got
+    /// it. So it is written again.
     pub(crate) fn begin(&mut self, last_unit: Option<(u64, u64)>) -> Result<(), OpenError> {
         // The caller gets an error at once, because nothing frees resources before the log is open.
         let tries = std::mem::replace(&mut self.tries, 1);
@@ -163,7 +172,8 @@ impl Writer {
             self.commit().unwrap_or_else(|e| self.shared.fail(&e));
         }
         self.answer();
-        // After the callbacks, so that they don't wait for it. Between two batches of one round it is not needed.
+        // After the callbacks, so that they don't wait for it. Between two batches of one round it
+        // is not needed.
         if self.shared.verdict().is_ok() {
             self.note_acknowledged().unwrap_or_else(|e| self.shared.fail(&e));
         }
@@ -180,7 +190,8 @@ impl Writer {
         self.segments.back().is_some_and(|active| end <= active.bytes)
     }
 
-    /// Adds a record to the unit. Writes the unit first if it is full, and begins a new segment if the current one is.
+    /// Adds a record to the unit. Writes the unit first if it is full, and begins a new segment if
+    /// the current one is.
     fn push(&mut self, record: &Record) -> io::Result<()> {
         let size = record.size();
         if self.records > 0 && (self.unit.len() + size > BATCH || !self.fits(size)) {
@@ -198,7 +209,8 @@ impl Writer {
 
     /// Begins a new segment; the next unit starts with its head.
     fn begin_segment(&mut self) -> io::Result<()> {
-        let (sequence, previous_end) = self.segments.back().map_or((1, 0), |s| (s.sequence + 1, self.start));
+        let (sequence, previous_end) =
+            self.segments.back().map_or((1, 0), |s| (s.sequence + 1, self.start));
         let file = self.next_file(sequence)?;
         let dir = self.spares.lock().dir.clone();
         let bytes = file.len()?;
@@ -211,20 +223,30 @@ impl Writer {
         self.seed = Seed::new(salt, sequence);
         self.start = 0;
         let last_before = self.marks.last;
-        self.segments.push_back(Segment { sequence, path: path_of(&dir, sequence), file, bytes, last_before });
+        self.segments.push_back(Segment {
+            sequence,
+            path: path_of(&dir, sequence),
+            file,
+            bytes,
+            last_before,
+        });
         self.shared.segments.store(self.segments.len() as u64, Relaxed);
         Ok(())
     }
 
-    /// Returns the file of the next segment. Nothing was written to it yet, so if the system lacks a resource, no data
-    /// are lost: queued jobs wait until it is available.
+    /// Returns the file of the next segment. Nothing was written to it yet, so if the system lacks
+    /// a resource, no data are lost: queued jobs wait until it is available.
     fn next_file(&self, sequence: u64) -> io::Result<Arc<dyn File>> {
         let mut tries = 0;
         loop {
             let result = self.spares.lock().take(sequence);
             tries += 1;
             match result {
-                Err(e) if is_shortage(&e) && tries < self.tries && !self.shared.closing.load(Relaxed) => {
+                Err(e)
+                    if is_shortage(&e)
+                        && tries < self.tries
+                        && !self.shared.closing.load(Relaxed) =>
+                {
                     self.shared.wait_for(Some(&e));
                     thread::sleep(TRY_AGAIN);
                 }
@@ -242,12 +264,17 @@ impl Writer {
         self.shared.verdict()?;
         let body = &self.unit[self.frame_at + FRAME..];
         let body_crc = self.seed.crc(body);
-        let frame = Frame { batch: self.next_batch, body: body.len() as u32, records: self.records, body_crc };
+        let frame = Frame {
+            batch: self.next_batch,
+            body: body.len() as u32,
+            records: self.records,
+            body_crc,
+        };
         self.unit[self.frame_at..self.frame_at + FRAME].copy_from_slice(&frame.encode(self.seed));
         let active = self.segments.back().expect("a unit has a segment");
         let end = self.start + self.unit.len() as u64;
-        // Zeros up to the end of the page, so that the kernel need not read the page first. Nothing after the end is
-        // valid data.
+        // Zeros up to the end of the page, so that the kernel need not read the page first. Nothing
+        // after the end is valid data.
         let padded = end.next_multiple_of(BLOCK).min(active.bytes);
         self.unit.resize((padded - self.start) as usize, 0);
         active.file.write_all_at(&self.unit, self.start)?;
@@ -273,7 +300,8 @@ impl Writer {
         let removed = self.shared.tail.write().record_written(&outcome, place);
         drop(removed);
         if let Some(sequence) = begun {
-            // The mark that the spare lane syncs next names this segment, so that its loss can be detected.
+            // The mark that the spare lane syncs next names this segment, so that its loss can be
+            // detected.
             self.note_acknowledged()?;
             self.chore(SpareJob::Prepare(sequence + 1));
         }
@@ -299,7 +327,8 @@ impl Writer {
 
     fn chore(&self, chore: SpareJob) {
         if let Some(lane) = &self.chores {
-            // If the spare lane has panicked, the log lane prepares the segment itself when it changes to it.
+            // If the spare lane has panicked, the log lane prepares the segment itself when it
+            // changes to it.
             let _ = lane.send(chore);
         }
     }
@@ -311,11 +340,13 @@ impl Drop for Writer {
             chores.join();
         }
         if std::thread::panicking() {
-            // A callback of the caller has panicked on this lane. Queued jobs are never answered, so store the reason.
+            // A callback of the caller has panicked on this lane. Queued jobs are never answered,
+            // so store the reason.
             self.shared.fail(&io::Error::other("the log lane panicked"));
         }
         if self.shared.verdict().is_ok() {
-            // When the log is closed, the mark becomes exact; if that fails, an older one is sufficient.
+            // When the log is closed, the mark becomes exact; if that fails, an older one is
+            // sufficient.
             let _ = self.mark.sync();
         }
     }

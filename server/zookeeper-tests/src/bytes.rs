@@ -1,5 +1,5 @@
-//! ZooKeeper's jute encoding as raw bytes: numbers are big-endian, strings and buffers come after their length, -1 is
-//! null, vectors come after their count.
+//! ZooKeeper's jute encoding as raw bytes: numbers are big-endian, strings and buffers come after
+//! their length, -1 is null, vectors come after their count.
 //!
 //! Deliberately independent of core/jute. Not here: messages (`request.rs`, `reply.rs`).
 
@@ -39,7 +39,9 @@ impl Put {
     pub fn data(self, value: Option<&[u8]>) -> Self {
         match value {
             None => self.int(-1),
-            Some(bytes) => self.int(i32::try_from(bytes.len()).expect("a test writes less than 2 GiB")).raw(bytes),
+            Some(bytes) => self
+                .int(i32::try_from(bytes.len()).expect("a test writes less than 2 GiB"))
+                .raw(bytes),
         }
     }
 

@@ -1,8 +1,9 @@
-//! Runs a real ZooKeeper server as a process of the test: standalone, with its own data directory and a free loopback
-//! port.
+//! Runs a real ZooKeeper server as a process of the test: standalone, with its own data directory
+//! and a free loopback port.
 //!
-//! It answers when `start` returns, and is killed by its process id when dropped. Its log is not synced, because the
-//! tests compare replies and not durability. Not here: the comparison (`pair.rs`).
+//! It answers when `start` returns, and is killed by its process id when dropped. Its log is not
+//! synced, because the tests compare replies and not durability. Not here: the comparison
+//! (`pair.rs`).
 
 use std::{
     io::{Read, Write},
@@ -64,7 +65,10 @@ impl Genuine {
         {
             let ended = server.child.try_wait()?;
             if ended.is_some() || Instant::now() > deadline {
-                bail!("genuine ZooKeeper does not answer on {address} ({ended:?}): {}", server.log());
+                bail!(
+                    "genuine ZooKeeper does not answer on {address} ({ended:?}): {}",
+                    server.log()
+                );
             }
             thread::sleep(Duration::from_millis(50));
         }

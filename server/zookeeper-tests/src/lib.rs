@@ -9,8 +9,9 @@
 //! | [`pair`] | sends the same bytes to two servers and compares what they send |
 //! | [`tools`] | finds the programs that `cargo xtask tools` has installed |
 //!
-//! The scripts and the random sequences are in `tests/differential`, the real clients in `tests/clients`. The allowed
-//! differences, with reasons, are one table in `tests/differential/main.rs`, repeated in docs/zookeeper.md.
+//! The scripts and the random sequences are in `tests/differential`, the real clients in
+//! `tests/clients`. The allowed differences, with reasons, are one table in
+//! `tests/differential/main.rs`, repeated in docs/zookeeper.md.
 //!
 //! It deliberately does not use the server's own codec (core/jute).
 

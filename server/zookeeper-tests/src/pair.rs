@@ -1,15 +1,17 @@
 //! Sends the same bytes to two servers in lock-step, and compares everything that they send.
 //!
-//! A [`Pair`] has, for every connection of a script, one socket to each server. Requests go to both; what comes back is
-//! split into fields and compared at once, in order: replies, watch events, the end of a connection. After each step
-//! every connection is fenced by a sync and a read of the root, so that an event that a server sends too often, too
-//! late or to the wrong connection is found at the step that caused it.
+//! A [`Pair`] has, for every connection of a script, one socket to each server. Requests go to
+//! both; what comes back is split into fields and compared at once, in order: replies, watch
+//! events, the end of a connection. After each step every connection is fenced by a sync and a read
+//! of the root, so that an event that a server sends too often, too late or to the wrong connection
+//! is found at the step that caused it.
 //!
-//! Values that the servers choose themselves are related, never ignored. **Zxids** of changes (in stats, events and
-//! replies to writes) must map in order (equal if equal, less if less). The zxid in the header of any other reply shows
-//! how far the log has got. Quorate's log has entries that ZooKeeper doesn't log (ticks, attachments), so this zxid
-//! must lie between the same two changes, and never decrease. **Times** belong to the zxid of their change, on each
-//! side separately (same change, same time; later change, no earlier time). **Sessions** map one to one. A **password**
+//! Values that the servers choose themselves are related, never ignored. **Zxids** of changes (in
+//! stats, events and replies to writes) must map in order (equal if equal, less if less). The zxid
+//! in the header of any other reply shows how far the log has got. Quorate's log has entries that
+//! ZooKeeper doesn't log (ticks, attachments), so this zxid must lie between the same two changes,
+//! and never decrease. **Times** belong to the zxid of their change, on each side separately (same
+//! change, same time; later change, no earlier time). **Sessions** map one to one. A **password**
 //! is 16 bytes, and the tests use right and wrong ones.
 //!
 //! Every wait has a deadline. Not here: the requests (`tests/differential`), allowed differences.
@@ -28,7 +30,8 @@ use crate::{
     request::{self, Request},
 };
 
-/// Maximum time for a reply: it takes a millisecond, but longer on a machine that is busy with a build.
+/// Maximum time for a reply: it takes a millisecond, but longer on a machine that is busy with a
+/// build.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The xid of a fence; scripts don't use it.
@@ -62,7 +65,12 @@ impl Message {
     /// Returns a numeric field.
     pub fn int(&self, name: &str) -> i64 {
         match self.field(name) {
-            Some(Value::Int(value) | Value::Zxid(value) | Value::Position(value) | Value::Session(value)) => *value,
+            Some(
+                Value::Int(value)
+                | Value::Zxid(value)
+                | Value::Position(value)
+                | Value::Session(value),
+            ) => *value,
             other => panic!("{name} of {self:?} is {other:?}"),
         }
     }
@@ -306,7 +314,8 @@ impl Pair {
         }
     }
 
-    /// Sends a request, settles, and returns the left server's reply (or the end of the connection).
+    /// Sends a request, settles, and returns the left server's reply (or the end of the
+    /// connection).
     pub fn call(&mut self, conn: Conn, request: &Request) -> Message {
         self.send(conn, request);
         let what = format!("reply to {}", request.description);
@@ -319,10 +328,11 @@ impl Pair {
             .unwrap_or_else(|| panic!("no reply to {}{}", request.description, self.transcript()))
     }
 
-    /// Sends a request that ends the connection. Compares everything until both servers have closed it, and returns
-    /// what the left one sent.
+    /// Sends a request that ends the connection. Compares everything until both servers have closed
+    /// it, and returns what the left one sent.
     pub fn call_to_end(&mut self, conn: Conn, request: &Request) -> Vec<Message> {
-        // Without a fence: if a server closes with unread data, the bytes that it has sent may be lost.
+        // Without a fence: if a server closes with unread data, the bytes that it has sent may be
+        // lost.
         self.send(conn, request);
         let messages = self.read_until(conn, Message::is_closed);
         self.settle();
@@ -340,8 +350,8 @@ impl Pair {
         self.links[conn].ended = true;
     }
 
-    /// Closes the session. The resulting events are compared as a set, because ZooKeeper deletes the ephemerals of a
-    /// session in the order of a hash table.
+    /// Closes the session. The resulting events are compared as a set, because ZooKeeper deletes
+    /// the ephemerals of a session in the order of a hash table.
     pub fn close_unordered(&mut self, conn: Conn) {
         self.unordered = true;
         self.close(conn);
@@ -360,11 +370,13 @@ impl Pair {
         message
     }
 
-    /// Fences every connection by a sync (other sessions may see a change later than the client that got an event for
-    /// it) and a read, and compares everything before it, and its answer. (Not by a ping: Quorate answers it only after
-    /// the leader has received it, which takes up to 100 ms.)
+    /// Fences every connection by a sync (other sessions may see a change later than the client
+    /// that got an event for it) and a read, and compares everything before it, and its answer.
+    /// (Not by a ping: Quorate answers it only after the leader has received it, which takes up to
+    /// 100 ms.)
     ///
-    /// Starts with the connection that has sent the last request, so that it is finished before the others read.
+    /// Starts with the connection that has sent the last request, so that it is finished before the
+    /// others read.
     pub fn settle(&mut self) {
         self.settle_from(self.last);
     }
@@ -378,8 +390,14 @@ impl Pair {
             if self.links[conn].closed || self.links[conn].session.is_none() {
                 continue;
             }
-            let fence = Open { xid: FENCE, shape: Shape::Stat, description: "fence".into(), writes: false };
-            let level = Open { xid: FENCE + 1, shape: Shape::Path, description: "sync".into(), writes: false };
+            let fence =
+                Open { xid: FENCE, shape: Shape::Stat, description: "fence".into(), writes: false };
+            let level = Open {
+                xid: FENCE + 1,
+                shape: Shape::Path,
+                description: "sync".into(),
+                writes: false,
+            };
             self.links[conn].open.extend([level, fence]);
             self.write_request(conn, FENCE + 1, &request::sync("/"));
             self.write_request(conn, FENCE, &request::exists("/", false));
@@ -420,7 +438,8 @@ impl Pair {
         self.read_until(conn, Message::is_closed);
     }
 
-    /// Reads until an event of this kind on this path, at most 60 s: for changes that a server makes by itself.
+    /// Reads until an event of this kind on this path, at most 60 s: for changes that a server
+    /// makes by itself.
     pub fn expect_event(&mut self, conn: Conn, kind: i64, path: &str) {
         self.read_until(conn, |message| {
             message.what == "event" && message.int("type") == kind && message.text("path") == path
@@ -475,8 +494,8 @@ impl Pair {
         }
     }
 
-    /// Reads from both servers until each has sent what `last` selects, or has closed the connection; compares all of
-    /// it.
+    /// Reads from both servers until each has sent what `last` selects, or has closed the
+    /// connection; compares all of it.
     fn read_until(&mut self, conn: Conn, last: impl Fn(&Message) -> bool) -> Vec<Message> {
         (0..self.links.len()).for_each(|conn| self.flush(conn));
         let mut both = [Vec::new(), Vec::new()];
@@ -518,12 +537,19 @@ impl Pair {
     /// Returns the next message of one server on a connection.
     fn read(&mut self, conn: Conn, side: usize, open: &mut VecDeque<Open>) -> Message {
         let Some(frame) = self.frame(conn, side) else { return Message::closed() };
-        if self.links[conn].session.as_ref().is_none_or(|session| session.passwords[side].is_empty()) {
+        if self.links[conn]
+            .session
+            .as_ref()
+            .is_none_or(|session| session.passwords[side].is_empty())
+        {
             return self.connected(conn, side, &frame);
         }
         let mut get = Get(&frame);
         let (Some(xid), Some(zxid), Some(err)) = (get.int(), get.long(), get.int()) else {
-            return Message { what: "no header".into(), fields: vec![("bytes".into(), Value::Data(Some(frame)))] };
+            return Message {
+                what: "no header".into(),
+                fields: vec![("bytes".into(), Value::Data(Some(frame)))],
+            };
         };
         let seen = &mut self.links[conn].seen[side];
         *seen = (*seen).max(zxid);
@@ -565,7 +591,8 @@ impl Pair {
     /// Parses the answer to the connect request.
     fn connected(&mut self, conn: Conn, side: usize, frame: &[u8]) -> Message {
         let mut get = Get(frame);
-        let read = |get: &mut Get<'_>| Some((get.int()?, get.int()?, get.long()?, get.data()??.to_vec()));
+        let read =
+            |get: &mut Get<'_>| Some((get.int()?, get.int()?, get.long()?, get.data()??.to_vec()));
         let Some((protocol, timeout, id, password)) = read(&mut get) else {
             return Message {
                 what: "no answer".into(),
@@ -582,7 +609,9 @@ impl Pair {
             ("rest".into(), Value::Data(Some(get.0.to_vec()))),
         ];
         let link = &mut self.links[conn];
-        let session = link.session.get_or_insert_with(|| Session { ids: [0; 2], passwords: [Vec::new(), Vec::new()] });
+        let session = link
+            .session
+            .get_or_insert_with(|| Session { ids: [0; 2], passwords: [Vec::new(), Vec::new()] });
         session.ids[side] = id;
         session.passwords[side] = password;
         Message { what: "connected".into(), fields: values }
@@ -592,8 +621,11 @@ impl Pair {
     fn frame(&mut self, conn: Conn, side: usize) -> Option<Vec<u8>> {
         let mut length = [0; 4];
         self.exactly(conn, side, &mut length)?;
-        let length = usize::try_from(i32::from_be_bytes(length)).ok().filter(|length| *length < 64 << 20);
-        let Some(length) = length else { panic!("side {side} sends no frame{}", self.transcript()) };
+        let length =
+            usize::try_from(i32::from_be_bytes(length)).ok().filter(|length| *length < 64 << 20);
+        let Some(length) = length else {
+            panic!("side {side} sends no frame{}", self.transcript())
+        };
         let mut frame = vec![0; length];
         self.exactly(conn, side, &mut frame)?;
         Some(frame)
@@ -604,7 +636,10 @@ impl Pair {
             Ok(()) => Some(()),
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 let name = ["left", "right"][side];
-                panic!("the {name} server sends nothing on connection {conn} for {PATIENCE:?}{}", self.transcript())
+                panic!(
+                    "the {name} server sends nothing on connection {conn} for {PATIENCE:?}{}",
+                    self.transcript()
+                )
             }
             Err(_) => None,
         }
@@ -612,8 +647,9 @@ impl Pair {
 
     fn compare(&mut self, conn: Conn, left: &[Message], right: &[Message]) {
         let differ = |why: &str, pair: &Self| -> ! {
-            let list =
-                |messages: &[Message]| messages.iter().map(|message| format!("\n  {message:?}")).collect::<String>();
+            let list = |messages: &[Message]| {
+                messages.iter().map(|message| format!("\n  {message:?}")).collect::<String>()
+            };
             panic!(
                 "connection {conn}: {why}\nleft (reference) sent:{}\nright sent:{}{}",
                 list(left),
@@ -659,12 +695,15 @@ impl Pair {
     }
 
     fn relate_zxids(&mut self, left: i64, right: i64) -> bool {
-        // Values without a change (0: nothing yet, -1: not a reply to a write) are the same on both sides.
+        // Values without a change (0: nothing yet, -1: not a reply to a write) are the same on both
+        // sides.
         if left <= 0 || right <= 0 {
             return left == right;
         }
-        let behind = self.positions.range(..left).next_back().is_none_or(|(_, (_, most))| *most < right);
-        let ahead = self.positions.range(left..).next().is_none_or(|(_, (least, _))| *least >= right);
+        let behind =
+            self.positions.range(..left).next_back().is_none_or(|(_, (_, most))| *most < right);
+        let ahead =
+            self.positions.range(left..).next().is_none_or(|(_, (least, _))| *least >= right);
         keeps_order(&mut self.zxids, left, right, |a, b| a < b) && behind && ahead
     }
 
@@ -672,10 +711,13 @@ impl Pair {
         if left <= 0 || right <= 0 {
             return left == right;
         }
-        let shows = self.zxids.range(..=left).next_back().is_none_or(|(_, change)| *change <= right);
+        let shows =
+            self.zxids.range(..=left).next_back().is_none_or(|(_, change)| *change <= right);
         let no_more = self.zxids.range(left + 1..).next().is_none_or(|(_, change)| *change > right);
-        let behind = self.positions.range(..left).next_back().is_none_or(|(_, (_, most))| *most <= right);
-        let ahead = self.positions.range(left + 1..).next().is_none_or(|(_, (least, _))| *least >= right);
+        let behind =
+            self.positions.range(..left).next_back().is_none_or(|(_, (_, most))| *most <= right);
+        let ahead =
+            self.positions.range(left + 1..).next().is_none_or(|(_, (least, _))| *least >= right);
         let is_consistent = shows && no_more && behind && ahead;
         if is_consistent {
             let known = self.positions.entry(left).or_insert((right, right));
@@ -685,7 +727,8 @@ impl Pair {
     }
 }
 
-/// Closes the sessions of a script: if they expired later, that would write between the requests of another script.
+/// Closes the sessions of a script: if they expired later, that would write between the requests of
+/// another script.
 impl Drop for Pair {
     fn drop(&mut self) {
         for link in std::mem::take(&mut self.links) {
@@ -715,7 +758,12 @@ fn end_session(address: SocketAddr, session: &Session, side: usize) -> std::io::
 }
 
 /// Adds a pair to a map that has to keep its order; returns whether it fits.
-fn keeps_order(map: &mut BTreeMap<i64, i64>, key: i64, value: i64, in_order: impl Fn(i64, i64) -> bool) -> bool {
+fn keeps_order(
+    map: &mut BTreeMap<i64, i64>,
+    key: i64,
+    value: i64,
+    in_order: impl Fn(i64, i64) -> bool,
+) -> bool {
     if let Some(known) = map.get(&key) {
         return *known == value;
     }
@@ -737,7 +785,9 @@ mod tests {
     #[test]
     fn zxids_keep_their_order() {
         let mut pair = pair();
-        assert!(pair.relate_zxids(10, 100) && pair.relate_zxids(20, 150) && pair.relate_zxids(15, 120));
+        assert!(
+            pair.relate_zxids(10, 100) && pair.relate_zxids(20, 150) && pair.relate_zxids(15, 120)
+        );
         assert!(pair.relate_zxids(10, 100) && pair.relate_zxids(-1, -1) && pair.relate_zxids(0, 0));
         assert!(!pair.relate_zxids(10, 101), "equal on the left only");
         assert!(!pair.relate_zxids(30, 150), "equal on the right only");
@@ -749,13 +799,23 @@ mod tests {
     fn positions_lie_between_the_same_changes() {
         let mut pair = pair();
         assert!(pair.relate_zxids(10, 100) && pair.relate_zxids(20, 150));
-        assert!(pair.relate_positions(10, 100) && pair.relate_positions(10, 149), "entries that one side has not");
-        assert!(pair.relate_positions(20, 150) && pair.relate_positions(25, 170) && pair.relate_positions(-1, -1));
+        assert!(
+            pair.relate_positions(10, 100) && pair.relate_positions(10, 149),
+            "entries that one side has not"
+        );
+        assert!(
+            pair.relate_positions(20, 150)
+                && pair.relate_positions(25, 170)
+                && pair.relate_positions(-1, -1)
+        );
         assert!(!pair.relate_positions(15, 99), "a change is missing");
         assert!(!pair.relate_positions(15, 150), "a change too many");
         assert!(!pair.relate_positions(30, 160), "backwards");
         assert!(pair.relate_zxids(40, 200), "later than all of it");
-        assert!(!pair.relate_zxids(22, 175), "a change that one position shows and its fellow does not");
+        assert!(
+            !pair.relate_zxids(22, 175),
+            "a change that one position shows and its fellow does not"
+        );
     }
 
     #[test]
@@ -763,9 +823,15 @@ mod tests {
         let mut pair = pair();
         let time = |zxid, ms| Value::Time { zxid, ms };
         assert!(pair.relate(&time(1, 1_000), &time(11, 5_000)));
-        assert!(pair.relate(&time(2, 1_000), &time(12, 5_007)), "two changes within one ms on one side only");
+        assert!(
+            pair.relate(&time(2, 1_000), &time(12, 5_007)),
+            "two changes within one ms on one side only"
+        );
         assert!(!pair.relate(&time(2, 1_000), &time(12, 5_008)), "one change, two times");
-        assert!(!pair.relate(&time(3, 999), &time(13, 6_000)), "a later change has an earlier time");
+        assert!(
+            !pair.relate(&time(3, 999), &time(13, 6_000)),
+            "a later change has an earlier time"
+        );
     }
 
     #[test]

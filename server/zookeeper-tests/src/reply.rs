@@ -1,8 +1,9 @@
 //! Splits a reply into named fields, so that two replies can be compared field by field.
 //!
-//! Fields that each server chooses itself (zxid, time, session) have kinds of their own; the comparison relates those
-//! and compares the others by value. A body that does not parse as expected is kept as hexadecimal bytes, which then
-//! have to be equal. Not here: the comparison (`pair.rs`).
+//! Fields that each server chooses itself (zxid, time, session) have kinds of their own; the
+//! comparison relates those and compares the others by value. A body that does not parse as
+//! expected is kept as hexadecimal bytes, which then have to be equal. Not here: the comparison
+//! (`pair.rs`).
 
 use crate::bytes::Get;
 
@@ -52,8 +53,8 @@ pub enum Value {
     Zxid(i64),
     /// The position of the log: must be between the same changes.
     Position(i64),
-    /// Wall-clock time of the change with this zxid, in ms: the same change has the same time, later changes no earlier
-    /// one.
+    /// Wall-clock time of the change with this zxid, in ms: the same change has the same time,
+    /// later changes no earlier one.
     Time {
         /// Zxid of the change.
         zxid: i64,

@@ -1,7 +1,8 @@
 //! All requests of a client as bytes, and the form of their replies.
 //!
-//! Each function is one opcode of ZooKeeper 3.9. The bodies for the two servers can only differ in zxids and sessions,
-//! which each server chooses itself; hence there is a body for each. Not here: xids and frames (`pair.rs`).
+//! Each function is one opcode of ZooKeeper 3.9. The bodies for the two servers can only differ in
+//! zxids and sessions, which each server chooses itself; hence there is a body for each. Not here:
+//! xids and frames (`pair.rs`).
 
 use crate::{bytes::Put, reply::Shape};
 
@@ -42,7 +43,8 @@ impl Request {
 
 fn acl(put: Put, acl: &[(i32, &str, &str)]) -> Put {
     let count = i32::try_from(acl.len()).expect("a test has few");
-    acl.iter().fold(put.int(count), |put, (perms, scheme, id)| put.int(*perms).text(scheme).text(id))
+    acl.iter()
+        .fold(put.int(count), |put, (perms, scheme, id)| put.int(*perms).text(scheme).text(id))
 }
 
 fn short(data: Option<&[u8]>) -> String {
@@ -53,10 +55,21 @@ fn short(data: Option<&[u8]>) -> String {
 }
 
 /// create, create2 or createContainer (1, 15, 19): `flags` are the mode.
-pub fn create_as(op: i32, path: &str, data: Option<&[u8]>, entries: &[(i32, &str, &str)], flags: i32) -> Request {
+pub fn create_as(
+    op: i32,
+    path: &str,
+    data: Option<&[u8]>,
+    entries: &[(i32, &str, &str)],
+    flags: i32,
+) -> Request {
     let body = acl(Put::new().text(path).data(data), entries).int(flags);
     let shape = if op == 1 { Shape::Path } else { Shape::PathStat };
-    Request::new(op, body, shape, format!("create({op}) {path} {} {entries:?} flags {flags}", short(data)))
+    Request::new(
+        op,
+        body,
+        shape,
+        format!("create({op}) {path} {} {entries:?} flags {flags}", short(data)),
+    )
 }
 
 /// create with an open ACL.
@@ -77,11 +90,21 @@ pub fn create_ttl(path: &str, data: &[u8], flags: i32, ttl: i64) -> Request {
 
 /// delete.
 pub fn delete(path: &str, version: i32) -> Request {
-    Request::new(2, Put::new().text(path).int(version), Shape::Nothing, format!("delete {path} {version}"))
+    Request::new(
+        2,
+        Put::new().text(path).int(version),
+        Shape::Nothing,
+        format!("delete {path} {version}"),
+    )
 }
 
 fn path_watch(op: i32, name: &str, path: &str, watch: bool, shape: Shape) -> Request {
-    Request::new(op, Put::new().text(path).byte(u8::from(watch)), shape, format!("{name} {path} watch {watch}"))
+    Request::new(
+        op,
+        Put::new().text(path).byte(u8::from(watch)),
+        shape,
+        format!("{name} {path} watch {watch}"),
+    )
 }
 
 /// exists.
@@ -133,14 +156,21 @@ pub fn get_children2(path: &str, watch: bool) -> Request {
 
 /// check: alone, or as a step of a multi.
 pub fn check(path: &str, version: i32) -> Request {
-    Request::new(13, Put::new().text(path).int(version), Shape::Stat, format!("check {path} {version}"))
+    Request::new(
+        13,
+        Put::new().text(path).int(version),
+        Shape::Stat,
+        format!("check {path} {version}"),
+    )
 }
 
 fn steps(op: i32, name: &str, steps: &[Request]) -> Request {
     let body = |side: usize| {
         steps
             .iter()
-            .fold(Put::new(), |put, step| put.int(step.op).byte(0).int(-1).raw(&step.bodies[side].0))
+            .fold(Put::new(), |put, step| {
+                put.int(step.op).byte(0).int(-1).raw(&step.bodies[side].0)
+            })
             .int(-1)
             .byte(1)
             .int(-1)
@@ -173,24 +203,41 @@ pub fn reconfig(joining: &str, leaving: &str, members: &str, version: i64) -> Re
 
 /// checkWatches: type 1 children, 2 data, 3 any, 4 persistent, 5 recursive.
 pub fn check_watches(path: &str, kind: i32) -> Request {
-    Request::new(17, Put::new().text(path).int(kind), Shape::Nothing, format!("checkWatches {path} {kind}"))
+    Request::new(
+        17,
+        Put::new().text(path).int(kind),
+        Shape::Nothing,
+        format!("checkWatches {path} {kind}"),
+    )
 }
 
 /// removeWatches: types as [`check_watches`].
 pub fn remove_watches(path: &str, kind: i32) -> Request {
-    Request::new(18, Put::new().text(path).int(kind), Shape::Nothing, format!("removeWatches {path} {kind}"))
+    Request::new(
+        18,
+        Put::new().text(path).int(kind),
+        Shape::Nothing,
+        format!("removeWatches {path} {kind}"),
+    )
 }
 
 /// auth with any scheme and any bytes.
 pub fn auth(scheme: &str, secret: &[u8]) -> Request {
     let body = Put::new().int(0).text(scheme).data(Some(secret));
-    Request::new(100, body, Shape::Nothing, format!("auth {scheme} {}", short(Some(secret)))).with_xid(-4)
+    Request::new(100, body, Shape::Nothing, format!("auth {scheme} {}", short(Some(secret))))
+        .with_xid(-4)
 }
 
-/// setWatches: what the client last saw on each side, then the paths of data, exists and child watches.
+/// setWatches: what the client last saw on each side, then the paths of data, exists and child
+/// watches.
 pub fn set_watches(zxids: [i64; 2], data: &[&str], exist: &[&str], child: &[&str]) -> Request {
     let body = |zxid| Put::new().long(zxid).texts(data).texts(exist).texts(child);
-    let mut request = Request::new(101, Put::new(), Shape::Nothing, format!("setWatches {data:?} {exist:?} {child:?}"));
+    let mut request = Request::new(
+        101,
+        Put::new(),
+        Shape::Nothing,
+        format!("setWatches {data:?} {exist:?} {child:?}"),
+    );
     request.bodies = zxids.map(body);
     request.with_xid(-8)
 }
@@ -220,7 +267,12 @@ pub fn get_all_children_number(path: &str) -> Request {
 
 /// addWatch: mode 0 persistent, 1 recursive.
 pub fn add_watch(path: &str, mode: i32) -> Request {
-    Request::new(106, Put::new().text(path).int(mode), Shape::Int, format!("addWatch {path} {mode}"))
+    Request::new(
+        106,
+        Put::new().text(path).int(mode),
+        Shape::Int,
+        format!("addWatch {path} {mode}"),
+    )
 }
 
 /// whoAmI.

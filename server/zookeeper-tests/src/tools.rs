@@ -17,17 +17,19 @@ pub struct Tools {
 }
 
 impl Tools {
-    /// Finds the tools. If they are missing, returns `None` and prints a sentence on stderr; in CI it panics instead,
-    /// because no test may be skipped.
+    /// Finds the tools. If they are missing, returns `None` and prints a sentence on stderr; in CI
+    /// it panics instead, because no test may be skipped.
     ///
-    /// Shape: `scratch` is cargo's folder for tests' files (`env!("CARGO_TARGET_TMPDIR")`), beside the folder of the
-    /// tools.
+    /// Shape: `scratch` is cargo's folder for tests' files (`env!("CARGO_TARGET_TMPDIR")`), beside
+    /// the folder of the tools.
     pub fn find(scratch: &str) -> Option<Self> {
-        let home = Path::new(scratch).parent().unwrap_or(Path::new("target")).join("tools").join(HOME);
+        let home =
+            Path::new(scratch).parent().unwrap_or(Path::new("target")).join("tools").join(HOME);
         if home.join("packages.txt").is_file() {
             return Some(Self { home });
         }
-        let why = format!("{} is missing: run `cargo xtask tools`, which installs it", home.display());
+        let why =
+            format!("{} is missing: run `cargo xtask tools`, which installs it", home.display());
         assert!(!std::env::var("CI").is_ok_and(|ci| ci == "true" || ci == "1"), "{why}");
         eprintln!("not run: {why}");
         None
@@ -38,8 +40,8 @@ impl Tools {
         self.home.join("jars").join("*").display().to_string()
     }
 
-    /// Returns a `java` command with this class path and `also`, with options for little memory and a fast start on two
-    /// cores.
+    /// Returns a `java` command with this class path and `also`, with options for little memory and
+    /// a fast start on two cores.
     pub fn java(&self, also: Option<&Path>) -> Command {
         let mut path = self.class_path();
         if let Some(also) = also {
@@ -59,9 +61,12 @@ impl Tools {
     /// Returns the command of the C client's command line, with its library.
     pub fn cli_mt(&self) -> Command {
         let mut command = Command::new(self.home.join("usr/lib/zookeeper/bin/cli_mt"));
-        let libraries: Vec<_> = std::fs::read_dir(self.home.join("usr/lib")).into_iter().flatten().flatten().collect();
-        let folder =
-            libraries.iter().map(std::fs::DirEntry::path).find(|path| path.join("libzookeeper_mt.so.2").exists());
+        let libraries: Vec<_> =
+            std::fs::read_dir(self.home.join("usr/lib")).into_iter().flatten().flatten().collect();
+        let folder = libraries
+            .iter()
+            .map(std::fs::DirEntry::path)
+            .find(|path| path.join("libzookeeper_mt.so.2").exists());
         command.env("LD_LIBRARY_PATH", folder.unwrap_or_default());
         command
     }

@@ -25,7 +25,8 @@ impl Ours {
             options.zookeeper.max_client_cnxns = 0;
             options.superuser = Some(Identity::new("digest", SUPER_DIGEST));
         }))?;
-        let addresses = (0..nodes).map(|at| Ok(cluster.zookeeper(at)?.parse()?)).collect::<Result<_>>()?;
+        let addresses =
+            (0..nodes).map(|at| Ok(cluster.zookeeper(at)?.parse()?)).collect::<Result<_>>()?;
         Ok(Self { runtime, cluster, addresses })
     }
 

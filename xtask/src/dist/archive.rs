@@ -1,7 +1,7 @@
 //! Tar archives: the one with everything, for any Linux, and the one with the Helm chart.
 //!
-//! All archives of packages are written here, with the same owner and time for every file, so that the same files give
-//! the same bytes. Not here: which files other formats contain.
+//! All archives of packages are written here, with the same owner and time for every file, so that
+//! the same files give the same bytes. Not here: which files other formats contain.
 
 use std::{
     collections::BTreeSet,
@@ -60,7 +60,10 @@ pub(super) fn make(release: &Release) -> Result<()> {
         File::new("LICENSE", release.contents.licence.clone()),
         File::new("quorate.toml", source("packaging/quorate.toml")?),
         File::program("bin/quorate", release.binary.bytes.clone()),
-        File::new("lib/systemd/system/quorate.service", unit.replace(UNIT_BINARY, LOCAL_BINARY).into_bytes().into()),
+        File::new(
+            "lib/systemd/system/quorate.service",
+            unit.replace(UNIT_BINARY, LOCAL_BINARY).into_bytes().into(),
+        ),
     ];
     files.extend(release.contents.below("share", "site-functions"));
     for file in &mut files {
@@ -123,7 +126,11 @@ fn append<W: Write>(archive: &mut Builder<W>, file: &File, time: u64) -> Result<
     header.set_mtime(time);
     let data = file.data.as_deref().unwrap_or_default();
     header.set_size(data.len() as u64);
-    header.set_entry_type(if file.data.is_some() { EntryType::Regular } else { EntryType::Directory });
+    header.set_entry_type(if file.data.is_some() {
+        EntryType::Regular
+    } else {
+        EntryType::Directory
+    });
     archive.append_data(&mut header, &file.path, data).with_context(|| file.path.clone())
 }
 

@@ -1,5 +1,5 @@
-//! The smallest Debian system in which packages can be installed, in `target/tools`. The container image takes glibc
-//! from it, and the tests of the packages run in copies.
+//! The smallest Debian system in which packages can be installed, in `target/tools`. The container
+//! image takes glibc from it, and the tests of the packages run in copies.
 //!
 //! Not here: programs for users. There isn't even an editor.
 
@@ -28,7 +28,10 @@ pub(crate) fn install() -> Result<PathBuf> {
         let installed = debian::unpack(&home, root, &packages)?;
         // What the package base-passwd does when it is installed.
         for file in ["passwd", "group"] {
-            fs::copy(root.join(format!("usr/share/base-passwd/{file}.master")), root.join("etc").join(file))?;
+            fs::copy(
+                root.join(format!("usr/share/base-passwd/{file}.master")),
+                root.join("etc").join(file),
+            )?;
         }
         Ok(installed)
     })

@@ -1,7 +1,7 @@
 //! The binary that all packages contain, without its symbols, and what it needs from the system.
 //!
-//! The symbols stay useful: the binary names their file, and gdb finds it in the same folder. Not here: building the
-//! binary (`step.rs`).
+//! The symbols stay useful: the binary names their file, and gdb finds it in the same folder. Not
+//! here: building the binary (`step.rs`).
 
 use std::{fs, path::Path, process::Command, rc::Rc};
 
@@ -28,14 +28,18 @@ pub(super) struct Needs {
     pub(super) loader: String,
 }
 
-/// Writes the symbols of a program to a file, and the program without them, but with compiled recipes, to `work`.
+/// Writes the symbols of a program to a file, and the program without them, but with compiled
+/// recipes, to `work`.
 pub(super) fn split(built: &Path, work: &Path, symbols: &Path, effort: Effort) -> Result<Binary> {
     ensure!(
         built.is_file(),
         "{} isn't there; leave --binary out to build it, or name a binary of the server",
         built.display()
     );
-    ensure!(step::has("objcopy") && step::has("readelf"), "`objcopy` or `readelf` is missing: install binutils");
+    ensure!(
+        step::has("objcopy") && step::has("readelf"),
+        "`objcopy` or `readelf` is missing: install binutils"
+    );
     let stripped = work.join("stripped");
     let path = work.join("quorate");
     let mut keep = Command::new("objcopy");
@@ -51,7 +55,10 @@ pub(super) fn split(built: &Path, work: &Path, symbols: &Path, effort: Effort) -
     strip.arg("--strip-all").arg(link).arg(built).arg(&stripped);
     step::run(strip)?;
     let mut readelf = Command::new("readelf");
-    readelf.env("LC_ALL", "C").args(["--wide", "--dynamic", "--program-headers", "--version-info"]).arg(&stripped);
+    readelf
+        .env("LC_ALL", "C")
+        .args(["--wide", "--dynamic", "--program-headers", "--version-info"])
+        .arg(&stripped);
     let needs = needs(&String::from_utf8_lossy(&step::read(readelf)?))
         .with_context(|| format!("{} is no program for Linux with glibc", built.display()))?;
     step::precompile(&stripped, &path)?;
@@ -69,7 +76,8 @@ fn needs(elf: &str) -> Option<Needs> {
             needs.loader = loader.trim_end_matches(']').to_owned();
         } else if let Some((_, version)) = line.split_once("Name: GLIBC_") {
             let version = version.split_whitespace().next()?;
-            // Private versions, such as GLIBC_PRIVATE, have no numbers, and no program may need them.
+            // Private versions, such as GLIBC_PRIVATE, have no numbers, and no program may need
+            // them.
             let (major, minor) = version.split_once('.')?;
             // A third number, as in 2.2.5, is older than all that are supported.
             let minor = minor.split('.').next()?;

@@ -1,7 +1,8 @@
-//! What belongs to the program besides its binary: completions for shells, man pages and the licence.
+//! What belongs to the program besides its binary: completions for shells, man pages and the
+//! licence.
 //!
-//! The program writes them itself, so it must run on this machine. Not here: the unit and the configuration, which only
-//! some packages have.
+//! The program writes them itself, so it must run on this machine. Not here: the unit and the
+//! configuration, which only some packages have.
 
 use std::{fs, io::Write, path::Path, process::Command, rc::Rc};
 
@@ -25,7 +26,8 @@ pub(super) fn collect(binary: &Binary, work: &Path) -> Result<Contents> {
     let run = |args: &[&str]| {
         let mut command = Command::new(&binary.path);
         command.args(args);
-        step::read(command).context("the packages need a binary of `quorate` that runs on this machine")
+        step::read(command)
+            .context("the packages need a binary of `quorate` that runs on this machine")
     };
     let mut completions = Vec::new();
     for shell in ["bash", "zsh", "fish"] {
@@ -39,7 +41,10 @@ pub(super) fn collect(binary: &Binary, work: &Path) -> Result<Contents> {
         // Without a time and a name, so that the same page gives the same bytes.
         let mut compressed = GzBuilder::new().write(Vec::new(), Compression::default());
         compressed.write_all(&fs::read(entry.path())?)?;
-        pages.push((format!("{}.gz", entry.file_name().to_string_lossy()), compressed.finish()?.into()));
+        pages.push((
+            format!("{}.gz", entry.file_name().to_string_lossy()),
+            compressed.finish()?.into(),
+        ));
     }
     pages.sort();
     ensure!(!pages.is_empty(), "`quorate man` wrote no page");
@@ -47,16 +52,20 @@ pub(super) fn collect(binary: &Binary, work: &Path) -> Result<Contents> {
 }
 
 impl Contents {
-    /// Returns completions and man pages below `share`, such as `usr/share`. `zsh` is the folder in which the system's
-    /// zsh looks for them.
+    /// Returns completions and man pages below `share`, such as `usr/share`. `zsh` is the folder in
+    /// which the system's zsh looks for them.
     pub(super) fn below(&self, share: &str, zsh: &str) -> Vec<File> {
         let place = |shell: &str| match shell {
             "bash" => format!("{share}/bash-completion/completions/quorate"),
             "zsh" => format!("{share}/zsh/{zsh}/_quorate"),
             _ => format!("{share}/fish/vendor_completions.d/quorate.fish"),
         };
-        let scripts = self.completions.iter().map(|(shell, script)| File::new(place(shell), script.clone()));
-        let pages = self.pages.iter().map(|(name, page)| File::new(format!("{share}/man/man1/{name}"), page.clone()));
+        let scripts =
+            self.completions.iter().map(|(shell, script)| File::new(place(shell), script.clone()));
+        let pages = self
+            .pages
+            .iter()
+            .map(|(name, page)| File::new(format!("{share}/man/man1/{name}"), page.clone()));
         scripts.chain(pages).collect()
     }
 }

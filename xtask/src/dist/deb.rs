@@ -1,7 +1,8 @@
 //! The Debian package, made with `dpkg-deb`.
 //!
-//! The scripts that run at installation and removal are in packaging/debian, the unit in packaging/systemd. The package
-//! depends on the glibc that the binary needs, so that apt refuses it on older systems. Not here: a repository for apt.
+//! The scripts that run at installation and removal are in packaging/debian, the unit in
+//! packaging/systemd. The package depends on the glibc that the binary needs, so that apt refuses
+//! it on older systems. Not here: a repository for apt.
 
 use std::{fs, process::Command, rc::Rc};
 
@@ -24,12 +25,19 @@ pub(super) fn make(release: &Release) -> Result<()> {
     let processor = Processor::this()?.debian;
     let mut files = vec![
         File::program("usr/bin/quorate", release.binary.bytes.clone()),
-        File::new("usr/lib/systemd/system/quorate.service", source("packaging/systemd/quorate.service")?),
+        File::new(
+            "usr/lib/systemd/system/quorate.service",
+            source("packaging/systemd/quorate.service")?,
+        ),
         File::new("etc/quorate/quorate.toml", source("packaging/quorate.toml")?),
         File::new("usr/share/doc/quorate/copyright", release.contents.licence.clone()),
     ];
     files.extend(release.contents.below("usr/share", "vendor-completions"));
-    let size: usize = files.iter().filter_map(|file| file.data.as_ref()).map(|data| data.len().div_ceil(1024)).sum();
+    let size: usize = files
+        .iter()
+        .filter_map(|file| file.data.as_ref())
+        .map(|data| data.len().div_ceil(1024))
+        .sum();
     let control = format!(
         "Package: quorate\nVersion: {VERSION}\nArchitecture: {processor}\nMaintainer: The Quorate developers <{HOME}>\n\
          Installed-Size: {size}\nDepends: {}\nSection: net\nPriority: optional\nHomepage: {HOME}\n\
@@ -41,7 +49,10 @@ pub(super) fn make(release: &Release) -> Result<()> {
     // dpkg keeps the administrator's version of these files.
     files.push(File::new("DEBIAN/conffiles", text("/etc/quorate/quorate.toml\n".into())));
     for script in SCRIPTS {
-        files.push(File::program(format!("DEBIAN/{script}"), source(&format!("packaging/debian/{script}"))?));
+        files.push(File::program(
+            format!("DEBIAN/{script}"),
+            source(&format!("packaging/debian/{script}"))?,
+        ));
     }
     let root = release.work.join("deb");
     fs::create_dir_all(&root)?;
@@ -53,7 +64,10 @@ pub(super) fn make(release: &Release) -> Result<()> {
         Effort::Small => build.arg("-Zxz"),
         Effort::Fast => build.arg("-Znone"),
     };
-    build.arg("--build").arg(&root).arg(release.folder.join(format!("quorate_{VERSION}_{processor}.deb")));
+    build
+        .arg("--build")
+        .arg(&root)
+        .arg(release.folder.join(format!("quorate_{VERSION}_{processor}.deb")));
     step::run(build)
 }
 
@@ -64,9 +78,12 @@ fn dependencies(needs: &Needs) -> Result<String> {
     let mut packages = vec![format!("libc6 (>= {major}.{minor})"), "passwd".into()];
     for library in &needs.libraries {
         match library.split(".so").next().unwrap_or_default() {
-            "libc" | "libm" | "libdl" | "libpthread" | "librt" | "ld-linux-x86-64" | "ld-linux-aarch64" => {}
+            "libc" | "libm" | "libdl" | "libpthread" | "librt" | "ld-linux-x86-64"
+            | "ld-linux-aarch64" => {}
             "libgcc_s" => packages.push("libgcc-s1".into()),
-            _ => bail!("no package is known for {library}: add it here, or link the library statically"),
+            _ => bail!(
+                "no package is known for {library}: add it here, or link the library statically"
+            ),
         }
     }
     Ok(packages.join(", "))
@@ -83,7 +100,8 @@ mod tests {
             libraries: libraries.iter().map(|name| (*name).to_owned()).collect(),
             loader: "/lib64/ld-linux-x86-64.so.2".into(),
         };
-        let found = dependencies(&needs(&["libgcc_s.so.1", "libm.so.6", "libc.so.6"])).expect("known libraries");
+        let found = dependencies(&needs(&["libgcc_s.so.1", "libm.so.6", "libc.so.6"]))
+            .expect("known libraries");
         assert_eq!(found, "libc6 (>= 2.34), passwd, libgcc-s1");
         let refused = dependencies(&needs(&["libssl.so.3"])).expect_err("no package for it");
         assert!(refused.to_string().contains("libssl.so.3"), "{refused}");

@@ -1,8 +1,10 @@
-//! The container image, as an OCI image layout in a tar archive. It is written without a container engine.
+//! The container image, as an OCI image layout in a tar archive. It is written without a container
+//! engine.
 //!
-//! It contains the program, glibc from Debian, and nothing else: no shell and no package manager. The program runs as a
-//! user without rights, and writes only to `/var/lib/quorate` and `/tmp`, so the rest can be read-only. The archive also
-//! has Docker's own list, so `docker load` and `podman load` both read it.
+//! It contains the program, glibc from Debian, and nothing else: no shell and no package manager.
+//! The program runs as a user without rights, and writes only to `/var/lib/quorate` and `/tmp`, so
+//! the rest can be read-only. The archive also has Docker's own list, so `docker load` and
+//! `podman load` both read it.
 //!
 //! Not here: images for several processors in one archive, and pushing to a registry.
 
@@ -22,8 +24,7 @@ const USER: u64 = 65_532;
 
 const DATA: &str = "var/lib/quorate";
 
-const ACCOUNTS: &str =
-    "root:x:0:0:root:/root:/sbin/nologin\nquorate:x:65532:65532:Quorate:/var/lib/quorate:/sbin/nologin\n";
+const ACCOUNTS: &str = "root:x:0:0:root:/root:/sbin/nologin\nquorate:x:65532:65532:Quorate:/var/lib/quorate:/sbin/nologin\n";
 const GROUPS: &str = "root:x:0:\nquorate:x:65532:\n";
 
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -57,7 +58,9 @@ pub(super) fn make(release: &Release) -> Result<()> {
     for files in [system(release)?, program] {
         let layer = tar(&files)?;
         contents.push(format!("sha256:{}", sha256(&layer)));
-        layers.push(blobs.add("application/vnd.oci.image.layer.v1.tar+gzip", gzip(&layer, release.effort)?));
+        layers.push(
+            blobs.add("application/vnd.oci.image.layer.v1.tar+gzip", gzip(&layer, release.effort)?),
+        );
     }
     let created = written_time()?;
     let config = json!({
@@ -72,8 +75,8 @@ pub(super) fn make(release: &Release) -> Result<()> {
             "Volumes": { format!("/{DATA}"): {} },
             "ExposedPorts": { "2181/tcp": {}, "2281/tcp": {}, "2381/tcp": {}, "9181/tcp": {} },
             "StopSignal": "SIGTERM",
-            // Docker and podman run it; Kubernetes has its own probes. The socket needs no certificate. Times are in
-            // nanoseconds.
+            // Docker and podman run it; Kubernetes has its own probes. The socket needs no
+            // certificate. Times are in nanoseconds.
             "Healthcheck": {
                 "Test": ["CMD", "/usr/bin/quorate", "--endpoints", format!("unix:/{DATA}/admin.sock"), "cluster", "status"],
                 "Interval": 10_000_000_000_u64,
@@ -95,15 +98,19 @@ pub(super) fn make(release: &Release) -> Result<()> {
             { "created": created, "created_by": "cargo xtask dist" },
         ],
     });
-    let config = blobs.add("application/vnd.oci.image.config.v1+json", serde_json::to_vec(&config)?);
-    let path = |blob: &Value| blob["digest"].as_str().map(|digest| format!("blobs/{}", digest.replace(':', "/")));
+    let config =
+        blobs.add("application/vnd.oci.image.config.v1+json", serde_json::to_vec(&config)?);
+    let path = |blob: &Value| {
+        blob["digest"].as_str().map(|digest| format!("blobs/{}", digest.replace(':', "/")))
+    };
     let name = format!("quorate:{VERSION}");
     let docker = json!([{
         "Config": path(&config),
         "RepoTags": [name],
         "Layers": layers.iter().map(path).collect::<Vec<_>>(),
     }]);
-    let manifest = json!({ "schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": layers });
+    let manifest =
+        json!({ "schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": layers });
     let mut manifest = blobs.add(MANIFEST, serde_json::to_vec(&manifest)?);
     manifest["platform"] = json!({ "architecture": processor, "os": consts::OS });
     manifest["annotations"] = json!({
@@ -115,7 +122,9 @@ pub(super) fn make(release: &Release) -> Result<()> {
         "mediaType": "application/vnd.oci.image.index.v1+json",
         "manifests": [manifest],
     });
-    let file = |name: &str, value: &Value| -> Result<File> { Ok(File::new(name, serde_json::to_vec(value)?.into())) };
+    let file = |name: &str, value: &Value| -> Result<File> {
+        Ok(File::new(name, serde_json::to_vec(value)?.into()))
+    };
     let mut files = vec![
         file("oci-layout", &json!({ "imageLayoutVersion": "1.0.0" }))?,
         file("index.json", &index)?,
@@ -129,19 +138,25 @@ pub(super) fn make(release: &Release) -> Result<()> {
 fn system(release: &Release) -> Result<Vec<File>> {
     let root = base::install()?;
     let read = |path: &Path| -> Result<Rc<[u8]>> {
-        Ok(fs::read(root.join(path)).with_context(|| format!("Debian has no {}", path.display()))?.into())
+        Ok(fs::read(root.join(path))
+            .with_context(|| format!("Debian has no {}", path.display()))?
+            .into())
     };
     let text = |path: &str, text: &str| File::new(path, text.as_bytes().into());
     let needs = &release.binary.needs;
     let folder = format!("usr/lib/{}-linux-gnu", consts::ARCH);
-    let loader = Path::new(&needs.loader).file_name().context("the loader is a file")?.to_string_lossy();
+    let loader =
+        Path::new(&needs.loader).file_name().context("the loader is a file")?.to_string_lossy();
     let mut files = vec![
         File::folder("tmp", 0o1777, 0),
         text("etc/passwd", ACCOUNTS),
         text("etc/group", GROUPS),
         text("etc/nsswitch.conf", "hosts: files dns\n"),
         File::new("etc/os-release", read(Path::new("usr/lib/os-release"))?),
-        File::program(needs.loader.trim_start_matches('/'), read(&Path::new(&folder).join(&*loader))?),
+        File::program(
+            needs.loader.trim_start_matches('/'),
+            read(&Path::new(&folder).join(&*loader))?,
+        ),
     ];
     for library in needs.libraries.iter().filter(|library| **library != loader) {
         let path = format!("{folder}/{library}");

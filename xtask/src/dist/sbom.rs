@@ -1,7 +1,7 @@
 //! The list of everything that is linked into the program (SBOM), as CycloneDX in JSON.
 //!
-//! It has the crates that cargo resolves for this platform, with the checksums of `Cargo.lock`. Not here: crates that
-//! only build scripts and tests use, and the libraries of the system.
+//! It has the crates that cargo resolves for this platform, with the checksums of `Cargo.lock`. Not
+//! here: crates that only build scripts and tests use, and the libraries of the system.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -43,12 +43,15 @@ pub(super) fn write(file: &Path) -> Result<()> {
 /// Returns the checksums of a `Cargo.lock`, by name and version.
 fn checksums(lock: &str) -> Result<BTreeMap<(String, String), String>> {
     let lock: toml::Table = lock.parse().context("Cargo.lock")?;
-    let packages = lock.get("package").and_then(toml::Value::as_array).context("Cargo.lock lists no package")?;
+    let packages = lock
+        .get("package")
+        .and_then(toml::Value::as_array)
+        .context("Cargo.lock lists no package")?;
     let text = |package: &toml::Value, key: &str| Some(package.get(key)?.as_str()?.to_owned());
     // The crates of this repository have none.
-    let known = packages
-        .iter()
-        .filter_map(|package| Some(((text(package, "name")?, text(package, "version")?), text(package, "checksum")?)));
+    let known = packages.iter().filter_map(|package| {
+        Some(((text(package, "name")?, text(package, "version")?), text(package, "checksum")?))
+    });
     Ok(known.collect())
 }
 
@@ -56,15 +59,23 @@ fn checksums(lock: &str) -> Result<BTreeMap<(String, String), String>> {
 fn components(metadata: &Value, checksums: &BTreeMap<(String, String), String>) -> Result<Value> {
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let by_id = |values: &Value| -> BTreeMap<String, Value> {
-        list(values).into_iter().filter_map(|value| Some((value["id"].as_str()?.to_owned(), value))).collect()
+        list(values)
+            .into_iter()
+            .filter_map(|value| Some((value["id"].as_str()?.to_owned(), value)))
+            .collect()
     };
     let packages = by_id(&metadata["packages"]);
     let nodes = by_id(&metadata["resolve"]["nodes"]);
-    let program = packages.values().find(|package| package["name"] == PROGRAM).context("cargo knows no server")?;
+    let program = packages
+        .values()
+        .find(|package| package["name"] == PROGRAM)
+        .context("cargo knows no server")?;
     let program = program["id"].as_str().context("a package has an id")?;
 
     let reference = |id: &str| {
-        let text = |key: &str| packages.get(id).and_then(|package| package[key].as_str()).unwrap_or_default();
+        let text = |key: &str| {
+            packages.get(id).and_then(|package| package[key].as_str()).unwrap_or_default()
+        };
         format!("pkg:cargo/{}@{}", text("name"), text("version"))
     };
     let mut found = BTreeSet::new();
@@ -75,12 +86,14 @@ fn components(metadata: &Value, checksums: &BTreeMap<(String, String), String>) 
         if !found.insert(id.clone()) {
             continue;
         }
-        let linked = |dep: &Value| list(&dep["dep_kinds"]).iter().any(|kind| kind["kind"].is_null());
-        let needs: Vec<String> = list(&nodes.get(&id).context("every package is resolved")?["deps"])
-            .iter()
-            .filter(|dep| linked(dep))
-            .filter_map(|dep| dep["pkg"].as_str().map(str::to_owned))
-            .collect();
+        let linked =
+            |dep: &Value| list(&dep["dep_kinds"]).iter().any(|kind| kind["kind"].is_null());
+        let needs: Vec<String> =
+            list(&nodes.get(&id).context("every package is resolved")?["deps"])
+                .iter()
+                .filter(|dep| linked(dep))
+                .filter_map(|dep| dep["pkg"].as_str().map(str::to_owned))
+                .collect();
         let needed: BTreeSet<String> = needs.iter().map(|id| reference(id)).collect();
         dependencies.push(json!({ "ref": reference(&id), "dependsOn": needed }));
         queue.extend(needs);
@@ -98,7 +111,8 @@ fn components(metadata: &Value, checksums: &BTreeMap<(String, String), String>) 
             // Old crates separate their licences with a slash.
             component["licenses"] = json!([{ "expression": licence.replace('/', " OR ") }]);
         }
-        if let Some(sum) = checksums.get(&(name.to_owned(), version.unwrap_or_default().to_owned())) {
+        if let Some(sum) = checksums.get(&(name.to_owned(), version.unwrap_or_default().to_owned()))
+        {
             component["hashes"] = json!([{ "alg": "SHA-256", "content": sum }]);
         }
         components.push(component);
@@ -122,8 +136,7 @@ mod tests {
 
     #[test]
     fn only_what_is_linked_is_listed_with_its_checksum() {
-        let package =
-            |name: &str, licence: &str| json!({ "id": name, "name": name, "version": "1.0.0", "license": licence });
+        let package = |name: &str, licence: &str| json!({ "id": name, "name": name, "version": "1.0.0", "license": licence });
         let dep = |name: &str, kind: Value| json!({ "pkg": name, "dep_kinds": [{ "kind": kind }] });
         let metadata = json!({
             "packages": [package(PROGRAM, "Apache-2.0"), package("used", "MIT/Apache-2.0"), package("builder", "MIT")],
@@ -133,9 +146,11 @@ mod tests {
                 { "id": "builder", "deps": [] },
             ] },
         });
-        let lock = "version = 4\n[[package]]\nname = \"used\"\nversion = \"1.0.0\"\nchecksum = \"00ff\"\n";
+        let lock =
+            "version = 4\n[[package]]\nname = \"used\"\nversion = \"1.0.0\"\nchecksum = \"00ff\"\n";
         let list = components(&metadata, &checksums(lock).expect("valid")).expect("complete");
-        let names: Vec<_> = list["components"].as_array().expect("a list").iter().map(|one| &one["name"]).collect();
+        let names: Vec<_> =
+            list["components"].as_array().expect("a list").iter().map(|one| &one["name"]).collect();
         assert_eq!(names, [PROGRAM, "used"]);
         let used = &list["components"][1];
         assert_eq!(used["hashes"][0]["content"], "00ff");

@@ -1,7 +1,8 @@
-//! The wheel `quorate_server`: `pip install` puts the program beside Python's own. It contains no Python.
+//! The wheel `quorate_server`: `pip install` puts the program beside Python's own. It contains no
+//! Python.
 //!
-//! The name of the file says which glibc the program needs (PEP 600), so that pip refuses it where it can't run. Not
-//! here: the Python SDK, which is the package `quorate`.
+//! The name of the file says which glibc the program needs (PEP 600), so that pip refuses it where
+//! it can't run. Not here: the Python SDK, which is the package `quorate`.
 
 use std::{
     env::consts,
@@ -31,9 +32,14 @@ pub(super) fn make(release: &Release) -> Result<()> {
          `quorate dev` starts a cluster of three nodes on this machine.\n",
         NAME.replace('_', "-")
     );
-    let wheel = format!("Wheel-Version: 1.0\nGenerator: cargo xtask dist\nRoot-Is-Purelib: false\nTag: {tag}\n");
+    let wheel = format!(
+        "Wheel-Version: 1.0\nGenerator: cargo xtask dist\nRoot-Is-Purelib: false\nTag: {tag}\n"
+    );
     let mut files = vec![
-        File::program(format!("{NAME}-{VERSION}.data/scripts/quorate"), release.binary.bytes.clone()),
+        File::program(
+            format!("{NAME}-{VERSION}.data/scripts/quorate"),
+            release.binary.bytes.clone(),
+        ),
         File::new(format!("{info}/licenses/LICENSE"), release.contents.licence.clone()),
         File::new(format!("{info}/METADATA"), text(metadata)),
         File::new(format!("{info}/WHEEL"), text(wheel)),
@@ -42,16 +48,25 @@ pub(super) fn make(release: &Release) -> Result<()> {
     let mut lines = String::new();
     for File { path, data, .. } in &files {
         let data = data.as_deref().unwrap_or_default();
-        lines += &format!("{path},sha256={},{}\n", URL_SAFE_NO_PAD.encode(Sha256::digest(data)), data.len());
+        lines += &format!(
+            "{path},sha256={},{}\n",
+            URL_SAFE_NO_PAD.encode(Sha256::digest(data)),
+            data.len()
+        );
     }
     files.push(File::new(record.clone(), text(format!("{lines}{record},,\n"))));
 
-    let method = if release.effort == Effort::Small { CompressionMethod::Deflated } else { CompressionMethod::Stored };
+    let method = if release.effort == Effort::Small {
+        CompressionMethod::Deflated
+    } else {
+        CompressionMethod::Stored
+    };
     let out = Output::create(release.folder.join(format!("{NAME}-{VERSION}-{tag}.whl")))?;
     let mut archive = ZipWriter::new(BufWriter::new(out));
     for file in &files {
         // pip makes a program executable if its mode in the archive is.
-        let options = SimpleFileOptions::default().compression_method(method).unix_permissions(file.mode);
+        let options =
+            SimpleFileOptions::default().compression_method(method).unix_permissions(file.mode);
         archive.start_file(&file.path, options)?;
         archive.write_all(file.data.as_deref().unwrap_or_default())?;
     }

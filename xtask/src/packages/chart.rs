@@ -1,8 +1,8 @@
-//! Checks the Helm chart and the compose file: their versions, and that the chart's objects match the schemas of
-//! Kubernetes.
+//! Checks the Helm chart and the compose file: their versions, and that the chart's objects match
+//! the schemas of Kubernetes.
 //!
-//! Helm has no package in Debian. It is taken from the search path, or installed from conda-forge with micromamba. Not
-//! here: running Kubernetes.
+//! Helm has no package in Debian. It is taken from the search path, or installed from conda-forge
+//! with micromamba. Not here: running Kubernetes.
 
 use std::{fs, path::PathBuf, process::Command};
 
@@ -32,16 +32,20 @@ fn validator() -> PathBuf {
 }
 
 fn find_helm() -> Option<PathBuf> {
-    let runs = |helm: &PathBuf| Command::new(helm).arg("version").output().is_ok_and(|output| output.status.success());
+    let runs = |helm: &PathBuf| {
+        Command::new(helm).arg("version").output().is_ok_and(|output| output.status.success())
+    };
     [tools().join("helm/bin/helm"), "helm".into()].into_iter().find(runs)
 }
 
-/// Installs Helm and the schemas into `target/tools`, unless they are there. Returns Helm; `None` if it can't be
-/// installed here.
+/// Installs Helm and the schemas into `target/tools`, unless they are there. Returns Helm; `None`
+/// if it can't be installed here.
 pub(super) fn install() -> Result<Option<PathBuf>> {
     if find_helm().is_none() && step::has("micromamba") {
         let mut create = Command::new("micromamba");
-        create.args(["create", "--yes", "--channel", "conda-forge", HELM, "--prefix"]).arg(tools().join("helm"));
+        create
+            .args(["create", "--yes", "--channel", "conda-forge", HELM, "--prefix"])
+            .arg(tools().join("helm"));
         quiet(create)?;
     }
     let Some(helm) = find_helm() else { return Ok(None) };
@@ -72,20 +76,34 @@ pub(super) fn check(place: &Place, report: &mut Report) -> Result<()> {
         (compose, format!(" image: quorate:{VERSION}\n")),
     ] {
         let text = fs::read_to_string(step::root().join(file))?;
-        ensure!(text.contains(&expected), "{file} is of another version; it needs `{}`", expected.trim());
+        ensure!(
+            text.contains(&expected),
+            "{file} is of another version; it needs `{}`",
+            expected.trim()
+        );
     }
     let Some(helm) = install()? else {
-        let missing = Missing::new("`helm` is missing: install it, or micromamba, which then installs it");
+        let missing =
+            Missing::new("`helm` is missing: install it, or micromamba, which then installs it");
         return report.skip_outside_ci("rendering the chart", &missing);
     };
     let package = place.package("quorate-helm-", ".tgz")?;
     let template = |flag: &str, value: &str| {
         let mut template = Command::new(&helm);
-        template.args(["template", "test"]).arg(&package).args(["--kube-version", "1.31.0", flag, value]);
+        template.args(["template", "test"]).arg(&package).args([
+            "--kube-version",
+            "1.31.0",
+            flag,
+            value,
+        ]);
         quiet(template)
     };
-    let objects = VARIANTS.iter().map(|value| template("--set", value)).collect::<Result<String>>()?;
-    ensure!(objects.matches("kind: StatefulSet").count() == VARIANTS.len(), "a variant of the chart has no nodes");
+    let objects =
+        VARIANTS.iter().map(|value| template("--set", value)).collect::<Result<String>>()?;
+    ensure!(
+        objects.matches("kind: StatefulSet").count() == VARIANTS.len(),
+        "a variant of the chart has no nodes"
+    );
     let file = place.folder("chart")?.join("objects.yaml");
     fs::write(&file, &objects)?;
     for version in KUBERNETES {
@@ -93,15 +111,23 @@ pub(super) fn check(place: &Place, report: &mut Report) -> Result<()> {
         validate.args(["--strict", "--kubernetes-version", version]).arg(&file);
         // An unknown kind of object is only a warning.
         let results = quiet(validate)?;
-        ensure!(results.matches(" passed ").count() == objects.matches("\nkind: ").count(), "{results}");
+        ensure!(
+            results.matches(" passed ").count() == objects.matches("\nkind: ").count(),
+            "{results}"
+        );
     }
     for value in WRONG {
         ensure!(template("--set", value).is_err(), "the chart accepts {value}");
     }
-    let objects =
-        template("--set-json", r#"settings={"a.large":100000000,"a.part":0.5,"a.on":true,"a.text":"1 GiB"}"#)?;
+    let objects = template(
+        "--set-json",
+        r#"settings={"a.large":100000000,"a.part":0.5,"a.on":true,"a.text":"1 GiB"}"#,
+    )?;
     for setting in ["a.large=100000000", "a.part=0.5", "a.on=true", "a.text=1 GiB"] {
-        ensure!(objects.contains(&format!("- \"--set={setting}\"\n")), "the chart doesn't pass on {setting}");
+        ensure!(
+            objects.contains(&format!("- \"--set={setting}\"\n")),
+            "the chart doesn't pass on {setting}"
+        );
     }
     let mut lint = Command::new(helm);
     lint.args(["lint", "--strict"]).arg(step::root().join("packaging/helm/quorate"));

@@ -1,7 +1,7 @@
 //! Tests the Debian package from its installation to its removal, and the unit in it.
 //!
-//! The service is started with the command and the user of its unit, and its notifications for systemd are received. Not
-//! here: the restrictions of the unit, which only systemd can apply.
+//! The service is started with the command and the user of its unit, and its notifications for
+//! systemd are received. Not here: the restrictions of the unit, which only systemd can apply.
 
 use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
@@ -32,21 +32,33 @@ pub(super) fn check(place: &Place) -> Result<()> {
     ensure!(!exists(&format!("{DATA}/identity.redb")), "the package has started a node");
     quiet(root.command("quorate:quorate", &["quorate", "--version"]))?;
     let service = Service { root: &root, ports: free_ports()? };
-    service.run(&place.work.join("service.log"), |endpoint, command| try_value(endpoint, command))?;
-    ensure!(!exists(&format!("{DATA}/compiled")), "the node has compiled recipes, although the program contains them");
+    service
+        .run(&place.work.join("service.log"), |endpoint, command| try_value(endpoint, command))?;
+    ensure!(
+        !exists(&format!("{DATA}/compiled")),
+        "the node has compiled recipes, although the program contains them"
+    );
 
     let changed = format!("{}\n# changed\n", fs::read_to_string(root.path.join(CONFIGURATION))?);
     fs::write(root.path.join(CONFIGURATION), &changed)?;
     // Installing the same version again runs the same scripts as an upgrade.
     install()?;
-    ensure!(fs::read_to_string(root.path.join(CONFIGURATION))? == changed, "an upgrade has changed the configuration");
-    service.run(&place.work.join("upgraded.log"), |endpoint, command| expect_value(endpoint, command))?;
+    ensure!(
+        fs::read_to_string(root.path.join(CONFIGURATION))? == changed,
+        "an upgrade has changed the configuration"
+    );
+    service.run(&place.work.join("upgraded.log"), |endpoint, command| {
+        expect_value(endpoint, command)
+    })?;
 
     root.run(&["dpkg", "--remove", "quorate"])?;
     ensure!(!exists("usr/bin/quorate") && !exists(UNIT), "the removal has left the program");
     ensure!(has_user() && exists(&format!("{DATA}/identity.redb")), "the removal has deleted data");
     let messages = root.run(&["dpkg", "--purge", "quorate"])?;
-    ensure!(messages.contains("deleting the data"), "purge doesn't say what it deletes: {messages}");
+    ensure!(
+        messages.contains("deleting the data"),
+        "purge doesn't say what it deletes: {messages}"
+    );
     ensure!(!has_user() && !exists(DATA) && !exists("etc/quorate"), "purge has left something");
     Ok(())
 }
@@ -60,22 +72,35 @@ struct Service<'a> {
 
 impl Service<'_> {
     /// Starts the service as its unit says, reloads it, uses it, and stops it.
-    fn run(&self, log: &Path, using: impl FnOnce(&str, &dyn Fn(&[&str]) -> Command) -> Result<()>) -> Result<()> {
+    fn run(
+        &self,
+        log: &Path,
+        using: impl FnOnce(&str, &dyn Fn(&[&str]) -> Command) -> Result<()>,
+    ) -> Result<()> {
         let unit = settings(&fs::read_to_string(self.root.path.join(UNIT))?);
-        let setting = |key: &str| unit.get(key).map(String::as_str).with_context(|| format!("the unit has no {key}"));
+        let setting = |key: &str| {
+            unit.get(key).map(String::as_str).with_context(|| format!("the unit has no {key}"))
+        };
         let program: Vec<&str> = setting("ExecStart")?.split(' ').collect();
         let mut notifications = Notifications::listen(&self.root.path.join("run/notify"))?;
-        let mut command = self.root.command(&format!("{}:{}", setting("User")?, setting("Group")?), &program);
+        let mut command =
+            self.root.command(&format!("{}:{}", setting("User")?, setting("Group")?), &program);
         command.env("NOTIFY_SOCKET", "/run/notify").env("WATCHDOG_USEC", "300000");
         for (key, port) in ["CLIENT", "PEER", "HTTP", "ZOOKEEPER"].iter().zip(&self.ports) {
             command.env(format!("QUORATE_LISTEN__{key}"), port);
         }
         let service = Running::start(command, log)?;
         notifications.wait_for("READY=1", &service)?;
-        self.root.run(&["sh", "-c", &format!("export MAINPID={}; {}", service.pid(), setting("ExecReload")?)])?;
+        self.root.run(&[
+            "sh",
+            "-c",
+            &format!("export MAINPID={}; {}", service.pid(), setting("ExecReload")?),
+        ])?;
         // An ordinary user of the machine, with the installed command line.
-        using(&self.ports[0], &|arguments| self.root.command("nobody:nogroup", &[&["quorate"], arguments].concat()))
-            .with_context(|| service.messages())?;
+        using(&self.ports[0], &|arguments| {
+            self.root.command("nobody:nogroup", &[&["quorate"], arguments].concat())
+        })
+        .with_context(|| service.messages())?;
         notifications.wait_for("WATCHDOG=1", &service)?;
         service.terminate()?;
         notifications.wait_for("STOPPING=1", &service)?;
@@ -85,14 +110,18 @@ impl Service<'_> {
 
 /// Returns the settings of a unit. If a setting is repeated, the last value is kept.
 fn settings(unit: &str) -> BTreeMap<String, String> {
-    let pairs = unit.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once('='));
+    let pairs =
+        unit.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once('='));
     pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
 /// Has systemd check the unit, if this machine has systemd.
 pub(super) fn check_unit(place: &Place, report: &mut Report) -> Result<()> {
     if !step::has("systemd-analyze") {
-        return report.skip_outside_ci("checking the unit", &step::Missing::new("`systemd-analyze` is missing"));
+        return report.skip_outside_ci(
+            "checking the unit",
+            &step::Missing::new("`systemd-analyze` is missing"),
+        );
     }
     let unit = fs::read_to_string(step::root().join("packaging/systemd/quorate.service"))?;
     let file = place.folder("unit")?.join("quorate.service");
@@ -103,7 +132,8 @@ pub(super) fn check_unit(place: &Place, report: &mut Report) -> Result<()> {
     let output = verify.output()?;
     // It also reports problems of this machine's own units.
     let messages = String::from_utf8_lossy(&output.stderr);
-    let ours: Vec<&str> = messages.lines().filter(|line| line.contains("quorate.service")).collect();
+    let ours: Vec<&str> =
+        messages.lines().filter(|line| line.contains("quorate.service")).collect();
     ensure!(ours.is_empty(), "packaging/systemd/quorate.service: {}", ours.join("\n"));
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! Tests the container image: unpacks it as a container engine does, and runs it with a read-only root and without
-//! rights.
+//! Tests the container image: unpacks it as a container engine does, and runs it with a read-only
+//! root and without rights.
 //!
 //! Not here: a container engine.
 

@@ -1,7 +1,8 @@
-//! Checks the files for monitoring systems with Prometheus' own program, `promtool`: the alert rules, a case for each
-//! of them, and the metrics of a node.
+//! Checks the files for monitoring systems with Prometheus' own program, `promtool`: the alert
+//! rules, a case for each of them, and the metrics of a node.
 //!
-//! Not here: Grafana, which has no package in Debian. The server's tests check the dashboard's structure.
+//! Not here: Grafana, which has no package in Debian. The server's tests check the dashboard's
+//! structure.
 
 use std::{
     fs,
@@ -47,7 +48,11 @@ pub(super) fn check(place: &Place, program: &Path) -> Result<()> {
 /// Has `promtool` read the page `/metrics` of a node.
 pub(super) fn check_metrics(page: &str) -> Result<()> {
     let mut check = Command::new(promtool());
-    check.args(["check", "metrics"]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    check
+        .args(["check", "metrics"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     let mut check = check.spawn().context("cannot start promtool")?;
     // Dropped after this statement, which ends the input.
     check.stdin.take().context("it has a pipe")?.write_all(page.as_bytes())?;

@@ -1,6 +1,7 @@
 //! Tests of the packages that only contain the program: the archive, the wheel and the npm package.
 //!
-//! Each is installed with the program that users install it with, without a network, and then runs `quorate dev`.
+//! Each is installed with the program that users install it with, without a network, and then runs
+//! `quorate dev`.
 
 use std::{
     env::consts,
@@ -44,16 +45,21 @@ pub(super) fn archive(place: &Place) -> Result<()> {
 pub(super) fn wheel(place: &Place) -> Result<()> {
     sdk::python::require_python()?;
     let home = place.folder("wheel")?.join("environment");
-    // Without pip: installing it takes longer than all the rest. That of the SDK's tools installs the wheel.
+    // Without pip: installing it takes longer than all the rest. That of the SDK's tools installs
+    // the wheel.
     let mut create = Command::new("python3");
     create.args(["-m", "venv", "--without-pip"]).arg(&home);
     quiet(create)?;
     let mut install = sdk::python::pip()?;
     install.arg("--python").arg(home.join("bin/python"));
-    install.args(["install", "--quiet", "--no-index"]).arg(place.package("quorate_server-", ".whl")?);
+    install
+        .args(["install", "--quiet", "--no-index"])
+        .arg(place.package("quorate_server-", ".whl")?);
     quiet(install)?;
     let program = home.join("bin/quorate");
-    try_dev(&place.work.join("wheel.log"), command(&program, &DEV), |arguments| command(&program, arguments))
+    try_dev(&place.work.join("wheel.log"), command(&program, &DEV), |arguments| {
+        command(&program, arguments)
+    })
 }
 
 /// Runs the npm package with `npx`, as the docs say.
@@ -64,7 +70,9 @@ pub(super) fn npm(place: &Place) -> Result<()> {
     // npx takes an absolute path for a program.
     let mut dev = command(Path::new("npx"), &["--yes", &format!("./{name}")]);
     dev.args(DEV).current_dir(place.dist()).env("npm_config_cache", place.folder("npm")?);
-    for (setting, value) in [("offline", "true"), ("update_notifier", "false"), ("loglevel", "error")] {
+    for (setting, value) in
+        [("offline", "true"), ("update_notifier", "false"), ("loglevel", "error")]
+    {
         dev.env(format!("npm_config_{setting}"), value);
     }
     // Starting npx takes seconds, so other commands use the program in the archive.

@@ -21,8 +21,8 @@ use super::{monitoring, quiet};
 /// The binary of the tests is slow, and so are the machines of CI.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Runs a program with another root, in which `/proc` and `/dev` are mounted. `$1` is the root, `$2` is `ro` if only
-/// `/tmp` and `/var/lib/quorate` can be written to, and `$3` is the user.
+/// Runs a program with another root, in which `/proc` and `/dev` are mounted. `$1` is the root,
+/// `$2` is `ro` if only `/tmp` and `/var/lib/quorate` can be written to, and `$3` is the user.
 const ENTER: &str = r#"
 root=$1 mode=$2 user=$3
 shift 3
@@ -48,7 +48,9 @@ impl Root {
     /// Returns a command that runs in this root, as a user (`name:group` or numbers).
     pub(super) fn command(&self, user: &str, program: &[&str]) -> Command {
         let mut command = Command::new("unshare");
-        command.args(["--mount", "--propagation", "private", "sh", "-euc", ENTER, "enter"]).arg(&self.path);
+        command
+            .args(["--mount", "--propagation", "private", "sh", "-euc", ENTER, "enter"])
+            .arg(&self.path);
         command.arg(if self.read_only { "ro" } else { "rw" }).arg(user).args(program);
         command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").current_dir("/");
         command
@@ -114,20 +116,25 @@ impl Drop for Running {
     }
 }
 
-/// The arguments with which [`try_dev`] starts `quorate`. With `--commands`, it exits when its input is closed, also if
-/// another program has started it.
-pub(super) const DEV: [&str; 7] = ["dev", "--nodes", "1", "--random-ports", "--commands", "--output", "json"];
+/// The arguments with which [`try_dev`] starts `quorate`. With `--commands`, it exits when its
+/// input is closed, also if another program has started it.
+pub(super) const DEV: [&str; 7] =
+    ["dev", "--nodes", "1", "--random-ports", "--commands", "--output", "json"];
 
-/// Uses `quorate dev`: starts a cluster of one node, writes a value, reads it, and ends the cluster. `client` runs
-/// `quorate` with other arguments.
+/// Uses `quorate dev`: starts a cluster of one node, writes a value, reads it, and ends the
+/// cluster. `client` runs `quorate` with other arguments.
 pub(super) fn try_dev(log: &Path, dev: Command, client: impl Fn(&[&str]) -> Command) -> Result<()> {
     let mut dev = Running::start(dev, log)?;
     let mut line = String::new();
     BufReader::new(dev.child.stdout.take().context("its output is read")?).read_line(&mut line)?;
-    let ready: Value = serde_json::from_str(&line).with_context(|| format!("`quorate dev`: {}", dev.messages()))?;
+    let ready: Value = serde_json::from_str(&line)
+        .with_context(|| format!("`quorate dev`: {}", dev.messages()))?;
     let endpoint = ready["endpoints"][0].as_str().context("it names its address")?;
     try_value(endpoint, client)?;
-    monitoring::check_metrics(&page(ready["http"][0].as_str().context("it names its HTTP port")?, "/metrics")?)?;
+    monitoring::check_metrics(&page(
+        ready["http"][0].as_str().context("it names its HTTP port")?,
+        "/metrics",
+    )?)?;
     drop(dev.child.stdin.take());
     dev.wait()
 }
@@ -159,8 +166,12 @@ pub(super) fn expect_value(endpoint: &str, command: impl Fn(&[&str]) -> Command)
 
 /// Returns free ports of 127.0.0.1.
 pub(crate) fn free_ports<const N: usize>() -> Result<[String; N]> {
-    let listeners = (0..N).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
-    let addresses = listeners.iter().map(|listener| Ok(listener.local_addr()?.to_string())).collect::<Result<Vec<_>>>();
+    let listeners =
+        (0..N).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
+    let addresses = listeners
+        .iter()
+        .map(|listener| Ok(listener.local_addr()?.to_string()))
+        .collect::<Result<Vec<_>>>();
     addresses?.try_into().ok().context("there are as many addresses as listeners")
 }
 
@@ -177,7 +188,10 @@ impl Notifications {
             fs::remove_file(path)?;
         }
         let socket = UnixDatagram::bind(path).with_context(|| {
-            format!("{}: the path may be too long; set CARGO_TARGET_DIR to a shorter one", path.display())
+            format!(
+                "{}: the path may be too long; set CARGO_TARGET_DIR to a shorter one",
+                path.display()
+            )
         })?;
         fs::set_permissions(path, PermissionsExt::from_mode(0o777))?;
         socket.set_read_timeout(Some(Duration::from_secs(1)))?;
@@ -191,7 +205,8 @@ impl Notifications {
         while !self.received.lines().any(|received| received == line) {
             match self.socket.recv(&mut buffer) {
                 Ok(length) => self.received += &String::from_utf8_lossy(&buffer[..length]),
-                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
+                Err(error)
+                    if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
                 Err(error) => bail!(error),
             }
             let received = &self.received;

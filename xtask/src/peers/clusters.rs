@@ -35,7 +35,10 @@ impl Node {
         let (answer, serves, leads) = match &self.zookeeper {
             Some(address) => (ask(address, "srvr")?, "\nMode: ", "\nMode: leader"),
             None => {
-                let metrics = ask(&self.own, "GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
+                let metrics = ask(
+                    &self.own,
+                    "GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n",
+                )?;
                 (metrics, "\netcd_server_has_leader 1", "\netcd_server_is_leader 1")
             }
         };
@@ -68,13 +71,24 @@ impl Cluster {
             fs::remove_dir_all(data)?;
         }
         fs::create_dir_all(data)?;
-        Ok(Self { children: Vec::new(), nodes: Vec::new(), client: client.into(), data: data.into() })
+        Ok(Self {
+            children: Vec::new(),
+            nodes: Vec::new(),
+            client: client.into(),
+            data: data.into(),
+        })
     }
 
-    fn start_node(&mut self, mut command: Command, own: String, zookeeper: Option<String>) -> Result<()> {
+    fn start_node(
+        &mut self,
+        mut command: Command,
+        own: String,
+        zookeeper: Option<String>,
+    ) -> Result<()> {
         let log = fs::File::create(self.data.join(format!("{}.log", self.nodes.len() + 1)))?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let child = command.spawn().with_context(|| format!("cannot start `{}`", step::show(&command)))?;
+        let child =
+            command.spawn().with_context(|| format!("cannot start `{}`", step::show(&command)))?;
         self.nodes.push(Node { pid: child.id(), zookeeper, own });
         self.children.push(child);
         Ok(())
@@ -95,11 +109,13 @@ impl Cluster {
                 dir.display()
             );
             for peer in (1..=nodes).filter(|_| nodes > 1) {
-                config += &format!("server.{peer}=127.0.0.1:{}:{}\n", base + 10 + peer, base + 20 + peer);
+                config +=
+                    &format!("server.{peer}=127.0.0.1:{}:{}\n", base + 10 + peer, base + 20 + peer);
             }
             fs::write(dir.join("zoo.cfg"), config)?;
             let mut java = Command::new("java");
-            java.args(["-Xmx2g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp"]).arg(zookeeper::class_path());
+            java.args(["-Xmx2g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp"])
+                .arg(zookeeper::class_path());
             java.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain").arg(dir.join("zoo.cfg"));
             let address = format!("127.0.0.1:{port}");
             cluster.start_node(java, address.clone(), Some(address))?;
@@ -108,25 +124,38 @@ impl Cluster {
     }
 
     /// Starts etcd with these addresses for clients and for other nodes.
-    pub(super) fn etcd(client: &Path, data: &Path, addresses: &[String], peers: &[String]) -> Result<Self> {
+    pub(super) fn etcd(
+        client: &Path,
+        data: &Path,
+        addresses: &[String],
+        peers: &[String],
+    ) -> Result<Self> {
         let mut cluster = Self::empty(client, data)?;
         let program = etcd::install()?;
         for (number, address) in addresses.iter().enumerate() {
-            let command = etcd::command(&program, &data.join(number.to_string()), address, peers, number);
+            let command =
+                etcd::command(&program, &data.join(number.to_string()), address, peers, number);
             cluster.start_node(command, address.clone(), None)?;
         }
         cluster.wait_until_ready()
     }
 
     /// Starts Quorate with these environment variables.
-    pub(super) fn quorate(program: &Path, data: &Path, nodes: u16, variables: &[(String, String)]) -> Result<Self> {
+    pub(super) fn quorate(
+        program: &Path,
+        data: &Path,
+        nodes: u16,
+        variables: &[(String, String)],
+    ) -> Result<Self> {
         let mut cluster = Self::empty(program, data)?;
         let mut dev = Command::new(program);
-        dev.args(["dev", "--random-ports", "-o", "json", "--nodes", &nodes.to_string(), "--data"]).arg(data.join("q"));
+        dev.args(["dev", "--random-ports", "-o", "json", "--nodes", &nodes.to_string(), "--data"])
+            .arg(data.join("q"));
         // The original ZooKeeper has the same setting.
         dev.env("QUORATE_ZOOKEEPER__MAX_CLIENT_CNXNS", "0").envs(variables.iter().cloned());
         dev.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(fs::File::create(data.join("log"))?);
-        let mut child = dev.spawn().with_context(|| format!("cannot start {}", program.display()))?;
+        let mut child =
+            dev.spawn().with_context(|| format!("cannot start {}", program.display()))?;
         let out = child.stdout.take().context("it has no output")?;
         cluster.children.push(child);
         let mut line = String::new();
@@ -140,7 +169,9 @@ impl Cluster {
             })
         };
         let all = (0..nodes.into()).map(node).collect::<Option<_>>();
-        cluster.nodes = all.with_context(|| format!("`quorate dev` printed {line:?}; see {}/log", data.display()))?;
+        cluster.nodes = all.with_context(|| {
+            format!("`quorate dev` printed {line:?}; see {}/log", data.display())
+        })?;
         cluster.wait_until_ready()
     }
 
@@ -150,7 +181,10 @@ impl Cluster {
             let address = &node.own;
             let seconds = PATIENCE.as_secs();
             let logs = self.data.display();
-            ensure!(Instant::now() < deadline, "{address} does not serve within {seconds} s; see the logs in {logs}");
+            ensure!(
+                Instant::now() < deadline,
+                "{address} does not serve within {seconds} s; see the logs in {logs}"
+            );
             thread::sleep(Duration::from_millis(100));
         }
         Ok(self)
@@ -161,7 +195,8 @@ impl Cluster {
         self.nodes.iter().map(|node| cpu_seconds(node.pid)).sum()
     }
 
-    /// Waits until the nodes use about a tenth of a processor at most, so that they don't slow down the next measurement.
+    /// Waits until the nodes use about a tenth of a processor at most, so that they don't slow down
+    /// the next measurement.
     pub(super) fn wait_until_idle(&self) -> Result<()> {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -170,7 +205,11 @@ impl Cluster {
             if self.cpu_seconds()? - before < 0.025 {
                 return Ok(());
             }
-            ensure!(Instant::now() < deadline, "the nodes are still busy {} s after a load", PATIENCE.as_secs());
+            ensure!(
+                Instant::now() < deadline,
+                "the nodes are still busy {} s after a load",
+                PATIENCE.as_secs()
+            );
         }
     }
 
@@ -181,13 +220,27 @@ impl Cluster {
 
     /// Kills a node that is not the leader. It stays a member.
     pub(super) fn kill_follower(&mut self) -> Result<()> {
-        let at = self.nodes.iter().position(|node| node.leads() == Some(false)).context("there is no follower")?;
+        let at = self
+            .nodes
+            .iter()
+            .position(|node| node.leads() == Some(false))
+            .context("there is no follower")?;
         signal("KILL", self.nodes.remove(at).pid)
     }
 
-    /// Runs `quorate bench` through one follower, and kills the leader `after` its start. Returns the report.
-    pub(super) fn bench_failover(mut self, protocol: &str, flags: &str, after: Duration) -> Result<Value> {
-        let leader = self.nodes.iter().position(|node| node.leads() == Some(true)).context("there is no leader")?;
+    /// Runs `quorate bench` through one follower, and kills the leader `after` its start. Returns
+    /// the report.
+    pub(super) fn bench_failover(
+        mut self,
+        protocol: &str,
+        flags: &str,
+        after: Duration,
+    ) -> Result<Value> {
+        let leader = self
+            .nodes
+            .iter()
+            .position(|node| node.leads() == Some(true))
+            .context("there is no leader")?;
         let leader = self.nodes.remove(leader).pid;
         self.nodes.truncate(1);
         let started = Instant::now();
@@ -199,16 +252,23 @@ impl Cluster {
         });
         let report = killed.and(report)?;
         // Everything but the measurement could have come before it.
-        let latest_start = started.elapsed().as_secs_f64() - report["seconds"].as_f64().context("no duration")?;
-        ensure!(latest_start < after.as_secs_f64(), "the leader may have been killed before the measurement began");
+        let latest_start =
+            started.elapsed().as_secs_f64() - report["seconds"].as_f64().context("no duration")?;
+        ensure!(
+            latest_start < after.as_secs_f64(),
+            "the leader may have been killed before the measurement began"
+        );
         Ok(report)
     }
 
     /// Runs `quorate bench`, and returns its report.
     pub(super) fn bench(&self, protocol: &str, flags: &str) -> Result<Value> {
-        let address =
-            |node: &Node| node.zookeeper.clone().filter(|_| protocol == "zookeeper").unwrap_or(node.own.clone());
-        let list = |item: &dyn Fn(&Node) -> String| self.nodes.iter().map(item).collect::<Vec<_>>().join(",");
+        let address = |node: &Node| {
+            node.zookeeper.clone().filter(|_| protocol == "zookeeper").unwrap_or(node.own.clone())
+        };
+        let list = |item: &dyn Fn(&Node) -> String| {
+            self.nodes.iter().map(item).collect::<Vec<_>>().join(",")
+        };
         let mut command = Command::new(&self.client);
         command.arg("bench").args(flags.split_whitespace()).args(["-o", "json"]);
         if !flags.contains("--timeout") {

@@ -1,7 +1,8 @@
 //! `cargo xtask compare`: measures what a change of the code or of a setting has gained or lost.
 //!
-//! Two clusters run the same load at the same time, so changes of the machine's speed affect both alike. That shows
-//! differences of a few percent. Each round has new clusters, and the side that starts first alternates.
+//! Two clusters run the same load at the same time, so changes of the machine's speed affect both
+//! alike. That shows differences of a few percent. Each round has new clusters, and the side that
+//! starts first alternates.
 //!
 //! Not here: absolute rates and latencies, which need a machine for each cluster (`peers.rs`).
 
@@ -39,7 +40,8 @@ pub(crate) struct Args {
 
 /// Returns the environment variable for a setting, and its value.
 fn variable(setting: &str) -> Result<(String, String), &'static str> {
-    let (key, value) = setting.split_once('=').ok_or("expected KEY=VALUE, such as traces.percent=0")?;
+    let (key, value) =
+        setting.split_once('=').ok_or("expected KEY=VALUE, such as traces.percent=0")?;
     Ok((format!("QUORATE_{}", key.to_uppercase().replace('.', "__")), value.into()))
 }
 
@@ -47,7 +49,9 @@ fn variable(setting: &str) -> Result<(String, String), &'static str> {
 fn loads(text: &str) -> Vec<(String, &'static str, &'static Load)> {
     let mut loads = Vec::new();
     for load in LOADS {
-        for (part, protocol) in [(Part::Port, "zookeeper"), (Part::Native, "native"), (Part::Locks, "native")] {
+        for (part, protocol) in
+            [(Part::Port, "zookeeper"), (Part::Native, "native"), (Part::Locks, "native")]
+        {
             let name = format!("{protocol}: {}", load.name);
             if load.target(part).is_some() && name.contains(text) {
                 loads.push((name, protocol, load));
@@ -61,11 +65,18 @@ fn loads(text: &str) -> Vec<(String, &'static str, &'static Load)> {
 pub(crate) fn run(args: &Args) -> Result<()> {
     let chosen = loads(&args.only);
     let names = loads("").into_iter().map(|(name, ..)| name).collect::<Vec<_>>();
-    ensure!(!chosen.is_empty(), "no load's name contains {:?}. The loads are:\n{}", args.only, names.join("\n"));
+    ensure!(
+        !chosen.is_empty(),
+        "no load's name contains {:?}. The loads are:\n{}",
+        args.only,
+        names.join("\n")
+    );
     let binary = args.binary.clone().map_or_else(step::shipped, Ok)?;
     let sides = [(&binary, &args.set[..]), (args.baseline.as_ref().unwrap_or(&binary), &[])];
     let home = step::target().join("compare");
-    let start = |side: usize| Cluster::quorate(sides[side].0, &home.join(side.to_string()), 3, sides[side].1);
+    let start = |side: usize| {
+        Cluster::quorate(sides[side].0, &home.join(side.to_string()), 3, sides[side].1)
+    };
     let mut ratios: BTreeMap<&str, (Vec<f64>, Vec<f64>)> = BTreeMap::new();
     let mut order = [0, 1];
     for round in 1..=args.rounds {
@@ -82,7 +93,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         }
         order.reverse();
     }
-    println!("\n| compared with the baseline (standard error) | speed | CPU time of one operation |\n|---|--:|--:|");
+    println!(
+        "\n| compared with the baseline (standard error) | speed | CPU time of one operation |\n|---|--:|--:|"
+    );
     for (name, (speeds, costs)) in &ratios {
         println!("| {name} | {} | {} |", mean_with_error(speeds), mean_with_error(costs));
     }
@@ -97,7 +110,10 @@ fn measure_together(clusters: &[Cluster; 2], protocol: &str, load: &Load) -> Res
     let flags = format!("{} --seconds 2 --warm-up 300ms --keep", load.flags);
     let measure = |cluster: &Cluster| {
         let report = cluster.bench(protocol, &flags)?;
-        ensure!(report["failed"] == 0, "operations of `quorate bench {flags}` have failed: {report}");
+        ensure!(
+            report["failed"] == 0,
+            "operations of `quorate bench {flags}` have failed: {report}"
+        );
         Ok(report)
     };
     thread::scope(|scope| {
@@ -110,7 +126,8 @@ fn measure_together(clusters: &[Cluster; 2], protocol: &str, load: &Load) -> Res
 fn mean_with_error(ratios: &[f64]) -> String {
     let count = ratios.len() as f64;
     let mean = ratios.iter().map(|ratio| ratio.ln()).sum::<f64>() / count;
-    let variance = ratios.iter().map(|ratio| (ratio.ln() - mean).powi(2)).sum::<f64>() / (count - 1.0);
+    let variance =
+        ratios.iter().map(|ratio| (ratio.ln() - mean).powi(2)).sum::<f64>() / (count - 1.0);
     format!("{:.3}x ({:.3})", mean.exp(), mean.exp() * (variance / count).sqrt())
 }
 
@@ -126,13 +143,17 @@ mod tests {
 
     #[test]
     fn settings_become_variables() {
-        assert_eq!(variable("log.level=a.b=debug"), Ok(("QUORATE_LOG__LEVEL".into(), "a.b=debug".into())));
+        assert_eq!(
+            variable("log.level=a.b=debug"),
+            Ok(("QUORATE_LOG__LEVEL".into(), "a.b=debug".into()))
+        );
         assert!(variable("log.level").is_err());
     }
 
     #[test]
     fn loads_are_chosen_by_name_and_protocol() {
-        let protocols = |text| loads(text).into_iter().map(|(_, protocol, _)| protocol).collect::<Vec<_>>();
+        let protocols =
+            |text| loads(text).into_iter().map(|(_, protocol, _)| protocol).collect::<Vec<_>>();
         assert_eq!(protocols("watch"), ["zookeeper", "native"]);
         assert_eq!(protocols("native: watch"), ["native"]);
     }

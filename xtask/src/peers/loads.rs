@@ -1,7 +1,7 @@
 //! What `cargo xtask peers` measures: the loads, the sides that run them, and the targets.
 //!
-//! With 64 connections and 16 open requests each, the client has two threads on all sides, because a single one would
-//! be the bottleneck. Not here: running the loads.
+//! With 64 connections and 16 open requests each, the client has two threads on all sides, because
+//! a single one would be the bottleneck. Not here: running the loads.
 
 use Part::{Client, Degraded, Locks, Native, Port};
 
@@ -27,7 +27,8 @@ pub(super) enum Part {
 }
 
 impl Part {
-    /// Returns the sides of the part's loads. The first one is compared with the others, and targets refer to the second.
+    /// Returns the sides of the part's loads. The first one is compared with the others, and
+    /// targets refer to the second.
     pub(super) fn sides(self) -> &'static [Side] {
         match self {
             Port => &[Side::Port, Side::ZooKeeper, Side::Etcd, Side::BaselinePort],
@@ -140,7 +141,11 @@ pub(super) const LOADS: &[Load] = &[
         &[(Native, 5.0), (Client, 1.0), (Degraded, 5.0)],
     ),
     load("mixed 64x1, ops/s", "mixed --local --clients 64", &[(Port, 1.5)]),
-    load("mixed 64x16, ops/s", "mixed --local --clients 64 --outstanding 16 --threads 2", &[(Port, 3.0)]),
+    load(
+        "mixed 64x16, ops/s",
+        "mixed --local --clients 64 --outstanding 16 --threads 2",
+        &[(Port, 3.0)],
+    ),
     load("watch fan-out to 1000, events/s", "watch --clients 1000", &[(Port, 1.5), (Native, 1.5)]),
     load("one lock, 1 contender, cycles/s", "lock --clients 1", &[(Locks, 2.0)]),
     load("one lock, 8 contenders, cycles/s", "lock --clients 8", &[(Locks, 2.0)]),
@@ -150,5 +155,9 @@ pub(super) const LOADS: &[Load] = &[
         ..load("64 locks, 64 clients, cycles/s", "lock --clients 64 --keys 64", &[(Locks, 7800.0)])
     },
     load("create 64x1, ops/s", "create --clients 64", &[(Port, 1.5)]),
-    load("create 64x16, ops/s", "create --clients 64 --outstanding 16 --threads 2", &[(Port, 3.0), (Native, 3.0)]),
+    load(
+        "create 64x16, ops/s",
+        "create --clients 64 --outstanding 16 --threads 2",
+        &[(Port, 3.0), (Native, 3.0)],
+    ),
 ];

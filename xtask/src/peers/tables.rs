@@ -1,6 +1,7 @@
 //! Turns the reports of `quorate bench` into tables.
 //!
-//! A figure is the median of the rounds. A ratio is the median of the rounds' ratios. Not here: measuring.
+//! A figure is the median of the rounds. A ratio is the median of the rounds' ratios. Not here:
+//! measuring.
 
 use std::collections::BTreeMap;
 
@@ -36,21 +37,31 @@ pub(super) fn comparison(part: Part, reports: &Reports) -> String {
     let mut table = String::new();
     for load in LOADS {
         let figures = |side: &Side| -> Option<(Side, Vec<f64>)> {
-            Some((*side, reports.get(&(load.name, *side))?.iter().map(|report| figure(load, report)).collect()))
+            Some((
+                *side,
+                reports
+                    .get(&(load.name, *side))?
+                    .iter()
+                    .map(|report| figure(load, report))
+                    .collect(),
+            ))
         };
         let sides: Vec<_> = part.sides().iter().filter_map(figures).collect();
-        let (Some(target), [(_, ours), others @ ..]) = (load.target(part), &sides[..]) else { continue };
+        let (Some(target), [(_, ours), others @ ..]) = (load.target(part), &sides[..]) else {
+            continue;
+        };
         if table.is_empty() {
             let names: Vec<_> = sides.iter().map(|(side, _)| side.name()).collect();
-            table =
-                format!("\n| {part:?} | {} | target |\n|---|{}\n", names.join(" | "), "--:|".repeat(names.len() + 1));
+            table = format!(
+                "\n| {part:?} | {} | target |\n|---|{}\n",
+                names.join(" | "),
+                "--:|".repeat(names.len() + 1)
+            );
         }
         let ratio = |theirs: &[f64]| {
-            median(
-                ours.iter()
-                    .zip(theirs)
-                    .map(|(ours, theirs)| if load.is_latency() { theirs / ours } else { ours / theirs }),
-            )
+            median(ours.iter().zip(theirs).map(|(ours, theirs)| {
+                if load.is_latency() { theirs / ours } else { ours / theirs }
+            }))
         };
         table += &format!("| {} | {:.0} |", load.name, median(ours.clone()));
         for (_, theirs) in others {
@@ -59,7 +70,12 @@ pub(super) fn comparison(part: Part, reports: &Reports) -> String {
         let (unit, is_missed) = if load.targets_are_rates {
             ("/s", median(ours.clone()) < target)
         } else {
-            ("x", others.iter().any(|(side, theirs)| *side == part.sides()[1] && ratio(theirs) < target))
+            (
+                "x",
+                others
+                    .iter()
+                    .any(|(side, theirs)| *side == part.sides()[1] && ratio(theirs) < target),
+            )
         };
         table += &format!(" {target}{unit}{} |\n", if is_missed { " **missed**" } else { "" });
     }
@@ -68,7 +84,9 @@ pub(super) fn comparison(part: Part, reports: &Reports) -> String {
 
 /// Returns a table of the CPU time that one operation takes with each protocol of Quorate.
 pub(super) fn cpu_times(part: Part, reports: &Reports) -> String {
-    let mut table = "\n| CPU time of one operation, us | side | nodes | client |\n|---|---|--:|--:|\n".to_owned();
+    let mut table =
+        "\n| CPU time of one operation, us | side | nodes | client |\n|---|---|--:|--:|\n"
+            .to_owned();
     for load in LOADS.iter().filter(|load| load.target(part).is_some()) {
         for side in [Side::Native, Side::Port] {
             let Some(rounds) = reports.get(&(load.name, side)) else { continue };
@@ -83,11 +101,18 @@ pub(super) fn cpu_times(part: Part, reports: &Reports) -> String {
 /// Returns a table of the gaps in each round, in ms.
 pub(super) fn gaps(gaps: &BTreeMap<Side, Vec<f64>>) -> String {
     let row = |(side, rounds): (&Side, &Vec<f64>)| {
-        let [shortest, longest] = [f64::min, f64::max].map(|pick| rounds.iter().copied().fold(f64::NAN, pick));
-        format!("| {} | {:.0} | {shortest:.0} | {longest:.0} |\n", side.name(), median(rounds.clone()))
+        let [shortest, longest] =
+            [f64::min, f64::max].map(|pick| rounds.iter().copied().fold(f64::NAN, pick));
+        format!(
+            "| {} | {:.0} | {shortest:.0} | {longest:.0} |\n",
+            side.name(),
+            median(rounds.clone())
+        )
     };
     let rows: String = gaps.iter().map(row).collect();
-    format!("\n| gap when the leader is killed, ms | median | shortest | longest |\n|---|--:|--:|--:|\n{rows}")
+    format!(
+        "\n| gap when the leader is killed, ms | median | shortest | longest |\n|---|--:|--:|--:|\n{rows}"
+    )
 }
 
 pub(super) fn median(figures: impl IntoIterator<Item = f64>) -> f64 {
@@ -121,15 +146,23 @@ mod tests {
     fn the_target_for_many_locks_is_a_rate() {
         for (rate, end) in [(7799, " 7800/s **missed** |\n"), (7800, " 7800/s |\n")] {
             let rounds = vec![serde_json::json!({"ops_per_second": rate})];
-            let table = comparison(Part::Locks, &[(("64 locks, 64 clients, cycles/s", Side::Native), rounds)].into());
+            let table = comparison(
+                Part::Locks,
+                &[(("64 locks, 64 clients, cycles/s", Side::Native), rounds)].into(),
+            );
             assert!(table.ends_with(end), "{table}");
         }
     }
 
     #[test]
     fn a_lower_latency_is_better_and_the_target_refers_to_the_second_side() {
-        let rounds = |figures: [u32; 3]| figures.map(|us| serde_json::json!({"p50_us": us})).to_vec();
-        let sides = [(Side::Native, [100, 200, 400]), (Side::ZooKeeper, [50, 100, 900]), (Side::Etcd, [300, 600, 900])];
+        let rounds =
+            |figures: [u32; 3]| figures.map(|us| serde_json::json!({"p50_us": us})).to_vec();
+        let sides = [
+            (Side::Native, [100, 200, 400]),
+            (Side::ZooKeeper, [50, 100, 900]),
+            (Side::Etcd, [300, 600, 900]),
+        ];
         let reports = sides.map(|(side, figures)| ((LOADS[0].name, side), rounds(figures))).into();
         assert_eq!(
             comparison(Part::Native, &reports),

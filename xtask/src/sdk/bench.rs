@@ -1,15 +1,18 @@
-//! `cargo xtask sdk-bench`: the Python and Node SDKs beside the Rust client and the usual clients of both languages.
+//! `cargo xtask sdk-bench`: the Python and Node SDKs beside the Rust client and the usual clients
+//! of both languages.
 //!
-//! One node each of Quorate, ZooKeeper and etcd runs on loopback. In every round all clients are measured, one at a
-//! time, and each figure is the best of three. Every other round has the reverse order, because the speed of a machine
-//! changes by the minute. Figures are compared within a round, and the tables have the medians of the rounds. The first
-//! round isn't counted, because a JVM that has just started is slow.
+//! One node each of Quorate, ZooKeeper and etcd runs on loopback. In every round all clients are
+//! measured, one at a time, and each figure is the best of three. Every other round has the reverse
+//! order, because the speed of a machine changes by the minute. Figures are compared within a
+//! round, and the tables have the medians of the rounds. The first round isn't counted, because a
+//! JVM that has just started is slow.
 //!
-//! A read is answered by the node itself, in etcd's words "serializable". Every server syncs a write to the disk before
-//! it answers.
+//! A read is answered by the node itself, in etcd's words "serializable". Every server syncs a
+//! write to the disk before it answers.
 //!
-//! Not here: the loads (`sdk-python/bench.py`, `sdk-node/bench.js` and the folders `benches` beside them), clusters of
-//! several nodes (`cargo xtask peers`), and other systems than Debian, whose packages the servers are.
+//! Not here: the loads (`sdk-python/bench.py`, `sdk-node/bench.js` and the folders `benches` beside
+//! them), clusters of several nodes (`cargo xtask peers`), and other systems than Debian, whose
+//! packages the servers are.
 
 use std::{
     collections::BTreeMap,
@@ -33,7 +36,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many times as fast as the usual clients the SDKs should be.
 const TARGET: f64 = 3.0;
 
-/// The package etcd3 and its checksum on PyPI. It has no wheel, so it is installed after those of `requirements.txt`.
+/// The package etcd3 and its checksum on PyPI. It has no wheel, so it is installed after those of
+/// `requirements.txt`.
 const ETCD3: &str = "etcd3==0.12.0 --hash=sha256:89a704cb389bf0a010a1fa050ce19342d23bf6371ebda1c21cfe8ff3ed488726\n";
 
 /// What is measured: the names in the programs' output, and those in the tables.
@@ -55,7 +59,8 @@ pub(crate) struct Args {
     /// Rounds that are counted; each has all clients and takes two minutes.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=99))]
     rounds: u32,
-    /// Use the release builds in this folder (`quorate`, `libsdk_python.so`, `libsdk_node.so`) instead of making them.
+    /// Use the release builds in this folder (`quorate`, `libsdk_python.so`, `libsdk_node.so`)
+    /// instead of making them.
     #[arg(long, value_name = "FOLDER")]
     built: Option<PathBuf>,
 }
@@ -72,11 +77,15 @@ enum Client {
 }
 
 impl Client {
-    const ALL: [Self; 6] = [Self::Rust, Self::Python, Self::Node, Self::Kazoo, Self::PythonEtcd3, Self::NodeEtcd3];
+    const ALL: [Self; 6] =
+        [Self::Rust, Self::Python, Self::Node, Self::Kazoo, Self::PythonEtcd3, Self::NodeEtcd3];
 
     /// The SDKs, each with a usual client of its language.
-    const COMPARED: [(Self, Self); 3] =
-        [(Self::Python, Self::Kazoo), (Self::Python, Self::PythonEtcd3), (Self::Node, Self::NodeEtcd3)];
+    const COMPARED: [(Self, Self); 3] = [
+        (Self::Python, Self::Kazoo),
+        (Self::Python, Self::PythonEtcd3),
+        (Self::Node, Self::NodeEtcd3),
+    ];
 
     fn name(self) -> &'static str {
         match self {
@@ -120,7 +129,10 @@ struct Setup {
 
 /// Measures all clients and prints the tables.
 pub(crate) fn run(args: &Args) -> Result<()> {
-    ensure!(step::has("node") && step::has("npm"), "`node` or `npm` is missing: the Node SDK is measured, too");
+    ensure!(
+        step::has("node") && step::has("npm"),
+        "`node` or `npm` is missing: the Node SDK is measured, too"
+    );
     zookeeper::install()?;
     let etcd = etcd::install()?;
     let python = install_python_clients()?;
@@ -151,7 +163,8 @@ pub(crate) fn run(args: &Args) -> Result<()> {
             clients.reverse();
         }
         for client in clients {
-            let times = setup.best(client).with_context(|| format!("can't measure {}", client.name()))?;
+            let times =
+                setup.best(client).with_context(|| format!("can't measure {}", client.name()))?;
             let line = json!({"round": round, "client": client.name(), "microseconds": times});
             println!("{line}");
             writeln!(log, "{line}")?;
@@ -169,7 +182,8 @@ impl Setup {
     fn best(&self, client: Client) -> Result<Times> {
         let mut best = self.measure(client)?;
         // The programs in Python measure three times themselves.
-        let more = if matches!(client, Client::Rust | Client::Node | Client::NodeEtcd3) { 2 } else { 0 };
+        let more =
+            if matches!(client, Client::Rust | Client::Node | Client::NodeEtcd3) { 2 } else { 0 };
         for _ in 0..more {
             for (best, time) in best.iter_mut().zip(self.measure(client)?) {
                 *best = best.min(time);
@@ -185,8 +199,12 @@ impl Setup {
             Client::Rust => return self.measure_rust(),
             Client::Python => (self.python.as_path(), python.join("bench.py"), &self.quorate),
             Client::Node => (Path::new("node"), self.sdks.join("node/bench.js"), &self.quorate),
-            Client::Kazoo => (self.python.as_path(), python.join("benches/zookeeper.py"), &self.zookeeper),
-            Client::PythonEtcd3 => (self.python.as_path(), python.join("benches/etcd.py"), &self.etcd),
+            Client::Kazoo => {
+                (self.python.as_path(), python.join("benches/zookeeper.py"), &self.zookeeper)
+            }
+            Client::PythonEtcd3 => {
+                (self.python.as_path(), python.join("benches/etcd.py"), &self.etcd)
+            }
             Client::NodeEtcd3 => (Path::new("node"), node.join("benches/etcd.js"), &self.etcd),
         };
         let mut command = Command::new(program);
@@ -201,11 +219,17 @@ impl Setup {
         Ok(times)
     }
 
-    /// Measures the Rust client with `quorate bench`: the median one after another, and the mean with 64 at once.
+    /// Measures the Rust client with `quorate bench`: the median one after another, and the mean
+    /// with 64 at once.
     fn measure_rust(&self) -> Result<Times> {
         let measure = |load: &str, at_once: &str, figure: &str| -> Result<f64> {
             let mut bench = Command::new(&self.quorate_binary);
-            bench.arg("bench").args(load.split(' ')).args(["--clients", "1", "--outstanding", at_once]);
+            bench.arg("bench").args(load.split(' ')).args([
+                "--clients",
+                "1",
+                "--outstanding",
+                at_once,
+            ]);
             bench.args(["--seconds", "1", "--output", "json", "--target", &self.quorate.address]);
             bench.arg("--dir").arg(step::target());
             let result = json_output(bench)?;
@@ -227,37 +251,54 @@ fn json_output(mut command: Command) -> Result<Value> {
     let output = command.stdin(Stdio::null()).stderr(Stdio::inherit()).output();
     let output = output.with_context(|| format!("can't start `{command_line}`"))?;
     ensure!(output.status.success(), "`{command_line}` failed: {}", output.status);
-    serde_json::from_slice(&output.stdout).with_context(|| format!("`{command_line}` printed no JSON"))
+    serde_json::from_slice(&output.stdout)
+        .with_context(|| format!("`{command_line}` printed no JSON"))
 }
 
 /// Returns the results as Markdown, for `docs/performance.md`, and what misses the target.
 fn tables(results: &Results) -> String {
     let times = |client: Client, call: usize| results[&client].iter().map(move |times| times[call]);
     let compared = |left: Client, right: Client, call: usize, compare: fn(f64, f64) -> f64| {
-        median(times(left, call).zip(times(right, call)).map(|(left, right)| compare(left, right)).collect())
+        median(
+            times(left, call)
+                .zip(times(right, call))
+                .map(|(left, right)| compare(left, right))
+                .collect(),
+        )
     };
 
     let names = Client::ALL.map(Client::name).join(" | ");
-    let mut text = format!("| microseconds per call | {names} |\n|---|{}\n", "--:|".repeat(Client::ALL.len()));
+    let mut text =
+        format!("| microseconds per call | {names} |\n|---|{}\n", "--:|".repeat(Client::ALL.len()));
     for (call, (_, name)) in CALLS.iter().enumerate() {
-        let medians = Client::ALL.map(|client| format!("{:.0}", median(times(client, call).collect())));
+        let medians =
+            Client::ALL.map(|client| format!("{:.0}", median(times(client, call).collect())));
         text += &format!("| {name} | {} |\n", medians.join(" | "));
     }
 
-    let pairs = Client::COMPARED.map(|(sdk, usual)| format!("{} to {}", sdk.name(), usual.name())).join(" | ");
-    text += &format!("\n| | Python over Rust, us | Node over Rust, us | {pairs} |\n|---|--:|--:|--:|--:|--:|\n");
+    let pairs = Client::COMPARED
+        .map(|(sdk, usual)| format!("{} to {}", sdk.name(), usual.name()))
+        .join(" | ");
+    text += &format!(
+        "\n| | Python over Rust, us | Node over Rust, us | {pairs} |\n|---|--:|--:|--:|--:|--:|\n"
+    );
     let mut missed = String::new();
     for (call, (_, name)) in CALLS.iter().enumerate() {
         text += &format!("| {name} |");
         for sdk in [Client::Python, Client::Node] {
-            text += &format!(" {:+.0} |", compared(sdk, Client::Rust, call, |sdk, rust| sdk - rust));
+            text +=
+                &format!(" {:+.0} |", compared(sdk, Client::Rust, call, |sdk, rust| sdk - rust));
         }
         for (sdk, usual) in Client::COMPARED {
             let ratio = compared(sdk, usual, call, |sdk, usual| usual / sdk);
             let verdict = if ratio < TARGET { " **missed**" } else { "" };
             text += &format!(" {ratio:.2}x{verdict} |");
             if ratio < TARGET {
-                missed += &format!("- {name}: {} is {ratio:.2}x as fast as {}\n", sdk.name(), usual.name());
+                missed += &format!(
+                    "- {name}: {} is {ratio:.2}x as fast as {}\n",
+                    sdk.name(),
+                    usual.name()
+                );
             }
         }
         text += "\n";
@@ -273,19 +314,26 @@ fn tables(results: &Results) -> String {
 fn median(mut figures: Vec<f64>) -> f64 {
     figures.sort_by(f64::total_cmp);
     let middle = figures.len() / 2;
-    if figures.len() % 2 == 1 { figures[middle] } else { f64::midpoint(figures[middle - 1], figures[middle]) }
+    if figures.len() % 2 == 1 {
+        figures[middle]
+    } else {
+        f64::midpoint(figures[middle - 1], figures[middle])
+    }
 }
 
-/// Builds the server and the native parts of the SDKs as they are released, and returns the folder that has them.
+/// Builds the server and the native parts of the SDKs as they are released, and returns the folder
+/// that has them.
 fn build() -> Result<PathBuf> {
-    let packages = ["--package", "quorate-server", "--package", "sdk-python", "--package", "sdk-node"];
+    let packages =
+        ["--package", "quorate-server", "--package", "sdk-python", "--package", "sdk-node"];
     let mut build = step::cargo_command(&["build", "--locked", "--profile", "dist"]);
     build.args(packages);
     step::run(build)?;
     Ok(step::target().join("dist"))
 }
 
-/// Copies the SDKs into `home` and adds their release builds. Those in the checkout are for its tests.
+/// Copies the SDKs into `home` and adds their release builds. Those in the checkout are for its
+/// tests.
 fn copy_sdks(built: &Path, home: &Path) -> Result<PathBuf> {
     let sdks = home.join("sdks");
     let root = step::root();
@@ -298,7 +346,9 @@ fn copy_sdks(built: &Path, home: &Path) -> Result<PathBuf> {
     step::run(copy)?;
     let mut copy = Command::new("cp");
     copy.arg("-R")
-        .args(["index.js", "lib", "bench.js", "benches"].map(|name| root.join("sdk-node").join(name)))
+        .args(
+            ["index.js", "lib", "bench.js", "benches"].map(|name| root.join("sdk-node").join(name)),
+        )
         .arg(&node);
     step::run(copy)?;
     fs::copy(built.join("libsdk_python.so"), python.join("quorate/_native.abi3.so"))?;
@@ -325,9 +375,18 @@ fn install_python_clients() -> Result<PathBuf> {
     // etcd3 is built with the setuptools that are among the others.
     for (file, kind) in [(&wanted, "--only-binary=:all:"), (&etcd3, "--no-build-isolation")] {
         let mut install = Command::new(&python);
-        install.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-input", "--no-deps"]);
+        install.args([
+            "-m",
+            "pip",
+            "install",
+            "--quiet",
+            "--disable-pip-version-check",
+            "--no-input",
+            "--no-deps",
+        ]);
         install.args(["--require-hashes", kind, "-r"]).arg(file);
-        step::run(install).context("can't install the usual clients for Python; pip needs PyPI once")?;
+        step::run(install)
+            .context("can't install the usual clients for Python; pip needs PyPI once")?;
     }
     fs::write(installed, requirements)?;
     Ok(python)
@@ -349,21 +408,27 @@ fn install_node_clients() -> Result<PathBuf> {
     fs::copy(wanted.join("package.json"), home.join("package.json"))?;
     fs::write(home.join("package-lock.json"), lock)?;
     let mut install = Command::new("npm");
-    install.args(["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"]).current_dir(&home);
+    install
+        .args(["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"])
+        .current_dir(&home);
     step::run(install).context("can't install etcd3 for Node; npm needs its registry once")?;
     Ok(modules)
 }
 
 fn start_quorate(program: &Path, home: &Path) -> Result<Server> {
     let mut command = Command::new(program);
-    command.args(["dev", "--nodes", "1", "--random-ports", "--output", "json", "--data"]).arg(home.join("quorate"));
+    command
+        .args(["dev", "--nodes", "1", "--random-ports", "--output", "json", "--data"])
+        .arg(home.join("quorate"));
     let log = fs::File::create(home.join("quorate.log"))?;
     let process = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log).spawn();
-    let mut server = Server { process: process.context("can't start Quorate")?, address: String::new() };
+    let mut server =
+        Server { process: process.context("can't start Quorate")?, address: String::new() };
     // The first line is printed when the node is ready.
     let mut line = String::new();
     BufReader::new(server.process.stdout.take().context("no output")?).read_line(&mut line)?;
-    let ready: Value = serde_json::from_str(&line).with_context(|| format!("`quorate dev` printed {line:?}"))?;
+    let ready: Value =
+        serde_json::from_str(&line).with_context(|| format!("`quorate dev` printed {line:?}"))?;
     server.address = ready["endpoints"][0].as_str().context("no endpoint")?.to_owned();
     Ok(server)
 }
@@ -379,7 +444,9 @@ fn start_zookeeper(home: &Path) -> Result<Server> {
     );
     fs::write(data.join("zoo.cfg"), config)?;
     let mut command = Command::new("java");
-    command.args(["-Xmx2g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp"]).arg(zookeeper::class_path());
+    command
+        .args(["-Xmx2g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp"])
+        .arg(zookeeper::class_path());
     command.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain").arg(data.join("zoo.cfg"));
     start(command, address, &home.join("zookeeper.log"))
 }
@@ -399,7 +466,8 @@ fn free_address() -> Result<String> {
 fn start(mut command: Command, address: String, log: &Path) -> Result<Server> {
     let output = fs::File::create(log)?;
     command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
-    let process = command.spawn().with_context(|| format!("can't start `{}`", step::show(&command)))?;
+    let process =
+        command.spawn().with_context(|| format!("can't start `{}`", step::show(&command)))?;
     let mut server = Server { process, address };
     let deadline = Instant::now() + START_TIMEOUT;
     while TcpStream::connect(&server.address).is_err() {
@@ -427,8 +495,18 @@ mod tests {
             (Client::NodeEtcd3, rounds([300.0, 600.0, 900.0])),
         ]);
         let text = tables(&results);
-        assert!(text.contains("| `get`, one after another | 20 | 200 | 200 | 800 | 580 | 600 |\n"), "{text}");
-        assert!(text.contains("| `get`, 64 at once | +180 | +180 | 4.00x | 2.90x **missed** | 3.00x |\n"), "{text}");
-        assert!(text.contains("missed:\n- `get`, one after another: Python is 2.90x as fast as etcd3 for Python\n"));
+        assert!(
+            text.contains("| `get`, one after another | 20 | 200 | 200 | 800 | 580 | 600 |\n"),
+            "{text}"
+        );
+        assert!(
+            text.contains(
+                "| `get`, 64 at once | +180 | +180 | 4.00x | 2.90x **missed** | 3.00x |\n"
+            ),
+            "{text}"
+        );
+        assert!(text.contains(
+            "missed:\n- `get`, one after another: Python is 2.90x as fast as etcd3 for Python\n"
+        ));
     }
 }

@@ -1,7 +1,7 @@
 //! A virtual display for the tests of programs with windows: Debian's Xvfb, in `target/tools`.
 //!
-//! Xvfb starts another program by its full path, so it runs with `chroot` in the folder that has its packages. Its
-//! sockets are in this machine's `/tmp`, where programs look for them.
+//! Xvfb starts another program by its full path, so it runs with `chroot` in the folder that has
+//! its packages. Its sockets are in this machine's `/tmp`, where programs look for them.
 //!
 //! Not here: the libraries of the programs with windows, which this machine must have.
 
@@ -20,7 +20,8 @@ const PACKAGES: &str = "\
     libgl1 libglvnd0 libglx0 liblzma5 libmd0 libnettle8t64 libpcre2-8-0 libpixman-1-0 libpng16-16t64 libselinux1 \
     libsystemd0 libunwind8 libx11-6 libxau6 libxcb1 libxdmcp6 libxfont2 libxkbfile1 x11-xkb-utils xkb-data xvfb zlib1g";
 
-/// Starts a display, and prints its number when it is ready. The mounts belong to its process alone.
+/// Starts a display, and prints its number when it is ready. The mounts belong to its process
+/// alone.
 const START: &str = r#"#!/bin/sh
 exec unshare --mount --propagation private sh -euc '
 mount --rbind /dev "$0/dev"

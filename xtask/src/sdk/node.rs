@@ -3,7 +3,8 @@
 //! TypeScript, the types of Node and the linter come from npm, with the versions and checksums of
 //! `sdk-node/tools/package-lock.json`. They are kept in `target/tools`.
 //!
-//! Not here: Node itself, which the machine must have. Without it the checks are skipped, but never in CI.
+//! Not here: Node itself, which the machine must have. Without it the checks are skipped, but never
+//! in CI.
 
 use std::{
     fs,
@@ -19,7 +20,8 @@ use crate::{
 };
 
 /// The library that cargo builds, and the name under which the package loads it.
-const LIBRARY: &str = if cfg!(target_os = "macos") { "libsdk_node.dylib" } else { "libsdk_node.so" };
+const LIBRARY: &str =
+    if cfg!(target_os = "macos") { "libsdk_node.dylib" } else { "libsdk_node.so" };
 const ADDON: &str = "quorate.node";
 
 fn package() -> PathBuf {
@@ -34,7 +36,10 @@ fn tools() -> PathBuf {
 /// Checks that this machine has Node.
 pub(crate) fn require_node() -> Result<()> {
     let found = step::has("node") && step::has("npm");
-    step::require(found, "`node` or `npm` is missing: the Node SDK and the web console's tests need 20.17 or later")
+    step::require(
+        found,
+        "`node` or `npm` is missing: the Node SDK and the web console's tests need 20.17 or later",
+    )
 }
 
 pub(crate) fn command(program: impl AsRef<Path>, folder: &Path, args: &[&str]) -> Command {
@@ -62,7 +67,8 @@ pub(crate) fn install(wanted: &Path, home: &Path) -> Result<()> {
     fs::copy(wanted.join("package.json"), home.join("package.json"))?;
     fs::write(home.join("package-lock.json"), lock)?;
     let args = ["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"];
-    step::run(command("npm", home, &args)).context("can't install npm packages for tests; npm needs its registry once")
+    step::run(command("npm", home, &args))
+        .context("can't install npm packages for tests; npm needs its registry once")
 }
 
 /// Links the installed packages into the folder of a package that uses them.
@@ -74,21 +80,25 @@ pub(crate) fn link(modules: &Path, package: &Path) -> Result<()> {
     if link.is_symlink() {
         fs::remove_file(&link)?;
     }
-    std::os::unix::fs::symlink(modules, &link).with_context(|| format!("{} is in the way; remove it", link.display()))
+    std::os::unix::fs::symlink(modules, &link)
+        .with_context(|| format!("{} is in the way; remove it", link.display()))
 }
 
 /// Runs the linter and the type checker in the folder of a package.
 pub(crate) fn lint(package: &Path, files: &[&str]) -> Result<()> {
     let modules = tools().join("node_modules");
-    let mut linter = command(modules.join(".bin/biome"), package, &["check", "--error-on-warnings"]);
+    let mut linter =
+        command(modules.join(".bin/biome"), package, &["check", "--error-on-warnings"]);
     linter.args(files);
     step::run(linter)?;
-    let mut types = command(modules.join(".bin/tsc"), package, &["--project", "tsconfig.json", "--typeRoots"]);
+    let mut types =
+        command(modules.join(".bin/tsc"), package, &["--project", "tsconfig.json", "--typeRoots"]);
     types.arg(modules.join("@types"));
     step::run(types)
 }
 
-/// Runs the linter, the type checker and the tests against the native part that [`super::build`] makes.
+/// Runs the linter, the type checker and the tests against the native part that [`super::build`]
+/// makes.
 pub(crate) fn verify(report: &mut Report) -> Result<()> {
     install_tools()?;
     let built = super::build()?;
@@ -107,10 +117,21 @@ pub(crate) fn verify(report: &mut Report) -> Result<()> {
     run_tests("node", tests, report)
 }
 
-/// Makes npm packages that install without Rust, in `folder`: `quorate`, and the native part for this platform.
+/// Makes npm packages that install without Rust, in `folder`: `quorate`, and the native part for
+/// this platform.
 pub(crate) fn make_packages(folder: &Path) -> Result<()> {
     require_node()?;
-    let args = ["rustc", "--locked", "--profile", "dist", "--package", "sdk-node", "--", "-C", "strip=symbols"];
+    let args = [
+        "rustc",
+        "--locked",
+        "--profile",
+        "dist",
+        "--package",
+        "sdk-node",
+        "--",
+        "-C",
+        "strip=symbols",
+    ];
     step::run(step::cargo_command(&args))?;
     let mut pack = command("node", &package(), &["scripts/pack.js"]);
     pack.arg(step::target().join("dist").join(LIBRARY)).arg(folder);

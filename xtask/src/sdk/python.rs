@@ -3,7 +3,8 @@
 //! pytest, mypy, ruff, maturin and kazoo come from PyPI, with the versions and checksums of
 //! `sdk-python/requirements-test.txt`. They are kept in `target/tools`.
 //!
-//! Not here: Python itself, which the machine must have. Without it the checks are skipped, but never in CI.
+//! Not here: Python itself, which the machine must have. Without it the checks are skipped, but
+//! never in CI.
 
 use std::{
     fs,
@@ -19,7 +20,8 @@ use crate::{
 };
 
 /// The library that cargo builds, and the name under which Python loads it.
-const LIBRARY: &str = if cfg!(target_os = "macos") { "libsdk_python.dylib" } else { "libsdk_python.so" };
+const LIBRARY: &str =
+    if cfg!(target_os = "macos") { "libsdk_python.dylib" } else { "libsdk_python.so" };
 const MODULE: &str = "python/quorate/_native.abi3.so";
 
 /// Succeeds if Python is new enough and can make virtual environments.
@@ -36,8 +38,14 @@ fn tools() -> PathBuf {
 
 /// Checks that this machine has Python.
 pub(crate) fn require_python() -> Result<()> {
-    let found = Command::new("python3").args(["-c", CHECK]).output().is_ok_and(|output| output.status.success());
-    step::require(found, "`python3` is missing or too old: the Python SDK needs 3.11 or later with the module venv")
+    let found = Command::new("python3")
+        .args(["-c", CHECK])
+        .output()
+        .is_ok_and(|output| output.status.success());
+    step::require(
+        found,
+        "`python3` is missing or too old: the Python SDK needs 3.11 or later with the module venv",
+    )
 }
 
 /// A tool that runs in the package's folder. Its caches are in `target/tools`.
@@ -53,7 +61,8 @@ fn tool(name: &str, args: &[&str]) -> Command {
     command
 }
 
-/// Installs pytest, mypy, ruff, maturin and kazoo into `target/tools`, unless these versions are there.
+/// Installs pytest, mypy, ruff, maturin and kazoo into `target/tools`, unless these versions are
+/// there.
 pub(crate) fn install_tools() -> Result<()> {
     require_python()?;
     let wanted = package().join("requirements-test.txt");
@@ -97,7 +106,8 @@ pub(crate) fn verify_desktop(report: &mut Report) -> Result<()> {
     run_tests("desktop", tests, report)
 }
 
-/// Puts the native part that [`super::build`] makes into the package, and returns the command that tests it.
+/// Puts the native part that [`super::build`] makes into the package, and returns the command that
+/// tests it.
 fn pytest() -> Result<Command> {
     install_tools()?;
     let built = super::build()?;

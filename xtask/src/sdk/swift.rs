@@ -1,8 +1,8 @@
 //! The Swift SDK: its native library and generated sources, its tests and its package.
 //!
-//! Swift comes from Debian's packages. They are unpacked into a folder under `target/tools` that works as the root of a
-//! system, and Swift runs in it with `chroot`. The mounts that it needs belong to that process alone, so nothing stays
-//! mounted, also after a failure.
+//! Swift comes from Debian's packages. They are unpacked into a folder under `target/tools` that
+//! works as the root of a system, and Swift runs in it with `chroot`. The mounts that it needs
+//! belong to that process alone, so nothing stays mounted, also after a failure.
 //!
 //! Not here: Swift on other systems than Linux, which must be installed there; the XCFramework
 //! (`sdk-swift/scripts/xcframework.sh`).
@@ -36,8 +36,8 @@ const PACKAGES: &str = "\
     libtasn1-6 libtinfo6 libubsan1 libunistring5 libuuid1 libxml2 libzstd1 linux-libc-dev netbase swiftlang \
     tzdata zlib1g";
 
-/// Mounts what the programs in the root `$1` need, and runs the rest of the arguments there. The paths of the checkout
-/// (`$2`) and of the target directory (`$3`) are the same inside.
+/// Mounts what the programs in the root `$1` need, and runs the rest of the arguments there. The
+/// paths of the checkout (`$2`) and of the target directory (`$3`) are the same inside.
 const ENTER: &str = r#"
 root=$1 checkout=$2 target=$3
 shift 3
@@ -49,12 +49,15 @@ mount --rbind "$target" "$root$target"
 exec chroot "$root" /usr/bin/env --chdir="$checkout" PATH=/usr/libexec/swift/bin:/usr/bin HOME=/root "$@"
 "#;
 
-/// The library's name among cargo's results, and the one with which the generator reads its functions.
+/// The library's name among cargo's results, and the one with which the generator reads its
+/// functions.
 const LIBRARY: &str = "libquorate_swift.a";
-const SHARED: &str = if cfg!(target_os = "macos") { "libquorate_swift.dylib" } else { "libquorate_swift.so" };
+const SHARED: &str =
+    if cfg!(target_os = "macos") { "libquorate_swift.dylib" } else { "libquorate_swift.so" };
 
 /// Tells the compiler how to use the generated header.
-const MODULE_MAP: &str = "module QuorateFFI [system] { header \"QuorateFFI.h\" link \"quorate_swift\" export * }\n";
+const MODULE_MAP: &str =
+    "module QuorateFFI [system] { header \"QuorateFFI.h\" link \"quorate_swift\" export * }\n";
 
 fn package() -> PathBuf {
     step::root().join("sdk-swift")
@@ -64,7 +67,8 @@ fn tools() -> PathBuf {
     step::target().join("tools").join(TOOLS)
 }
 
-/// Installs Swift's toolchain into `target/tools`. Without root rights or apt this machine's own Swift is used.
+/// Installs Swift's toolchain into `target/tools`. Without root rights or apt this machine's own
+/// Swift is used.
 pub(crate) fn install_tools() -> Result<()> {
     let home = tools();
     let list = tools().join("packages.txt");
@@ -72,7 +76,10 @@ pub(crate) fn install_tools() -> Result<()> {
         return Ok(());
     }
     if !debian::can_run() {
-        return step::require(step::has("swift"), "Swift is missing, and installing it needs Debian's apt and root");
+        return step::require(
+            step::has("swift"),
+            "Swift is missing, and installing it needs Debian's apt and root",
+        );
     }
     println!("installing Swift into {}", home.display());
     if home.exists() {
@@ -83,8 +90,8 @@ pub(crate) fn install_tools() -> Result<()> {
     // The only package whose name has the architecture.
     let linker = format!("binutils-{}-linux-gnu", consts::ARCH.replace('_', "-"));
     let packages: Vec<&str> = PACKAGES.split_whitespace().chain([linker.as_str()]).collect();
-    let installed =
-        debian::unpack(&home, &root, &packages).context("can't install Swift; apt needs its mirror once")?;
+    let installed = debian::unpack(&home, &root, &packages)
+        .context("can't install Swift; apt needs its mirror once")?;
     fs::write(list, installed)?;
     Ok(())
 }
@@ -105,21 +112,31 @@ fn with_swift(arguments: &[&str]) -> Result<Command> {
     Ok(command)
 }
 
-/// Builds the native library and writes the Swift sources that call it. With `QUORATE_SDK_PROFILE=dev` the library is
-/// built faster, and runs slower.
+/// Builds the native library and writes the Swift sources that call it. With
+/// `QUORATE_SDK_PROFILE=dev` the library is built faster, and runs slower.
 pub(crate) fn generate() -> Result<()> {
     generate_with(&std::env::var("QUORATE_SDK_PROFILE").unwrap_or_else(|_| "release".into()))
 }
 
 fn generate_with(profile: &str) -> Result<()> {
-    step::run(step::cargo_command(&["build", "--locked", "--package", "sdk-swift", "--lib", "--profile", profile]))?;
+    step::run(step::cargo_command(&[
+        "build",
+        "--locked",
+        "--package",
+        "sdk-swift",
+        "--lib",
+        "--profile",
+        profile,
+    ]))?;
     write_sources(&step::target().join(if profile == "dev" { "debug" } else { profile }))
 }
 
 /// Writes `sdk-swift/generated` from the library in `built`.
 fn write_sources(built: &Path) -> Result<()> {
-    // The dev profile, because the generator takes long to compile and runs once. It needs nothing of the client.
-    let generator = ["--no-default-features", "--features", "bindgen", "--bin", "uniffi-bindgen-swift"];
+    // The dev profile, because the generator takes long to compile and runs once. It needs nothing
+    // of the client.
+    let generator =
+        ["--no-default-features", "--features", "bindgen", "--bin", "uniffi-bindgen-swift"];
     let mut build = step::cargo_command(&["build", "--locked", "--package", "sdk-swift"]);
     build.args(generator);
     step::run(build)?;
@@ -142,9 +159,12 @@ fn write_sources(built: &Path) -> Result<()> {
     write_if_changed(&generated.join("lib").join(LIBRARY), &library)?;
     write_if_changed(&generated.join("QuorateFFI/QuorateFFI.h"), &header)?;
     write_if_changed(&generated.join("QuorateFFI/module.modulemap"), MODULE_MAP.as_bytes())?;
-    // Swift's build doesn't look at libraries, and links again only if some compiled code has changed.
+    // Swift's build doesn't look at libraries, and links again only if some compiled code has
+    // changed.
     let mut sources = fs::read(fresh.join("QuorateNative.swift"))?;
-    sources.extend(format!("\npublic let nativeLibraryHash: UInt64 = 0x{:016x}\n", hash.finish()).into_bytes());
+    sources.extend(
+        format!("\npublic let nativeLibraryHash: UInt64 = 0x{:016x}\n", hash.finish()).into_bytes(),
+    );
     write_if_changed(&generated.join("QuorateNative/QuorateNative.swift"), &sources)
 }
 
@@ -157,7 +177,8 @@ fn write_if_changed(path: &Path, contents: &[u8]) -> Result<()> {
     fs::write(path, contents).with_context(|| path.display().to_string())
 }
 
-/// Checks the format, builds the package and runs its tests, examples included, against a real server.
+/// Checks the format, builds the package and runs its tests, examples included, against a real
+/// server.
 pub(crate) fn verify() -> Result<()> {
     install_tools()?;
     let built = super::build()?;
@@ -166,10 +187,19 @@ pub(crate) fn verify() -> Result<()> {
     let server = format!("QUORATE_BIN={}", built.join("quorate").display());
     let package = package.display().to_string();
     let scratch = scratch.display().to_string();
-    let test =
-        ["env", &server, "swift", "test", "--no-parallel", "--package-path", &package, "--scratch-path", &scratch];
-    let sources =
-        ["Package.swift", "Sources", "Tests", "Examples", "OpenFeature"].map(|part| format!("{package}/{part}"));
+    let test = [
+        "env",
+        &server,
+        "swift",
+        "test",
+        "--no-parallel",
+        "--package-path",
+        &package,
+        "--scratch-path",
+        &scratch,
+    ];
+    let sources = ["Package.swift", "Sources", "Tests", "Examples", "OpenFeature"]
+        .map(|part| format!("{package}/{part}"));
     let mut format = vec!["swift", "format", "lint", "--strict", "--recursive", "--configuration"];
     let configuration = format!("{package}/.swift-format");
     format.push(&configuration);
@@ -186,9 +216,14 @@ pub(crate) fn verify() -> Result<()> {
 pub(crate) fn make_package(folder: &Path) -> Result<()> {
     generate_with("dist")?;
     fs::create_dir_all(folder)?;
-    let name = format!("quorate-swift-{}-{}-{}", env!("CARGO_PKG_VERSION"), consts::OS, consts::ARCH);
+    let name =
+        format!("quorate-swift-{}-{}-{}", env!("CARGO_PKG_VERSION"), consts::OS, consts::ARCH);
     let mut pack = Command::new("tar");
-    pack.arg("--dereference").arg("-czf").arg(folder.join(format!("{name}.tar.gz"))).arg("-C").arg(package());
+    pack.arg("--dereference")
+        .arg("-czf")
+        .arg(folder.join(format!("{name}.tar.gz")))
+        .arg("-C")
+        .arg(package());
     pack.arg(format!("--transform=s,^,{name}/,"));
     pack.args(["Package.swift", "README.md", "Sources", "Examples", "OpenFeature", "generated"]);
     step::run(pack)

@@ -1,16 +1,22 @@
-//! Checks the docs: every relative link must have a target, and every function that a page names must exist in the
-//! given file.
+//! Checks the docs: every relative link must have a target, and every function that a page names
+//! must exist in the given file.
 //!
-//! In the tables of the pages in [`EXACT`], a cell with a `file.rs` followed by `names` means that the file defines
-//! them: `Type::function`, `function`, or a type. Not here: links to other sites.
+//! In the tables of the pages in [`EXACT`], a cell with a `file.rs` followed by `names` means that
+//! the file defines them: `Type::function`, `function`, or a type. Not here: links to other sites.
 
 use std::path::Path;
 
 /// Pages whose tables name functions and tests.
 const EXACT: [&str; 2] = ["ARCHITECTURE.md", "docs/guarantee-tests.md"];
 
-/// Checks one page. `read` returns a file of the repository by its path, or `None` if it doesn't exist.
-pub(super) fn check(file: &str, text: &str, read: &dyn Fn(&str) -> Option<String>, out: &mut Vec<String>) {
+/// Checks one page. `read` returns a file of the repository by its path, or `None` if it doesn't
+/// exist.
+pub(super) fn check(
+    file: &str,
+    text: &str,
+    read: &dyn Fn(&str) -> Option<String>,
+    out: &mut Vec<String>,
+) {
     let folder = Path::new(file).parent().and_then(Path::to_str).unwrap_or_default();
     let mut fenced = false;
     for (number, line) in text.lines().enumerate() {
@@ -37,13 +43,20 @@ pub(super) fn check(file: &str, text: &str, read: &dyn Fn(&str) -> Option<String
     }
 }
 
-/// Checks that the pages which comments of a source file refer to exist: beside the file, at the top, or in `docs/`.
+/// Checks that the pages which comments of a source file refer to exist: beside the file, at the
+/// top, or in `docs/`.
 pub(super) fn check_cited(file: &str, text: &str, files: &[String], out: &mut Vec<String>) {
     let folder = Path::new(file).parent().and_then(Path::to_str).unwrap_or_default();
-    for (number, line) in text.lines().enumerate().filter(|(_, line)| line.trim_start().starts_with("//")) {
+    for (number, line) in
+        text.lines().enumerate().filter(|(_, line)| line.trim_start().starts_with("//"))
+    {
         let part = |c: char| c.is_alphanumeric() || "-_./".contains(c);
         for word in line.split(|c| !part(c)).map(|word| word.trim_end_matches('.')) {
-            let places = [join(folder, word), word.trim_start_matches("./").to_owned(), format!("docs/{word}")];
+            let places = [
+                join(folder, word),
+                word.trim_start_matches("./").to_owned(),
+                format!("docs/{word}"),
+            ];
             if word.ends_with(".md") && !places.iter().any(|place| files.contains(place)) {
                 out.push(format!(
                     "{file}:{}: there is no page `{word}`: write the reason itself, or name a page of docs/",
@@ -116,9 +129,13 @@ mod tests {
     use super::*;
 
     fn complaints(file: &str, text: &str) -> Vec<String> {
-        let files =
-            [("a/b.rs", "impl Client {\n    pub async fn create() {}\n}\nstruct Stop;"), ("docs/limits.md", "")];
-        let read = |path: &str| files.iter().find(|(name, _)| *name == path).map(|(_, text)| (*text).to_owned());
+        let files = [
+            ("a/b.rs", "impl Client {\n    pub async fn create() {}\n}\nstruct Stop;"),
+            ("docs/limits.md", ""),
+        ];
+        let read = |path: &str| {
+            files.iter().find(|(name, _)| *name == path).map(|(_, text)| (*text).to_owned())
+        };
         let mut out = Vec::new();
         check(file, text, &read, &mut out);
         out
@@ -126,9 +143,11 @@ mod tests {
 
     #[test]
     fn links_that_lead_nowhere_are_named() {
-        let text =
-            "[a](limits.md#x) [b](../a/b.rs) [c](https://example.org) [d](#here)\n```\n[e](none)\n```\n[f](gone.md)";
-        assert_eq!(complaints("docs/x.md", text), ["docs/x.md:5: the link `gone.md` has no target"]);
+        let text = "[a](limits.md#x) [b](../a/b.rs) [c](https://example.org) [d](#here)\n```\n[e](none)\n```\n[f](gone.md)";
+        assert_eq!(
+            complaints("docs/x.md", text),
+            ["docs/x.md:5: the link `gone.md` has no target"]
+        );
     }
 
     #[test]
@@ -136,17 +155,29 @@ mod tests {
         let text = "| 1 | `a/b.rs` `Client::create` `Stop` | `Absent` |\n| 2 | `a/b.rs` `Client::creat` |\n| 3 | `a/c.rs` |\n`word`";
         assert_eq!(
             complaints("ARCHITECTURE.md", text),
-            ["ARCHITECTURE.md:2: `a/b.rs` has no `Client::creat`", "ARCHITECTURE.md:3: there is no file `a/c.rs`"]
+            [
+                "ARCHITECTURE.md:2: `a/b.rs` has no `Client::creat`",
+                "ARCHITECTURE.md:3: there is no file `a/c.rs`"
+            ]
         );
-        assert!(complaints("README.md", "| `a/b.rs` `Client::creat` |").is_empty(), "only exact papers");
+        assert!(
+            complaints("README.md", "| `a/b.rs` `Client::creat` |").is_empty(),
+            "only exact papers"
+        );
     }
 
     #[test]
     fn a_cited_paper_is_there() {
-        let files: Vec<String> = ["docs/rules.md", "README.md", "a/b/README.md"].map(String::from).into();
+        let files: Vec<String> =
+            ["docs/rules.md", "README.md", "a/b/README.md"].map(String::from).into();
         let mut out = Vec::new();
         let text = "//! rules.md 3, docs/rules.md, README.md.\nlet x = \"none.md\";\n    /// See gone.md section 2.\n";
         check_cited("a/b/c.rs", text, &files, &mut out);
-        assert_eq!(out, ["a/b/c.rs:3: there is no page `gone.md`: write the reason itself, or name a page of docs/"]);
+        assert_eq!(
+            out,
+            [
+                "a/b/c.rs:3: there is no page `gone.md`: write the reason itself, or name a page of docs/"
+            ]
+        );
     }
 }

@@ -38,13 +38,21 @@ const MODULES: &[Module] = &[
         may: &["replication::propose", "replication::read", "recipes::engine::STACK_BYTES"],
         never: &["quorate_raft", "quorate_proto", "quorate_client", "redb", "tonic"],
     },
-    Module { place: "replication/", may: &["replication::peer", "replication::propose"], never: NO_PROTOCOL },
+    Module {
+        place: "replication/",
+        may: &["replication::peer", "replication::propose"],
+        never: NO_PROTOCOL,
+    },
     Module {
         place: "replication/peer",
         may: &["replication", "session::expiry", "session::registry"],
         never: &["quorate_client", "redb"],
     },
-    Module { place: "replication/leader", may: &["replication::propose", "session::expiry"], never: NO_PROTOCOL },
+    Module {
+        place: "replication/leader",
+        may: &["replication::propose", "session::expiry"],
+        never: NO_PROTOCOL,
+    },
     // From the ZooKeeper listener only the trait with which it requests a change of the membership.
     Module {
         place: "cluster/",
@@ -62,7 +70,11 @@ const MODULES: &[Module] = &[
         ],
         never: &["quorate_client", "redb"],
     },
-    Module { place: "config", may: &["protocol::zookeeper::words", "recipes::signature"], never: NO_STATE },
+    Module {
+        place: "config",
+        may: &["protocol::zookeeper::words", "recipes::signature"],
+        never: NO_STATE,
+    },
     Module { place: "metrics", may: &["recipes::partitions::GroupCount"], never: NO_STATE },
     Module { place: "recent_log", may: &[], never: NO_STATE },
     Module {
@@ -71,7 +83,8 @@ const MODULES: &[Module] = &[
         never: &["quorate_client", "redb", "tonic"],
     },
     Module { place: "http/server", may: &[], never: NO_STATE },
-    // A client like any other, connected inside the process. Only what gRPC guards by a permission uses the cluster.
+    // A client like any other, connected inside the process. Only what gRPC guards by a permission
+    // uses the cluster.
     Module {
         place: "http/console/",
         may: &["cluster", "http::refuse", "node::NodeContext", "protocol::native"],
@@ -88,12 +101,26 @@ const MODULES: &[Module] = &[
     Module { place: "recipes/engine", may: &[], never: NO_STATE },
     Module {
         place: "recipes/plan",
-        may: &["cluster::admin::recipes::order", "cluster::wire", "node", "recipes", "replication::leader"],
+        may: &[
+            "cluster::admin::recipes::order",
+            "cluster::wire",
+            "node",
+            "recipes",
+            "replication::leader",
+        ],
         never: NO_PROTOCOL,
     },
     Module { place: "node/descriptors", may: &["node::NodeOptions"], never: NO_STATE },
-    Module { place: "node/directory", may: &["node::identity", "node::StartError"], never: NO_STATE },
-    Module { place: "node/identity", may: &[], never: &["quorate_tree", "quorate_proto", "quorate_client", "tonic"] },
+    Module {
+        place: "node/directory",
+        may: &["node::identity", "node::StartError"],
+        never: NO_STATE,
+    },
+    Module {
+        place: "node/identity",
+        may: &[],
+        never: &["quorate_tree", "quorate_proto", "quorate_client", "tonic"],
+    },
     // Works on the files of stopped nodes.
     Module {
         place: "node/offline",
@@ -125,7 +152,10 @@ pub(super) fn check_imports(
     let own = place.trim_end_matches('/').replace('/', "::");
     for (line, path) in paths {
         if within(path, "super::super") {
-            complain(*line, format!("`{path}`: write `crate::`, so that imports between modules can be seen"));
+            complain(
+                *line,
+                format!("`{path}`: write `crate::`, so that imports between modules can be seen"),
+            );
         }
 
         let Some(path) = absolute_path(inside, path) else { continue };
@@ -134,7 +164,9 @@ pub(super) fn check_imports(
         if !is_allowed && !excused(&path) {
             complain(
                 *line,
-                format!("{NODE}{place} may not import `crate::{path}`: see \"Dependencies\" in ARCHITECTURE.md"),
+                format!(
+                    "{NODE}{place} may not import `crate::{path}`: see \"Dependencies\" in ARCHITECTURE.md"
+                ),
             );
         }
     }
@@ -143,19 +175,26 @@ pub(super) fn check_imports(
         if let Some(at) = code.lines().position(|line| has_word(line, name))
             && !excused(name)
         {
-            complain(at + 1, format!("{NODE}{place} may not name `{name}`: see \"Dependencies\" in ARCHITECTURE.md"));
+            complain(
+                at + 1,
+                format!(
+                    "{NODE}{place} may not name `{name}`: see \"Dependencies\" in ARCHITECTURE.md"
+                ),
+            );
         }
     }
 }
 
-/// Returns a path of the node from its root, without `crate::`; `None` for a path of another crate, or a local one.
+/// Returns a path of the node from its root, without `crate::`; `None` for a path of another crate,
+/// or a local one.
 fn absolute_path(file: &str, path: &str) -> Option<String> {
     if let Some(path) = path.strip_prefix("crate::") {
         return Some(path.to_owned());
     }
 
     let relative = path.strip_prefix("super::")?;
-    let mut segments: Vec<&str> = file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
+    let mut segments: Vec<&str> =
+        file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
     segments.pop();
     segments.push(relative);
     Some(segments.join("::"))

@@ -1,9 +1,9 @@
-//! The repository's rules as tables: which crates may depend on each other, which names are forbidden where, and the
-//! exceptions with their reasons.
+//! The repository's rules as tables: which crates may depend on each other, which names are
+//! forbidden where, and the exceptions with their reasons.
 //!
-//! `ARCHITECTURE.md` explains the crates, and these tables enforce their boundaries. Each forbidden name has a
-//! replacement. An exception that no code needs any more is reported, so that the list stays up to date. Not here: the
-//! checks (`../tidy.rs`), the modules of the node (`modules.rs`).
+//! `ARCHITECTURE.md` explains the crates, and these tables enforce their boundaries. Each forbidden
+//! name has a replacement. An exception that no code needs any more is reported, so that the list
+//! stays up to date. Not here: the checks (`../tidy.rs`), the modules of the node (`modules.rs`).
 
 /// A crate of this repository, and what it may depend on, except in tests.
 pub(super) struct Crate {
@@ -92,7 +92,13 @@ pub(super) const CRATES: &[Crate] = &[
     },
     Crate {
         name: "quorate-client",
-        internal: &["quorate-flags", "quorate-model", "quorate-planner", "quorate-proto", "quorate-resolver"],
+        internal: &[
+            "quorate-flags",
+            "quorate-model",
+            "quorate-planner",
+            "quorate-proto",
+            "quorate-resolver",
+        ],
         external: None,
         never: &["quorate-tree", "openraft", "wasmtime", "redb"],
     },
@@ -142,7 +148,13 @@ pub(super) const CRATES: &[Crate] = &[
     // Everything to simulate a recipe, without sockets and without a server.
     Crate {
         name: "quorate-recipe-sim",
-        internal: &["quorate-model", "quorate-tree", "quorate-proto", "quorate-client", "quorate-plugin-host"],
+        internal: &[
+            "quorate-model",
+            "quorate-tree",
+            "quorate-proto",
+            "quorate-client",
+            "quorate-plugin-host",
+        ],
         external: Some(&["bytes", "serde", "serde_json", "thiserror", "toml"]),
         never: &["openraft", "redb"],
     },
@@ -155,7 +167,14 @@ pub(super) const CRATES: &[Crate] = &[
     },
     Crate {
         name: "quorate-raft",
-        internal: &["quorate-common", "quorate-model", "quorate-proto", "quorate-seam", "quorate-tree", "quorate-wal"],
+        internal: &[
+            "quorate-common",
+            "quorate-model",
+            "quorate-proto",
+            "quorate-seam",
+            "quorate-tree",
+            "quorate-wal",
+        ],
         external: None,
         never: &["wasmtime"],
     },
@@ -193,7 +212,13 @@ pub(super) const CRATES: &[Crate] = &[
     },
     Crate {
         name: "quorate-tools",
-        internal: &["quorate-cli", "quorate-client", "quorate-jute", "quorate-model", "quorate-resolver"],
+        internal: &[
+            "quorate-cli",
+            "quorate-client",
+            "quorate-jute",
+            "quorate-model",
+            "quorate-resolver",
+        ],
         external: None,
         never: NO_NODE,
     },
@@ -211,7 +236,8 @@ pub(super) const CRATES: &[Crate] = &[
         external: None,
         never: &["quorate-tree", "quorate-jute", "openraft", "redb"],
     },
-    // The library of all recipes has no dependencies, so it builds within seconds and without a network.
+    // The library of all recipes has no dependencies, so it builds within seconds and without a
+    // network.
     Crate { name: "quorate-guest", internal: &[], external: Some(&[]), never: &[] },
     // Used in a recipe, and in the client, which shows plans.
     Crate { name: "quorate-planner", internal: &[], external: Some(&[]), never: &[] },
@@ -270,7 +296,8 @@ const fn recipe(name: &'static str) -> Crate {
     Crate { name, internal: &["quorate-guest"], external: Some(&[]), never: &[] }
 }
 
-/// The rules for the native part of an SDK. It only converts values, and uses the client through the shared crate.
+/// The rules for the native part of an SDK. It only converts values, and uses the client through
+/// the shared crate.
 const fn sdk(name: &'static str) -> Crate {
     Crate {
         name,
@@ -297,13 +324,15 @@ pub(super) struct Ban {
     pub(super) instead: &'static str,
 }
 
-/// Folders of a crate that are its layers, the lowest one first. A file uses only its own layer and lower ones.
+/// Folders of a crate that are its layers, the lowest one first. A file uses only its own layer and
+/// lower ones.
 pub(super) const LAYERS: &[(&str, &[&str])] = &[
     ("core/tree/src/", &["types", "znodes", "recipes", "state"]),
     ("core/client/src/", &["types", "session", "transport", "client", "recipes", "flags"]),
 ];
 
-/// Modules that also run in the simulation: everything between the listeners and the disk of a server.
+/// Modules that also run in the simulation: everything between the listeners and the disk of a
+/// server.
 const SIMULATED: &[&str] = &[
     "server/raft/src/",
     "server/node/src/session/",

@@ -1,7 +1,9 @@
-//! Converts Rust source for the checks: removes comments, text and tests, and finds the paths that the code uses.
+//! Converts Rust source for the checks: removes comments, text and tests, and finds the paths that
+//! the code uses.
 //!
-//! It is a small lexer instead of a parser, so it needs no dependency. That is sufficient because rustfmt keeps the
-//! layout regular. Line numbers stay the same. Not here: code that macros generate.
+//! It is a small lexer instead of a parser, so it needs no dependency. That is sufficient because
+//! rustfmt keeps the layout regular. Line numbers stay the same. Not here: code that macros
+//! generate.
 
 /// Replaces comments and the contents of strings by spaces. Lines and columns stay the same.
 pub(super) fn strip(source: &str) -> String {
@@ -77,8 +79,10 @@ fn raw(chars: &[char], from: usize) -> usize {
     if !is_raw {
         return text(chars, at + 1);
     }
-    let closes =
-        |i: usize| chars[i] == '"' && chars[i + 1..].iter().take(hashes).filter(|c| **c == '#').count() == hashes;
+    let closes = |i: usize| {
+        chars[i] == '"'
+            && chars[i + 1..].iter().take(hashes).filter(|c| **c == '#').count() == hashes
+    };
     until(chars, at + hashes + 1, closes) + 1 + hashes
 }
 
@@ -86,7 +90,8 @@ fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
-/// Replaces every `#[cfg(test)]` item by spaces. Relies on rustfmt: an item ends at its own indentation.
+/// Replaces every `#[cfg(test)]` item by spaces. Relies on rustfmt: an item ends at its own
+/// indentation.
 pub(super) fn without_tests(stripped: &str) -> String {
     let mut out = String::with_capacity(stripped.len());
     // Indentation of the item that is being removed, and whether its first line was already seen.
@@ -94,12 +99,17 @@ pub(super) fn without_tests(stripped: &str) -> String {
     for line in stripped.lines() {
         let indent = line.len() - line.trim_start().len();
         let item = line.trim();
-        if skipping.is_none() && item.starts_with("#[cfg(") && item.contains("test") && !item.contains("not(test") {
+        if skipping.is_none()
+            && item.starts_with("#[cfg(")
+            && item.contains("test")
+            && !item.contains("not(test")
+        {
             skipping = Some((indent, false));
         } else if let Some((from, begun)) = skipping {
             let attribute = !begun && item.starts_with("#[");
-            let ends =
-                indent == from && !attribute && (item.ends_with(';') || item.ends_with('}') || item.ends_with("},"));
+            let ends = indent == from
+                && !attribute
+                && (item.ends_with(';') || item.ends_with('}') || item.ends_with("},"));
             skipping = if ends { None } else { Some((from, begun || !attribute)) };
         } else {
             out.push_str(line);
@@ -179,7 +189,10 @@ mod tests {
                       fn g() {\n    }\n}\n#[cfg(all(test, unix))]\nuse g::h;\nuse e::f;\n";
         let left = without_tests(source);
         assert_eq!(left.lines().count(), source.lines().count());
-        assert_eq!(left.split_whitespace().collect::<Vec<_>>(), ["use", "a::b;", "fn", "f()", "{}", "use", "e::f;"]);
+        assert_eq!(
+            left.split_whitespace().collect::<Vec<_>>(),
+            ["use", "a::b;", "fn", "f()", "{}", "use", "e::f;"]
+        );
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Runs a test runner, and counts the results in its output. It knows nextest, `cargo test`, pytest and Node's runner.
+//! Runs a test runner, and counts the results in its output. It knows nextest, `cargo test`, pytest
+//! and Node's runner.
 //!
 //! Whether tests have failed is decided by the exit code, not by the output.
 
@@ -18,7 +19,8 @@ use crate::step;
 /// Maximum number of lines of one panic in the summary.
 const PANIC_LINES: usize = 6;
 
-/// Runs tests, prints their output and counts them as `suite`, unless the runner names their suites.
+/// Runs tests, prints their output and counts them as `suite`, unless the runner names their
+/// suites.
 ///
 /// Errors: a test has failed, or none has run.
 pub(crate) fn run_tests(suite: &str, mut command: Command, report: &mut Report) -> Result<()> {
@@ -51,7 +53,13 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn new(suite: &str, report: &'a mut Report) -> Self {
-        Self { report, suite: suite.to_owned(), panic_lines_left: 0, is_nextest: false, in_summary: false }
+        Self {
+            report,
+            suite: suite.to_owned(),
+            panic_lines_left: 0,
+            is_nextest: false,
+            in_summary: false,
+        }
     }
 
     fn read(&mut self, line: &str) {
@@ -89,7 +97,10 @@ impl<'a> Reader<'a> {
 
         if matches!(status, "PASS" | "LEAK") {
             self.report.count(suite).passed += 1;
-        } else if ["FAIL", "TIMEOUT", "ABORT", "SIG"].iter().any(|failure| status.starts_with(failure)) {
+        } else if ["FAIL", "TIMEOUT", "ABORT", "SIG"]
+            .iter()
+            .any(|failure| status.starts_with(failure))
+        {
             self.report.count(suite).failed += 1;
             self.report.add_failure(line);
         }
@@ -105,7 +116,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads `SKIPPED [1] tests/a.py:3: a reason`, and the last line: `1 failed, 7 passed in 3.10s`.
+    /// Reads `SKIPPED [1] tests/a.py:3: a reason`, and the last line:
+    /// `1 failed, 7 passed in 3.10s`.
     fn read_pytest(&mut self, line: &str) {
         if let Some(rest) = line.strip_prefix("SKIPPED [")
             && let Some((count, rest)) = rest.split_once("] ")
@@ -121,11 +133,15 @@ impl<'a> Reader<'a> {
 
     /// Reads `﹣ a test (0.1ms) # a reason`, and the totals: `ℹ pass 7`.
     fn read_node(&mut self, line: &str) {
-        if let Some((name, reason)) = line.strip_prefix("﹣ ").and_then(|test| test.rsplit_once(" # ")) {
+        if let Some((name, reason)) =
+            line.strip_prefix("﹣ ").and_then(|test| test.rsplit_once(" # "))
+        {
             self.report.skip(name, reason);
         } else if line.starts_with("✖ ") {
             self.report.add_failure(line);
-        } else if let Some((word, number)) = line.strip_prefix("ℹ ").and_then(|total| total.split_once(' ')) {
+        } else if let Some((word, number)) =
+            line.strip_prefix("ℹ ").and_then(|total| total.split_once(' '))
+        {
             let count = self.report.count(&self.suite);
             match (word, number.parse::<u64>()) {
                 ("pass", Ok(number)) => count.passed += number,
@@ -147,13 +163,15 @@ impl<'a> Reader<'a> {
 /// How often to check whether a command has exited while it prints nothing.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 
-/// Runs a command and calls `read` with each line of its output and errors. Returns when the command has exited, even
-/// if a process that it has left running still has the pipe open.
+/// Runs a command and calls `read` with each line of its output and errors. Returns when the
+/// command has exited, even if a process that it has left running still has the pipe open.
 fn run_and_read(mut command: Command, mut read: impl FnMut(&str)) -> Result<ExitStatus> {
     let (reader, writer) = std::io::pipe()?;
     command.stdout(writer.try_clone()?).stderr(writer);
-    let mut child = command.spawn().with_context(|| format!("cannot start `{}`", step::show(&command)))?;
-    // The command has a copy of the pipe's writing end. If it weren't closed, the reader would wait forever.
+    let mut child =
+        command.spawn().with_context(|| format!("cannot start `{}`", step::show(&command)))?;
+    // The command has a copy of the pipe's writing end. If it weren't closed, the reader would wait
+    // forever.
     drop(command);
     let (sender, lines) = mpsc::channel();
     thread::spawn(move || {
@@ -206,17 +224,26 @@ mod tests {
             "        FAIL [   1.000s] (3/3) quorate-server::cli verbs::c",
         ]);
         assert!(summary.contains("quorate-server::cli (0 passed, 2 failed)"), "{summary}");
-        assert!(summary.ends_with("panicked at a.rs:1:2:\n  no leader\n\n1 passed, 2 failed\n"), "{summary}");
+        assert!(
+            summary.ends_with("panicked at a.rs:1:2:\n  no leader\n\n1 passed, 2 failed\n"),
+            "{summary}"
+        );
     }
 
     #[test]
     fn skipped_tests_of_the_other_runners_are_listed_and_counted_apart() {
-        let cargo = ["test a ... ignored, needs b", "test result: FAILED. 3 passed; 4 failed; 1 ignored; 0 measured"];
+        let cargo = [
+            "test a ... ignored, needs b",
+            "test result: FAILED. 3 passed; 4 failed; 1 ignored; 0 measured",
+        ];
         let pytest = ["SKIPPED [1] a: needs b", "4 failed, 3 passed, 1 skipped in 3.10s"];
         let node = ["﹣ a # needs b", "ℹ pass 3", "ℹ fail 3", "ℹ cancelled 1", "ℹ skipped 1"];
         for output in [&cargo[..], &pytest, &node] {
             let summary = summary(output);
-            assert!(summary.ends_with("skipped:\n  a: needs b\n\n3 passed, 4 failed, 1 skipped\n"), "{summary}");
+            assert!(
+                summary.ends_with("skipped:\n  a: needs b\n\n3 passed, 4 failed, 1 skipped\n"),
+                "{summary}"
+            );
         }
     }
 

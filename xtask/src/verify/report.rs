@@ -1,4 +1,5 @@
-//! The results of a run, and their summary. Its last line is `N passed, N failed`, with `, N skipped` if there are any.
+//! The results of a run, and their summary. Its last line is `N passed, N failed`, with
+//! `, N skipped` if there are any.
 //!
 //! Not here: reading the output of test runners (`output.rs`).
 
@@ -26,7 +27,8 @@ pub(crate) struct Report {
     suites: BTreeMap<String, Count>,
     /// One line for each test or step that didn't run, with the reason.
     skipped: Vec<String>,
-    /// The messages of failures. They are repeated at the end, because a long log is often cut in the middle.
+    /// The messages of failures. They are repeated at the end, because a long log is often cut in
+    /// the middle.
     failures: Vec<String>,
     /// One line for each step, with its time.
     steps: Vec<String>,
@@ -38,18 +40,23 @@ type Stored = (Vec<(String, u64, u64)>, Vec<String>, Vec<String>, Vec<String>);
 impl Report {
     /// Reads the report of an earlier command. An empty file is an empty report.
     pub(super) fn read(file: &Path) -> Result<Self> {
-        let text = fs::read_to_string(file).with_context(|| format!("can't read {}", file.display()))?;
+        let text =
+            fs::read_to_string(file).with_context(|| format!("can't read {}", file.display()))?;
         if text.is_empty() {
             return Ok(Self::default());
         }
 
         let (suites, skipped, failures, steps): Stored = from_str(&text)?;
-        let suites = suites.into_iter().map(|(name, passed, failed)| (name, Count { passed, failed })).collect();
+        let suites = suites
+            .into_iter()
+            .map(|(name, passed, failed)| (name, Count { passed, failed }))
+            .collect();
         Ok(Self { suites, skipped, failures, steps })
     }
 
     pub(super) fn write(&self, file: &Path) -> Result<()> {
-        let suites: Vec<_> = self.suites.iter().map(|(name, count)| (name, count.passed, count.failed)).collect();
+        let suites: Vec<_> =
+            self.suites.iter().map(|(name, count)| (name, count.passed, count.failed)).collect();
         Ok(fs::write(file, json!([suites, self.skipped, self.failures, self.steps]).to_string())?)
     }
 
@@ -94,14 +101,20 @@ impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let with_tests = self.suites.iter().filter(|(_, count)| **count != Count::default());
         let suites: Vec<String> = with_tests
-            .map(|(name, count)| format!("{name} ({} passed, {} failed)", count.passed, count.failed))
+            .map(|(name, count)| {
+                format!("{name} ({} passed, {} failed)", count.passed, count.failed)
+            })
             .collect();
 
         let total = self.total();
         // A test that passes may print a panic, too.
         let failures = if total.failed > 0 { &self.failures[..] } else { &[] };
-        let sections =
-            [("suites", &suites[..]), ("steps", &self.steps), ("skipped", &self.skipped), ("failures", failures)];
+        let sections = [
+            ("suites", &suites[..]),
+            ("steps", &self.steps),
+            ("skipped", &self.skipped),
+            ("failures", failures),
+        ];
         for (title, lines) in sections.into_iter().filter(|(_, lines)| !lines.is_empty()) {
             writeln!(out, "\n{title}:\n  {}", lines.join("\n  "))?;
         }

@@ -1,7 +1,7 @@
 //! Requests about access: grants, roles, tokens, the audit log.
 //!
-//! Identities and grants are texts, as the command line has them: `x509:CN=billing`, `write:/billing`. Not here:
-//! connecting (`admin.rs`).
+//! Identities and grants are texts, as the command line has them: `x509:CN=billing`,
+//! `write:/billing`. Not here: connecting (`admin.rs`).
 
 use futures::{FutureExt, TryStreamExt};
 use quorate_client::{
@@ -17,7 +17,9 @@ use crate::{
 };
 
 fn grant(text: &str) -> Result<Grant> {
-    text.parse().map_err(|why: quorate_client::model::access::GrantError| Failure::argument("grant", &why.to_string()))
+    text.parse().map_err(|why: quorate_client::model::access::GrantError| {
+        Failure::argument("grant", &why.to_string())
+    })
 }
 
 fn grants(args: &Args) -> Result<Vec<Grant>> {

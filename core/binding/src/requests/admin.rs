@@ -1,7 +1,8 @@
-//! Requests of the administration: members, sessions, and the components of recipes. Access has its own (`access.rs`).
+//! Requests of the administration: members, sessions, and the components of recipes. Access has its
+//! own (`access.rs`).
 //!
-//! They go to the cluster that the client is connected to, with its certificates and credentials, or to `target`: another
-//! connection string.
+//! They go to the cluster that the client is connected to, with its certificates and credentials,
+//! or to `target`: another connection string.
 
 use futures::FutureExt;
 use quorate_client::{
@@ -119,7 +120,8 @@ fn node(args: &Args, name: &str) -> Result<NodeId> {
 
 fn plugin(args: &Args) -> Result<PluginId> {
     let text = args.text("component")?;
-    PluginId::parse(&text).ok_or_else(|| Failure::argument("component", &format!("{text:?} is not a component's id")))
+    PluginId::parse(&text)
+        .ok_or_else(|| Failure::argument("component", &format!("{text:?} is not a component's id")))
 }
 
 fn membership(reply: &MemberReply) -> Value {

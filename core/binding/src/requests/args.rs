@@ -8,7 +8,8 @@ use serde_json::value::RawValue;
 
 use crate::values::{Failure, Result};
 
-/// One JSON object. Its values stay text until they are read, so that data keep all digits of their numbers.
+/// One JSON object. Its values stay text until they are read, so that data keep all digits of their
+/// numbers.
 pub(crate) struct Args(BTreeMap<String, Box<RawValue>>);
 
 impl Args {
@@ -16,16 +17,23 @@ impl Args {
     pub(crate) fn read(text: &str) -> Result<Self> {
         let text = if text.is_empty() { "{}" } else { text };
         let read = serde_json::from_str(text);
-        read.map(Self).map_err(|why| Failure::argument("arguments", &format!("expected one JSON object: {why}")))
+        read.map(Self).map_err(|why| {
+            Failure::argument("arguments", &format!("expected one JSON object: {why}"))
+        })
     }
 
     fn raw(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(|value| value.get()).filter(|text| *text != "null")
     }
 
-    pub(super) fn optional<T: DeserializeOwned>(&self, name: &str, expected: &str) -> Result<Option<T>> {
+    pub(super) fn optional<T: DeserializeOwned>(
+        &self,
+        name: &str,
+        expected: &str,
+    ) -> Result<Option<T>> {
         let read = |text: &str| {
-            serde_json::from_str(text).map_err(|_| Failure::argument(name, &format!("expected {expected}, not {text}")))
+            serde_json::from_str(text)
+                .map_err(|_| Failure::argument(name, &format!("expected {expected}, not {text}")))
         };
         self.raw(name).map(read).transpose()
     }
@@ -87,7 +95,8 @@ impl Args {
 
     /// A list of objects, each with arguments of its own.
     pub(super) fn objects(&self, name: &str) -> Result<Vec<Self>> {
-        let list: Option<Vec<BTreeMap<String, Box<RawValue>>>> = self.optional(name, "a list of objects")?;
+        let list: Option<Vec<BTreeMap<String, Box<RawValue>>>> =
+            self.optional(name, "a list of objects")?;
         Ok(Self::required(name, list)?.into_iter().map(Self).collect())
     }
 }
@@ -98,14 +107,29 @@ mod tests {
 
     #[test]
     fn a_wrong_argument_is_named() {
-        let args = Args::read(r#"{"key":5,"token":"18446744073709551615","max":-1,"data":1.10,"none":null}"#);
+        let args = Args::read(
+            r#"{"key":5,"token":"18446744073709551615","max":-1,"data":1.10,"none":null}"#,
+        );
         let args = args.expect("an object");
         let refused = |failure: Failure| (failure.subject, failure.detail);
-        assert_eq!(refused(args.text("key").expect_err("a number")), ("key".into(), "expected text, not 5".into()));
-        assert_eq!(refused(args.text("none").expect_err("null")), ("none".into(), "is missing".into()));
+        assert_eq!(
+            refused(args.text("key").expect_err("a number")),
+            ("key".into(), "expected text, not 5".into())
+        );
+        assert_eq!(
+            refused(args.text("none").expect_err("null")),
+            ("none".into(), "is missing".into())
+        );
         assert_eq!(args.number("token"), Ok(u64::MAX));
         assert!(args.number("max").is_err());
-        assert_eq!(args.required_payload("data").expect("JSON").to_json(), "1.10", "all digits stay");
-        assert_eq!(Args::read("[]").err().map(|failure| failure.subject).as_deref(), Some("arguments"));
+        assert_eq!(
+            args.required_payload("data").expect("JSON").to_json(),
+            "1.10",
+            "all digits stay"
+        );
+        assert_eq!(
+            Args::read("[]").err().map(|failure| failure.subject).as_deref(),
+            Some("arguments")
+        );
     }
 }

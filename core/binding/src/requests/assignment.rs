@@ -54,7 +54,9 @@ fn required<T: DeserializeOwned>(args: &Args, name: &str, expected: &str) -> Res
 
 fn small<T: TryFrom<u64>>(args: &Args, name: &str) -> Result<Option<T>> {
     let number = args.optional_number(name)?;
-    number.map(|number| T::try_from(number).map_err(|_| Failure::argument(name, "is too large"))).transpose()
+    number
+        .map(|number| T::try_from(number).map_err(|_| Failure::argument(name, "is too large")))
+        .transpose()
 }
 
 pub(super) fn partition(args: &Args) -> Result<u32> {
@@ -73,7 +75,8 @@ fn settings(args: &Args) -> Result<ResourceSettings> {
         member_max: small(args, "member_max")?,
         tolerance: small(args, "tolerance")?,
         apart: args.texts("apart")?,
-        states: args.optional("states", "a list of names with their counts, such as [[\"leader\",1]]")?,
+        states: args
+            .optional("states", "a list of names with their counts, such as [[\"leader\",1]]")?,
         config: args.payload("config")?,
     })
 }
@@ -118,8 +121,12 @@ pub(super) fn joining(client: &CoreClient, args: &Args) -> Result<Joining> {
 }
 
 fn offsets(args: &Args) -> Result<Vec<(u32, u64, u64)>> {
-    let list: Vec<(u32, Number, Number)> = required(args, "offsets", "a list of [partition, offset, epoch]")?;
-    Ok(list.into_iter().map(|(partition, offset, epoch)| (partition, offset.get(), epoch.get())).collect())
+    let list: Vec<(u32, Number, Number)> =
+        required(args, "offsets", "a list of [partition, offset, epoch]")?;
+    Ok(list
+        .into_iter()
+        .map(|(partition, offset, epoch)| (partition, offset.get(), epoch.get()))
+        .collect())
 }
 
 requests! { NAMES, TABLE,
@@ -189,7 +196,9 @@ pub(super) const ASSIGNMENT_REQUESTS: &[(&str, Handler)] = TABLE;
 
 fn is_settled(state: &TableState, resource: &str) -> bool {
     let stored = state.resource(resource);
-    stored.is_some_and(|stored| stored.partitions().all(|entry| entry.leader().is_some() && entry.is_settled()))
+    stored.is_some_and(|stored| {
+        stored.partitions().all(|entry| entry.leader().is_some() && entry.is_settled())
+    })
 }
 
 /// Waits until every partition has its owner and no other plan is due.
@@ -198,7 +207,9 @@ async fn wait_until_settled(assignment: &Assignment, resource: &str) -> Result<(
     loop {
         // Refuses a resource that isn't there.
         table.owner(resource, b"")?;
-        table.wait_for(|state| is_settled(state, resource) || state.resource(resource).is_none()).await?;
+        table
+            .wait_for(|state| is_settled(state, resource) || state.resource(resource).is_none())
+            .await?;
         if assignment.info().await?.planning.is_some() {
             tokio::time::sleep(PLAN_PAUSE).await;
             continue;
@@ -232,14 +243,20 @@ fn problem(state: &TableState) -> Problem<'_> {
     Problem {
         inputs: state.snapshot.group.inputs.to_string(),
         members: state.members.values().collect(),
-        resources: state.snapshot.resources.iter().map(|stored| resource_problem(state, stored)).collect(),
+        resources: state
+            .snapshot
+            .resources
+            .iter()
+            .map(|stored| resource_problem(state, stored))
+            .collect(),
     }
 }
 
 fn resource_problem<'a>(state: &'a TableState, stored: &'a Stored) -> ResourceProblem<'a> {
     let resource = state.name_of(stored.id);
     let replicas = stored.settings.replicas;
-    let partitions = (0..stored.settings.partitions).filter_map(|partition| state.partition(resource, partition));
+    let partitions = (0..stored.settings.partitions)
+        .filter_map(|partition| state.partition(resource, partition));
     let weights = state.snapshot.group.dimensions.iter().zip(&stored.weights);
     let weights = weights.filter(|(_, weights)| !weights.is_empty());
     ResourceProblem {
@@ -261,11 +278,17 @@ fn proposal(group: &str, args: &Args, state: &TableState) -> Result<Proposal> {
     }
     let expected = "a list of objects with resource, partition, epoch and members";
     let changes: Vec<Change> = required(args, "changes", expected)?;
-    let ids: BTreeMap<&str, u16> = state.snapshot.members.iter().map(|(id, number)| (id.as_str(), *number)).collect();
-    let unknown = |what: &str, name: &str| Failure::argument("changes", &format!("there is no {what} {name:?}"));
+    let ids: BTreeMap<&str, u16> =
+        state.snapshot.members.iter().map(|(id, number)| (id.as_str(), *number)).collect();
+    let unknown = |what: &str, name: &str| {
+        Failure::argument("changes", &format!("there is no {what} {name:?}"))
+    };
     let change = |change: Change| {
-        let stored = state.resource(&change.resource).ok_or_else(|| unknown("resource", &change.resource))?;
-        let number = |id: &String| ids.get(id.as_str()).copied().ok_or_else(|| unknown("member", id));
+        let stored = state
+            .resource(&change.resource)
+            .ok_or_else(|| unknown("resource", &change.resource))?;
+        let number =
+            |id: &String| ids.get(id.as_str()).copied().ok_or_else(|| unknown("member", id));
         Ok(Retarget {
             resource: stored.id,
             partition: change.partition,

@@ -21,7 +21,8 @@ use crate::{
     types::error::{Error, Result},
 };
 
-/// The result of a request. It stays pending until a request is started, and after it has returned the result.
+/// The result of a request. It stays pending until a request is started, and after it has returned
+/// the result.
 pub(crate) struct Awaited {
     pub(crate) client: Client,
     key: Option<CallerKey>,
@@ -53,21 +54,38 @@ impl Awaited {
         self.key.is_some()
     }
 
-    /// Sends a write as it is, without applying the namespace. The result wakes `waker`, unless a poll replaces it.
+    /// Sends a write as it is, without applying the namespace. The result wakes `waker`, unless a
+    /// poll replaces it.
     ///
-    /// Errors: `TooLarge` beyond the limits. They apply to what the cluster receives, because a node closes the
-    /// connection of a client that sends more.
+    /// Errors: `TooLarge` beyond the limits. They apply to what the cluster receives, because a
+    /// node closes the connection of a client that sends more.
     #[inline(always)]
-    pub(crate) fn start_write(&mut self, write: Write, options: Options, waker: &Waker) -> Result<()> {
+    pub(crate) fn start_write(
+        &mut self,
+        write: Write,
+        options: Options,
+        waker: &Waker,
+    ) -> Result<()> {
         let checked = write.check_limits();
         self.start(Op::Write { seq: 0, write }, checked, options, waker)
     }
 
     /// As [`Awaited::start_write`], for a read.
     #[inline(always)]
-    pub(crate) fn start_read(&mut self, read: Read, how: Consistency, options: Options, waker: &Waker) -> Result<()> {
+    pub(crate) fn start_read(
+        &mut self,
+        read: Read,
+        how: Consistency,
+        options: Options,
+        waker: &Waker,
+    ) -> Result<()> {
         let checked = if let Read::Query(query) = &read { query.check_limits() } else { Ok(()) };
-        self.start(Op::Read { read, local: how == Consistency::Local, min_zxid: Zxid(0) }, checked, options, waker)
+        self.start(
+            Op::Read { read, local: how == Consistency::Local, min_zxid: Zxid(0) },
+            checked,
+            options,
+            waker,
+        )
     }
 
     /// Closes the session.
@@ -75,9 +93,16 @@ impl Awaited {
         self.submit(Waker::noop(), |key| Command::Close { key, timeout_ms: whole_ms(timeout) })
     }
 
-    // Inlined, so that the request is built in place instead of being copied from one function to the next.
+    // Inlined, so that the request is built in place instead of being copied from one function to
+    // the next.
     #[inline(always)]
-    fn start(&mut self, op: Op, checked: Result<(), String>, options: Options, waker: &Waker) -> Result<()> {
+    fn start(
+        &mut self,
+        op: Op,
+        checked: Result<(), String>,
+        options: Options,
+        waker: &Waker,
+    ) -> Result<()> {
         let request = match self.client.trace {
             Some(trace) => Request::traced(op, trace),
             None => op.into(),
@@ -87,7 +112,13 @@ impl Awaited {
         }
         let Options { timeout, handle, session } = options;
         let scope = session.map_or(self.client.scope, Scope::Only);
-        self.submit(waker, |key| Command::Submit { request, key, timeout_ms: whole_ms(timeout), handle, scope })
+        self.submit(waker, |key| Command::Submit {
+            request,
+            key,
+            timeout_ms: whole_ms(timeout),
+            handle,
+            scope,
+        })
     }
 
     #[inline(always)]
@@ -111,9 +142,9 @@ impl Awaited {
     #[inline(always)]
     pub(crate) fn poll_done(&mut self, context: &Context<'_>) -> Poll<Result<Done>> {
         let result = ready!(self.client.inner.mailbox.poll_result(&mut self.key, context));
-        Poll::Ready(
-            result.unwrap_or_else(|| Err(Error::unknown(Code::ConnectionLoss, "", "the client's runtime has ended"))),
-        )
+        Poll::Ready(result.unwrap_or_else(|| {
+            Err(Error::unknown(Code::ConnectionLoss, "", "the client's runtime has ended"))
+        }))
     }
 }
 
@@ -141,7 +172,9 @@ fn check_size(request: &Request) -> Result<(), String> {
     let Request::Other(request) = request else { return Ok(()) };
     match prost::Message::encoded_len(request) {
         0..=COMMAND_MAX_BYTES => Ok(()),
-        size => Err(format!("the request takes {size} bytes, the limit is {COMMAND_MAX_BYTES}; store it in parts")),
+        size => Err(format!(
+            "the request takes {size} bytes, the limit is {COMMAND_MAX_BYTES}; store it in parts"
+        )),
     }
 }
 

@@ -17,7 +17,12 @@ pub(crate) struct CacheKey {
 
 impl CacheKey {
     /// Secrets that people choose are left out: a file's name must not help to guess them.
-    pub(crate) fn new(target: &Target, cluster: &[u8], credentials: &[(String, Bytes)], certificate: &str) -> Self {
+    pub(crate) fn new(
+        target: &Target,
+        cluster: &[u8],
+        credentials: &[(String, Bytes)],
+        certificate: &str,
+    ) -> Self {
         let mut hash = Sha256::new();
         hash.update(certificate);
         for (scheme, secret) in credentials {

@@ -1,10 +1,11 @@
 //! Typed calls: for each operation a method of [`Client`], its options and its result.
 //!
-//! A call is a future that does nothing until it is awaited. Options come first: `client.set("/a", "x").version(3)`.
-//! Reads are linearizable by default; `.local()` changes that.
+//! A call is a future that does nothing until it is awaited. Options come first:
+//! `client.set("/a", "x").version(3)`. Reads are linearizable by default; `.local()` changes that.
 //!
-//! Not here: coordination. Each call is one request, except where its documentation says otherwise: a listing reads
-//! page by page, and [`Client::delete_tree`] repeats its request until nothing is left.
+//! Not here: coordination. Each call is one request, except where its documentation says otherwise:
+//! a listing reads page by page, and [`Client::delete_tree`] repeats its request until nothing is
+//! left.
 
 use std::{
     future::{Future, IntoFuture},
@@ -16,8 +17,8 @@ use std::{
 use bytes::Bytes;
 use futures::{Stream, stream};
 use quorate_model::{
-    Acl, Answer, ChildEntry, Code, Compare, Create, CreateMode, Identity, ListChildren, Read, Reply, Stat, Step,
-    StepReply, Write, Zxid,
+    Acl, Answer, ChildEntry, Code, Compare, Create, CreateMode, Identity, ListChildren, Read,
+    Reply, Stat, Step, StepReply, Write, Zxid,
     limits::{DELETE_TREE_MAX, MULTI_MAX_STEPS},
 };
 
@@ -85,8 +86,8 @@ pub struct Quota {
     pub limits: QuotaLimits,
 }
 
-/// Limits of one path: above a soft one the cluster warns, above a hard one it refuses (`QuotaExceeded`). `None` is no
-/// limit.
+/// Limits of one path: above a soft one the cluster warns, above a hard one it refuses
+/// (`QuotaExceeded`). `None` is no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QuotaLimits {
     /// Soft limit of the number of znodes.
@@ -147,7 +148,12 @@ impl<A> Future for ReadCall<A> {
         if let Some(mut read) = this.read.take() {
             this.awaited.client.check_read(&read)?;
             this.awaited.client.inner.namespace.enter_read(&mut read);
-            this.awaited.start_read(read, this.consistency, this.timeout.into(), context.waker())?;
+            this.awaited.start_read(
+                read,
+                this.consistency,
+                this.timeout.into(),
+                context.waker(),
+            )?;
             return Poll::Pending;
         }
         let (mut answer, zxid) = ready!(this.awaited.poll_done(context))?.read()?;
@@ -268,11 +274,13 @@ pub struct VersionedCall<R> {
 }
 
 impl<R> VersionedCall<R> {
-    /// Writes only if the version is still this, and otherwise fails with `BadVersion`. By default any version is
-    /// accepted.
+    /// Writes only if the version is still this, and otherwise fails with `BadVersion`. By default
+    /// any version is accepted.
     pub fn version(mut self, expected: i32) -> Self {
         match &mut self.write {
-            Write::Set { version, .. } | Write::Delete { version, .. } | Write::SetAcl { version, .. } => {
+            Write::Set { version, .. }
+            | Write::Delete { version, .. }
+            | Write::SetAcl { version, .. } => {
                 *version = expected;
             }
             _ => {}
@@ -297,7 +305,8 @@ impl<R> IntoFuture for VersionedCall<R> {
     }
 }
 
-/// Lists children: set options, then await all names, or use [`ChildrenCall::page`] or [`ChildrenCall::stream`].
+/// Lists children: set options, then await all names, or use [`ChildrenCall::page`] or
+/// [`ChildrenCall::stream`].
 #[must_use = "nothing is sent until this is awaited"]
 #[derive(Clone)]
 pub struct ChildrenCall {
@@ -360,8 +369,8 @@ impl ChildrenCall {
         .timeout(self.timeout)
     }
 
-    /// Returns all children, page by page. Each page shows one state. Changes between pages may or may not be seen, but
-    /// a child that exists all the time is returned exactly once.
+    /// Returns all children, page by page. Each page shows one state. Changes between pages may or
+    /// may not be seen, but a child that exists all the time is returned exactly once.
     pub fn stream(self) -> impl Stream<Item = Result<ChildEntry>> + Send + Unpin + 'static {
         let pages = stream::unfold(Some(self), |call| async move {
             let call = call?;
@@ -427,7 +436,8 @@ impl Txn {
 
     /// Sends the transaction.
     ///
-    /// Errors: the refusal of a step of the chosen branch, with its index ([`Error::step`]); then nothing was changed.
+    /// Errors: the refusal of a step of the chosen branch, with its index ([`Error::step`]); then
+    /// nothing was changed.
     pub fn commit(self) -> WriteCall<TxnOutcome> {
         let Self { client, compare, then, or_else } = self;
         WriteCall::new(&client, Write::Txn { compare, then, or_else }, |reply, _| match reply {
@@ -477,11 +487,18 @@ pub mod step {
 }
 
 impl Client {
-    /// Creates a znode. By default it is persistent and every client may use it; [`CreateCall`] has the options.
+    /// Creates a znode. By default it is persistent and every client may use it; [`CreateCall`] has
+    /// the options.
     ///
-    /// Errors: `NodeExists`, `NoNode` (the parent), `NoAuth`, `NoChildrenForEphemerals`, `QuotaExceeded`.
+    /// Errors: `NodeExists`, `NoNode` (the parent), `NoAuth`, `NoChildrenForEphemerals`,
+    /// `QuotaExceeded`.
     pub fn create(&self, path: impl Into<String>, data: impl Into<Bytes>) -> CreateCall {
-        let create = Create { path: path.into(), data: Some(data.into()), acl: Acl::open(), ..Create::default() };
+        let create = Create {
+            path: path.into(),
+            data: Some(data.into()),
+            acl: Acl::open(),
+            ..Create::default()
+        };
         CreateCall { client: self.clone(), create, timeout: self.inner.operation_timeout }
     }
 
@@ -507,7 +524,10 @@ impl Client {
     ///
     /// Errors: `NoNode`, `NoAuth`, `BadVersion`, `QuotaExceeded`.
     pub fn set(&self, path: impl Into<String>, data: impl Into<Bytes>) -> VersionedCall<Stat> {
-        self.versioned(Write::Set { path: path.into(), data: Some(data.into()), version: -1 }, new_stat)
+        self.versioned(
+            Write::Set { path: path.into(), data: Some(data.into()), version: -1 },
+            new_stat,
+        )
     }
 
     /// Removes a childless znode.
@@ -579,18 +599,26 @@ impl Client {
         Txn { client: self.clone(), compare: Vec::new(), then: Vec::new(), or_else: Vec::new() }
     }
 
-    /// Creates a znode and all its missing ancestors (also those of the namespace), persistent and empty. Existing
-    /// znodes stay as they are.
+    /// Creates a znode and all its missing ancestors (also those of the namespace), persistent and
+    /// empty. Existing znodes stay as they are.
     ///
     /// Errors: `NoAuth`, `NoChildrenForEphemerals`; `LimitExceeded` beyond 65,536 elements.
     pub async fn ensure_path(&self, path: &str) -> Result<()> {
         self.check_path(path, false)?;
         let full = self.inner.namespace.full(path);
-        let ends = full.char_indices().skip(1).filter(|&(_, c)| c == '/').map(|(at, _)| at).chain([full.len()]);
-        let steps: Vec<Step> =
-            ends.filter(|&end| end > 1).map(|end| step::create_if_absent(&full[..end], Bytes::new())).collect();
+        let ends = full
+            .char_indices()
+            .skip(1)
+            .filter(|&(_, c)| c == '/')
+            .map(|(at, _)| at)
+            .chain([full.len()]);
+        let steps: Vec<Step> = ends
+            .filter(|&end| end > 1)
+            .map(|end| step::create_if_absent(&full[..end], Bytes::new()))
+            .collect();
         if steps.len() > MULTI_MAX_STEPS {
-            let detail = format!("the path has {} elements, the limit is {MULTI_MAX_STEPS}", steps.len());
+            let detail =
+                format!("the path has {} elements, the limit is {MULTI_MAX_STEPS}", steps.len());
             return Err(Error::never(Code::LimitExceeded, path, detail));
         }
         if !steps.is_empty() {
@@ -599,8 +627,8 @@ impl Client {
         Ok(())
     }
 
-    /// Deletes a znode and everything below it, and returns the number of deleted znodes. It deletes the deepest ones
-    /// first, in several steps. Each step is atomic; the whole is not.
+    /// Deletes a znode and everything below it, and returns the number of deleted znodes. It
+    /// deletes the deepest ones first, in several steps. Each step is atomic; the whole is not.
     ///
     /// Errors: `NoNode` if there was none, `NoAuth`; what was deleted before stays deleted.
     pub async fn delete_tree(&self, path: impl Into<String>) -> Result<u64> {
@@ -643,7 +671,14 @@ impl Client {
     /// Errors: `NoNode` if there is none.
     pub fn quota(&self, path: impl Into<String>) -> ReadCall<Quota> {
         ReadCall::new(self, Read::Quota(path.into()), |answer, _| match answer {
-            Answer::Quota { count, bytes, count_limit, bytes_limit, count_hard_limit, bytes_hard_limit } => {
+            Answer::Quota {
+                count,
+                bytes,
+                count_limit,
+                bytes_limit,
+                count_hard_limit,
+                bytes_hard_limit,
+            } => {
                 let limit = |limit: i64| u64::try_from(limit).ok();
                 let limits = QuotaLimits {
                     count: limit(count_limit),
@@ -657,8 +692,9 @@ impl Client {
         })
     }
 
-    /// Sets the quota of a path. It is stored where ZooKeeper stores it (`/zookeeper/quota<path>/zookeeper_limits`), so
-    /// that it applies to every protocol. Limits that are all `None` remove it.
+    /// Sets the quota of a path. It is stored where ZooKeeper stores it
+    /// (`/zookeeper/quota<path>/zookeeper_limits`), so that it applies to every protocol. Limits
+    /// that are all `None` remove it.
     ///
     /// Errors: `NoAuth`; `BadArguments` on `/`.
     pub async fn set_quota(&self, path: &str, limits: QuotaLimits) -> Result<()> {
@@ -671,9 +707,14 @@ impl Client {
         let limits_path = format!("{home}/zookeeper_limits");
         let write = if limits == QuotaLimits::default() {
             let limits = Compare::Exists(limits_path.clone());
-            Write::Txn { compare: vec![limits], then: vec![step::delete(limits_path)], or_else: vec![] }
+            Write::Txn {
+                compare: vec![limits],
+                then: vec![step::delete(limits_path)],
+                or_else: vec![],
+            }
         } else {
-            let ends = home.char_indices().skip("/zookeeper/quota/".len()).filter(|&(_, c)| c == '/');
+            let ends =
+                home.char_indices().skip("/zookeeper/quota/".len()).filter(|&(_, c)| c == '/');
             let mut steps: Vec<Step> = ends
                 .map(|(at, _)| at)
                 .chain([home.len()])
@@ -689,10 +730,11 @@ impl Client {
     /// Sends a write to paths that are derived from this one; errors name this one.
     async fn write_for(&self, path: &str, write: Write) -> Result<()> {
         let mut awaited = Awaited::new(self.clone());
-        let done = match awaited.start_write(write, self.inner.operation_timeout.into(), Waker::noop()) {
-            Ok(()) => awaited.await,
-            Err(error) => Err(error),
-        };
+        let done =
+            match awaited.start_write(write, self.inner.operation_timeout.into(), Waker::noop()) {
+                Ok(()) => awaited.await,
+                Err(error) => Err(error),
+            };
         done.map(drop).map_err(|error| error.map_about(|_| Some(path.into())))
     }
 
@@ -704,8 +746,8 @@ impl Client {
         })
     }
 
-    /// Waits until the node that serves this client has everything that was acknowledged to any client before. Later
-    /// local reads show it. Returns the zxid that the node has reached.
+    /// Waits until the node that serves this client has everything that was acknowledged to any
+    /// client before. Later local reads show it. Returns the zxid that the node has reached.
     pub fn sync(&self) -> ReadCall<Zxid> {
         ReadCall::new(self, Read::Sync, |answer, zxid| match answer {
             Answer::Synced => Some(zxid),
@@ -724,7 +766,8 @@ fn new_stat(reply: Reply, _: Zxid) -> Option<Stat> {
 impl QuotaLimits {
     /// ZooKeeper's text of a limits znode; -1 is no limit.
     fn text(self) -> String {
-        let limit = |limit: Option<u64>| limit.map_or(-1, |limit| i64::try_from(limit).unwrap_or(i64::MAX));
+        let limit =
+            |limit: Option<u64>| limit.map_or(-1, |limit| i64::try_from(limit).unwrap_or(i64::MAX));
         format!(
             "count={},bytes={}=;byteHardLimit={};countHardLimit={}",
             limit(self.count),

@@ -7,7 +7,8 @@ use std::{collections::HashMap, sync::Mutex};
 use bytes::Bytes;
 use quorate_model::SessionId;
 
-/// What one client holds or acquires, by session, instance and the arguments of the release, which contain the id.
+/// What one client holds or acquires, by session, instance and the arguments of the release, which
+/// contain the id.
 pub(crate) type Claims = Mutex<HashMap<ClaimId, Claim>>;
 
 pub(crate) type ClaimId = (SessionId, String, Bytes);

@@ -1,8 +1,10 @@
-//! Which cluster to connect to when a program doesn't say: environment variables and the contexts of the command line.
+//! Which cluster to connect to when a program doesn't say: environment variables and the contexts
+//! of the command line.
 //!
-//! [`target`] uses the first of these: a connection string, a context by name, `QUORATE_ENDPOINTS`, the context in use,
-//! and a cluster that `quorate dev` runs on this machine. `QUORATE_TLS_CA`, `_CERT`, `_KEY` and `_SERVER_NAME` add what
-//! the connection string leaves out about TLS. [`credentials`] reads `QUORATE_TOKEN` and `QUORATE_AUTH`.
+//! [`target`] uses the first of these: a connection string, a context by name, `QUORATE_ENDPOINTS`,
+//! the context in use, and a cluster that `quorate dev` runs on this machine. `QUORATE_TLS_CA`,
+//! `_CERT`, `_KEY` and `_SERVER_NAME` add what the connection string leaves out about TLS.
+//! [`credentials`] reads `QUORATE_TOKEN` and `QUORATE_AUTH`.
 //!
 //! Not here: changing contexts from a program; `quorate context` does that.
 
@@ -83,10 +85,14 @@ impl Contexts {
     ///
     /// Errors: neither variable is set.
     pub fn file() -> Result<PathBuf, NoTarget> {
-        let variable = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-        let folder = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));
+        let variable =
+            |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+        let folder =
+            variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));
         let missing = "neither XDG_CONFIG_HOME nor HOME is set, so there is no place for contexts";
-        Ok(folder.ok_or_else(|| NoTarget::Unreadable(missing.into()))?.join("quorate/contexts.toml"))
+        Ok(folder
+            .ok_or_else(|| NoTarget::Unreadable(missing.into()))?
+            .join("quorate/contexts.toml"))
     }
 
     /// Reads the file. There are no contexts if it doesn't exist.
@@ -95,7 +101,9 @@ impl Contexts {
     pub fn read(file: &Path) -> Result<Self, NoTarget> {
         let unreadable = |why: String| NoTarget::Unreadable(format!("{}: {why}", file.display()));
         match text_file::read(file) {
-            Ok(text) => toml::from_str(&text).map_err(|why| unreadable(why.message().replace('\n', ", "))),
+            Ok(text) => {
+                toml::from_str(&text).map_err(|why| unreadable(why.message().replace('\n', ", ")))
+            }
             Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             Err(why) => Err(unreadable(why.to_string())),
         }
@@ -107,27 +115,39 @@ impl Contexts {
     pub fn named(&self, name: &str) -> Result<&Context, NoTarget> {
         self.contexts.get(name).ok_or_else(|| {
             let known: Vec<&str> = self.contexts.keys().map(String::as_str).collect();
-            let known = if known.is_empty() { "there are none".into() } else { format!("known: {}", known.join(", ")) };
-            NoTarget::UnknownContext(format!("no context {name:?}; {known}; add it with `quorate context add`"))
+            let known = if known.is_empty() {
+                "there are none".into()
+            } else {
+                format!("known: {}", known.join(", "))
+            };
+            NoTarget::UnknownContext(format!(
+                "no context {name:?}; {known}; add it with `quorate context add`"
+            ))
         })
     }
 }
 
-/// The connection string for a program that was given `endpoints`, the name of a `context`, or neither.
+/// The connection string for a program that was given `endpoints`, the name of a `context`, or
+/// neither.
 ///
-/// Errors: the context is unknown, the file of contexts is unreadable, or the connection string is malformed.
+/// Errors: the context is unknown, the file of contexts is unreadable, or the connection string is
+/// malformed.
 pub fn target(endpoints: Option<&str>, context: Option<&str>) -> Result<String> {
     let endpoints = without_tls_variables(endpoints, context)?;
     let tls = Target::parse(&endpoints)?.tls;
     // Variables are for connection strings that name no file.
-    let variables = if tls.is_some_and(|tls| tls != Tls::new()) { Vec::new() } else { tls_variables() };
+    let variables =
+        if tls.is_some_and(|tls| tls != Tls::new()) { Vec::new() } else { tls_variables() };
     Ok(with_parameters(&endpoints, &variables))
 }
 
 /// The connection string without what `QUORATE_TLS_...` would add to it.
 ///
 /// Errors: the context is unknown, or the file of contexts is unreadable.
-pub fn without_tls_variables(endpoints: Option<&str>, context: Option<&str>) -> Result<String, NoTarget> {
+pub fn without_tls_variables(
+    endpoints: Option<&str>,
+    context: Option<&str>,
+) -> Result<String, NoTarget> {
     if let Some(endpoints) = endpoints {
         return Ok(endpoints.into());
     }
@@ -152,8 +172,9 @@ fn variable(name: &str) -> Option<String> {
 
 /// Returns what the variables `QUORATE_TLS_...` set, as parameters of a connection string.
 pub fn tls_variables() -> Vec<(&'static str, String)> {
-    let value =
-        |parameter: &'static str| Some((parameter, variable(&format!("QUORATE_TLS_{}", parameter.to_uppercase()))?));
+    let value = |parameter: &'static str| {
+        Some((parameter, variable(&format!("QUORATE_TLS_{}", parameter.to_uppercase()))?))
+    };
     TLS_PARAMETERS.into_iter().filter_map(value).collect()
 }
 
@@ -165,11 +186,13 @@ pub fn with_parameters(endpoints: &str, parameters: &[(&str, String)]) -> String
     })
 }
 
-/// The token in `QUORATE_TOKEN` and the credential in `QUORATE_AUTH`, such as `digest:USER:PASSWORD`: schemes and secrets.
+/// The token in `QUORATE_TOKEN` and the credential in `QUORATE_AUTH`, such as
+/// `digest:USER:PASSWORD`: schemes and secrets.
 ///
 /// Errors: `BadArguments`, without the text, which is a secret.
 pub fn credentials() -> Result<Vec<(String, String)>> {
-    let token = variable("QUORATE_TOKEN").map(|secret| Ok((TOKEN.to_owned(), secret.trim().to_owned())));
+    let token =
+        variable("QUORATE_TOKEN").map(|secret| Ok((TOKEN.to_owned(), secret.trim().to_owned())));
     token.into_iter().chain(variable("QUORATE_AUTH").iter().map(|text| credential(text))).collect()
 }
 
@@ -179,15 +202,20 @@ pub fn credentials() -> Result<Vec<(String, String)>> {
 pub fn credential(text: &str) -> Result<(String, String)> {
     match text.split_once(':') {
         Some((scheme, secret)) if !scheme.is_empty() => Ok((scheme.into(), secret.into())),
-        _ => Err(Error::argument("credentials", "a credential has the form digest:USER:PASSWORD or token:SECRET")),
+        _ => Err(Error::argument(
+            "credentials",
+            "a credential has the form digest:USER:PASSWORD or token:SECRET",
+        )),
     }
 }
 
-/// The first of these addresses that accepts connections, so that one failed node does no harm: the client learns the other
-/// addresses from it. If none does, the first, which the error then names.
+/// The first of these addresses that accepts connections, so that one failed node does no harm: the
+/// client learns the other addresses from it. If none does, the first, which the error then names.
 fn first_listening<'a>(addresses: &[&'a str]) -> &'a str {
     let listens = |address: &&&str| {
-        address.parse().is_ok_and(|address| TcpStream::connect_timeout(&address, DEV_CONNECT_TIMEOUT).is_ok())
+        address
+            .parse()
+            .is_ok_and(|address| TcpStream::connect_timeout(&address, DEV_CONNECT_TIMEOUT).is_ok())
     };
     addresses.iter().find(listens).or(addresses.first()).copied().unwrap_or_default()
 }
@@ -201,7 +229,8 @@ mod tests {
         let listening = || std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a port");
         let first = listening();
         let second = listening();
-        let addresses = [&first, &second].map(|socket| socket.local_addr().expect("bound").to_string());
+        let addresses =
+            [&first, &second].map(|socket| socket.local_addr().expect("bound").to_string());
         let addresses = [addresses[0].as_str(), addresses[1].as_str()];
         assert_eq!(first_listening(&addresses), addresses[0]);
         drop(first);
@@ -212,11 +241,14 @@ mod tests {
 
     #[test]
     fn unknown_contexts_are_named_with_the_known_ones() {
-        let all: Contexts =
-            toml::from_str("current = \"a\"\n[contexts.a]\nendpoints = \"h:1\"\n").expect("well-formed");
+        let all: Contexts = toml::from_str("current = \"a\"\n[contexts.a]\nendpoints = \"h:1\"\n")
+            .expect("well-formed");
         assert_eq!(all.named("a").expect("it exists").endpoints, "h:1");
         let why = all.named("b").expect_err("it doesn't exist");
-        assert!(matches!(&why, NoTarget::UnknownContext(text) if text.contains("known: a")), "{why}");
+        assert!(
+            matches!(&why, NoTarget::UnknownContext(text) if text.contains("known: a")),
+            "{why}"
+        );
         let text = toml::to_string(&all).expect("serializable");
         assert_eq!(toml::from_str::<Contexts>(&text).expect("as written"), all);
     }
@@ -225,6 +257,9 @@ mod tests {
     fn parameters_follow_those_that_are_there() {
         let ca = [("ca", "/a".to_owned())];
         assert_eq!(with_parameters("quorates://h", &ca), "quorates://h?ca=/a");
-        assert_eq!(with_parameters("quorates://h?timeout=5s", &ca), "quorates://h?timeout=5s&ca=/a");
+        assert_eq!(
+            with_parameters("quorates://h?timeout=5s", &ca),
+            "quorates://h?timeout=5s&ca=/a"
+        );
     }
 }

@@ -1,12 +1,14 @@
 //! Calls of recipes: [`Client::call`], [`Client::query`], and notices from recipes to this session.
 //!
-//! A call is one write of the session, so it happens at most once. The recipe answers at once, or parks the call and
-//! answers later. The future hides the difference, also across a reconnect to another node.
+//! A call is one write of the session, so it happens at most once. The recipe answers at once, or
+//! parks the call and answers later. The future hides the difference, also across a reconnect to
+//! another node.
 //!
-//! The outcome of a call that is no longer wanted is always known: at its timeout, and after [`Canceller::cancel`], the
-//! cluster is asked to cancel it. If the answer was faster, the call returns that answer. Dropping the future cancels
-//! the call too, but then an answer that was faster is not seen. If the call may have acquired something (a lock, a
-//! job), cancel it and check its result instead.
+//! The outcome of a call that is no longer wanted is always known: at its timeout, and after
+//! [`Canceller::cancel`], the cluster is asked to cancel it. If the answer was faster, the call
+//! returns that answer. Dropping the future cancels the call too, but then an answer that was
+//! faster is not seen. If the call may have acquired something (a lock, a job), cancel it and check
+//! its result instead.
 //!
 //! Not here: what arguments and answers mean; each recipe documents its own.
 
@@ -36,8 +38,8 @@ use crate::{
 /// The answer of a recipe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Called {
-    /// The entry that answered; for a parked call not the one that made it. For a query, the state that the answer
-    /// shows.
+    /// The entry that answered; for a parked call not the one that made it. For a query, the state
+    /// that the answer shows.
     pub zxid: Zxid,
     /// The reply, in the form that the recipe documents.
     pub reply: Bytes,
@@ -61,8 +63,8 @@ pub struct Canceller {
 }
 
 impl Canceller {
-    /// Asks the cluster to cancel the call. Its future then returns `Cancelled`, or the answer if that was faster. Does
-    /// nothing to a call that is answered, or that was not awaited yet.
+    /// Asks the cluster to cancel the call. Its future then returns `Cancelled`, or the answer if
+    /// that was faster. Does nothing to a call that is answered, or that was not awaited yet.
     pub fn cancel(&self) {
         // An error means that the client is closed, and then all calls are over.
         let _ = self.client.send(Command::Withdraw(self.handle));
@@ -70,15 +72,16 @@ impl Canceller {
 }
 
 impl RecipeCall {
-    /// How long to wait, parked or not; by default the client's operation timeout. When it is over the call is
-    /// cancelled: `OperationTimeout` with [`Retry::Safe`](crate::model::Retry) means that it was not answered and never
-    /// will be.
+    /// How long to wait, parked or not; by default the client's operation timeout. When it is over
+    /// the call is cancelled: `OperationTimeout` with [`Retry::Safe`](crate::model::Retry) means
+    /// that it was not answered and never will be.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.options.timeout = timeout;
         self
     }
 
-    /// Makes the call valid in this session only. It fails with `SessionExpired` if the client has another one by then.
+    /// Makes the call valid in this session only. It fails with `SessionExpired` if the client has
+    /// another one by then.
     pub(crate) fn of(mut self, session: SessionId) -> Self {
         self.options.session = Some(session);
         self
@@ -100,7 +103,9 @@ impl Future for RecipeCall {
             return Poll::Pending;
         }
         Poll::Ready(match ready!(this.awaited.poll_done(context))?.write()? {
-            (Reply::Called(answer), zxid) => called(answer, &this.about).map(|reply| Called { zxid, reply }),
+            (Reply::Called(answer), zxid) => {
+                called(answer, &this.about).map(|reply| Called { zxid, reply })
+            }
             _ => Err(mismatch()),
         })
     }
@@ -149,9 +154,13 @@ impl std::future::IntoFuture for QueryCall {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             let about = format!("{}.{}", self.query.instance, self.query.method);
-            let call = ReadCall::new(&self.client, Read::Query(self.query), |answer, zxid| Some((answer, zxid)));
+            let call = ReadCall::new(&self.client, Read::Query(self.query), |answer, zxid| {
+                Some((answer, zxid))
+            });
             match call.consistency(self.consistency).timeout(self.timeout).await? {
-                (Answer::Queried(answer), zxid) => called(answer, &about).map(|reply| Called { zxid, reply }),
+                (Answer::Queried(answer), zxid) => {
+                    called(answer, &about).map(|reply| Called { zxid, reply })
+                }
                 _ => Err(mismatch()),
             }
         })
@@ -162,8 +171,9 @@ impl std::future::IntoFuture for QueryCall {
 pub struct Notices(Receiver<Notice>);
 
 impl Notices {
-    /// Returns the next notice; `None` after the client's task has ended. A notice without a payload means that earlier
-    /// ones were lost, here or in the cluster: read the current state again.
+    /// Returns the next notice; `None` after the client's task has ended. A notice without a
+    /// payload means that earlier ones were lost, here or in the cluster: read the current state
+    /// again.
     pub async fn next(&mut self) -> Option<Notice> {
         match self.0.recv().await {
             Ok(notice) => Some(notice),
@@ -178,12 +188,18 @@ impl Notices {
 impl Client {
     /// Calls a method of a recipe instance; [`RecipeCall`] has the options.
     ///
-    /// Errors: `UnknownInstance`, `Inactive`, `Suspended`; what the recipe itself refuses (`UnknownMethod`,
-    /// `BadArguments`, `NotOwner`, `StaleFence`, `Conflict`, `WouldBlock`, `LimitExceeded`, `Unsupported`,
-    /// `RecipeFailed`), with its message as detail; `Trapped` and `OutOfFuel`; for a parked call `DeadlinePassed` and
-    /// `Cancelled`. In all of these cases nothing was changed.
+    /// Errors: `UnknownInstance`, `Inactive`, `Suspended`; what the recipe itself refuses
+    /// (`UnknownMethod`, `BadArguments`, `NotOwner`, `StaleFence`, `Conflict`, `WouldBlock`,
+    /// `LimitExceeded`, `Unsupported`, `RecipeFailed`), with its message as detail; `Trapped` and
+    /// `OutOfFuel`; for a parked call `DeadlinePassed` and `Cancelled`. In all of these cases
+    /// nothing was changed.
     pub fn call(&self, instance: &str, method: &str, args: impl Into<Bytes>) -> RecipeCall {
-        let call = Call { instance: instance.into(), method: method.into(), args: args.into(), ..Call::default() };
+        let call = Call {
+            instance: instance.into(),
+            method: method.into(),
+            args: args.into(),
+            ..Call::default()
+        };
         RecipeCall {
             awaited: Awaited::new(self.clone()),
             about: [instance, ".", method].concat(),
@@ -208,8 +224,8 @@ impl Client {
         }
     }
 
-    /// Returns notices from recipes to this session from now on. At most [`quorate_model::limits::NOTICES_MAX`] wait
-    /// for a slow reader.
+    /// Returns notices from recipes to this session from now on. At most
+    /// [`quorate_model::limits::NOTICES_MAX`] wait for a slow reader.
     pub fn notices(&self) -> Notices {
         Notices(self.inner.shared.notices.subscribe())
     }

@@ -1,10 +1,11 @@
 //! [`Watch`]: an ordered stream of changes that survives reconnects.
 //!
-//! Each change is reported once, in the order of its (zxid, index), from the place where the watch began. Changes that
-//! were missed while disconnected are read from the cluster's history after the reconnect. If the history no longer has
-//! them, the stream returns [`WatchItem::Resync`] instead of skipping them silently. For a slow reader, at most
-//! [`QUEUE_MAX_ITEMS`] items or [`QUEUE_MAX_BYTES`] are kept here. Then the watch is halted at the cluster, and
-//! continues from the same place when half of them are read. So a slow reader costs other clients nothing.
+//! Each change is reported once, in the order of its (zxid, index), from the place where the watch
+//! began. Changes that were missed while disconnected are read from the cluster's history after the
+//! reconnect. If the history no longer has them, the stream returns [`WatchItem::Resync`] instead
+//! of skipping them silently. For a slow reader, at most [`QUEUE_MAX_ITEMS`] items or
+//! [`QUEUE_MAX_BYTES`] are kept here. Then the watch is halted at the cluster, and continues from
+//! the same place when half of them are read. So a slow reader costs other clients nothing.
 //!
 //! Not here: what changed data are for; see `examples/`.
 
@@ -53,8 +54,8 @@ impl Watching {
         Self { client, request, timeout }
     }
 
-    /// Also reports changes of everything below the znode. Then there is no `ChildrenChanged`, because the changes of
-    /// the children themselves are reported.
+    /// Also reports changes of everything below the znode. Then there is no `ChildrenChanged`,
+    /// because the changes of the children themselves are reported.
     pub fn recursive(mut self) -> Self {
         self.request.mode = WatchMode::PersistentRecursive;
         self
@@ -73,15 +74,15 @@ impl Watching {
         self
     }
 
-    /// Reports every change after `zxid`: that of a read ([`Client::last_zxid`]), or of the last event that was
-    /// processed.
+    /// Reports every change after `zxid`: that of a read ([`Client::last_zxid`]), or of the last
+    /// event that was processed.
     pub fn from(mut self, zxid: Zxid) -> Self {
         self.request.from = Some((zxid, u32::MAX));
         self
     }
 
-    /// Reports every change after this position, since one entry may have made several changes. An index of `None`
-    /// means all changes of the entry.
+    /// Reports every change after this position, since one entry may have made several changes. An
+    /// index of `None` means all changes of the entry.
     pub fn from_position(mut self, (zxid, index): (Zxid, Option<u32>)) -> Self {
         self.request.from = Some((zxid, index.unwrap_or(u32::MAX)));
         self
@@ -120,7 +121,9 @@ impl IntoFuture for Watching {
             let id = client.inner.watches.fetch_add(1, Ordering::Relaxed);
             let queue = Arc::new(Queue::new(request.from));
             let command = Command::Watch { id, request: Box::new(request), queue: queue.clone() };
-            client.send(command).map_err(|_| Error::never(Code::ClientClosed, path.as_str(), ""))?;
+            client
+                .send(command)
+                .map_err(|_| Error::never(Code::ClientClosed, path.as_str(), ""))?;
             let watch = Watch { queue, id, client };
             let armed = std::future::poll_fn(|context| {
                 let mut inner = lock(&watch.queue.0);
@@ -131,7 +134,11 @@ impl IntoFuture for Watching {
                 Poll::Pending
             });
             match tokio::time::timeout(timeout, armed).await {
-                Err(_) => Err(Error::not_done(Code::OperationTimeout, path, "the watch could not be armed")),
+                Err(_) => Err(Error::not_done(
+                    Code::OperationTimeout,
+                    path,
+                    "the watch could not be armed",
+                )),
                 Ok(()) => {
                     let failed = {
                         let mut inner = lock(&watch.queue.0);
@@ -160,14 +167,14 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Returns the next item. `None`: the watch is over, because the client was closed or a one-shot watch has reported
-    /// its change. After an error there is only `None`.
+    /// Returns the next item. `None`: the watch is over, because the client was closed or a
+    /// one-shot watch has reported its change. After an error there is only `None`.
     pub async fn next(&mut self) -> Option<Result<WatchItem>> {
         std::future::poll_fn(|context| self.poll(context)).await
     }
 
-    /// Every change after this zxid is reported. A read that follows is at least as new, so nothing is missed between
-    /// the two.
+    /// Every change after this zxid is reported. A read that follows is at least as new, so nothing
+    /// is missed between the two.
     pub fn established(&self) -> Zxid {
         let inner = lock(&self.queue.0);
         inner.established.or(inner.position.map(|(zxid, _)| zxid)).unwrap_or_default()

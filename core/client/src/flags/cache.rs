@@ -1,7 +1,9 @@
-//! The cached document of a flag set: one file per set, credentials and cluster, replaced as a whole.
+//! The cached document of a flag set: one file per set, credentials and cluster, replaced as a
+//! whole.
 //!
-//! The file begins with a line that names its format and a line of JSON about the document, which follows as it is. So
-//! a newer app reads what an older one has cached. A file that is damaged is renamed and reported, never used.
+//! The file begins with a line that names its format and a line of JSON about the document, which
+//! follows as it is. So a newer app reads what an older one has cached. A file that is damaged is
+//! renamed and reported, never used.
 
 use std::{
     fs, io,
@@ -81,16 +83,25 @@ impl Cache {
                         Some(cluster) => cluster == cached.cluster,
                         None => header.hosts.iter().any(|host| self.key.hosts.contains(host)),
                     };
-                    if wanted && newest.as_ref().is_none_or(|(confirmed, _)| header.confirmed > *confirmed) {
+                    if wanted
+                        && newest
+                            .as_ref()
+                            .is_none_or(|(confirmed, _)| header.confirmed > *confirmed)
+                    {
                         newest = Some((header.confirmed, cached));
                     }
                 }
-                Err(Unusable::Unreadable(error)) => problem = Some(self.failure("read", &file, &error)),
+                Err(Unusable::Unreadable(error)) => {
+                    problem = Some(self.failure("read", &file, &error))
+                }
                 Err(Unusable::Newer) => {}
                 Err(Unusable::Damaged(why)) => {
                     let aside = file.with_extension("damaged");
                     problem = Some(match fs::rename(&file, &aside) {
-                        Ok(()) => format!("the cached flags were damaged ({why}) and are now {}", aside.display()),
+                        Ok(()) => format!(
+                            "the cached flags were damaged ({why}) and are now {}",
+                            aside.display()
+                        ),
                         Err(error) => self.failure("set aside the damaged file", &file, &error),
                     });
                 }
@@ -106,7 +117,12 @@ impl Cache {
     /// Replaces the cached document.
     ///
     /// Errors: a sentence for people; the file is as before.
-    pub(super) fn write(&self, cluster: [u8; 16], version: Zxid, document: &[u8]) -> Result<(), String> {
+    pub(super) fn write(
+        &self,
+        cluster: [u8; 16],
+        version: Zxid,
+        document: &[u8],
+    ) -> Result<(), String> {
         let file = self.folder.join(format!("{}{}.flags", self.prefix, &hex(&cluster)[..16]));
         let header = Header {
             cluster: hex(&cluster),
@@ -121,8 +137,9 @@ impl Cache {
         self.replace(&file, &bytes).map_err(|error| self.failure("write", &file, &error))?;
         // These files are of another cluster that had the same addresses and is gone.
         for other in self.files().into_iter().flatten().filter(|other| *other != file) {
-            if read_file(&other).is_ok_and(|(header, _)| header.hosts.iter().any(|host| self.key.hosts.contains(host)))
-            {
+            if read_file(&other).is_ok_and(|(header, _)| {
+                header.hosts.iter().any(|host| self.key.hosts.contains(host))
+            }) {
                 let _ = fs::remove_file(other);
             }
         }
@@ -154,7 +171,10 @@ impl Cache {
         let mut files = Vec::new();
         for entry in entries {
             let entry = entry?;
-            if entry.file_name().to_str().is_some_and(|name| name.starts_with(&self.prefix) && name.ends_with(".flags"))
+            if entry
+                .file_name()
+                .to_str()
+                .is_some_and(|name| name.starts_with(&self.prefix) && name.ends_with(".flags"))
             {
                 files.push(entry.path());
             }
@@ -184,14 +204,18 @@ fn read_file(file: &Path) -> Result<(Header, Cached), Unusable> {
     let mut lines = bytes.splitn(3, |&byte| byte == b'\n');
     match lines.next() {
         Some(first) if first == FORMAT.as_bytes() => {}
-        Some(first) if first.starts_with(b"quorate-flags ") && first.len() < 32 => return Err(Unusable::Newer),
+        Some(first) if first.starts_with(b"quorate-flags ") && first.len() < 32 => {
+            return Err(Unusable::Newer);
+        }
         _ => return Err(Unusable::Damaged("its first line is wrong")),
     }
     let header: Option<Header> = lines.next().and_then(|line| serde_json::from_slice(line).ok());
     let (Some(header), Some(document)) = (header, lines.next()) else {
         return Err(Unusable::Damaged("its second line is wrong"));
     };
-    let cluster = (hex(&Sha256::digest(document)) == header.sha256).then(|| from_hex(&header.cluster)).flatten();
+    let cluster = (hex(&Sha256::digest(document)) == header.sha256)
+        .then(|| from_hex(&header.cluster))
+        .flatten();
     let Some(cluster) = cluster else { return Err(Unusable::Damaged("its checksum is wrong")) };
     let set = FlagSet::parse(document).map_err(|_| Unusable::Damaged("it holds no flags"))?;
     let age = unix_time().checked_sub(header.confirmed).map(Duration::from_secs);

@@ -1,4 +1,5 @@
-//! Keeps the flags of an app current: watches the znode, and reads the document when it has changed.
+//! Keeps the flags of an app current: watches the znode, and reads the document when it has
+//! changed.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +18,8 @@ use crate::{
     },
 };
 
-/// The first and the longest wait after the cluster has refused the flags. Permissions may be granted later.
+/// The first and the longest wait after the cluster has refused the flags. Permissions may be
+/// granted later.
 const RETRY_MIN: Duration = Duration::from_secs(2);
 const RETRY_MAX: Duration = Duration::from_secs(300);
 
@@ -34,7 +36,11 @@ pub(super) struct CachedDocument {
 }
 
 /// Follows the flag set for as long as a handle exists. `cached` is what the cache had.
-pub(super) async fn follow(shared: Arc<Shared>, cache: Option<Cache>, cached: Option<CachedDocument>) {
+pub(super) async fn follow(
+    shared: Arc<Shared>,
+    cache: Option<Cache>,
+    cached: Option<CachedDocument>,
+) {
     let mut follower = Follower { shared, cache, cached_document: cached, wait: RETRY_MIN };
     while follower.connected().await {
         let followed = follower.watch().await;
@@ -77,7 +83,8 @@ impl Follower {
         false
     }
 
-    /// Asks for a connection after the client has given up its own. The next state reports the result.
+    /// Asks for a connection after the client has given up its own. The next state reports the
+    /// result.
     async fn connect_again(&mut self, why: &Error) {
         if why.code() == Code::AuthFailed {
             self.shared.set_problem(format!("the flags are not updated: {why}"));
@@ -87,7 +94,8 @@ impl Follower {
 
         // Flags need no session. Whether a new one is opened is up to the program.
         let client = &self.shared.client;
-        let command = if client.inner.sessionless { Command::Reopen } else { Command::ConnectForReaders };
+        let command =
+            if client.inner.sessionless { Command::Reopen } else { Command::ConnectForReaders };
         // An error means that the client's task has ended.
         let _ = client.send(command);
     }
@@ -151,9 +159,11 @@ impl Follower {
         Ok(())
     }
 
-    /// The app keeps the values that it has: a set is deleted by mistake more often than on purpose.
+    /// The app keeps the values that it has: a set is deleted by mistake more often than on
+    /// purpose.
     async fn deleted(&mut self) {
-        self.shared.set_problem(format!("there is no flag set {} in the cluster", self.shared.path));
+        self.shared
+            .set_problem(format!("there is no flag set {} in the cluster", self.shared.path));
     }
 
     /// Uses a document from the cluster, if it is valid.
@@ -170,7 +180,8 @@ impl Follower {
         let set = match parsed {
             Ok(set) => Arc::new(set),
             Err(why) => {
-                let problem = format!("the new version of {} can't be used: {why}", self.shared.path);
+                let problem =
+                    format!("the new version of {} can't be used: {why}", self.shared.path);
                 return self.shared.set_problem(problem);
             }
         };
@@ -186,7 +197,8 @@ impl Follower {
         self.shared.set_problem(String::new());
         self.shared.send_changes(changed);
         if let Some((cluster, version)) = version {
-            self.cached_document = Some(CachedDocument { cluster, version, document, written_at: None });
+            self.cached_document =
+                Some(CachedDocument { cluster, version, document, written_at: None });
             self.write().await;
         }
     }
@@ -201,7 +213,11 @@ impl Follower {
             }
             changed
         });
-        if self.cached_document.as_ref().is_some_and(|cached_document| cached_document.written_at.is_none()) {
+        if self
+            .cached_document
+            .as_ref()
+            .is_some_and(|cached_document| cached_document.written_at.is_none())
+        {
             self.write().await;
         }
     }
@@ -229,13 +245,16 @@ impl Follower {
 
     /// Writes the cache, outside of the runtime's threads.
     async fn write(&mut self) {
-        let (Some(cache), Some(cached_document)) = (&self.cache, &mut self.cached_document) else { return };
+        let (Some(cache), Some(cached_document)) = (&self.cache, &mut self.cached_document) else {
+            return;
+        };
         cached_document.written_at = Some(self.shared.client.inner.shared.clock.now_ms());
         let cache = cache.clone();
         let cluster = cached_document.cluster;
         let version = cached_document.version;
         let document = cached_document.document.clone();
-        let written = tokio::task::spawn_blocking(move || cache.write(cluster, version, &document)).await;
+        let written =
+            tokio::task::spawn_blocking(move || cache.write(cluster, version, &document)).await;
         if let Ok(Err(problem)) = written {
             self.shared.set_problem(problem);
         }

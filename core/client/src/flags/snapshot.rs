@@ -40,7 +40,8 @@ pub struct Resolution {
     pub value: Option<Value>,
     /// The name of the value's variant.
     pub variant: Option<String>,
-    /// The reason as OpenFeature names it: `STATIC`, `TARGETING_MATCH`, `DEFAULT`, `DISABLED` or `ERROR`.
+    /// The reason as OpenFeature names it: `STATIC`, `TARGETING_MATCH`, `DEFAULT`, `DISABLED` or
+    /// `ERROR`.
     pub reason: &'static str,
     /// Why the default in the call is used, unless the flag says so itself.
     pub error: Option<EvaluationError>,
@@ -73,12 +74,14 @@ impl Snapshot {
 
     /// Returns the value of a text flag.
     pub fn string(&self, name: &str, default: &str) -> String {
-        self.typed(name, Kind::String, |value| value.as_str().map(str::to_owned)).unwrap_or_else(|| default.into())
+        self.typed(name, Kind::String, |value| value.as_str().map(str::to_owned))
+            .unwrap_or_else(|| default.into())
     }
 
     /// Returns the value of a flag with a whole number.
     pub fn integer(&self, name: &str, default: i64) -> i64 {
-        let integer = |value: &Value| value.as_i64().or_else(|| value.as_f64().map(|number| number as i64));
+        let integer =
+            |value: &Value| value.as_i64().or_else(|| value.as_f64().map(|number| number as i64));
         self.typed(name, Kind::Integer, integer).unwrap_or(default)
     }
 
@@ -96,7 +99,8 @@ impl Snapshot {
         self.evaluate(name, kind, None, |evaluated, _| evaluated.ok()?.value.and_then(&convert))
     }
 
-    /// The value of a flag with all that is known about it. `context` adds to that of the flags, for this evaluation.
+    /// The value of a flag with all that is known about it. `context` adds to that of the flags,
+    /// for this evaluation.
     pub fn resolve(&self, name: &str, kind: Kind, context: Option<&Context>) -> Resolution {
         self.evaluate(name, kind, context, |evaluated, source| {
             let age = if source == Source::Default { None } else { self.age() };
@@ -123,7 +127,8 @@ impl Snapshot {
         })
     }
 
-    /// Evaluates a flag in the newest document that has it. What is wrong with the flag is reported once.
+    /// Evaluates a flag in the newest document that has it. What is wrong with the flag is reported
+    /// once.
     fn evaluate<T>(
         &self,
         name: &str,
@@ -166,8 +171,9 @@ impl Snapshot {
         names.sort_unstable();
         names.dedup();
         let value = |snapshot: &Self, name: &str| {
-            snapshot
-                .evaluate(name, Kind::Any, None, |evaluated, _| evaluated.ok().and_then(|found| found.value.cloned()))
+            snapshot.evaluate(name, Kind::Any, None, |evaluated, _| {
+                evaluated.ok().and_then(|found| found.value.cloned())
+            })
         };
         names.retain(|name| value(self, name) != value(other, name));
         names
@@ -178,13 +184,15 @@ impl Snapshot {
         self.values.source
     }
 
-    /// How old the values may be: the time since the cluster last confirmed that they are current. `None` without
-    /// values from the cluster, and where this device's clock went back.
+    /// How old the values may be: the time since the cluster last confirmed that they are current.
+    /// `None` without values from the cluster, and where this device's clock went back.
     pub fn age(&self) -> Option<Duration> {
         Some(match self.values.confirmed? {
             Confirmed::Now => Duration::ZERO,
             Confirmed::At(at, age) => {
-                age + Duration::from_millis(self.shared.client.inner.shared.clock.now_ms().saturating_sub(at))
+                age + Duration::from_millis(
+                    self.shared.client.inner.shared.clock.now_ms().saturating_sub(at),
+                )
             }
         })
     }
@@ -192,6 +200,9 @@ impl Snapshot {
 
 impl std::fmt::Debug for Snapshot {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Snapshot").field("source", &self.source()).field("age", &self.age()).finish_non_exhaustive()
+        f.debug_struct("Snapshot")
+            .field("source", &self.source())
+            .field("age", &self.age())
+            .finish_non_exhaustive()
     }
 }

@@ -1,8 +1,8 @@
 //! [`Barrier`]: lets sessions wait for each other. Each key has a rendez-vous, a double barrier, a gate and a latch,
 //! which are independent of each other.
 //!
-//! At a rendez-vous and a double barrier, no party continues before all have arrived; parties whose session has ended
-//! don't count. Not here: an order among those that continue together.
+//! At a rendez-vous and a double barrier, no party continues before all have arrived; parties whose
+//! session has ended don't count. Not here: an order among those that continue together.
 
 use std::time::Duration;
 
@@ -97,17 +97,21 @@ impl Barrier {
         self
     }
 
-    /// Waits until this many parties wait, 1 to [`PARTIES_MAX`]; then all continue. Later ones form the next round.
+    /// Waits until this many parties wait, 1 to [`PARTIES_MAX`]; then all continue. Later ones form
+    /// the next round.
     ///
-    /// Errors: `Conflict`: the others wait for another number; as [`Lock::acquire`](super::lock::Lock::acquire).
+    /// Errors: `Conflict`: the others wait for another number; as
+    /// [`Lock::acquire`](super::lock::Lock::acquire).
     pub async fn wait(&self, parties: u64) -> Result<()> {
         check_range("parties", parties, 1..=PARTIES_MAX)?;
-        let args = Args::key(&self.key)?.with("holder", self.instance.new_holder_id()).with("parties", parties);
+        let args = Args::key(&self.key)?
+            .with("holder", self.instance.new_holder_id())
+            .with("parties", parties);
         self.park("wait", args).await
     }
 
-    /// Waits until this many parties have entered; then all are inside. Releasing the guard waits until all have left;
-    /// dropping it leaves without waiting.
+    /// Waits until this many parties have entered; then all are inside. Releasing the guard waits
+    /// until all have left; dropping it leaves without waiting.
     ///
     /// Errors: `Conflict`: others are inside, or enter for another number; as [`Barrier::wait`].
     pub async fn enter(&self, parties: u64) -> Result<Guard> {
@@ -120,7 +124,8 @@ impl Barrier {
         Ok(grant.obtain(self.timeout).await?.0)
     }
 
-    /// Closes the gate, so that [`Barrier::pass`] waits. With `ephemeral` it opens when this session ends.
+    /// Closes the gate, so that [`Barrier::pass`] waits. With `ephemeral` it opens when this
+    /// session ends.
     ///
     /// Errors: `Conflict`: it is closed already.
     pub async fn close(&self, ephemeral: bool) -> Result<()> {
@@ -157,7 +162,11 @@ impl Barrier {
     /// Errors: `NotFound`: there is no latch.
     pub async fn count_down(&self, by: u64) -> Result<u64> {
         check_range("by", by, 1..=u32::MAX.into())?;
-        Ok(self.instance.call_as::<Count>("latch-count-down", Args::key(&self.key)?.with("by", by)).await?.count)
+        Ok(self
+            .instance
+            .call_as::<Count>("latch-count-down", Args::key(&self.key)?.with("by", by))
+            .await?
+            .count)
     }
 
     /// Waits until the latch is at 0. It stays known for an hour after it has reached 0.

@@ -1,7 +1,8 @@
-//! [`Counter`], [`Shared`], [`Bucket`], [`Ids`]: numbers, shared values, rate limits and ids, each under a key of its
-//! own kind.
+//! [`Counter`], [`Shared`], [`Bucket`], [`Ids`]: numbers, shared values, rate limits and ids, each
+//! under a key of its own kind.
 //!
-//! Every call is atomic, and happens at most once. Nothing wraps around. Not here: owners and waiting.
+//! Every call is atomic, and happens at most once. Nothing wraps around. Not here: owners and
+//! waiting.
 
 use std::{ops::Range, time::Duration};
 
@@ -36,10 +37,22 @@ impl Client {
         Shared { instance: Instance::new(self, "counter"), key: key.into() }
     }
 
-    /// The token bucket of this key. It holds `capacity` tokens, and gets `refill` back in every `period`. It is full
-    /// at first.
-    pub fn bucket(&self, key: impl Into<String>, capacity: u64, refill: u64, period: Duration) -> Bucket {
-        Bucket { instance: Instance::new(self, "counter"), key: key.into(), capacity, refill, period }
+    /// The token bucket of this key. It holds `capacity` tokens, and gets `refill` back in every
+    /// `period`. It is full at first.
+    pub fn bucket(
+        &self,
+        key: impl Into<String>,
+        capacity: u64,
+        refill: u64,
+        period: Duration,
+    ) -> Bucket {
+        Bucket {
+            instance: Instance::new(self, "counter"),
+            key: key.into(),
+            capacity,
+            refill,
+            period,
+        }
     }
 
     /// Unique ids, fetched `batch` at a time.
@@ -90,11 +103,20 @@ impl Counter {
             #[serde(default)]
             previous: Option<i64>,
         }
-        Ok(self.instance.call_as::<Set>("set", Args::key(&self.key)?.with("value", value)).await?.previous)
+        Ok(self
+            .instance
+            .call_as::<Set>("set", Args::key(&self.key)?.with("value", value))
+            .await?
+            .previous)
     }
 
-    /// Sets it if its value is `expect` (`None`: if there is none). Otherwise returns `Err` with its value.
-    pub async fn compare_and_set(&self, expect: Option<i64>, value: i64) -> Result<Result<(), Option<i64>>> {
+    /// Sets it if its value is `expect` (`None`: if there is none). Otherwise returns `Err` with
+    /// its value.
+    pub async fn compare_and_set(
+        &self,
+        expect: Option<i64>,
+        value: i64,
+    ) -> Result<Result<(), Option<i64>>> {
         #[derive(Deserialize)]
         struct Swap {
             swapped: bool,
@@ -159,10 +181,11 @@ impl Shared {
         Ok(self.instance.query("value-get", Args::key(&self.key)?).await?.0)
     }
 
-    /// Sets it, and returns its new version. With `version`, only if that is the current one; 0 means that there is
-    /// none yet.
+    /// Sets it, and returns its new version. With `version`, only if that is the current one; 0
+    /// means that there is none yet.
     ///
-    /// Errors: `Conflict`: the version is another; `BadArguments`: null, or larger than [`VALUE_MAX_BYTES`].
+    /// Errors: `Conflict`: the version is another; `BadArguments`: null, or larger than
+    /// [`VALUE_MAX_BYTES`].
     pub async fn set(&self, value: impl Into<Payload>, version: Option<u64>) -> Result<u64> {
         #[derive(Deserialize)]
         struct Set {
@@ -174,7 +197,10 @@ impl Shared {
             return Err(Error::argument("value", "null is no value; delete it instead"));
         }
         if bytes > VALUE_MAX_BYTES {
-            return Err(Error::argument("value", format!("too large: {bytes} bytes, limit {VALUE_MAX_BYTES}")));
+            return Err(Error::argument(
+                "value",
+                format!("too large: {bytes} bytes, limit {VALUE_MAX_BYTES}"),
+            ));
         }
         let args = Args::key(&self.key)?.with_json("value", &value).with("version", version);
         Ok(self.instance.call_as::<Set>("value-set", args).await?.version)
@@ -184,7 +210,10 @@ impl Shared {
     ///
     /// Errors: `NotFound`; `Conflict`.
     pub async fn delete(&self, version: Option<u64>) -> Result<()> {
-        self.instance.call("value-delete", Args::key(&self.key)?.with("version", version)).await.map(drop)
+        self.instance
+            .call("value-delete", Args::key(&self.key)?.with("version", version))
+            .await
+            .map(drop)
     }
 }
 
@@ -215,8 +244,8 @@ impl Bucket {
         self
     }
 
-    /// Takes this many tokens, and returns how many are left. If there are too few, returns `Err` with the time to
-    /// wait.
+    /// Takes this many tokens, and returns how many are left. If there are too few, returns `Err`
+    /// with the time to wait.
     ///
     /// Errors: `LimitExceeded`: more than the bucket can hold.
     pub async fn take(&self, tokens: u64) -> Result<Result<u64, Duration>> {
@@ -224,14 +253,16 @@ impl Bucket {
         check_range("refill", self.refill, 1..=TOKENS_MAX)?;
         check_range("period in ms", millis(self.period), 1..=millis(PERIOD_MAX))?;
         check_range("tokens", tokens, 1..=TOKENS_MAX)?;
-        let args = Args::key(&self.key)?.with("capacity", self.capacity).with("refill", self.refill);
+        let args =
+            Args::key(&self.key)?.with("capacity", self.capacity).with("refill", self.refill);
         let args = args.with_ms("per-ms", Some(self.period)).with("tokens", tokens);
         let reply = self.instance.call_as::<TakeReply>("take", args).await?;
         Ok(if reply.allowed { Ok(reply.left) } else { Err(Duration::from_millis(reply.retry_ms)) })
     }
 }
 
-/// A source of ids, from 1 up. Each id is used only once in the cluster; there is no order between clients.
+/// A source of ids, from 1 up. Each id is used only once in the cluster; there is no order between
+/// clients.
 #[derive(Debug)]
 pub struct Ids {
     instance: Instance,

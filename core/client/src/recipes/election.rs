@@ -1,7 +1,7 @@
 //! [`Election`]: candidates with data and priority, one leader, hand-over, and a stream of leaders.
 //!
-//! A leader leads as long as its session lives and it does not resign. Its guard has the fencing token. Not here: time
-//! limits for leaders.
+//! A leader leads as long as its session lives and it does not resign. Its guard has the fencing
+//! token. Not here: time limits for leaders.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use quorate_model::{SessionId, Zxid};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Args, EventAction, FromPayload, Guard, Instance, Payload, Value, check_holder, check_range, guard::Grant, observe,
-    or_none, payload,
+    Args, EventAction, FromPayload, Guard, Instance, Payload, Value, check_holder, check_range,
+    guard::Grant, observe, or_none, payload,
 };
 use crate::{client::Client, types::error::Result};
 
@@ -112,8 +112,9 @@ impl Election {
         self
     }
 
-    /// The id under which others see this candidate and can hand over to it: 1 to 64 letters, digits, `-`, `_`, `.` or
-    /// `:`. One session can have several candidates with several ids. By default a unique one is made.
+    /// The id under which others see this candidate and can hand over to it: 1 to 64 letters,
+    /// digits, `-`, `_`, `.` or `:`. One session can have several candidates with several ids. By
+    /// default a unique one is made.
     pub fn id(mut self, id: impl Into<String>) -> Self {
         self.id = Some(id.into());
         self
@@ -125,8 +126,8 @@ impl Election {
         self
     }
 
-    /// Its priority, 0 to [`PRIORITY_MAX`]; 0 by default. The highest leads first. Among equals, first come, first
-    /// served.
+    /// Its priority, 0 to [`PRIORITY_MAX`]; 0 by default. The highest leads first. Among equals,
+    /// first come, first served.
     pub fn priority(mut self, priority: u64) -> Self {
         self.priority = priority;
         self
@@ -138,7 +139,8 @@ impl Election {
         self
     }
 
-    /// Waits until this candidate leads. Dropping the future withdraws the candidate; releasing the guard resigns.
+    /// Waits until this candidate leads. Dropping the future withdraws the candidate; releasing the
+    /// guard resigns.
     ///
     /// Errors: as [`Lock::acquire`](super::lock::Lock::acquire).
     pub async fn campaign(&self) -> Result<Guard> {
@@ -160,13 +162,20 @@ impl Election {
                 check_holder("id", id)?;
                 id.clone()
             }
-            // Other clients use this id, unlike that of a lock's holder, so it must be unique among all sessions.
+            // Other clients use this id, unlike that of a lock's holder, so it must be unique among
+            // all sessions.
             None => format!("{}-{}", self.instance.session().await?, self.instance.new_holder_id()),
         };
         let key = key.with("holder", holder.as_str());
         let campaign = key.clone().with("priority", self.priority).with("wait-ms", wait_ms);
         let acquire = ("campaign", campaign.with_meta("data", &self.data)?);
-        Ok(Grant { instance: self.instance.clone(), acquire, release: ("resign", key), holder, lease: None })
+        Ok(Grant {
+            instance: self.instance.clone(),
+            acquire,
+            release: ("resign", key),
+            holder,
+            lease: None,
+        })
     }
 
     fn of(&self, guard: &Guard) -> Result<Args> {
@@ -190,12 +199,14 @@ impl Election {
             leader: Leader,
         }
         check_holder("to", to)?;
-        let next = self.instance.call_as::<Next>("hand-over", self.of(guard)?.with("to", to)).await?;
+        let next =
+            self.instance.call_as::<Next>("hand-over", self.of(guard)?.with("to", to)).await?;
         guard.handed_over();
         Ok(next.leader)
     }
 
-    /// Deposes the leader, or only the one with this token, and returns it. The leader gets a notice with the reason.
+    /// Deposes the leader, or only the one with this token, and returns it. The leader gets a
+    /// notice with the reason.
     ///
     /// Errors: `NotFound`: there is no leader; `StaleFence`: the leader's token is another.
     pub async fn depose(&self, reason: impl Into<Payload>, token: Option<Zxid>) -> Result<Leader> {
@@ -214,7 +225,11 @@ impl Election {
             deposed: Leader<D>,
         }
         let args = Args::key(&self.key)?.with_reason(reason.into())?;
-        Ok(self.instance.call_as::<Deposed<D>>("depose", args.with("token", token.map(|token| token.0))).await?.deposed)
+        Ok(self
+            .instance
+            .call_as::<Deposed<D>>("depose", args.with("token", token.map(|token| token.0)))
+            .await?
+            .deposed)
     }
 
     /// Returns the current leader.
@@ -238,7 +253,9 @@ impl Election {
     }
 
     /// Returns the current leader and then every change, also a leader that led only for a moment.
-    pub fn observe(&self) -> impl Stream<Item = Result<ElectionState>> + Send + Unpin + 'static + use<> {
+    pub fn observe(
+        &self,
+    ) -> impl Stream<Item = Result<ElectionState>> + Send + Unpin + 'static + use<> {
         self.observe_as()
     }
 
@@ -246,13 +263,15 @@ impl Election {
     pub fn observe_as<D: FromPayload>(
         &self,
     ) -> impl Stream<Item = Result<ElectionState<D>>> + Send + Unpin + 'static + use<D> {
-        let watching = self.instance.client.watch(&self.instance.path(&format!("events/{}", self.key)));
+        let watching =
+            self.instance.client.watch(&self.instance.path(&format!("events/{}", self.key)));
         let this = Self { instance: self.instance.for_watch(), ..self.clone() };
         let instance = self.instance.clone();
         let read_state = move || {
             let this = this.clone();
             async move {
-                let (reply, zxid) = this.instance.query::<LeaderReply<D>>("leader", Args::key(&this.key)?).await?;
+                let (reply, zxid) =
+                    this.instance.query::<LeaderReply<D>>("leader", Args::key(&this.key)?).await?;
                 Ok((reply.into(), zxid))
             }
             .boxed()

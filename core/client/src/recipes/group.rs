@@ -1,7 +1,7 @@
 //! [`Group`]: members with metadata and tags, and a stream of members that join and leave.
 //!
-//! A member is present as long as its session lives. With a grace period it may be absent for a while, as in a rolling
-//! restart, without any event. Not here: which member does what.
+//! A member is present as long as its session lives. With a grace period it may be absent for a
+//! while, as in a rolling restart, without any event. Not here: which member does what.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use quorate_model::{SessionId, Zxid};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Args, EventAction, FromPayload, Guard, Instance, Payload, Value, check_key, check_range, guard::Grant, millis,
-    observe, payload,
+    Args, EventAction, FromPayload, Guard, Instance, Payload, Value, check_key, check_range,
+    guard::Grant, millis, observe, payload,
 };
 use crate::{
     client::Client,
@@ -114,7 +114,14 @@ impl Group {
 
     /// Returns a new member; its id must be unique in this group.
     pub fn member(&self, id: impl Into<String>) -> Joining {
-        Joining { group: self.clone(), id: id.into(), meta: None, tags: None, grace: None, takeover: false }
+        Joining {
+            group: self.clone(),
+            id: id.into(),
+            meta: None,
+            tags: None,
+            grace: None,
+            takeover: false,
+        }
     }
 
     /// Returns the members in order of their ids, absent ones last.
@@ -128,7 +135,8 @@ impl Group {
     }
 
     async fn list<D: FromPayload>(&self) -> Result<(Vec<Member<D>>, Zxid)> {
-        let (mut members, zxid): (Vec<Member<D>>, _) = self.instance.list("members", self.args()?).await?;
+        let (mut members, zxid): (Vec<Member<D>>, _) =
+            self.instance.list("members", self.args()?).await?;
         members.sort_by_key(|member| !member.present);
         Ok((members, zxid))
     }
@@ -155,9 +163,9 @@ impl Group {
         self.instance.call("expel", args).await.map(drop)
     }
 
-    /// Returns all members, and then each change, in order. Reading a large group takes several requests. A change
-    /// during that time is reported after the list, even if the list shows it already. The last item about an id is the
-    /// current one.
+    /// Returns all members, and then each change, in order. Reading a large group takes several
+    /// requests. A change during that time is reported after the list, even if the list shows it
+    /// already. The last item about an id is the current one.
     pub fn observe(&self) -> impl Stream<Item = Result<Change>> + Send + Unpin + 'static + use<> {
         self.observe_as()
     }
@@ -166,12 +174,14 @@ impl Group {
     pub fn observe_as<D: FromPayload>(
         &self,
     ) -> impl Stream<Item = Result<Change<D>>> + Send + Unpin + 'static + use<D> {
-        let watching = self.instance.client.watch(&self.instance.path(&format!("events/{}", self.group)));
+        let watching =
+            self.instance.client.watch(&self.instance.path(&format!("events/{}", self.group)));
         let this = Self { instance: self.instance.for_watch(), ..self.clone() };
         let instance = self.instance.clone();
         let read_state = move || {
             let this = this.clone();
-            async move { this.list().await.map(|(members, zxid)| (Change::Members(members), zxid)) }.boxed()
+            async move { this.list().await.map(|(members, zxid)| (Change::Members(members), zxid)) }
+                .boxed()
         };
         #[derive(Deserialize)]
         struct MemberEvent {
@@ -188,7 +198,9 @@ impl Group {
             Ok(match event.as_str() {
                 "joined" => EventAction::Report(Change::Joined(member)),
                 "updated" => EventAction::Report(Change::Updated(member)),
-                "left" => EventAction::Report(Change::Left(Member { present: false, ..member }, reason)),
+                "left" => {
+                    EventAction::Report(Change::Left(Member { present: false, ..member }, reason))
+                }
                 // An event of a newer recipe: read the current members instead.
                 _ => EventAction::ReadState,
             })
@@ -210,8 +222,8 @@ impl Joining {
         self
     }
 
-    /// Makes it a stable member: when its session ends, the group waits this long for its return, 1 ms to
-    /// [`GRACE_MAX`], before it has left. It also takes over its id from an older session.
+    /// Makes it a stable member: when its session ends, the group waits this long for its return, 1
+    /// ms to [`GRACE_MAX`], before it has left. It also takes over its id from an older session.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = Some(grace);
         self
@@ -227,7 +239,10 @@ impl Joining {
         check_range("grace in ms", self.grace.map_or(1, millis), 1..=millis(GRACE_MAX))?;
         if let Some(tags) = &self.tags {
             if tags.len() > TAGS_MAX {
-                return Err(Error::argument("tags", format!("too many: {}, limit {TAGS_MAX}", tags.len())));
+                return Err(Error::argument(
+                    "tags",
+                    format!("too many: {}, limit {TAGS_MAX}", tags.len()),
+                ));
             }
             tags.iter().try_for_each(|tag| check_key("tags", tag))?;
         }
@@ -235,16 +250,25 @@ impl Joining {
         Ok(args.with("tags", self.tags.clone()))
     }
 
-    /// Joins, and returns whether it was a member before. Releasing or dropping the guard leaves the group. With
-    /// [`Guard::keep`] it stays until the session ends, when a grace period begins.
+    /// Joins, and returns whether it was a member before. Releasing or dropping the guard leaves
+    /// the group. With [`Guard::keep`] it stays until the session ends, when a grace period begins.
     ///
     /// Errors: `Conflict`: another session has the id.
     pub async fn join(&self) -> Result<(Guard, bool)> {
-        let args = self.args()?.with_ms("grace-ms", self.grace).with("takeover", self.takeover.then_some(true));
+        let args = self
+            .args()?
+            .with_ms("grace-ms", self.grace)
+            .with("takeover", self.takeover.then_some(true));
         let release = ("leave", self.group.of(&self.id)?);
         let instance = self.group.instance.clone();
         let limit = Some(instance.client.inner.operation_timeout);
-        let grant = Grant { instance, acquire: ("join", args), release, holder: self.id.clone(), lease: None };
+        let grant = Grant {
+            instance,
+            acquire: ("join", args),
+            release,
+            holder: self.id.clone(),
+            lease: None,
+        };
         let (guard, granted) = grant.obtain(limit).await?;
         Ok((guard, granted.returned))
     }

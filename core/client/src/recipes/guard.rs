@@ -2,15 +2,16 @@
 //!
 //! Guarantees:
 //!
-//! - A guard reports its loss before the cluster grants the same to another client because the session ended (rules.md
-//!   13: by this machine's own clock, from the send time of the last confirmed ping). Once lost it stays lost.
+//! - A guard reports its loss before the cluster grants the same to another client because the
+//!   session ended (rules.md 13: by this machine's own clock, from the send time of the last
+//!   confirmed ping). Once lost it stays lost.
 //! - A guard that is dropped releases what it held.
 //! - No client gets a grant for which it has stopped waiting.
 //! - If several guards share a grant under one id, the last of them releases it.
 //!
-//! Each guard has a task that waits for its loss, and another one releases the grant in the end, so that dropping needs
-//! no runtime. A guard keeps its client alive. Not here: renewal of the session, which the client does by itself; how a
-//! grant is revoked.
+//! Each guard has a task that waits for its loss, and another one releases the grant in the end, so
+//! that dropping needs no runtime. A guard keeps its client alive. Not here: renewal of the
+//! session, which the client does by itself; how a grant is revoked.
 
 use std::{
     fmt,
@@ -46,7 +47,8 @@ use crate::{
     },
 };
 
-/// How long to wait, after a wait was given up, until the cluster says whether it was granted before.
+/// How long to wait, after a wait was given up, until the cluster says whether it was granted
+/// before.
 const WITHDRAW_GRACE: Duration = Duration::from_secs(5);
 
 /// First and longest pause before a release that was refused for now is tried again.
@@ -114,9 +116,14 @@ impl Grant {
         // Subscribed before the call, so that a revocation right after the grant isn't missed.
         let notices = client.notices();
         let states = client.states();
-        let call = self.instance.call(self.acquire.0, self.acquire.1.clone()).timeout(Duration::MAX).of(session);
+        let call = self
+            .instance
+            .call(self.acquire.0, self.acquire.1.clone())
+            .timeout(Duration::MAX)
+            .of(session);
         let about = format!("{}.{}", self.instance.name, self.acquire.0);
-        let lease_until = self.lease.map_or(u64::MAX, |lease| now_ms(&client).saturating_add(millis(lease)));
+        let lease_until =
+            self.lease.map_or(u64::MAX, |lease| now_ms(&client).saturating_add(millis(lease)));
         let mut hold = Hold::new(&self.instance, session, self.release);
         obtain(call, about, limit, move |called| {
             hold.on_drop = DropAction::Release;
@@ -139,8 +146,8 @@ impl Grant {
     }
 }
 
-/// Runs a call that may acquire something, in a task of its own. If the caller stops waiting, the call is cancelled. If
-/// it was granted nevertheless, the result is dropped, which releases it.
+/// Runs a call that may acquire something, in a task of its own. If the caller stops waiting, the
+/// call is cancelled. If it was granted nevertheless, the result is dropped, which releases it.
 pub(crate) async fn obtain<T: Send + 'static>(
     mut call: RecipeCall,
     about: String,
@@ -156,7 +163,9 @@ pub(crate) async fn obtain<T: Send + 'static>(
     }
     let mut withdraw = Withdraw(Some(call.canceller()));
     // Sent right here, to keep the order of the calls, and before it can be cancelled.
-    if let Poll::Ready(answered) = std::future::poll_fn(|context| Poll::Ready(call.poll_unpin(context))).await {
+    if let Poll::Ready(answered) =
+        std::future::poll_fn(|context| Poll::Ready(call.poll_unpin(context))).await
+    {
         return answered.and_then(make);
     }
     let (sender, mut receiver) = oneshot::channel();
@@ -165,7 +174,9 @@ pub(crate) async fn obtain<T: Send + 'static>(
         drop(sender.send(result));
     });
     let flattened = |answered: Result<Result<T>, oneshot::error::RecvError>| {
-        answered.unwrap_or_else(|_| Err(Error::unknown(Code::ConnectionLoss, "", "the client's runtime has ended")))
+        answered.unwrap_or_else(|_| {
+            Err(Error::unknown(Code::ConnectionLoss, "", "the client's runtime has ended"))
+        })
     };
     let in_time = match limit {
         None => Ok((&mut receiver).await),
@@ -177,9 +188,15 @@ pub(crate) async fn obtain<T: Send + 'static>(
     }
     drop(withdraw);
     match tokio::time::timeout(WITHDRAW_GRACE, receiver).await.map(flattened) {
-        Ok(Err(error)) if error.code() == Code::Cancelled => Err(Error::not_done(Code::OperationTimeout, about, "")),
+        Ok(Err(error)) if error.code() == Code::Cancelled => {
+            Err(Error::not_done(Code::OperationTimeout, about, ""))
+        }
         Ok(answered) => answered,
-        Err(_) => Err(Error::unknown(Code::OperationTimeout, about, "if it is still granted, it is released")),
+        Err(_) => Err(Error::unknown(
+            Code::OperationTimeout,
+            about,
+            "if it is still granted, it is released",
+        )),
     }
 }
 
@@ -194,14 +211,15 @@ struct Shared {
     token: Zxid,
     holder: String,
     paths: Vec<String>,
-    /// The end of the lease by the client's clock, in ms; `u64::MAX` if it lasts as long as the session.
+    /// The end of the lease by the client's clock, in ms; `u64::MAX` if it lasts as long as the
+    /// session.
     lease_until: AtomicU64,
     lost: watch::Sender<Option<Loss>>,
 }
 
 impl Shared {
-    /// Checks the session and the clock, and returns why the guard is lost, if it is. A loss that was recorded before
-    /// stays.
+    /// Checks the session and the clock, and returns why the guard is lost, if it is. A loss that
+    /// was recorded before stays.
     fn check_loss(&self) -> Option<Loss> {
         if self.lost.borrow().is_none() {
             // The state first: if another session has replaced this one, the id shows it by then.
@@ -240,8 +258,8 @@ impl Shared {
         is_this_grant.then(|| Loss::Taken(String::from_utf8_lossy(&reason.to_bytes()).into_owned()))
     }
 
-    /// Checks whether the grant still exists, after notices were lost. If that is not possible, the session's state
-    /// decides.
+    /// Checks whether the grant still exists, after notices were lost. If that is not possible, the
+    /// session's state decides.
     async fn still_exists(&self) -> bool {
         for path in &self.paths {
             match self.client.exists(path).await {
@@ -294,15 +312,16 @@ enum ReleaseProgress {
     Done(Result<()>),
 }
 
-/// An acquire under way, or a guard. An acquire under an id that has a grant already gets that same grant, and its
-/// guard gets no notice when the grant is released. So the release happens when the last one that may rely on the grant
-/// is dropped. This also holds if the answer to an acquire that was given up comes after that of the next one.
+/// An acquire under way, or a guard. An acquire under an id that has a grant already gets that same
+/// grant, and its guard gets no notice when the grant is released. So the release happens when the
+/// last one that may rely on the grant is dropped. This also holds if the answer to an acquire that
+/// was given up comes after that of the next one.
 ///
-/// A release under way is one too, but nothing relies on it. If it is refused for now, it leaves the grant to an
-/// acquire that was made under the id meanwhile, or to another release.
+/// A release under way is one too, but nothing relies on it. If it is refused for now, it leaves
+/// the grant to an acquire that was made under the id meanwhile, or to another release.
 struct Hold {
-    /// A weak reference: when the program drops the client the session ends, and with it whatever could not be
-    /// released.
+    /// A weak reference: when the program drops the client the session ends, and with it whatever
+    /// could not be released.
     client: Weak<Inner>,
     id: ClaimId,
     /// The method that releases the grant.
@@ -323,7 +342,15 @@ impl Hold {
         lock(&inner.claims).entry(id.clone()).or_default().users += 1;
         let client = Arc::downgrade(inner);
         let runtime = Handle::current();
-        Self { client, id, release, runtime, again: None, on_drop: DropAction::Nothing, progress: None }
+        Self {
+            client,
+            id,
+            release,
+            runtime,
+            again: None,
+            on_drop: DropAction::Nothing,
+            progress: None,
+        }
     }
 }
 
@@ -347,11 +374,13 @@ impl Drop for Hold {
         }
         claim.on_drop = DropAction::Nothing;
         claim.releases += 1;
-        // It has no timeout. Otherwise a grant that could not be released during an outage would be held until the
-        // session ends.
+        // It has no timeout. Otherwise a grant that could not be released during an outage would be
+        // held until the session ends.
         let (session, instance, args) = &self.id;
-        let mut call = client.call(instance, self.release, args.clone()).timeout(Duration::MAX).of(*session);
-        // Sent right here, before another acquire under this id can be sent, because it would release that grant.
+        let mut call =
+            client.call(instance, self.release, args.clone()).timeout(Duration::MAX).of(*session);
+        // Sent right here, before another acquire under this id can be sent, because it would
+        // release that grant.
         let first_poll = call.poll_unpin(&mut Context::from_waker(Waker::noop()));
         drop(claims);
         let pause = self.again.unwrap_or(AGAIN_MIN);
@@ -378,8 +407,8 @@ impl Drop for Hold {
                     tokio::time::sleep(pause).await;
                     (hold.on_drop, hold.progress) = (DropAction::Release, progress);
                 }
-                // The waiting caller gets the error at once. The release is still tried again, or the grant would be
-                // held until the session ends.
+                // The waiting caller gets the error at once. The release is still tried again, or
+                // the grant would be held until the session ends.
                 Err(error) if matches!(error.code(), Code::Suspended | Code::Inactive) => {
                     report_result(Err(error), progress);
                     tokio::time::sleep(AGAIN_SUSPENDED).await;
@@ -402,9 +431,9 @@ fn report_result(done: Result<()>, progress: Option<ProgressSender>) {
     }
 }
 
-/// Something that this session holds. Dropping it releases it as soon as that is possible; [`Guard::release`] waits for
-/// it. If one client has several guards under one id of a member or a candidate, they share the grant, and the last one
-/// releases it.
+/// Something that this session holds. Dropping it releases it as soon as that is possible;
+/// [`Guard::release`] waits for it. If one client has several guards under one id of a member or a
+/// candidate, they share the grant, and the last one releases it.
 #[must_use = "it is released when it is dropped"]
 pub struct Guard {
     shared: Arc<Shared>,
@@ -414,13 +443,14 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// The fencing token: the zxid of the grant. Every later grant has a higher one, also after a restore from a
-    /// backup.
+    /// The fencing token: the zxid of the grant. Every later grant has a higher one, also after a
+    /// restore from a backup.
     pub fn token(&self) -> Zxid {
         self.shared.token
     }
 
-    /// The znode of the grant, for [`step::guard`](crate::step::guard); that of the first key if there are several.
+    /// The znode of the grant, for [`step::guard`](crate::step::guard); that of the first key if
+    /// there are several.
     pub fn path(&self) -> &str {
         self.shared.paths.first().map_or("", String::as_str)
     }
@@ -440,8 +470,8 @@ impl Guard {
         &self.shared.holder
     }
 
-    /// Whether it is lost, so that you must not rely on it any more. Checks the clock each time, so the result is right
-    /// after a pause of the process, even before any event arrives.
+    /// Whether it is lost, so that you must not rely on it any more. Checks the clock each time, so
+    /// the result is right after a pause of the process, even before any event arrives.
     pub fn is_lost(&self) -> bool {
         self.shared.check_loss().is_some()
     }
@@ -451,13 +481,18 @@ impl Guard {
         self.shared.check_loss()
     }
 
-    /// How long it is certainly held without any further contact to the cluster; zero once it is lost.
+    /// How long it is certainly held without any further contact to the cluster; zero once it is
+    /// lost.
     pub fn time_left(&self) -> Duration {
         if self.is_lost() {
             return Duration::ZERO;
         }
         let session = self.shared.client.time_left().unwrap_or_default();
-        let lease = self.shared.lease_until.load(Ordering::Acquire).saturating_sub(now_ms(&self.shared.client));
+        let lease = self
+            .shared
+            .lease_until
+            .load(Ordering::Acquire)
+            .saturating_sub(now_ms(&self.shared.client));
         session.min(Duration::from_millis(lease))
     }
 
@@ -469,18 +504,21 @@ impl Guard {
         loss.ok().flatten().unwrap_or(Loss::Session)
     }
 
-    /// As [`Guard::lost`], without borrowing the guard. Returns `None` if the guard is released first.
+    /// As [`Guard::lost`], without borrowing the guard. Returns `None` if the guard is released
+    /// first.
     pub fn ended(&self) -> impl Future<Output = Option<Loss>> + Send + 'static + use<> {
         let mut lost = self.shared.lost.subscribe();
         // The sender is dropped with the last guard.
         async move { lost.wait_for(Option::is_some).await.ok().and_then(|loss| loss.clone()) }
     }
 
-    /// Releases it, and waits until that is done. If another guard shares the grant, that one keeps it.
+    /// Releases it, and waits until that is done. If another guard shares the grant, that one keeps
+    /// it.
     ///
-    /// Errors: `NotOwner` if it was lost before; `OperationTimeout`: it is released as soon as the cluster can be
-    /// reached and accepts it, at the latest when the session ends; `Suspended`, `Inactive`: it is released when the
-    /// recipe is active again; `ConnectionLoss`: it is released when the session ends.
+    /// Errors: `NotOwner` if it was lost before; `OperationTimeout`: it is released as soon as the
+    /// cluster can be reached and accepts it, at the latest when the session ends; `Suspended`,
+    /// `Inactive`: it is released when the recipe is active again; `ConnectionLoss`: it is released
+    /// when the session ends.
     pub async fn release(mut self) -> Result<()> {
         let (sender, mut progress) = mpsc::unbounded_channel();
         self.end_hold(Some(sender));
@@ -491,9 +529,17 @@ impl Guard {
                 match progress.recv().await {
                     Some(ReleaseProgress::Done(done)) => return done,
                     Some(ReleaseProgress::NotYet(error)) => {
-                        detail = format!("it is released as soon as that is possible; refused until now: {error}");
+                        detail = format!(
+                            "it is released as soon as that is possible; refused until now: {error}"
+                        );
                     }
-                    None => return Err(Error::unknown(Code::ConnectionLoss, about, "the client's runtime has ended")),
+                    None => {
+                        return Err(Error::unknown(
+                            Code::ConnectionLoss,
+                            about,
+                            "the client's runtime has ended",
+                        ));
+                    }
                 }
             }
         };

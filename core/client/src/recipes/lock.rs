@@ -1,7 +1,7 @@
 //! [`Lock`]: fair, fenced, exclusive or shared, on one key or on several at once.
 //!
-//! First come, first served, also between modes. Another acquire of the same client is another owner and waits as well.
-//! Not here: re-entrance; locks that outlive their session.
+//! First come, first served, also between modes. Another acquire of the same client is another
+//! owner and waits as well. Not here: re-entrance; locks that outlive their session.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use quorate_model::Zxid;
 use serde::Deserialize;
 
 use super::{
-    Args, EventAction, FromPayload, Guard, Holder, Instance, Payload, check_key, guard::Grant, layout, observe, or_none,
+    Args, EventAction, FromPayload, Guard, Holder, Instance, Payload, check_key, guard::Grant,
+    layout, observe, or_none,
 };
 use crate::{
     client::Client,
@@ -36,10 +37,17 @@ impl Client {
         self.lock_all([key])
     }
 
-    /// The locks of these keys together: all or none, at most [`KEYS_MAX`]. No order of keys leads to a deadlock.
+    /// The locks of these keys together: all or none, at most [`KEYS_MAX`]. No order of keys leads
+    /// to a deadlock.
     pub fn lock_all(&self, keys: impl IntoIterator<Item = impl Into<String>>) -> Lock {
         let keys = keys.into_iter().map(Into::into).collect();
-        Lock { instance: Instance::new(self, "lock"), keys, shared: false, meta: None, timeout: None }
+        Lock {
+            instance: Instance::new(self, "lock"),
+            keys,
+            shared: false,
+            meta: None,
+            timeout: None,
+        }
     }
 }
 
@@ -70,8 +78,8 @@ impl Lock {
 
     /// Waits for its turn and acquires the lock. Dropping the future gives up its place.
     ///
-    /// Errors: `BadArguments`; `OperationTimeout` with [`Retry::Safe`](crate::model::Retry): not granted in time;
-    /// `SessionExpired`; those of [`Client::call`].
+    /// Errors: `BadArguments`; `OperationTimeout` with [`Retry::Safe`](crate::model::Retry): not
+    /// granted in time; `SessionExpired`; those of [`Client::call`].
     pub async fn acquire(&self) -> Result<Guard> {
         Ok(self.grant(None)?.obtain(self.timeout).await?.0)
     }
@@ -87,9 +95,19 @@ impl Lock {
         let holder = self.instance.new_holder_id();
         let keys = self.args()?.with("holder", holder.as_str());
         let mode = self.shared.then_some("shared");
-        let acquire = keys.clone().with("mode", mode).with("wait-ms", wait_ms).with_meta("meta", &self.meta)?;
+        let acquire = keys
+            .clone()
+            .with("mode", mode)
+            .with("wait-ms", wait_ms)
+            .with_meta("meta", &self.meta)?;
         let instance = self.instance.clone();
-        Ok(Grant { instance, acquire: ("acquire", acquire), release: ("release", keys), holder, lease: None })
+        Ok(Grant {
+            instance,
+            acquire: ("acquire", acquire),
+            release: ("release", keys),
+            holder,
+            lease: None,
+        })
     }
 
     fn args(&self) -> Result<Args> {
@@ -112,7 +130,9 @@ impl Lock {
     fn key(&self) -> Result<Args> {
         match &self.keys[..] {
             [key] => Args::key(key),
-            keys => Err(Error::argument("keys", format!("this call takes one key, not {}", keys.len()))),
+            keys => {
+                Err(Error::argument("keys", format!("this call takes one key, not {}", keys.len())))
+            }
         }
     }
 
@@ -143,11 +163,15 @@ impl Lock {
         Ok(self.instance.list("waiters", self.key()?).await?.0)
     }
 
-    /// Revokes it from its holders, or only from the one with this token, and returns them. They get a notice with the
-    /// reason.
+    /// Revokes it from its holders, or only from the one with this token, and returns them. They
+    /// get a notice with the reason.
     ///
     /// Errors: `NotFound`: it has no holder; `StaleFence`: it is held under another token.
-    pub async fn take_away(&self, reason: impl Into<Payload>, token: Option<Zxid>) -> Result<Vec<Holder>> {
+    pub async fn take_away(
+        &self,
+        reason: impl Into<Payload>,
+        token: Option<Zxid>,
+    ) -> Result<Vec<Holder>> {
         self.take_away_as(reason, token).await
     }
 
@@ -162,14 +186,17 @@ impl Lock {
         struct Broken<D> {
             broken: Vec<Holder<D>>,
         }
-        let args = self.key()?.with_reason(reason.into())?.with("token", token.map(|token| token.0));
+        let args =
+            self.key()?.with_reason(reason.into())?.with("token", token.map(|token| token.0));
         Ok(self.instance.call_as::<Broken<D>>("break", args).await?.broken)
     }
 
     /// Returns the current holders, and again after each change.
     ///
     /// Errors: an invalid key is the stream's first item.
-    pub fn observe(&self) -> impl Stream<Item = Result<Vec<Holder>>> + Send + Unpin + 'static + use<> {
+    pub fn observe(
+        &self,
+    ) -> impl Stream<Item = Result<Vec<Holder>>> + Send + Unpin + 'static + use<> {
         self.observe_as()
     }
 
@@ -186,7 +213,11 @@ impl Lock {
             async move { this.instance.list("holders", this.key()?).await }.boxed()
         };
         let on_event = move |_, path: &str, _| {
-            Ok(if layout::is_holder(&folder, path) { EventAction::ReadState } else { EventAction::Skip })
+            Ok(if layout::is_holder(&folder, path) {
+                EventAction::ReadState
+            } else {
+                EventAction::Skip
+            })
         };
         observe(watching, Box::new(read_state), Box::new(on_event))
     }

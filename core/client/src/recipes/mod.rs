@@ -1,8 +1,9 @@
-//! Typed APIs of the standard recipes: locks, semaphores, elections, barriers, queues, counters, groups.
+//! Typed APIs of the standard recipes: locks, semaphores, elections, barriers, queues, counters,
+//! groups.
 //!
-//! Each is a method of [`Client`] that names a key: `client.lock("nightly").acquire().await?`. A grant is a [`Guard`]
-//! (`guard.rs`), whose token fences writes. Arguments are checked before anything is sent. If the recipe refuses a
-//! call, the [`Error`] has the recipe's message.
+//! Each is a method of [`Client`] that names a key: `client.lock("nightly").acquire().await?`. A
+//! grant is a [`Guard`] (`guard.rs`), whose token fences writes. Arguments are checked before
+//! anything is sent. If the recipe refuses a call, the [`Error`] has the recipe's message.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -19,18 +20,21 @@
 //! # }
 //! ```
 //!
-//! **Without the token a lock is only a hint**: a paused process may wake up after its session has ended. Send
-//! [`Guard::token`] to each system that is written to, and let it refuse tokens that are lower than one it has seen.
-//! Within this cluster, [`step::guard`](crate::step::guard) does that.
+//! **Without the token a lock is only a hint**: a paused process may wake up after its session has
+//! ended. Send [`Guard::token`] to each system that is written to, and let it refuse tokens that
+//! are lower than one it has seen. Within this cluster, [`step::guard`](crate::step::guard) does
+//! that.
 //!
-//! A wait that is given up, by its timeout or by dropping the future, is cancelled in the cluster too. If the grant was
-//! faster, it is released. Instances have the names of their recipes; `.on("other")` uses another instance.
+//! A wait that is given up, by its timeout or by dropping the future, is cancelled in the cluster
+//! too. If the grant was faster, it is released. Instances have the names of their recipes;
+//! `.on("other")` uses another instance.
 //!
-//! Data for other clients are a [`Payload`]: JSON values come back equal, and bytes and text come back byte for byte.
-//! Methods whose names end in `_as` return them as another type: `queue.dead_letters_as::<Payload>()`.
+//! Data for other clients are a [`Payload`]: JSON values come back equal, and bytes and text come
+//! back byte for byte. Methods whose names end in `_as` return them as another type:
+//! `queue.dead_letters_as::<Payload>()`.
 //!
-//! Not here: what recipes do. They run in the cluster, and without their component these calls fail. `Client::call` is
-//! for recipes without a typed API.
+//! Not here: what recipes do. They run in the cluster, and without their component these calls
+//! fail. `Client::call` is for recipes without a typed API.
 
 use std::{collections::BTreeMap, fmt, sync::atomic::Ordering, time::Duration};
 
@@ -77,8 +81,8 @@ pub const HOLDER_MAX_BYTES: usize = 64;
 /// Greatest size of metadata, encoded, in bytes.
 pub const META_MAX_BYTES: usize = 4096;
 
-/// Number of entries in one page of a listing. If a page takes more fuel than one run has (`OutOfFuel`), smaller pages
-/// are requested.
+/// Number of entries in one page of a listing. If a page takes more fuel than one run has
+/// (`OutOfFuel`), smaller pages are requested.
 const PAGE: u32 = 1_000;
 
 /// The pause before an observer repeats a read that has failed in an outage.
@@ -112,7 +116,11 @@ impl Instance {
     }
 
     /// Queries the recipe. Returns the answer and the zxid of the state that it shows.
-    pub(crate) async fn query<R: DeserializeOwned>(&self, method: &str, args: Args) -> Result<(R, Zxid)> {
+    pub(crate) async fn query<R: DeserializeOwned>(
+        &self,
+        method: &str,
+        args: Args,
+    ) -> Result<(R, Zxid)> {
         let Called { zxid, reply } = self.client.query(&self.name, method, args.encode()).await?;
         Ok((self.read(method, &reply)?, zxid))
     }
@@ -122,13 +130,19 @@ impl Instance {
     }
 
     fn unreadable(&self, what: &str, why: &dyn fmt::Display) -> Error {
-        let detail =
-            format!("the recipe's reply can't be read: {why}; is the instance another recipe, or a newer one?");
+        let detail = format!(
+            "the recipe's reply can't be read: {why}; is the instance another recipe, or a newer one?"
+        );
         Error::never(Code::MarshallingError, format!("{}.{what}", self.name), detail)
     }
 
-    /// Returns a whole listing, read page by page. The zxid is that of the first page: later changes may be missing.
-    pub(crate) async fn list<R: DeserializeOwned>(&self, method: &str, args: Args) -> Result<(Vec<R>, Zxid)> {
+    /// Returns a whole listing, read page by page. The zxid is that of the first page: later
+    /// changes may be missing.
+    pub(crate) async fn list<R: DeserializeOwned>(
+        &self,
+        method: &str,
+        args: Args,
+    ) -> Result<(Vec<R>, Zxid)> {
         self.pages(method, method, PAGE, args).await
     }
 
@@ -147,13 +161,14 @@ impl Instance {
         loop {
             let args = args.clone().with("after", after.clone()).with("limit", limit);
             // Kept as text, because a number in it may have more digits than a JSON value can hold.
-            let (mut page, zxid): (BTreeMap<String, Box<RawValue>>, _) = match self.query(method, args).await {
-                Err(error) if error.code() == Code::OutOfFuel && limit > 1 => {
-                    limit = (limit / 4).max(1);
-                    continue;
-                }
-                answer => answer?,
-            };
+            let (mut page, zxid): (BTreeMap<String, Box<RawValue>>, _) =
+                match self.query(method, args).await {
+                    Err(error) if error.code() == Code::OutOfFuel && limit > 1 => {
+                        limit = (limit / 4).max(1);
+                        continue;
+                    }
+                    answer => answer?,
+                };
             if let Some(list) = page.remove(field) {
                 all.extend(self.read::<Vec<R>>(method, list.get().as_bytes())?);
             }
@@ -237,7 +252,10 @@ impl Args {
         let Some(payload) = payload else { return Ok(self) };
         let bytes = payload.stored_len();
         if bytes > META_MAX_BYTES {
-            return Err(Error::argument(name, format!("too large: {bytes} bytes, limit {META_MAX_BYTES}")));
+            return Err(Error::argument(
+                name,
+                format!("too large: {bytes} bytes, limit {META_MAX_BYTES}"),
+            ));
         }
         Ok(self.with_json(name, payload))
     }
@@ -267,7 +285,9 @@ pub(crate) fn check_key(field: &str, text: &str) -> Result<()> {
     if text.len() > KEY_MAX_BYTES {
         return refused(format!("too long: {} bytes, limit {KEY_MAX_BYTES}", text.len()));
     }
-    let bad = |c: char| c == '/' || c.is_control() || matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..='\u{ffff}');
+    let bad = |c: char| {
+        c == '/' || c.is_control() || matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..='\u{ffff}')
+    };
     match text.chars().find(|&c| bad(c)) {
         Some(c) => refused(format!("{text:?} holds {c:?}, which no name may")),
         None => Ok(()),
@@ -278,14 +298,19 @@ pub(crate) fn check_key(field: &str, text: &str) -> Result<()> {
 pub(crate) fn check_holder(field: &str, id: &str) -> Result<()> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | ':');
     if id.is_empty() || id.len() > HOLDER_MAX_BYTES || !id.chars().all(is_allowed) {
-        let limit = format!("is 1 to {HOLDER_MAX_BYTES} letters, digits, `-`, `_`, `.` or `:`, not {id:?}");
+        let limit =
+            format!("is 1 to {HOLDER_MAX_BYTES} letters, digits, `-`, `_`, `.` or `:`, not {id:?}");
         return Err(Error::argument(field, limit));
     }
     Ok(())
 }
 
 /// Checks a number against its range.
-pub(crate) fn check_range(field: &str, number: u64, range: std::ops::RangeInclusive<u64>) -> Result<()> {
+pub(crate) fn check_range(
+    field: &str,
+    number: u64,
+    range: std::ops::RangeInclusive<u64>,
+) -> Result<()> {
     if range.contains(&number) {
         return Ok(());
     }
@@ -325,12 +350,14 @@ pub(crate) enum EventAction<T> {
 
 type ReadState<T> = Box<dyn Fn() -> BoxFuture<'static, Result<(T, Zxid)>> + Send + Sync>;
 /// The last argument is the payload of an event that a recipe emitted.
-type EventHandler<T> = Box<dyn Fn(EventKind, &str, Option<Bytes>) -> Result<EventAction<T>> + Send + Sync>;
+type EventHandler<T> =
+    Box<dyn Fn(EventKind, &str, Option<Bytes>) -> Result<EventAction<T>> + Send + Sync>;
 
-/// Returns a stream that begins with the current state and continues with each change. If changes may have been missed,
-/// it returns the current state again. It ends after an error, but once it has begun, an outage is no error. If
-/// `read_state` takes several reads, it returns the zxid of the first one. A change in between may then be in the state
-/// and be reported too, but none is missed.
+/// Returns a stream that begins with the current state and continues with each change. If changes
+/// may have been missed, it returns the current state again. It ends after an error, but once it
+/// has begun, an outage is no error. If `read_state` takes several reads, it returns the zxid of
+/// the first one. A change in between may then be in the state and be reported too, but none is
+/// missed.
 pub(crate) fn observe<T: Send + 'static>(
     watching: Watching,
     read_state: ReadState<T>,
@@ -363,7 +390,9 @@ pub(crate) fn observe<T: Send + 'static>(
                     // The state that was read shows it already.
                     WatchItem::Event { event, .. } if event.zxid <= seen => EventAction::Skip,
                     WatchItem::Event { event, value } => {
-                        let data = value.and_then(|(data, _)| data).filter(|_| event.kind == EventKind::Emitted);
+                        let data = value
+                            .and_then(|(data, _)| data)
+                            .filter(|_| event.kind == EventKind::Emitted);
                         on_event(event.kind, &event.path, data)?
                     }
                 };
@@ -389,7 +418,9 @@ pub(crate) fn observe<T: Send + 'static>(
 async fn read_despite_outage<T>(read_state: &ReadState<T>) -> Result<(T, Zxid)> {
     loop {
         match read_state().await {
-            Err(error) if error.retry() == Retry::Safe => tokio::time::sleep(READ_AGAIN_AFTER).await,
+            Err(error) if error.retry() == Retry::Safe => {
+                tokio::time::sleep(READ_AGAIN_AFTER).await
+            }
             read => return read,
         }
     }
@@ -426,7 +457,10 @@ mod tests {
 
     #[test]
     fn arguments_leave_out_what_is_not_said() {
-        let args = Args::key("a").expect("good").with("mode", Value::Null).with_ms("wait-ms", Some(Duration::ZERO));
+        let args = Args::key("a")
+            .expect("good")
+            .with("mode", Value::Null)
+            .with_ms("wait-ms", Some(Duration::ZERO));
         assert_eq!(args.encode(), r#"{"key":"a","wait-ms":1}"#);
         let large = Some("x".repeat(META_MAX_BYTES).into());
         let error = Args::default().with_meta("meta", &large).expect_err("too large");

@@ -1,9 +1,10 @@
 //! [`Payload`]: data that clients share through a recipe: an item of a queue, a shared value, metadata, a reason.
 //!
-//! Recipes store JSON in one encoding: without blanks, the fields of objects sorted. A payload is any bytes, and they
-//! come back as they were stored. The same payload is also a JSON [`Value`] for programs that work with JSON: bytes
-//! that are valid JSON have that meaning, any other text is a string. So a text is stored as follows, and
-//! `docs/recipes/README.md` says the same to authors of other clients:
+//! Recipes store JSON in one encoding: without blanks, the fields of objects sorted. A payload is
+//! any bytes, and they come back as they were stored. The same payload is also a JSON [`Value`] for
+//! programs that work with JSON: bytes that are valid JSON have that meaning, any other text is a
+//! string. So a text is stored as follows, and `docs/recipes/README.md` says the same to authors of
+//! other clients:
 //!
 //! | bytes | stored as |
 //! |---|---|
@@ -58,15 +59,22 @@ impl Payload {
         let text = text.as_ref();
         if !matches!(
             serde_json::from_str(text),
-            Ok(Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) | Value::Object(_))
+            Ok(Value::Bool(_)
+                | Value::Number(_)
+                | Value::String(_)
+                | Value::Array(_)
+                | Value::Object(_))
         ) {
             return Self::string(text);
         }
         let encoded = encoding::encoded(text);
         match encoded {
-            // Only if reading it returns the same text. It doesn't for a string, and for an object that has a meaning
-            // here.
-            Some(encoded) if encoded == text && *Self::from_stored(&encoded).to_bytes() == *text.as_bytes() => {
+            // Only if reading it returns the same text. It doesn't for a string, and for an object
+            // that has a meaning here.
+            Some(encoded)
+                if encoded == text
+                    && *Self::from_stored(&encoded).to_bytes() == *text.as_bytes() =>
+            {
                 Self::from_stored(&encoded)
             }
             encoded => Self::with_original(text, encoded.as_deref()),
@@ -81,31 +89,36 @@ impl Payload {
         }
     }
 
-    /// Creates a payload from the text of a JSON value. Numbers keep all their digits; blanks and the order of fields
-    /// are not kept.
+    /// Creates a payload from the text of a JSON value. Numbers keep all their digits; blanks and
+    /// the order of fields are not kept.
     ///
     /// Errors: `BadArguments`: not JSON, or a field is given twice, or nested too deep.
     pub fn json(text: &str) -> Result<Self> {
-        serde_json::from_str::<&RawValue>(text).map_err(|why| Error::argument("value", format!("not JSON: {why}")))?;
+        serde_json::from_str::<&RawValue>(text)
+            .map_err(|why| Error::argument("value", format!("not JSON: {why}")))?;
         let encoded = encoding::encoded(text).ok_or_else(|| {
-            Error::argument("value", "JSON that no recipe stores: a field is given twice, or it is nested too deep")
+            Error::argument(
+                "value",
+                "JSON that no recipe stores: a field is given twice, or it is nested too deep",
+            )
         })?;
         Ok(Self::from_stored(&encoded).escaped())
     }
 
-    /// Returns the original bytes. For a JSON value these are its JSON text, for a string its characters.
+    /// Returns the original bytes. For a JSON value these are its JSON text, for a string its
+    /// characters.
     pub fn to_bytes(&self) -> Cow<'_, [u8]> {
         if self.stored.starts_with('"') {
-            return self
-                .as_string()
-                .map_or(Cow::Borrowed(self.stored.as_bytes()), |text| Cow::Owned(text.into_bytes()));
+            return self.as_string().map_or(Cow::Borrowed(self.stored.as_bytes()), |text| {
+                Cow::Owned(text.into_bytes())
+            });
         }
         let written = self.original_text().map(String::into_bytes).or_else(|| self.decoded_bytes());
         written.map_or(Cow::Borrowed(self.stored.as_bytes()), Cow::Owned)
     }
 
-    /// Returns the JSON value; text that is not JSON becomes a string. Numbers beyond 64 bits are rounded:
-    /// [`Payload::to_json`] has all digits.
+    /// Returns the JSON value; text that is not JSON becomes a string. Numbers beyond 64 bits are
+    /// rounded: [`Payload::to_json`] has all digits.
     pub fn to_value(&self) -> Value {
         let json = self.original_text();
         let json = json.as_deref().unwrap_or(&self.stored);
@@ -115,8 +128,8 @@ impl Payload {
     /// Returns JSON text on one line, with all digits of its numbers.
     pub fn to_json(&self) -> String {
         match self.original_text() {
-            // Text without an encoding, such as an object with a field given twice, gets the meaning that other readers
-            // give it.
+            // Text without an encoding, such as an object with a field given twice, gets the
+            // meaning that other readers give it.
             Some(text) => encoding::encoded(&text).unwrap_or_else(|| self.to_value().to_string()),
             None => self.stored.to_string(),
         }
@@ -143,12 +156,15 @@ impl Payload {
     fn with_original(text: &str, encoded: Option<&str>) -> Self {
         let text = encoding::string(text);
         let alone = format!("{{\"{TEXT}\":{text}}}");
-        let fields = encoded.and_then(|encoded| encoded.strip_prefix('{')).filter(|fields| *fields != "}");
-        let both = fields.and_then(|fields| encoding::encoded(&format!("{{\"{TEXT}\":{text},{fields}")));
+        let fields =
+            encoded.and_then(|encoded| encoded.strip_prefix('{')).filter(|fields| *fields != "}");
+        let both =
+            fields.and_then(|fields| encoding::encoded(&format!("{{\"{TEXT}\":{text},{fields}")));
         Self::from_stored(&both.filter(|both| both.len() <= META_MAX_BYTES).unwrap_or(alone))
     }
 
-    /// Stores JSON that looks like an encoded text as a text itself, so that it isn't taken for another text.
+    /// Stores JSON that looks like an encoded text as a text itself, so that it isn't taken for
+    /// another text.
     fn escaped(self) -> Self {
         if self.original_text().is_some() { Self::with_original(&self.stored, None) } else { self }
     }
@@ -157,18 +173,20 @@ impl Payload {
         serde_json::from_str(&self.stored).ok()
     }
 
-    /// Returns the original text, if it is stored beside its meaning. An object that only looks like that has other
-    /// fields than its text, and stays an object.
+    /// Returns the original text, if it is stored beside its meaning. An object that only looks
+    /// like that has other fields than its text, and stays an object.
     fn original_text(&self) -> Option<String> {
         let mut fields = encoding::fields(&self.stored).filter(|_| self.stored.contains(TEXT))?;
         let at = fields.iter().position(|(name, _)| name == TEXT)?;
         let text: String = serde_json::from_str(fields.remove(at).1.get()).ok()?;
         serde_json::from_str::<&RawValue>(&text).ok()?;
-        (fields.is_empty() || encoding::encoded(&text)? == encoding::object(fields)?).then_some(text)
+        (fields.is_empty() || encoding::encoded(&text)? == encoding::object(fields)?)
+            .then_some(text)
     }
 
     fn decoded_bytes(&self) -> Option<Vec<u8>> {
-        let fields = encoding::fields(&self.stored).filter(|fields| fields.len() == 1 && fields[0].0 == BYTES)?;
+        let fields = encoding::fields(&self.stored)
+            .filter(|fields| fields.len() == 1 && fields[0].0 == BYTES)?;
         let bytes = BASE64.decode(serde_json::from_str::<String>(fields[0].1.get()).ok()?).ok()?;
         std::str::from_utf8(&bytes).is_err().then_some(bytes)
     }
@@ -187,8 +205,8 @@ impl Default for Payload {
     }
 }
 
-/// Converts JSON values, and everything that is one: text, numbers, lists. [`Payload::to_value`] returns an equal
-/// value.
+/// Converts JSON values, and everything that is one: text, numbers, lists. [`Payload::to_value`]
+/// returns an equal value.
 impl<T: Into<Value>> From<T> for Payload {
     fn from(value: T) -> Self {
         let json = value.into().to_string();
@@ -200,7 +218,9 @@ impl<T: Into<Value>> From<T> for Payload {
 /// Writes the JSON as it is stored.
 impl Serialize for Payload {
     fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
-        RawValue::from_string(self.stored.to_string()).map_err(S::Error::custom)?.serialize(serializer)
+        RawValue::from_string(self.stored.to_string())
+            .map_err(S::Error::custom)?
+            .serialize(serializer)
     }
 }
 
@@ -211,7 +231,8 @@ impl<'de> Deserialize<'de> for Payload {
     }
 }
 
-/// A payload as JSON text, with all digits of its numbers: the form that the SDKs of other languages read.
+/// A payload as JSON text, with all digits of its numbers: the form that the SDKs of other
+/// languages read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JsonText(pub String);
 
@@ -269,7 +290,10 @@ impl<I: Id> Id for Option<I> {
 }
 
 /// Writes an id as text, as all our JSON does: many languages lose digits of large numbers.
-pub(crate) fn id_as_text<S: Serializer>(id: &impl Id, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+pub(crate) fn id_as_text<S: Serializer>(
+    id: &impl Id,
+    serializer: S,
+) -> std::result::Result<S::Ok, S::Error> {
     id.number().map(|number| number.to_string()).serialize(serializer)
 }
 
@@ -286,7 +310,9 @@ pub(crate) fn null<P: FromPayload>() -> P {
 }
 
 /// Reads a field as the type that the program has asked for.
-pub(crate) fn read<'de, D: Deserializer<'de>, P: FromPayload>(deserializer: D) -> std::result::Result<P, D::Error> {
+pub(crate) fn read<'de, D: Deserializer<'de>, P: FromPayload>(
+    deserializer: D,
+) -> std::result::Result<P, D::Error> {
     Payload::deserialize(deserializer).map(P::from_payload)
 }
 

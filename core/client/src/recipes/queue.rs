@@ -1,8 +1,9 @@
 //! [`Queue`]: items with priorities, delays and dedup keys, and takers that wait in order.
 //!
-//! A taken item is a [`Job`]. It is in flight for its visibility timeout; after that it can be taken again, until it is
-//! acknowledged or has failed too often and is a dead letter. [`Job::run`] extends that time while it is worked on.
-//! Dropping a job returns it to the queue. Not here: exactly-once work.
+//! A taken item is a [`Job`]. It is in flight for its visibility timeout; after that it can be
+//! taken again, until it is acknowledged or has failed too often and is a dead letter. [`Job::run`]
+//! extends that time while it is worked on. Dropping a job returns it to the queue. Not here:
+//! exactly-once work.
 //! If a client fails after its work and before its acknowledgement, another client gets the item
 //! again; [`Job::token`] distinguishes the two attempts.
 
@@ -16,7 +17,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{
-    Args, FromPayload, Instance, Payload, Value, check_key, check_range, guard::obtain, millis, or_none, payload,
+    Args, FromPayload, Instance, Payload, Value, check_key, check_range, guard::obtain, millis,
+    or_none, payload,
 };
 use crate::{
     client::{Client, recipe::Called},
@@ -123,7 +125,8 @@ pub struct Configure {
 /// Changes of the delay before a failed item can be taken again; those that are `None` stay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetryDelay {
-    /// The delay after the first failure; zero for none. It doubles with each further one, and has jitter.
+    /// The delay after the first failure; zero for none. It doubles with each further one, and has
+    /// jitter.
     pub first: Option<Duration>,
     /// The longest delay.
     pub max: Option<Duration>,
@@ -195,8 +198,8 @@ impl Put {
     }
 }
 
-/// Splits items with their sizes into pieces of at most [`BATCH_MAX`] items and `max_bytes`. A larger item is a piece of
-/// its own.
+/// Splits items with their sizes into pieces of at most [`BATCH_MAX`] items and `max_bytes`. A
+/// larger item is a piece of its own.
 fn split<T>(items: impl IntoIterator<Item = (T, usize)>, max_bytes: usize) -> Vec<Vec<T>> {
     let mut pieces: Vec<Vec<T>> = Vec::new();
     let mut piece_bytes = 0;
@@ -222,8 +225,8 @@ fn delay_ms(field: &str, delay: Option<Duration>) -> Result<Option<u64>> {
 }
 
 impl Item {
-    /// Creates an item from a JSON value, or from a [`Payload`] of any bytes, text or JSON; up to [`ITEM_MAX_BYTES`],
-    /// and not null.
+    /// Creates an item from a JSON value, or from a [`Payload`] of any bytes, text or JSON; up to
+    /// [`ITEM_MAX_BYTES`], and not null.
     pub fn new(data: impl Into<Payload>) -> Self {
         Self { data: data.into(), priority: 0, delay: None, dedup: None }
     }
@@ -252,13 +255,18 @@ impl Item {
             return Err(Error::argument("data", "null is no item"));
         }
         if bytes > ITEM_MAX_BYTES {
-            return Err(Error::argument("data", format!("too large: {bytes} bytes, limit {ITEM_MAX_BYTES}")));
+            return Err(Error::argument(
+                "data",
+                format!("too large: {bytes} bytes, limit {ITEM_MAX_BYTES}"),
+            ));
         }
         check_range("priority", self.priority, 0..=PRIORITY_MAX)?;
         check_range("delay in ms", self.delay.map_or(0, millis), 0..=millis(DELAY_MAX))?;
         self.dedup.as_ref().map_or(Ok(()), |dedup| check_key("dedup", dedup))?;
         let args = Args::default().with_json("data", &self.data).with("priority", self.priority);
-        Ok(args.with_ms("delay-ms", self.delay.filter(|delay| !delay.is_zero())).with("dedup", self.dedup.clone()))
+        Ok(args
+            .with_ms("delay-ms", self.delay.filter(|delay| !delay.is_zero()))
+            .with("dedup", self.dedup.clone()))
     }
 }
 
@@ -283,7 +291,8 @@ impl Queue {
         self
     }
 
-    /// How long a taken item stays with its taker, unless it is extended; by default as the queue is set.
+    /// How long a taken item stays with its taker, unless it is extended; by default as the queue
+    /// is set.
     pub fn visibility(mut self, visibility: Duration) -> Self {
         self.visibility = Some(visibility);
         self
@@ -295,13 +304,15 @@ impl Queue {
         self
     }
 
-    /// How long [`Job::run`] and [`Job::keep_alive`] extend a job; then it is lost. By default there is no limit.
+    /// How long [`Job::run`] and [`Job::keep_alive`] extend a job; then it is lost. By default
+    /// there is no limit.
     pub fn time_limit(mut self, time_limit: Duration) -> Self {
         self.time_limit = Some(time_limit);
         self
     }
 
-    /// Lets a take keep waiting during an outage, and in the new session that follows it. For the loop of a worker.
+    /// Lets a take keep waiting during an outage, and in the new session that follows it. For the
+    /// loop of a worker.
     pub fn across_sessions(mut self) -> Self {
         self.waits_across_sessions = true;
         self
@@ -309,16 +320,18 @@ impl Queue {
 
     /// Puts one item; waits while the queue is full.
     ///
-    /// Errors: `BadArguments`; `OperationTimeout` with [`Retry::Safe`](crate::model::Retry): there was no room in time.
+    /// Errors: `BadArguments`; `OperationTimeout` with [`Retry::Safe`](crate::model::Retry): there
+    /// was no room in time.
     pub async fn put(&self, item: Item) -> Result<Put> {
         self.put_all([item]).await
     }
 
-    /// Puts items: all or none, if there are at most [`BATCH_MAX`] with at most [`ITEM_MAX_BYTES`] together. A longer
-    /// list is put in pieces, in order, and is not atomic.
+    /// Puts items: all or none, if there are at most [`BATCH_MAX`] with at most [`ITEM_MAX_BYTES`]
+    /// together. A longer list is put in pieces, in order, and is not atomic.
     ///
-    /// Errors: as [`Queue::put`]. If a later piece fails, the error says how many items were put, and has
-    /// [`Retry::Unknown`](crate::model::Retry): repeat the call only if the items have dedup keys.
+    /// Errors: as [`Queue::put`]. If a later piece fails, the error says how many items were put,
+    /// and has [`Retry::Unknown`](crate::model::Retry): repeat the call only if the items have
+    /// dedup keys.
     pub async fn put_all(&self, items: impl IntoIterator<Item = Item>) -> Result<Put> {
         let started = Instant::now();
         let mut put = Put { ids: Vec::new(), duplicates: 0 };
@@ -335,13 +348,16 @@ impl Queue {
 
     /// As [`Queue::put_all`], but only if there is room now; returns `None` otherwise.
     ///
-    /// Errors: as [`Queue::put_all`]; `WouldBlock` if there was room for only some pieces of a long list.
+    /// Errors: as [`Queue::put_all`]; `WouldBlock` if there was room for only some pieces of a long
+    /// list.
     pub async fn try_put_all(&self, items: impl IntoIterator<Item = Item>) -> Result<Option<Put>> {
         let mut put = Put { ids: Vec::new(), duplicates: 0 };
 
         for args in self.pieces(items)? {
             match self.instance.call_as("put", args.with("wait-ms", 0)).await {
-                Err(error) if error.code() == Code::WouldBlock && put.ids.is_empty() => return Ok(None),
+                Err(error) if error.code() == Code::WouldBlock && put.ids.is_empty() => {
+                    return Ok(None);
+                }
                 piece => put.add(piece)?,
             }
         }
@@ -361,7 +377,10 @@ impl Queue {
         let piece_bytes = if fits_one_call { ITEM_MAX_BYTES } else { WAITING_MAX_BYTES };
 
         let key = Args::key(&self.key)?;
-        Ok(split(items, piece_bytes).iter().map(|piece| key.clone().with_json("items", piece)).collect())
+        Ok(split(items, piece_bytes)
+            .iter()
+            .map(|piece| key.clone().with_json("items", piece))
+            .collect())
     }
 
     /// What is left of the timeout of a call that began then.
@@ -371,7 +390,8 @@ impl Queue {
 
     /// Waits for an item. Dropping the future gives up its place.
     ///
-    /// Errors: `OperationTimeout` with [`Retry::Safe`](crate::model::Retry): there was none in time; `SessionExpired`.
+    /// Errors: `OperationTimeout` with [`Retry::Safe`](crate::model::Retry): there was none in
+    /// time; `SessionExpired`.
     pub async fn take(&self) -> Result<Job> {
         let mut jobs = self.take_batch(1).await?;
         // The recipe answers with at least one.
@@ -386,7 +406,8 @@ impl Queue {
         loop {
             let taken = self.take_once(max, None, self.time_left(started)).await;
 
-            let may_wait = self.waits_across_sessions && self.time_left(started) != Some(Duration::ZERO);
+            let may_wait =
+                self.waits_across_sessions && self.time_left(started) != Some(Duration::ZERO);
             if !(may_wait && taken.as_ref().is_err_and(|error| self.is_outage(error))) {
                 return taken;
             }
@@ -400,12 +421,21 @@ impl Queue {
         Ok(or_none(self.take_once(max, Some(0), self.timeout).await)?.unwrap_or_default())
     }
 
-    async fn take_once(&self, max: usize, wait_ms: Option<u64>, timeout: Option<Duration>) -> Result<Vec<Job>> {
+    async fn take_once(
+        &self,
+        max: usize,
+        wait_ms: Option<u64>,
+        timeout: Option<Duration>,
+    ) -> Result<Vec<Job>> {
         check_range("max", max as u64, 1..=BATCH_MAX as u64)?;
         check_range("visibility in ms", self.visibility.map_or(1, millis), 1..=millis(DELAY_MAX))?;
         let session = self.instance.session().await?;
         let args = Args::key(&self.key)?.with("max", max).with_ms("visibility-ms", self.visibility);
-        let call = self.instance.call("take", args.with("wait-ms", wait_ms)).timeout(Duration::MAX).of(session);
+        let call = self
+            .instance
+            .call("take", args.with("wait-ms", wait_ms))
+            .timeout(Duration::MAX)
+            .of(session);
         // Subscribed before the call, so that no notice of a loss is missed.
         let notices: Vec<_> = (0..max).map(|_| self.instance.client.notices()).collect();
 
@@ -420,7 +450,8 @@ impl Queue {
             Ok(items.into_iter().zip(notices).map(job).collect::<Vec<_>>())
         };
 
-        let mut jobs = obtain(call, format!("{}.take", self.instance.name), timeout, to_jobs).await?;
+        let mut jobs =
+            obtain(call, format!("{}.take", self.instance.name), timeout, to_jobs).await?;
         jobs.iter_mut().for_each(Job::count_as_attempt);
         Ok(jobs)
     }
@@ -428,24 +459,36 @@ impl Queue {
     /// Whether a take has failed because of an outage, after which the client opens a new session.
     fn is_outage(&self, error: &Error) -> bool {
         let is_session_gone = match error.code() {
-            Code::Unknown | Code::SessionExpired | Code::UnknownSession | Code::WrongCluster => true,
+            Code::Unknown | Code::SessionExpired | Code::UnknownSession | Code::WrongCluster => {
+                true
+            }
             Code::ConnectionLoss => error.retry() == Retry::Safe,
             _ => false,
         };
         is_session_gone && self.instance.client.end_reason().is_none()
     }
 
-    /// Changes the settings that are given, and returns all settings. Creates the queue if necessary.
+    /// Changes the settings that are given, and returns all settings. Creates the queue if
+    /// necessary.
     pub async fn configure(&self, settings: Configure) -> Result<Settings> {
         Ok(self.configure_all(settings, RetryDelay::default()).await?.basic)
     }
 
     /// As [`Queue::configure`], with the delay between attempts.
     ///
-    /// Errors: `BadArguments`, also if a delay is given and the cluster's recipe is too old to have one.
-    pub async fn configure_all(&self, settings: Configure, retry_delay: RetryDelay) -> Result<AllSettings> {
+    /// Errors: `BadArguments`, also if a delay is given and the cluster's recipe is too old to have
+    /// one.
+    pub async fn configure_all(
+        &self,
+        settings: Configure,
+        retry_delay: RetryDelay,
+    ) -> Result<AllSettings> {
         check_range("max", settings.max.unwrap_or(1), 1..=10_000_000)?;
-        check_range("visibility in ms", settings.visibility.map_or(1, millis), 1..=millis(DELAY_MAX))?;
+        check_range(
+            "visibility in ms",
+            settings.visibility.map_or(1, millis),
+            1..=millis(DELAY_MAX),
+        )?;
         check_range("attempts", settings.attempts.unwrap_or(1), 1..=1_000_000)?;
         check_range("dead-max", settings.dead_max.unwrap_or(0), 0..=10_000)?;
 
@@ -459,7 +502,9 @@ impl Queue {
 
         self.instance.call_as("configure", args).await.map_err(|error| {
             if error.detail().contains("unknown argument `retry-delay") {
-                return error.with_remark("this version of the recipe has no retry delay; upgrade its instance");
+                return error.with_remark(
+                    "this version of the recipe has no retry delay; upgrade its instance",
+                );
             }
             error
         })

@@ -1,7 +1,7 @@
 //! [`Semaphore`]: a number of permits, acquired in parts of any size, in fair order.
 //!
-//! Permits belong to the session. With a lease they are lost when it is over, unless it is renewed. Not here: permits
-//! that outlive their session.
+//! Permits belong to the session. With a lease they are lost when it is over, unless it is renewed.
+//! Not here: permits that outlive their session.
 
 use std::time::Duration;
 
@@ -49,8 +49,9 @@ pub struct Permits {
 }
 
 impl Client {
-    /// The semaphore of this key. The first acquire creates it, with as many permits as [`Semaphore::limit`] says, or
-    /// else as many as it acquires itself. [`Semaphore::resize`] creates one that is kept while it is not used.
+    /// The semaphore of this key. The first acquire creates it, with as many permits as
+    /// [`Semaphore::limit`] says, or else as many as it acquires itself. [`Semaphore::resize`]
+    /// creates one that is kept while it is not used.
     pub fn semaphore(&self, key: impl Into<String>) -> Semaphore {
         let instance = Instance::new(self, "semaphore");
         Semaphore { instance, key: key.into(), permits: 1, limit: None, meta: None, timeout: None }
@@ -90,25 +91,28 @@ impl Semaphore {
 
     /// Waits for its turn and acquires the permits. Dropping the future gives up its place.
     ///
-    /// Errors: `BadArguments`; `LimitExceeded`: more permits than there are; `Conflict`: another limit; as
-    /// [`Lock::acquire`](super::lock::Lock::acquire).
+    /// Errors: `BadArguments`; `LimitExceeded`: more permits than there are; `Conflict`: another
+    /// limit; as [`Lock::acquire`](super::lock::Lock::acquire).
     pub async fn acquire(&self) -> Result<Guard> {
         Ok(self.grant(None, None)?.obtain(self.timeout).await?.0)
     }
 
-    /// Acquires the permits if they are free and no other acquire waits before it; returns `None` otherwise.
+    /// Acquires the permits if they are free and no other acquire waits before it; returns `None`
+    /// otherwise.
     ///
     /// Errors: as [`Semaphore::acquire`].
     pub async fn try_acquire(&self) -> Result<Option<Guard>> {
         or_none(self.grant(Some(0), None)?.obtain(self.timeout).await.map(|(guard, _)| guard))
     }
 
-    /// As [`Semaphore::try_acquire`], but with a lease of 1 ms to [`LEASE_MAX`]. The guard is lost when the lease is
-    /// over.
+    /// As [`Semaphore::try_acquire`], but with a lease of 1 ms to [`LEASE_MAX`]. The guard is lost
+    /// when the lease is over.
     ///
     /// Errors: as [`Semaphore::acquire`].
     pub async fn try_lease(&self, lease: Duration) -> Result<Option<Guard>> {
-        or_none(self.grant(Some(0), Some(lease))?.obtain(self.timeout).await.map(|(guard, _)| guard))
+        or_none(
+            self.grant(Some(0), Some(lease))?.obtain(self.timeout).await.map(|(guard, _)| guard),
+        )
     }
 
     /// Restarts the lease.
@@ -132,11 +136,19 @@ impl Semaphore {
         Ok(())
     }
 
-    fn acquire_args(&self, holder: &str, wait_ms: Option<u64>, lease: Option<Duration>) -> Result<Args> {
+    fn acquire_args(
+        &self,
+        holder: &str,
+        wait_ms: Option<u64>,
+        lease: Option<Duration>,
+    ) -> Result<Args> {
         check_range("permits", self.permits, 1..=PERMITS_MAX)?;
         check_range("limit", self.limit.unwrap_or(1), 1..=PERMITS_MAX)?;
         check_range("lease in ms", lease.map_or(1, millis), 1..=millis(LEASE_MAX))?;
-        let args = Args::key(&self.key)?.with("holder", holder).with("permits", self.permits).with("limit", self.limit);
+        let args = Args::key(&self.key)?
+            .with("holder", holder)
+            .with("permits", self.permits)
+            .with("limit", self.limit);
         args.with("wait-ms", wait_ms).with_ms("lease-ms", lease).with_meta("meta", &self.meta)
     }
 
@@ -145,11 +157,17 @@ impl Semaphore {
         let acquire = self.acquire_args(&holder, wait_ms, lease)?;
         let release = Args::key(&self.key)?.with("holder", holder.as_str());
         let instance = self.instance.clone();
-        Ok(Grant { instance, acquire: ("acquire", acquire), release: ("release", release), holder, lease })
+        Ok(Grant {
+            instance,
+            acquire: ("acquire", acquire),
+            release: ("release", release),
+            holder,
+            lease,
+        })
     }
 
-    /// Sets how many permits there are, and keeps the semaphore while it is not used. If more are held, nothing is
-    /// granted until enough of them were released.
+    /// Sets how many permits there are, and keeps the semaphore while it is not used. If more are
+    /// held, nothing is granted until enough of them were released.
     pub async fn resize(&self, limit: u64) -> Result<Permits> {
         check_range("limit", limit, 1..=PERMITS_MAX)?;
         self.instance.call_as("resize", Args::key(&self.key)?.with("limit", limit)).await
@@ -162,8 +180,8 @@ impl Semaphore {
         self.instance.call("delete", Args::key(&self.key)?).await.map(drop)
     }
 
-    /// Returns how many permits there are; `NotFound` while it is not used, unless it was created by
-    /// [`Semaphore::resize`].
+    /// Returns how many permits there are; `NotFound` while it is not used, unless it was created
+    /// by [`Semaphore::resize`].
     pub async fn state(&self) -> Result<Permits> {
         Ok(self.instance.query("state", Args::key(&self.key)?).await?.0)
     }
@@ -189,7 +207,9 @@ impl Semaphore {
     }
 
     /// Returns the current holders, and again after each change.
-    pub fn observe(&self) -> impl Stream<Item = Result<Vec<Holder>>> + Send + Unpin + 'static + use<> {
+    pub fn observe(
+        &self,
+    ) -> impl Stream<Item = Result<Vec<Holder>>> + Send + Unpin + 'static + use<> {
         self.observe_as()
     }
 
@@ -205,7 +225,11 @@ impl Semaphore {
             async move { this.instance.list("holders", Args::key(&this.key)?).await }.boxed()
         };
         let on_event = move |_, path: &str, _| {
-            Ok(if layout::is_holder(&folder, path) { EventAction::ReadState } else { EventAction::Skip })
+            Ok(if layout::is_holder(&folder, path) {
+                EventAction::ReadState
+            } else {
+                EventAction::Skip
+            })
         };
         observe(watching, Box::new(read_state), Box::new(on_event))
     }

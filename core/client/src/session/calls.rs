@@ -1,8 +1,9 @@
-//! Calls: writes are numbered and kept until they are answered; refused ones are sent again; late ones are given up.
+//! Calls: writes are numbered and kept until they are answered; refused ones are sent again; late
+//! ones are given up.
 //!
-//! A refusal that came from no log entry (its zxid is 0) used no number. If its code allows a retry, the write is sent
-//! again until its deadline. Otherwise its number is given to an empty multi, because later writes wait for it. Not
-//! here: parked calls (`parked.rs`).
+//! A refusal that came from no log entry (its zxid is 0) used no number. If its code allows a
+//! retry, the write is sent again until its deadline. Otherwise its number is given to an empty
+//! multi, because later writes wait for it. Not here: parked calls (`parked.rs`).
 
 use std::{collections::VecDeque, hint::black_box};
 
@@ -24,7 +25,8 @@ use super::{
 };
 use crate::types::error::Error;
 
-/// Maximum number of unanswered requests of one client; more wait here. A node accepts no more from one connection.
+/// Maximum number of unanswered requests of one client; more wait here. A node accepts no more from
+/// one connection.
 pub const IN_FLIGHT_MAX: usize = 1_000;
 
 /// The low bits of an xid are its index in the table of unanswered requests.
@@ -36,7 +38,8 @@ pub(super) const FRAME_MAX_REQUESTS: usize = 256;
 /// A frame takes no further request once it holds this many bytes. One large write may exceed it.
 const FRAME_FULL_BYTES: usize = 256 * 1024;
 
-/// How long a call that is past its deadline waits until the cluster says whether it was answered, in ms.
+/// How long a call that is past its deadline waits until the cluster says whether it was answered,
+/// in ms.
 pub(super) const WITHDRAW_GRACE_MS: u64 = 5_000;
 
 const _: () = assert!(IN_FLIGHT_MAX <= 1 << SLOT_BITS);
@@ -103,7 +106,8 @@ pub(super) struct Pending<C> {
     pub(super) deadline: u64,
     /// The last answer was a refusal for now, and it was not sent again since.
     pub(super) refused: Option<Code>,
-    /// The Welcome showed that this number is used: the write was applied, whatever a node answers since.
+    /// The Welcome showed that this number is used: the write was applied, whatever a node answers
+    /// since.
     pub(super) took_place: bool,
     /// An empty multi that replaces a write that was given up.
     pub(super) filler: bool,
@@ -120,16 +124,27 @@ impl<C: Call> Session<C> {
         self.submit_call(request, call, deadline, 0);
     }
 
-    /// Submits a call. Its result comes as an [`Output::Done`], now or later, or from [`Session::receive_frame`].
-    /// [`Session::withdraw`] cancels it by `handle`, if that is not 0.
-    pub(crate) fn submit_call(&mut self, request: impl Into<Request>, call: C, deadline: u64, handle: u64) {
+    /// Submits a call. Its result comes as an [`Output::Done`], now or later, or from
+    /// [`Session::receive_frame`]. [`Session::withdraw`] cancels it by `handle`, if that is not 0.
+    pub(crate) fn submit_call(
+        &mut self,
+        request: impl Into<Request>,
+        call: C,
+        deadline: u64,
+        handle: u64,
+    ) {
         let pending = Pending { handle, ..pending(request, Some(call), deadline) };
         let error = match &self.end_reason {
-            Some(end_reason) => Some(end_reason.clone().map_about(|_| Some(pending.request.about()))),
-            None if self.closing => Some(Error::never(Code::ClientClosed, pending.request.about(), "")),
-            None if self.config.sessionless && pending.request.is_write() => {
-                Some(Error::argument(pending.request.about(), "a client without a session only reads and watches"))
+            Some(end_reason) => {
+                Some(end_reason.clone().map_about(|_| Some(pending.request.about())))
             }
+            None if self.closing => {
+                Some(Error::never(Code::ClientClosed, pending.request.about(), ""))
+            }
+            None if self.config.sessionless && pending.request.is_write() => Some(Error::argument(
+                pending.request.about(),
+                "a client without a session only reads and watches",
+            )),
             None => None,
         };
         match error {
@@ -138,7 +153,8 @@ impl<C: Call> Session<C> {
         }
     }
 
-    /// Submits a read that belongs to a watch. Unlike other calls it is answered while the client stays lost.
+    /// Submits a read that belongs to a watch. Unlike other calls it is answered while the client
+    /// stays lost.
     pub(crate) fn submit_for_watch(&mut self, request: Request, call: C, deadline: u64) {
         if self.end_reason.is_none() || request.is_write() || self.admit_reader().is_some() {
             return self.submit_call(request, call, deadline, 0);
@@ -154,11 +170,13 @@ impl<C: Call> Session<C> {
 
     pub(super) fn may_send(&self, next: &Pending<C>) -> bool {
         let slot = !self.calls.free.is_empty() || self.calls.slots.len() < IN_FLIGHT_MAX;
-        let window = !next.request.is_write() || self.calls.last_seq - self.calls.acked < SESSION_WINDOW as u64;
+        let window = !next.request.is_write()
+            || self.calls.last_seq - self.calls.acked < SESSION_WINDOW as u64;
         slot && window && self.calls.refused_writes == 0
     }
 
-    /// Appends requests to a frame: first those to be sent again, then those that wait. Returns their number.
+    /// Appends requests to a frame: first those to be sent again, then those that wait. Returns
+    /// their number.
     pub(super) fn fill(&mut self, out: &mut BytesMut) -> usize {
         let mut count = 0;
         let start = out.len();
@@ -166,7 +184,9 @@ impl<C: Call> Session<C> {
         while !full(count, out.len())
             && let Some(xid) = self.calls.resend.pop_front()
         {
-            let Some(pending) = self.calls.slots[slot_of(xid)].as_mut().filter(|pending| pending.request.xid() == xid)
+            let Some(pending) = self.calls.slots[slot_of(xid)]
+                .as_mut()
+                .filter(|pending| pending.request.xid() == xid)
             else {
                 continue;
             };
@@ -194,7 +214,8 @@ impl<C: Call> Session<C> {
             if let Some(acks) = next.request.acks() {
                 acks.calls = self.parked.arrived.iter().copied().take(SESSION_CALLS_MAX).collect();
                 self.parked.arrived.retain(|seq| acks.calls.binary_search(seq).is_err());
-                (acks.notices_zxid, acks.notices_index) = (self.parked.noticed.0.0, self.parked.noticed.1);
+                (acks.notices_zxid, acks.notices_index) =
+                    (self.parked.noticed.0.0, self.parked.noticed.1);
                 self.parked.noticed_acked = self.parked.noticed;
                 self.parked.acking = false;
             }
@@ -209,13 +230,15 @@ impl<C: Call> Session<C> {
         count
     }
 
-    /// Ends the calls of these replies, up to the first that is not a `get` or `set` with a caller. Returns their
-    /// callers.
+    /// Ends the calls of these replies, up to the first that is not a `get` or `set` with a caller.
+    /// Returns their callers.
     pub(super) fn take_frequent(&mut self, replies: &[Answered]) -> Vec<C> {
-        // The calls have left the processor's cache while they waited. This short loop reads all parts of each, so that
-        // the loads overlap.
+        // The calls have left the processor's cache while they waited. This short loop reads all
+        // parts of each, so that the loads overlap.
         let is_frequent = |reply: &&Answered| match self.calls.slots.get(slot_of(reply.xid.0)) {
-            Some(Some(pending @ Pending { request: Request::Frequent(xid, _), call: Some(_), .. })) => {
+            Some(Some(
+                pending @ Pending { request: Request::Frequent(xid, _), call: Some(_), .. },
+            )) => {
                 black_box((pending.deadline, pending.withdrawn));
                 *xid == reply.xid
             }
@@ -225,7 +248,9 @@ impl<C: Call> Session<C> {
         let mut callers = Vec::with_capacity(count);
         // The slot is empty if a frame has the same reply twice.
         callers.extend(
-            replies[..count].iter().map_while(|reply| self.take_answered(slot_of(reply.xid.0), reply.zxid.0)?.call),
+            replies[..count]
+                .iter()
+                .map_while(|reply| self.take_answered(slot_of(reply.xid.0), reply.zxid.0)?.call),
         );
         callers
     }
@@ -239,16 +264,24 @@ impl<C: Call> Session<C> {
         self.calls.free.push(slot);
         if pending.request.is_write() {
             self.calls.retry_round = 0;
-            let answered = self.calls.answered | 1 << (pending.request.seq() - self.calls.acked - 1);
+            let answered =
+                self.calls.answered | 1 << (pending.request.seq() - self.calls.acked - 1);
             self.calls.answered = answered.unbounded_shr(answered.trailing_ones());
             self.calls.acked += u64::from(answered.trailing_ones());
         }
         Some(pending)
     }
 
-    pub(super) fn reply(&mut self, now: u64, xid: u64, zxid: u64, reply: Result<Replied, Malformed>) {
+    pub(super) fn reply(
+        &mut self,
+        now: u64,
+        xid: u64,
+        zxid: u64,
+        reply: Result<Replied, Malformed>,
+    ) {
         let slot = slot_of(xid);
-        // Nothing is found for a read that was given up, or that was answered before the connection was lost.
+        // Nothing is found for a read that was given up, or that was answered before the connection
+        // was lost.
         let Some(pending) = self.calls.slots.get_mut(slot).and_then(Option::as_mut) else { return };
         if pending.request.xid() != xid {
             return;
@@ -258,14 +291,16 @@ impl<C: Call> Session<C> {
             Ok(Replied { result: Ok(body), .. }) => Ok(Done { zxid: Zxid(zxid), body }),
             Ok(Replied { result: Err(Refused { refusal, detail }), .. }) => match refusal.code {
                 Code::SessionMoved => {
-                    let wait = self.hosts_failed(refusal.code.text()).max(self.connection.hosts.jitter().backoff(2));
+                    let wait = self
+                        .hosts_failed(refusal.code.text())
+                        .max(self.connection.hosts.jitter().backoff(2));
                     return self.drop_connection(now, wait);
                 }
                 Code::SessionExpired | Code::UnknownSession if self.identity.live.is_some() => {
                     return self.handle_loss(now, Error::never(refusal.code, "", detail));
                 }
-                // These conditions may last long, so the caller gets the error at once. But a cancellation waits,
-                // because otherwise a later grant would have no owner.
+                // These conditions may last long, so the caller gets the error at once. But a
+                // cancellation waits, because otherwise a later grant would have no owner.
                 Code::DiskLow | Code::DigestSplit | Code::NotReadOnly
                     if is_write && !pending.took_place && pending.request.withdraws().is_none() =>
                 {
@@ -287,11 +322,19 @@ impl<C: Call> Session<C> {
                     Err(Error::not_done(code, pending.request.about(), detail))
                 }
                 code => {
-                    let detail = if detail.is_empty() { pending.request.explanation(code).into() } else { detail };
+                    let detail = if detail.is_empty() {
+                        pending.request.explanation(code).into()
+                    } else {
+                        detail
+                    };
                     Err(Error::refused(refusal, pending.request.about(), detail))
                 }
             },
-            Err(malformed) => Err(Error::unknown(malformed.code(), pending.request.about(), malformed.to_string())),
+            Err(malformed) => Err(Error::unknown(
+                malformed.code(),
+                pending.request.about(),
+                malformed.to_string(),
+            )),
         };
         let Some(pending) = self.take_answered(slot, zxid) else { return };
         let may_be_applied = !result.as_ref().is_err_and(|error| error.retry() != Retry::Unknown);
@@ -322,7 +365,8 @@ impl<C: Call> Session<C> {
         }
     }
 
-    /// Gives up a write in flight that certainly did not happen and never will; its number must still be used.
+    /// Gives up a write in flight that certainly did not happen and never will; its number must
+    /// still be used.
     pub(super) fn give_up(&mut self, now: u64, slot: usize, error: Error) {
         let Some(pending) = &mut self.calls.slots[slot] else { return };
         let about = pending.request.about();
@@ -363,7 +407,8 @@ impl<C: Call> Session<C> {
         self.calls.queue = waiting;
         let closing = overdue.iter().any(|pending| pending.request.is_close());
         for pending in overdue {
-            let error = Error::not_done(Code::OperationTimeout, pending.request.about(), detail.clone());
+            let error =
+                Error::not_done(Code::OperationTimeout, pending.request.about(), detail.clone());
             let result = if pending.request.is_close() { Ok(closed()) } else { Err(error) };
             self.finish(pending.call, result);
         }
@@ -388,7 +433,10 @@ impl<C: Call> Session<C> {
                 (true, _) => {
                     pending.deadline = u64::MAX;
                     let call = pending.call.take();
-                    self.finish(call, Err(Error::unknown(Code::OperationTimeout, about, detail.clone())));
+                    self.finish(
+                        call,
+                        Err(Error::unknown(Code::OperationTimeout, about, detail.clone())),
+                    );
                 }
                 (false, refused) => {
                     let code = refused.unwrap_or(Code::OperationTimeout);
@@ -399,22 +447,41 @@ impl<C: Call> Session<C> {
                 }
             }
         }
-        let late: Vec<u64> = self.parked.calls.iter().filter(|(_, p)| p.deadline <= now).map(|(seq, _)| *seq).collect();
+        let late: Vec<u64> = self
+            .parked
+            .calls
+            .iter()
+            .filter(|(_, p)| p.deadline <= now)
+            .map(|(seq, _)| *seq)
+            .collect();
         for seq in late {
             let Some(parked) = self.parked.calls.get_mut(&seq) else { continue };
             if parked.withdrawing.is_some() {
-                // The cluster doesn't answer the cancellation in time. The request stays, so that the call is still
-                // cancelled in the end.
+                // The cluster doesn't answer the cancellation in time. The request stays, so that
+                // the call is still cancelled in the end.
                 parked.deadline = u64::MAX;
                 let call = parked.call.take();
                 let about = parked.about.clone();
-                self.finish(call, Err(Error::unknown(Code::OperationTimeout, about, detail.clone())));
+                self.finish(
+                    call,
+                    Err(Error::unknown(Code::OperationTimeout, about, detail.clone())),
+                );
             } else {
-                self.withdraw_parked(seq, Withdrawing::ByDeadline, now.saturating_add(WITHDRAW_GRACE_MS));
+                self.withdraw_parked(
+                    seq,
+                    Withdrawing::ByDeadline,
+                    now.saturating_add(WITHDRAW_GRACE_MS),
+                );
             }
         }
-        self.calls.next_deadline =
-            self.parked.calls.values().map(|parked| parked.deadline).min().unwrap_or(u64::MAX).min(next);
+        self.calls.next_deadline = self
+            .parked
+            .calls
+            .values()
+            .map(|parked| parked.deadline)
+            .min()
+            .unwrap_or(u64::MAX)
+            .min(next);
         if closing {
             // The cluster ends the session by itself, when its timeout has passed.
             self.end(State::Closed, Error::never(Code::ClientClosed, "", ""));
@@ -422,7 +489,11 @@ impl<C: Call> Session<C> {
     }
 }
 
-pub(super) fn pending<C>(request: impl Into<Request>, call: Option<C>, deadline: u64) -> Pending<C> {
+pub(super) fn pending<C>(
+    request: impl Into<Request>,
+    call: Option<C>,
+    deadline: u64,
+) -> Pending<C> {
     Pending {
         request: request.into(),
         call,

@@ -1,4 +1,5 @@
-//! The connection of a session: which host, Hello and Welcome, pings, and what follows when it breaks.
+//! The connection of a session: which host, Hello and Welcome, pings, and what follows when it
+//! breaks.
 //!
 //! Not here: sockets. The session's owner makes the connections that are requested.
 
@@ -17,7 +18,8 @@ use crate::types::{error::Error, hosts::Hosts};
 /// How long the first attempt at each host may take, with the TLS handshake, in ms.
 const DIAL_FIRST_MS: u64 = 2_000;
 
-/// Shortest wait for the answer to a Hello that opens a session, in ms: the cluster may be electing a leader.
+/// Shortest wait for the answer to a Hello that opens a session, in ms: the cluster may be electing
+/// a leader.
 const OPEN_MIN_MS: u64 = 2_000;
 
 /// How the session is connected.
@@ -44,7 +46,8 @@ pub(super) enum Link {
 }
 
 pub(super) struct Up {
-    /// The link is known to have worked at this time: send time of the Hello or of the last ping that was acknowledged.
+    /// The link is known to have worked at this time: send time of the Hello or of the last ping
+    /// that was acknowledged.
     pub(super) alive_at: u64,
     pub(super) next_ping: u64,
     /// Number and send time, oldest first.
@@ -78,7 +81,8 @@ impl<C: Call> Session<C> {
         if matches!(self.connection.link, Link::Dialing { .. }) {
             let third = self.timeout_ms() / 3;
             let wait = if self.identity.live.is_some() { third } else { third.max(OPEN_MIN_MS) };
-            self.connection.link = Link::Greeting { hello_at: None, until: now.saturating_add(wait) };
+            self.connection.link =
+                Link::Greeting { hello_at: None, until: now.saturating_add(wait) };
         }
     }
 
@@ -90,8 +94,9 @@ impl<C: Call> Session<C> {
         }
     }
 
-    /// How long the next attempt to connect may take, in ms. It doubles with each round in which all hosts have failed,
-    /// for slow links. It is at most a third of the timeout, so that another host can be tried before the session ends.
+    /// How long the next attempt to connect may take, in ms. It doubles with each round in which
+    /// all hosts have failed, for slow links. It is at most a third of the timeout, so that another
+    /// host can be tried before the session ends.
     pub(super) fn dial_limit_ms(&self) -> u64 {
         let grown = DIAL_FIRST_MS << self.connection.hosts.failed_rounds().min(16);
         grown.min(self.timeout_ms() / 3).max(1)
@@ -112,12 +117,14 @@ impl<C: Call> Session<C> {
         let secret = |secret: &[u8]| Bytes::copy_from_slice(secret);
         let kind = match self.identity.live {
             _ if self.is_sessionless() => v1::hello::Kind::Sessionless(true),
-            Some(live) => {
-                v1::hello::Kind::Attach(v1::AttachSession { session: live.id.0, secret: secret(&self.identity.secret) })
-            }
+            Some(live) => v1::hello::Kind::Attach(v1::AttachSession {
+                session: live.id.0,
+                secret: secret(&self.identity.secret),
+            }),
             None => {
-                // The deadline of a session counts from the first Hello that may have opened it. If that Hello is old
-                // already, its session is left to expire, so that the new one has most of its time left.
+                // The deadline of a session counts from the first Hello that may have opened it. If
+                // that Hello is old already, its session is left to expire, so that the new one has
+                // most of its time left.
                 let third = self.timeout_ms() / 3;
                 if self.identity.opened_at.is_some_and(|at| now >= at.saturating_add(third)) {
                     self.generate_secrets();
@@ -130,21 +137,29 @@ impl<C: Call> Session<C> {
                 })
             }
         };
-        let credential =
-            |(scheme, auth): &(String, Bytes)| v1::Credential { scheme: scheme.clone(), auth: auth.clone() };
+        let credential = |(scheme, auth): &(String, Bytes)| v1::Credential {
+            scheme: scheme.clone(),
+            auth: auth.clone(),
+        };
         v1::Hello {
             protocol: PROTOCOL,
             client: concat!("quorate-rust/", env!("CARGO_PKG_VERSION")).into(),
             last_zxid: self.last_zxid.0,
             kind: Some(kind),
             credentials: self.config.credentials.iter().map(credential).collect(),
-            cluster: if self.config.cluster.is_empty() { &self.identity.cluster } else { &self.config.cluster }.clone(),
+            cluster: if self.config.cluster.is_empty() {
+                &self.identity.cluster
+            } else {
+                &self.config.cluster
+            }
+            .clone(),
         }
     }
 
-    /// Handles an answer from another cluster at the same place. A cluster that was restored from a backup looks like
-    /// this. The session is lost, and watches get a resync there. If it is an unrelated cluster, its zxids are behind
-    /// what this client has seen. A client that accepts only one cluster is closed.
+    /// Handles an answer from another cluster at the same place. A cluster that was restored from a
+    /// backup looks like this. The session is lost, and watches get a resync there. If it is an
+    /// unrelated cluster, its zxids are behind what this client has seen. A client that accepts
+    /// only one cluster is closed.
     pub(super) fn handle_wrong_cluster(&mut self, now: u64, detail: String) {
         let error = Error::never(Code::WrongCluster, self.connection.hosts.current(), detail);
         if !self.config.cluster.is_empty() {
@@ -159,8 +174,8 @@ impl<C: Call> Session<C> {
         }
     }
 
-    /// When an unanswered ping makes the connection count as silent: one third of the timeout to send it, one third to
-    /// answer.
+    /// When an unanswered ping makes the connection count as silent: one third of the timeout to
+    /// send it, one third to answer.
     pub(super) fn silent_at(&self, up: &Up) -> u64 {
         up.alive_at.saturating_add(2 * self.timeout_ms() / 3)
     }
@@ -205,7 +220,11 @@ impl<C: Call> Session<C> {
 
     pub(super) fn welcome(&mut self, now: u64, welcome: v1::Welcome) {
         let Link::Greeting { hello_at: Some(hello_at), .. } = self.connection.link else { return };
-        let wanted = if self.config.cluster.is_empty() { &self.identity.cluster } else { &self.config.cluster };
+        let wanted = if self.config.cluster.is_empty() {
+            &self.identity.cluster
+        } else {
+            &self.config.cluster
+        };
         if !wanted.is_empty() && !welcome.cluster.is_empty() && welcome.cluster != *wanted {
             let detail = "it answers for another cluster than before; check the connection string";
             return self.handle_wrong_cluster(now, detail.into());
@@ -222,10 +241,15 @@ impl<C: Call> Session<C> {
                     });
                 }
                 Some(live) if live.id.0 != welcome.session => {
-                    let detail = format!("asked for session {}, was given {}", live.id, welcome.session);
+                    let detail =
+                        format!("asked for session {}, was given {}", live.id, welcome.session);
                     return self.handle_loss(
                         now,
-                        Error::never(Code::DataInconsistency, self.connection.hosts.current(), detail),
+                        Error::never(
+                            Code::DataInconsistency,
+                            self.connection.hosts.current(),
+                            detail,
+                        ),
                     );
                 }
                 Some(_) => {}
@@ -235,20 +259,27 @@ impl<C: Call> Session<C> {
                     "the cluster has applied writes up to {}, we sent up to {} and had answers up to {}",
                     welcome.last_seq, self.calls.last_seq, self.calls.acked
                 );
-                return self
-                    .handle_loss(now, Error::never(Code::DataInconsistency, self.connection.hosts.current(), detail));
+                return self.handle_loss(
+                    now,
+                    Error::never(Code::DataInconsistency, self.connection.hosts.current(), detail),
+                );
             }
         }
         self.advance_last_zxid(welcome.zxid);
         self.connection.hosts.learn(welcome.endpoints);
-        // An attach does not extend the session, so a ping follows at once: its answer moves the deadline.
-        self.connection.link = Link::Up(Up { alive_at: hello_at, next_ping: now, pings: VecDeque::new() });
+        // An attach does not extend the session, so a ping follows at once: its answer moves the
+        // deadline.
+        self.connection.link =
+            Link::Up(Up { alive_at: hello_at, next_ping: now, pings: VecDeque::new() });
         let mut again: Vec<u64> = Vec::new();
         for slot in 0..self.calls.slots.len() {
             let Some(pending) = &mut self.calls.slots[slot] else { continue };
             pending.refused = None;
-            pending.took_place = pending.request.is_write() && pending.request.seq() <= welcome.last_seq;
-            if pending.request.is_write() || pending.call.as_ref().is_some_and(|call| !call.is_abandoned()) {
+            pending.took_place =
+                pending.request.is_write() && pending.request.seq() <= welcome.last_seq;
+            if pending.request.is_write()
+                || pending.call.as_ref().is_some_and(|call| !call.is_abandoned())
+            {
                 again.push(pending.request.xid());
             } else {
                 self.calls.slots[slot] = None;
@@ -282,7 +313,8 @@ impl<C: Call> Session<C> {
         let host = self.connection.hosts.current().to_owned();
         let code = Code::from_number(goodbye.code);
         let why = code.map_or_else(|| format!("code {}", goodbye.code), |code| code.text().into());
-        let why = if goodbye.message.is_empty() { why } else { format!("{why}: {}", goodbye.message) };
+        let why =
+            if goodbye.message.is_empty() { why } else { format!("{why}: {}", goodbye.message) };
         match code {
             Some(code @ (Code::SessionExpired | Code::UnknownSession)) => {
                 if self.identity.live.is_some() {
@@ -294,7 +326,9 @@ impl<C: Call> Session<C> {
                     self.drop_connection(now, wait);
                 }
             }
-            Some(code @ Code::AuthFailed) => self.handle_loss(now, Error::never(code, host, goodbye.message)),
+            Some(code @ Code::AuthFailed) => {
+                self.handle_loss(now, Error::never(code, host, goodbye.message))
+            }
             Some(Code::WrongCluster) => self.handle_wrong_cluster(now, goodbye.message),
             Some(
                 code @ (Code::NotInitialized
@@ -304,8 +338,9 @@ impl<C: Call> Session<C> {
                 | Code::TooLarge),
             ) => self.end(State::Closed, Error::never(code, host, goodbye.message)),
             Some(Code::SessionMoved) => {
-                // Only this client has the session, so an attempt that was given up has reached the cluster late. Or
-                // another client has the secret; then the wait keeps both from reconnecting all the time.
+                // Only this client has the session, so an attempt that was given up has reached the
+                // cluster late. Or another client has the secret; then the wait keeps both from
+                // reconnecting all the time.
                 let wait = self.hosts_failed(&why).max(self.connection.hosts.jitter().backoff(2));
                 self.drop_connection(now, wait);
             }

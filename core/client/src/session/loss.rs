@@ -1,9 +1,10 @@
 //! The end of a session, and what follows it.
 //!
-//! After a loss, calls of the old session get a final result, and a new session is opened if [`Reopen`] says so.
-//! Otherwise the state stays [`State::Lost`], and calls are refused. Watches need no session, so they continue in both
-//! cases: a client that stays lost connects without a session for them, and for the reads that belong to them. They end
-//! only if the client is closed, or if its credentials are refused.
+//! After a loss, calls of the old session get a final result, and a new session is opened if
+//! [`Reopen`] says so. Otherwise the state stays [`State::Lost`], and calls are refused. Watches
+//! need no session, so they continue in both cases: a client that stays lost connects without a
+//! session for them, and for the reads that belong to them. They end only if the client is closed,
+//! or if its credentials are refused.
 //!
 //! Not here: noticing a loss (`connection.rs`, `calls.rs` and [`Session::tick`]).
 
@@ -23,7 +24,8 @@ const HAD_EPHEMERALS: &str = "this client opens no new session by itself, becaus
                               znodes: call `reopen`, or connect with the option `reopen`";
 
 impl<C: Call> Session<C> {
-    /// The state as readers see it that need no session. It differs from [`Session::state`] while the client stays lost.
+    /// The state as readers see it that need no session. It differs from [`Session::state`] while
+    /// the client stays lost.
     pub(crate) fn reader_state(&self) -> State {
         match (&self.connection.link, self.state) {
             (Link::Up(_), State::Lost) => State::Connected,
@@ -50,7 +52,8 @@ impl<C: Call> Session<C> {
         }
     }
 
-    /// Returns why watches and their reads are refused, if they are. Otherwise it makes sure that they get a connection.
+    /// Returns why watches and their reads are refused, if they are. Otherwise it makes sure that
+    /// they get a connection.
     pub(super) fn admit_reader(&mut self) -> Option<Error> {
         let end_reason = self.end_reason.as_ref()?;
         let is_refused = end_reason.code() == Code::AuthFailed && !self.reads_while_lost;
@@ -62,7 +65,8 @@ impl<C: Call> Session<C> {
         None
     }
 
-    /// Handles the end of the session. If it was being closed, it is closed, and no new session replaces it.
+    /// Handles the end of the session. If it was being closed, it is closed, and no new session
+    /// replaces it.
     pub(super) fn handle_loss(&mut self, now: u64, error: Error) {
         if self.closing {
             return self.end(State::Closed, Error::never(Code::ClientClosed, "", ""));
@@ -73,7 +77,8 @@ impl<C: Call> Session<C> {
 
         // A create without an answer may have taken place.
         let mut unanswered = self.calls.slots.iter().flatten();
-        let had_ephemerals = self.has_ephemerals || unanswered.any(|pending| pending.request.creates_ephemeral());
+        let had_ephemerals =
+            self.has_ephemerals || unanswered.any(|pending| pending.request.creates_ephemeral());
         let error = match self.config.reopen {
             Reopen::UnlessEphemerals if had_ephemerals => error.with_remark(HAD_EPHEMERALS),
             Reopen::Never => error,
@@ -147,7 +152,10 @@ impl<C: Call> Session<C> {
         }
 
         for parked in std::mem::take(&mut self.parked.calls).into_values() {
-            self.finish(parked.call, Err(Error::unknown(Code::Unknown, parked.about, error.to_string())));
+            self.finish(
+                parked.call,
+                Err(Error::unknown(Code::Unknown, parked.about, error.to_string())),
+            );
         }
 
         let slots = std::mem::take(&mut self.calls.slots);

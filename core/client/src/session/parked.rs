@@ -66,9 +66,13 @@ impl<C: Call> Session<C> {
                 let error = Error::not_done(Code::Cancelled, pending.request.about(), "");
                 self.finish(pending.call, Err(error));
             }
-        } else if let Some(pending) = self.calls.slots.iter_mut().flatten().find(|pending| pending.handle == handle) {
+        } else if let Some(pending) =
+            self.calls.slots.iter_mut().flatten().find(|pending| pending.handle == handle)
+        {
             pending.withdrawn = true;
-        } else if let Some((&seq, _)) = self.parked.calls.iter().find(|(_, parked)| parked.handle == handle) {
+        } else if let Some((&seq, _)) =
+            self.parked.calls.iter().find(|(_, parked)| parked.handle == handle)
+        {
             self.withdraw_parked(seq, Withdrawing::ByCaller, u64::MAX);
         }
     }
@@ -109,13 +113,16 @@ impl<C: Call> Session<C> {
     pub(super) fn handle_cancel_reply(&mut self, seq: u64, result: &Result<Done, Error>) {
         let Some(parked) = self.parked.calls.remove(&seq) else { return };
         let result = match result {
-            Ok(Done { body: Body::Write(Reply::Cancelled { answer: Some((zxid, answer)) }), .. }) => {
-                Ok(Done { zxid: *zxid, body: Body::Write(Reply::Called(answer.clone())) })
-            }
+            Ok(Done {
+                body: Body::Write(Reply::Cancelled { answer: Some((zxid, answer)) }),
+                ..
+            }) => Ok(Done { zxid: *zxid, body: Body::Write(Reply::Called(answer.clone())) }),
             Ok(_) => Err(match parked.withdrawing {
-                Some(Withdrawing::ByDeadline) => {
-                    Error::not_done(Code::OperationTimeout, parked.about, "it was still waiting for its turn")
-                }
+                Some(Withdrawing::ByDeadline) => Error::not_done(
+                    Code::OperationTimeout,
+                    parked.about,
+                    "it was still waiting for its turn",
+                ),
                 _ => Error::not_done(Code::Cancelled, parked.about, ""),
             }),
             Err(error) => Err(Error::unknown(error.code(), parked.about, error.detail())),

@@ -1,6 +1,7 @@
 //! [`Request`]: the request of a call. It is kept until it is answered, so that it can be sent again.
 //!
-//! A `get` or a `set` needs no allocation of its own here. Not here: when a request is sent (`calls.rs`).
+//! A `get` or a `set` needs no allocation of its own here. Not here: when a request is sent
+//! (`calls.rs`).
 
 use bytes::BytesMut;
 use quorate_model::{Code, Write, Xid, Zxid};
@@ -61,7 +62,9 @@ impl Request {
     /// Sets its id and its number, which is 0 for a read.
     pub(super) fn set_numbers(&mut self, new_xid: u64, new_seq: u64) {
         match self {
-            Self::Frequent(Xid(xid), FrequentOp::Set { seq, .. }) => (*xid, *seq) = (new_xid, new_seq),
+            Self::Frequent(Xid(xid), FrequentOp::Set { seq, .. }) => {
+                (*xid, *seq) = (new_xid, new_seq)
+            }
             Self::Frequent(Xid(xid), FrequentOp::Get { .. }) => *xid = new_xid,
             Self::Other(request) => (request.xid, request.seq) = (new_xid, new_seq),
         }
@@ -129,7 +132,8 @@ impl Request {
         self.set_numbers(xid, seq);
     }
 
-    /// Appends it to a frame. A local read must not show an older state than `last_zxid`, which this client has seen.
+    /// Appends it to a frame. A local read must not show an older state than `last_zxid`, which
+    /// this client has seen.
     pub(super) fn put(&mut self, last_zxid: Zxid, out: &mut BytesMut) {
         match self {
             Self::Frequent(xid, op) => {
@@ -162,7 +166,9 @@ impl Request {
     /// Returns the path or the recipe's method that errors of this request name.
     pub(crate) fn about(&self) -> String {
         match self {
-            Self::Frequent(_, FrequentOp::Get { path, .. } | FrequentOp::Set { path, .. }) => path.clone(),
+            Self::Frequent(_, FrequentOp::Get { path, .. } | FrequentOp::Set { path, .. }) => {
+                path.clone()
+            }
             Self::Other(request) => first_path(request),
         }
     }

@@ -1,14 +1,16 @@
-//! Tests of the session machine, one for each of its guarantees. The seeded run against a model of the cluster is in
-//! `model.rs`.
+//! Tests of the session machine, one for each of its guarantees. The seeded run against a model of
+//! the cluster is in `model.rs`.
 
 use std::{cell::Cell, rc::Rc};
 
 use bytes::Bytes;
 use quorate_model::{
-    Answer, Create, CreateMode, Event, EventKind, Notice, Read, Reply, Retry, Stat, Step, WatchKind, WatchMode, Xid,
-    limits::SESSION_WINDOW,
+    Answer, Create, CreateMode, Event, EventKind, Notice, Read, Reply, Retry, Stat, Step,
+    WatchKind, WatchMode, Xid, limits::SESSION_WINDOW,
 };
-use quorate_proto::convert::{Body, Completed, Op, Refused, Replied, WatchMessage, encode_event, encode_request};
+use quorate_proto::convert::{
+    Body, Completed, Op, Refused, Replied, WatchMessage, encode_event, encode_request,
+};
 
 use super::{calls::WITHDRAW_GRACE_MS, *};
 
@@ -77,7 +79,8 @@ fn welcome(last_seq: u64) -> v1::ServerFrame {
 }
 
 fn goodbye(code: Code) -> v1::ServerFrame {
-    let goodbye = v1::Goodbye { code: code.number(), message: "so it is".into(), endpoints: Vec::new() };
+    let goodbye =
+        v1::Goodbye { code: code.number(), message: "so it is".into(), endpoints: Vec::new() };
     v1::ServerFrame { goodbye: Some(goodbye), ..Default::default() }
 }
 
@@ -99,8 +102,13 @@ fn events(watch: u64, messages: Vec<WatchMessage>) -> v1::ServerFrame {
 }
 
 fn changed(zxid: u64, index: u32) -> WatchMessage {
-    let event =
-        Event { zxid: Zxid(zxid), index, kind: EventKind::DataChanged, path: "/w".into(), stat: Stat::default() };
+    let event = Event {
+        zxid: Zxid(zxid),
+        index,
+        kind: EventKind::DataChanged,
+        path: "/w".into(),
+        stat: Stat::default(),
+    };
     WatchMessage::Changed { event, value: None }
 }
 
@@ -114,9 +122,13 @@ fn outputs(session: &mut Session<Ticket>) -> Vec<String> {
         .map(|output| match output {
             Output::State(state) => format!("{state:?}"),
             Output::Done { call, result: Ok(_) } => format!("{} ok", call.id),
-            Output::Done { call, result: Err(error) } => format!("{} {:?} {:?}", call.id, error.code(), error.retry()),
+            Output::Done { call, result: Err(error) } => {
+                format!("{} {:?} {:?}", call.id, error.code(), error.retry())
+            }
             Output::WatchUpdate { watch, update } => match update {
-                WatchUpdate::Event { event, .. } => format!("watch {watch} ({},{})", event.zxid, event.index),
+                WatchUpdate::Event { event, .. } => {
+                    format!("watch {watch} ({},{})", event.zxid, event.index)
+                }
                 WatchUpdate::Failed(error) => format!("watch {watch} {:?}", error.code()),
                 other => format!("watch {watch} {other:?}"),
             },
@@ -179,7 +191,10 @@ fn an_old_hello_is_not_repeated() {
     let first = greet(&mut session, 0);
     session.disconnected(4_000, "reset");
     let second = greet(&mut session, 4_000);
-    assert_ne!(first.kind, second.kind, "a third of the timeout has passed: its session would be half gone");
+    assert_ne!(
+        first.kind, second.kind,
+        "a third of the timeout has passed: its session would be half gone"
+    );
     session.receive(5_000, welcome(0));
     assert_eq!(session.deadline(), Some(13_000), "the Hello that opened it counts");
 }
@@ -212,7 +227,10 @@ fn a_read_does_not_overtake_a_write_that_waits() {
     session.submit(read(true), ticket(500), u64::MAX);
     let frame = session.frame(0).expect("frame");
     assert_eq!(frame.requests.len(), 128);
-    assert!(frame.requests.iter().all(|request| request.seq != 0), "the read stays behind write 129");
+    assert!(
+        frame.requests.iter().all(|request| request.seq != 0),
+        "the read stays behind write 129"
+    );
 }
 
 #[test]
@@ -225,12 +243,20 @@ fn unanswered_writes_and_reads_are_sent_again_in_order() {
     let before = session.frame(0).expect("frame").requests;
     session.receive(1, replies(vec![done(before[2].xid, 300)]));
     session.submit(write("4"), ticket(5), u64::MAX);
-    assert_eq!(session.frame(1).expect("frame").requests[0].seq, 4, "in the place that was left free");
+    assert_eq!(
+        session.frame(1).expect("frame").requests[0].seq,
+        4,
+        "in the place that was left free"
+    );
     session.disconnected(2, "reset");
     assert_eq!(outputs(&mut session), ["3 ok", "Suspended"]);
     let after = attach(&mut session, 3, 3).requests;
     let sent: Vec<_> = after.iter().map(|request| (request.seq, request.min_zxid)).collect();
-    assert_eq!(sent, [(1, 0), (0, 300), (3, 0), (4, 0)], "the read does not go back behind what was seen");
+    assert_eq!(
+        sent,
+        [(1, 0), (0, 300), (3, 0), (4, 0)],
+        "the read does not go back behind what was seen"
+    );
     assert_eq!(after[0].xid, before[0].xid);
     assert_eq!(outputs(&mut session), ["Connected"]);
 }
@@ -250,7 +276,8 @@ fn dropped_calls_leave_no_gap() {
     session.disconnected(1, "reset");
     let frame = attach(&mut session, 1, 0);
     assert_eq!(seqs(&frame), [1, 2]);
-    session.receive(2, replies(frame.requests.iter().map(|request| done(request.xid, 101)).collect()));
+    session
+        .receive(2, replies(frame.requests.iter().map(|request| done(request.xid, 101)).collect()));
     session.submit(write("x"), ticket(9), u64::MAX);
     assert_eq!(session.frame(3).expect("frame").acked, 2);
 }
@@ -267,7 +294,12 @@ fn a_late_write_is_unknown_and_its_number_stays() {
     session.tick(100);
     assert_eq!(
         outputs(&mut session),
-        ["Suspended", "3 OperationTimeout Safe", "1 OperationTimeout Unknown", "2 OperationTimeout Safe"]
+        [
+            "Suspended",
+            "3 OperationTimeout Safe",
+            "1 OperationTimeout Unknown",
+            "2 OperationTimeout Safe"
+        ]
     );
     let frame = attach(&mut session, 101, 0);
     assert_eq!(seqs(&frame), [1], "the number may be used: it is sent until answered");
@@ -287,7 +319,13 @@ fn a_write_that_was_put_off_is_sent_again_under_its_number() {
     let frame = session.frame(0).expect("frame");
     let xids: Vec<u64> = frame.requests.iter().map(|request| request.xid).collect();
     session.submit(write("later"), ticket(4), u64::MAX);
-    session.receive(1, replies(vec![reply(xids[2], 0, Err(Code::OutOfOrder)), reply(xids[0], 0, Err(Code::NoLeader))]));
+    session.receive(
+        1,
+        replies(vec![
+            reply(xids[2], 0, Err(Code::OutOfOrder)),
+            reply(xids[0], 0, Err(Code::NoLeader)),
+        ]),
+    );
     assert!(!session.wants_to_send(1), "nothing passes a write that waits for its turn");
     session.receive(1, replies(vec![reply(xids[1], 0, Err(Code::OutOfOrder))]));
     let at = session.wake_at(1);
@@ -295,13 +333,16 @@ fn a_write_that_was_put_off_is_sent_again_under_its_number() {
     session.tick(at);
     assert_eq!(seqs(&session.frame(at).expect("frame")), [1, 2, 3, 4]);
     assert!(outputs(&mut session).is_empty());
-    // The first one is refused until its deadline. It certainly did not happen, and an empty multi takes its number.
-    session.receive(at, replies(xids.iter().map(|&xid| reply(xid, 0, Err(Code::NoLeader))).collect()));
+    // The first one is refused until its deadline. It certainly did not happen, and an empty multi
+    // takes its number.
+    session
+        .receive(at, replies(xids.iter().map(|&xid| reply(xid, 0, Err(Code::NoLeader))).collect()));
     session.tick(1_000);
     assert_eq!(outputs(&mut session), ["1 NoLeader Safe", "2 NoLeader Safe", "3 NoLeader Safe"]);
     let again = session.frame(1_000).expect("frame");
     assert_eq!(seqs(&again), [1, 2, 3]);
-    let empty = encode_request(Xid(0), Op::Write { seq: 1, write: Write::Multi(Vec::<Step>::new()) }).op;
+    let empty =
+        encode_request(Xid(0), Op::Write { seq: 1, write: Write::Multi(Vec::<Step>::new()) }).op;
     assert!(again.requests.iter().all(|request| request.op == empty));
 }
 
@@ -310,8 +351,15 @@ fn a_refusal_without_an_entry_leaves_no_gap() {
     let mut session = up(0);
     session.submit(write("too large"), ticket(1), u64::MAX);
     session.submit(write("x"), ticket(2), u64::MAX);
-    let xids: Vec<u64> = session.frame(0).expect("frame").requests.iter().map(|request| request.xid).collect();
-    session.receive(1, replies(vec![reply(xids[0], 0, Err(Code::TooLarge)), reply(xids[1], 0, Err(Code::OutOfOrder))]));
+    let xids: Vec<u64> =
+        session.frame(0).expect("frame").requests.iter().map(|request| request.xid).collect();
+    session.receive(
+        1,
+        replies(vec![
+            reply(xids[0], 0, Err(Code::TooLarge)),
+            reply(xids[1], 0, Err(Code::OutOfOrder)),
+        ]),
+    );
     assert_eq!(outputs(&mut session), ["1 TooLarge Never"]);
     session.tick(session.wake_at(1));
     let again = session.frame(100).expect("frame");
@@ -340,7 +388,11 @@ fn a_full_disk_is_told_at_once() {
     session.receive(1, replies(vec![reply(xid, 0, Err(Code::DiskLow))]));
     assert_eq!(outputs(&mut session), ["1 DiskLow Safe"]);
     session.tick(session.wake_at(1));
-    assert_eq!(seqs(&session.frame(100).expect("frame")), [1], "its number is used up by an empty multi");
+    assert_eq!(
+        seqs(&session.frame(100).expect("frame")),
+        [1],
+        "its number is used up by an empty multi"
+    );
 }
 
 #[test]
@@ -350,7 +402,8 @@ fn lost_comes_by_our_own_clock() {
     session.submit(write("sent"), ticket(1), u64::MAX);
     session.submit(read(false), ticket(2), u64::MAX);
     session.frame(1_000).expect("frame");
-    // The ping at 4,000 stays unanswered; at 7,000 the connection counts as silent, and another host is tried.
+    // The ping at 4,000 stays unanswered; at 7,000 the connection counts as silent, and another
+    // host is tried.
     assert_eq!(session.wake_at(1_000), 4_000);
     assert_eq!(session.wake_at(4_000), 7_000, "a ping that cannot leave is nothing to wake for");
     session.tick(4_000);
@@ -366,7 +419,10 @@ fn lost_comes_by_our_own_clock() {
         session.tick(now);
     }
     assert_eq!(now, 10_000);
-    assert_eq!(outputs(&mut session), ["Lost", "1 Unknown Unknown", "2 SessionExpired Safe", "3 SessionExpired Safe"]);
+    assert_eq!(
+        outputs(&mut session),
+        ["Lost", "1 Unknown Unknown", "2 SessionExpired Safe", "3 SessionExpired Safe"]
+    );
     session.submit(write("after"), ticket(4), u64::MAX);
     assert_eq!(outputs(&mut session), ["4 SessionExpired Never"]);
     assert_eq!(actions(&mut session).last(), Some(&Action::Disconnect));
@@ -407,7 +463,11 @@ fn goodbyes_are_understood() {
         let mut session = up(0);
         let host = session.connection.hosts.current().to_owned();
         session.receive(1, goodbye(code));
-        assert_eq!((session.state(), session.end_reason().map(Error::code)), (state, error), "{code:?}");
+        assert_eq!(
+            (session.state(), session.end_reason().map(Error::code)),
+            (state, error),
+            "{code:?}"
+        );
         if state == Suspended {
             assert!(session.trouble().contains(&host) && session.trouble().contains("so it is"));
             session.tick(1_000);
@@ -447,16 +507,26 @@ fn a_cluster_that_forgot_is_not_trusted() {
     let mut other = welcome(0);
     other.welcome.as_mut().expect("welcome").cluster = Bytes::from_static(b"another cluster!");
     session.receive(3, other);
-    assert_eq!((session.state(), session.end_reason().map(Error::code)), (State::Lost, Some(Code::WrongCluster)));
+    assert_eq!(
+        (session.state(), session.end_reason().map(Error::code)),
+        (State::Lost, Some(Code::WrongCluster))
+    );
 }
 
 #[test]
 fn a_client_of_one_cluster_alone_ends_at_another() {
-    let mut session = machine(Config { cluster: Bytes::from_static(b"the one and only"), ..config() }, 0);
+    let mut session =
+        machine(Config { cluster: Bytes::from_static(b"the one and only"), ..config() }, 0);
     session.connected(0);
-    assert_eq!(session.frame(0).expect("frame").hello.expect("hello").cluster[..], b"the one and only"[..]);
+    assert_eq!(
+        session.frame(0).expect("frame").hello.expect("hello").cluster[..],
+        b"the one and only"[..]
+    );
     session.receive(1, goodbye(Code::WrongCluster));
-    assert_eq!((session.state(), session.end_reason().map(Error::code)), (State::Closed, Some(Code::WrongCluster)));
+    assert_eq!(
+        (session.state(), session.end_reason().map(Error::code)),
+        (State::Closed, Some(Code::WrongCluster))
+    );
 }
 
 #[test]
@@ -473,18 +543,33 @@ fn a_watch_goes_on_from_the_last_change_it_told() {
     session.watch(5, request);
     let order = session.frame(0).expect("frame").watches[0].clone();
     assert_eq!((order.from_zxid, order.from_index), (None, None));
-    session.receive(1, events(order.id, vec![WatchMessage::Established(Zxid(100)), changed(101, 0), changed(101, 1)]));
+    session.receive(
+        1,
+        events(
+            order.id,
+            vec![WatchMessage::Established(Zxid(100)), changed(101, 0), changed(101, 1)],
+        ),
+    );
     session.disconnected(2, "reset");
     let again = attach(&mut session, 2, 0).watches[0].clone();
     assert_eq!((again.from_zxid, again.from_index), (Some(101), Some(1)));
     // Events of the old order are ignored, and no change is reported twice.
     session.receive(3, events(order.id, vec![changed(103, 0)]));
-    session.receive(3, events(again.id, vec![WatchMessage::Established(Zxid(140)), changed(101, 1), changed(102, 0)]));
+    session.receive(
+        3,
+        events(
+            again.id,
+            vec![WatchMessage::Established(Zxid(140)), changed(101, 1), changed(102, 0)],
+        ),
+    );
     session.receive(4, events(again.id, vec![WatchMessage::Progress(Zxid(150))]));
     session.disconnected(5, "reset");
     let third = attach(&mut session, 100, 0).watches[0].clone();
     assert_eq!((third.from_zxid, third.from_index), (Some(150), None));
-    session.receive(6, events(third.id, vec![WatchMessage::Resync(Zxid(160)), changed(160, 3), changed(161, 0)]));
+    session.receive(
+        6,
+        events(third.id, vec![WatchMessage::Resync(Zxid(160)), changed(160, 3), changed(161, 0)]),
+    );
     session.receive(7, events(third.id, vec![WatchMessage::Ended(Code::NoAuth)]));
     assert_eq!(
         outputs(&mut session),
@@ -520,7 +605,10 @@ fn a_halted_watch_goes_on_where_its_reader_is() {
     };
     session.watch(5, request);
     let order = session.frame(0).expect("frame").watches[0].clone();
-    assert_eq!((order.from_zxid, order.from_index, order.with_values, order.acl_events), (Some(7), None, true, true));
+    assert_eq!(
+        (order.from_zxid, order.from_index, order.with_values, order.acl_events),
+        (Some(7), None, true, true)
+    );
     session.receive(1, events(order.id, vec![changed(101, 0), changed(102, 0)]));
     session.halt_watch(5);
     assert_eq!(session.frame(1).expect("frame").unwatch, [order.id]);
@@ -548,10 +636,14 @@ fn events_are_told_before_replies_of_the_same_frame() {
     session.watch(5, request);
     session.submit(write("x"), ticket(1), u64::MAX);
     let frame = session.frame(0).expect("frame");
-    let mut both = events(frame.watches[0].id, vec![WatchMessage::Established(Zxid(100)), changed(101, 0)]);
+    let mut both =
+        events(frame.watches[0].id, vec![WatchMessage::Established(Zxid(100)), changed(101, 0)]);
     both.replies = vec![done(frame.requests[0].xid, 101)];
     session.receive(1, both);
-    assert_eq!(outputs(&mut session), ["watch 5 Established(Zxid(100))", "watch 5 (101,0)", "watch 5 Ended", "1 ok"]);
+    assert_eq!(
+        outputs(&mut session),
+        ["watch 5 Established(Zxid(100))", "watch 5 (101,0)", "watch 5 Ended", "1 ok"]
+    );
 }
 
 #[test]
@@ -562,15 +654,20 @@ fn results_keep_the_order_of_their_frame_whatever_lies_between_them() {
         session.submit(write("first"), ticket(1), u64::MAX);
         session.submit(if between == 3 { other } else { read(false) }, ticket(2), u64::MAX);
         session.submit(write("last"), ticket(3), u64::MAX);
-        let xids: Vec<u64> = session.frame(0).expect("frame").requests.iter().map(|request| request.xid).collect();
-        let node = reply(xids[1], 101, Ok(Body::Read(Answer::Node { data: None, stat: Stat::default() })));
+        let xids: Vec<u64> =
+            session.frame(0).expect("frame").requests.iter().map(|request| request.xid).collect();
+        let node =
+            reply(xids[1], 101, Ok(Body::Read(Answer::Node { data: None, stat: Stat::default() })));
         let middle = match between {
             0 => vec![reply(xids[1], 101, Err(Code::NoNode))],
             1 => vec![done(xids[0], 101), node],
             2 => vec![done(xids[2] + (1 << 20), 101), node],
             _ => vec![node],
         };
-        session.receive(1, replies([vec![done(xids[0], 101)], middle, vec![done(xids[2], 102)]].concat()));
+        session.receive(
+            1,
+            replies([vec![done(xids[0], 101)], middle, vec![done(xids[2], 102)]].concat()),
+        );
         assert_eq!(outputs(&mut session), ["1 ok", expected, "3 ok"], "case {between}");
         session.submit(write("next"), ticket(4), u64::MAX);
         assert_eq!((session.frame(1).expect("frame").acked, session.last_zxid()), (2, Zxid(102)));
@@ -602,7 +699,10 @@ fn close_comes_after_everything_before_it() {
     assert_eq!(requests.len(), 2);
     let bye = reply(requests[1].xid, 102, Ok(Body::Write(Reply::Closed)));
     session.receive(1, replies(vec![done(requests[0].xid, 101), bye]));
-    assert_eq!(outputs(&mut session), ["3 ClientClosed Never", "4 ClientClosed Never", "1 ok", "2 ok", "Closed"]);
+    assert_eq!(
+        outputs(&mut session),
+        ["3 ClientClosed Never", "4 ClientClosed Never", "1 ok", "2 ok", "Closed"]
+    );
     assert_eq!(actions(&mut session).last(), Some(&Action::Disconnect));
     session.close(ticket(5), 0);
     assert_eq!(outputs(&mut session), ["5 ok"], "closing twice is no error");
@@ -665,11 +765,17 @@ fn large_calls_are_spread_over_frames() {
     let mut session = up(0);
     let data = Bytes::from(vec![0; 100 * 1024]);
     for id in 0..5 {
-        let create = Create { path: "/big".into(), data: Some(data.clone()), acl: vec![], ..Create::default() };
+        let create = Create {
+            path: "/big".into(),
+            data: Some(data.clone()),
+            acl: vec![],
+            ..Create::default()
+        };
         let write = Write::Create(Create { mode: CreateMode::Persistent, ..create });
         session.submit(write, ticket(id), u64::MAX);
     }
-    let frames: Vec<usize> = std::iter::from_fn(|| session.frame(0)).map(|frame| frame.requests.len()).collect();
+    let frames: Vec<usize> =
+        std::iter::from_fn(|| session.frame(0)).map(|frame| frame.requests.len()).collect();
     assert_eq!(frames, [3, 2]);
 }
 

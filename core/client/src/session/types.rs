@@ -15,11 +15,12 @@ pub enum State {
     Connecting,
     /// The client is connected.
     Connected,
-    /// The connection is lost or silent. The session may still be open: a program that holds a lock or leads should
-    /// pause.
+    /// The connection is lost or silent. The session may still be open: a program that holds a lock
+    /// or leads should pause.
     Suspended,
-    /// The session has ended: the cluster says so, or its deadline has passed. Its ephemeral znodes are deleted. It
-    /// can't be restored. If the client opens a new session, [`State::Connecting`] follows at once.
+    /// The session has ended: the cluster says so, or its deadline has passed. Its ephemeral znodes
+    /// are deleted. It can't be restored. If the client opens a new session, [`State::Connecting`]
+    /// follows at once.
     Lost,
     /// Closed by its user, or refused for a reason that no retry changes. Final.
     Closed,
@@ -29,7 +30,8 @@ pub enum State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reopen {
     Always,
-    /// A program that has created ephemeral znodes may learn only from its failing calls that they are gone.
+    /// A program that has created ephemeral znodes may learn only from its failing calls that they
+    /// are gone.
     UnlessEphemerals,
     Never,
 }
@@ -43,7 +45,8 @@ pub(crate) struct Config {
     pub(crate) reopen: Reopen,
     /// Scheme and secret.
     pub(crate) credentials: Vec<(String, Bytes)>,
-    /// The id of the only cluster that is accepted, 16 bytes; empty to accept the one that answers first.
+    /// The id of the only cluster that is accepted, 16 bytes; empty to accept the one that answers
+    /// first.
     pub(crate) cluster: Bytes,
 }
 

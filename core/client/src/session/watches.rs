@@ -1,4 +1,5 @@
-//! Watches: each continues after a reconnect from the last change that it reported, and reports no change twice.
+//! Watches: each continues after a reconnect from the last change that it reported, and reports no
+//! change twice.
 //!
 //! Not here: queues of changes for readers (`../watch.rs`).
 
@@ -71,7 +72,10 @@ impl<C: Call> Session<C> {
 
     /// Cancels the order that the node has for a watch, if there is one.
     fn cancel_order(&mut self, watch: u64) {
-        let Some(wire) = self.watches.all.get_mut(&watch).and_then(|watching| watching.wire.take()) else { return };
+        let Some(wire) = self.watches.all.get_mut(&watch).and_then(|watching| watching.wire.take())
+        else {
+            return;
+        };
         self.watches.wires.remove(&wire);
         if matches!(self.connection.link, Link::Up(_)) {
             self.watches.unwatch.push(wire);
@@ -90,13 +94,16 @@ impl<C: Call> Session<C> {
     /// Returns a new order for a watch, from its current position, under a number of its own.
     pub(super) fn order(&mut self, watch: u64) -> Option<v1::WatchOrder> {
         let watching = self.watches.all.get_mut(&watch)?;
-        if watching.halted || watching.wire.is_some_and(|wire| self.watches.wires.contains_key(&wire)) {
+        if watching.halted
+            || watching.wire.is_some_and(|wire| self.watches.wires.contains_key(&wire))
+        {
             return None;
         }
         self.watches.last_wire += 1;
         watching.wire = Some(self.watches.last_wire);
         self.watches.wires.insert(self.watches.last_wire, watch);
-        let from = watching.position.map(|(zxid, index)| (zxid, (index != u32::MAX).then_some(index)));
+        let from =
+            watching.position.map(|(zxid, index)| (zxid, (index != u32::MAX).then_some(index)));
         let request = watching.request.clone();
         let order = Order {
             id: self.watches.last_wire,
@@ -117,9 +124,14 @@ impl<C: Call> Session<C> {
         let decoded = match convert::decode_event(message) {
             Ok((_, decoded)) => decoded,
             Err(malformed) => {
-                let error = Error::never(malformed.code(), watching.request.path.clone(), malformed.to_string());
+                let error = Error::never(
+                    malformed.code(),
+                    watching.request.path.clone(),
+                    malformed.to_string(),
+                );
                 self.end_watch(watch);
-                self.outputs.push_back(Output::WatchUpdate { watch, update: WatchUpdate::Failed(error) });
+                self.outputs
+                    .push_back(Output::WatchUpdate { watch, update: WatchUpdate::Failed(error) });
                 return;
             }
         };
@@ -159,7 +171,11 @@ impl<C: Call> Session<C> {
             }
             WatchMessage::Ended(code) => {
                 over = true;
-                WatchUpdate::Failed(Error::refused(Refusal::from(code), watching.request.path.clone(), String::new()))
+                WatchUpdate::Failed(Error::refused(
+                    Refusal::from(code),
+                    watching.request.path.clone(),
+                    String::new(),
+                ))
             }
         };
         let one_shot_fired = over && matches!(update, WatchUpdate::Event { .. });

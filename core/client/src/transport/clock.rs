@@ -1,9 +1,10 @@
 //! [`Clock`]: the time by which a client judges whether its session is still alive.
 //!
-//! This file uses nothing else of the crate, so that it can be compiled alone for other systems. Not here: deadlines
-//! (`session.rs`).
+//! This file uses nothing else of the crate, so that it can be compiled alone for other systems.
+//! Not here: deadlines (`session.rs`).
 
-/// A clock that never stops and never goes back, not even while the machine sleeps. Its zero is arbitrary.
+/// A clock that never stops and never goes back, not even while the machine sleeps. Its zero is
+/// arbitrary.
 pub trait Clock: Send + Sync + 'static {
     /// Returns the ms since that zero.
     fn now_ms(&self) -> u64;
@@ -50,11 +51,14 @@ mod tests {
     fn it_is_the_time_since_boot() {
         let before = boot_seconds();
         let now = BootClock.now_ms() / 1000;
-        assert!((before..=boot_seconds()).contains(&now), "{now} s, but the machine was started {before} s ago");
+        assert!(
+            (before..=boot_seconds()).contains(&now),
+            "{now} s, but the machine was started {before} s ago"
+        );
     }
 
-    /// The clocks of a machine that has never slept are all equal. So this repeats the test above in a time namespace, in
-    /// which they differ as after a day of sleep.
+    /// The clocks of a machine that has never slept are all equal. So this repeats the test above
+    /// in a time namespace, in which they differ as after a day of sleep.
     #[test]
     fn it_counts_sleep() {
         let after_sleep = || {
@@ -63,11 +67,14 @@ mod tests {
             command
         };
         if !after_sleep().arg("true").output().is_ok_and(|output| output.status.success()) {
-            return eprintln!("this test doesn't run: `unshare` can't create a time namespace here");
+            return eprintln!(
+                "this test doesn't run: `unshare` can't create a time namespace here"
+            );
         }
 
         let program = std::env::current_exe().expect("this program");
-        let output = after_sleep().arg(program).arg("it_is_the_time_since_boot").output().expect("it runs");
+        let output =
+            after_sleep().arg(program).arg("it_is_the_time_since_boot").output().expect("it runs");
         let report = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() && report.contains("1 passed"), "{report}");
     }

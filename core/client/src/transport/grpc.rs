@@ -29,8 +29,8 @@ use crate::types::{
 /// Flow control window of a stream, in bytes.
 const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
-/// A connection to one node. Its errors have the reason of the socket: gRPC often says only that the connection is
-/// closed, even if the node said why.
+/// A connection to one node. Its errors have the reason of the socket: gRPC often says only that
+/// the connection is closed, even if the node said why.
 #[derive(Clone, Debug)]
 pub struct Node {
     channel: Channel,
@@ -42,8 +42,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Sends a credential with each call: `token` and its secret, or `digest` and `user:password`. Other schemes are
-    /// ignored, because they are not sent in this way.
+    /// Sends a credential with each call: `token` and its secret, or `digest` and `user:password`.
+    /// Other schemes are ignored, because they are not sent in this way.
     pub fn credential(mut self, scheme: &str, secret: &str) -> Self {
         let value = match scheme {
             TOKEN if !self.is_private => {
@@ -61,7 +61,8 @@ impl Node {
         self
     }
 
-    /// Whether a token was given that isn't sent, because the connection goes to another machine and isn't encrypted.
+    /// Whether a token was given that isn't sent, because the connection goes to another machine
+    /// and isn't encrypted.
     pub fn withholds_token(&self) -> bool {
         self.withholds_token
     }
@@ -81,17 +82,24 @@ pub async fn dial_within(
 ) -> Result<Node, String> {
     connector.resolve(&host).await.map_err(|error| error.to_string())?;
     let dialling = dial(connector, host, timeout);
-    tokio::time::timeout(limit, dialling).await.unwrap_or_else(|_| Err("no connection in time".into()))
+    tokio::time::timeout(limit, dialling)
+        .await
+        .unwrap_or_else(|_| Err("no connection in time".into()))
 }
 
 /// Connects to `host` once; reconnecting is up to the caller. `timeout`: for each call.
 ///
 /// Errors: why it cannot be reached, for users.
-pub async fn dial(connector: Arc<dyn Connect>, host: String, timeout: Option<Duration>) -> Result<Node, String> {
+pub async fn dial(
+    connector: Arc<dyn Connect>,
+    host: String,
+    timeout: Option<Duration>,
+) -> Result<Node, String> {
     // The host name in the requests; a Unix socket has none.
     let authority = if host.starts_with(UNIX) { "localhost" } else { &host };
     let is_private = connector.is_encrypted() || is_local(&host);
-    let endpoint = Endpoint::from_shared(format!("http://{authority}")).map_err(|error| describe(&error))?;
+    let endpoint =
+        Endpoint::from_shared(format!("http://{authority}")).map_err(|error| describe(&error))?;
     let endpoint = match timeout {
         Some(timeout) => endpoint.timeout(timeout),
         None => endpoint,
@@ -110,7 +118,13 @@ pub async fn dial(connector: Arc<dyn Connect>, host: String, timeout: Option<Dur
         .connect_with_connector(once)
         .await;
     match connected {
-        Ok(channel) => Ok(Node { channel, reason, credentials: Vec::new(), is_private, withholds_token: false }),
+        Ok(channel) => Ok(Node {
+            channel,
+            reason,
+            credentials: Vec::new(),
+            is_private,
+            withholds_token: false,
+        }),
         Err(error) => Err(lock(&reason).take().unwrap_or_else(|| describe(&error))),
     }
 }
@@ -134,7 +148,10 @@ impl Service<http::Request<Body>> for Node {
     }
 }
 
-fn explained_error(reason: &Reason, error: tonic::transport::Error) -> Box<dyn std::error::Error + Send + Sync> {
+fn explained_error(
+    reason: &Reason,
+    error: tonic::transport::Error,
+) -> Box<dyn std::error::Error + Send + Sync> {
     match &*lock(reason) {
         Some(reason) => reason.clone().into(),
         None => error.into(),
@@ -157,14 +174,22 @@ impl RecordingIo {
 }
 
 impl AsyncRead for RecordingIo {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.io).poll_read(context, into);
         self.record_error(polled)
     }
 }
 
 impl AsyncWrite for RecordingIo {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.io).poll_write(context, bytes);
         self.record_error(polled)
     }

@@ -1,11 +1,12 @@
 //! The mailbox between a client's handles and its task: commands go to the task, results come back.
 //!
-//! The task takes all waiting commands at once, and stores the results of a frame at once. The results are in one
-//! table, so a call needs no channel of its own. A call's slot is freed when both its caller and the task are done with
-//! it.
+//! The task takes all waiting commands at once, and stores the results of a frame at once. The
+//! results are in one table, so a call needs no channel of its own. A call's slot is freed when
+//! both its caller and the task are done with it.
 //!
-//! No value is dropped and no task is woken while the lock is held, because either can run code that uses the client
-//! again. The functions on the path of a call are inlined to avoid copying its values.
+//! No value is dropped and no task is woken while the lock is held, because either can run code
+//! that uses the client again. The functions on the path of a call are inlined to avoid copying its
+//! values.
 //!
 //! Not here: the meaning of commands and results (`transport.rs`).
 
@@ -36,7 +37,8 @@ pub(crate) fn ends<C, R>() -> (HandleEnd<C, R>, TaskEnd<C, R>) {
 
 struct Mailbox<C, R> {
     state: Mutex<State<C, R>>,
-    /// Number of abandoned slots. While it is 0, the task needs no lock to know that a caller still waits.
+    /// Number of abandoned slots. While it is 0, the task needs no lock to know that a caller still
+    /// waits.
     abandoned: AtomicUsize,
 }
 
@@ -68,11 +70,12 @@ impl<C, R> State<C, R> {
     }
 }
 
-/// The caller's reference to the slot of a call. It must be passed to [`HandleEnd::abandon`] unless the result was
-/// taken.
+/// The caller's reference to the slot of a call. It must be passed to [`HandleEnd::abandon`] unless
+/// the result was taken.
 pub(crate) struct CallerKey(usize);
 
-/// The task's reference to the slot of a call, as a command carries it. The task passes it to [`TaskEnd::waiter`].
+/// The task's reference to the slot of a call, as a command carries it. The task passes it to
+/// [`TaskEnd::waiter`].
 pub(crate) struct TaskKey(usize);
 
 /// The end that all handles share.
@@ -87,7 +90,11 @@ impl<C, R> HandleEnd<C, R> {
 
     /// Adds a command whose result wakes `waker`. Returns `None` if the task has ended.
     #[inline(always)]
-    pub(crate) fn call(&self, waker: &Waker, command: impl FnOnce(TaskKey) -> C) -> Option<CallerKey> {
+    pub(crate) fn call(
+        &self,
+        waker: &Waker,
+        command: impl FnOnce(TaskKey) -> C,
+    ) -> Option<CallerKey> {
         let waker = waker.clone();
         self.add(|slots| {
             let index = slots.insert(Slot::Waiting(waker));
@@ -109,14 +116,19 @@ impl<C, R> HandleEnd<C, R> {
         Some(key)
     }
 
-    /// Returns the result of a call and clears `key`. The result is `None` if the task has dropped the call. Stays
-    /// pending if `key` is `None`.
+    /// Returns the result of a call and clears `key`. The result is `None` if the task has dropped
+    /// the call. Stays pending if `key` is `None`.
     #[inline(always)]
-    pub(crate) fn poll_result(&self, key: &mut Option<CallerKey>, context: &Context<'_>) -> Poll<Option<R>> {
+    pub(crate) fn poll_result(
+        &self,
+        key: &mut Option<CallerKey>,
+        context: &Context<'_>,
+    ) -> Poll<Option<R>> {
         let Some(CallerKey(index)) = *key else { return Poll::Pending };
         let mut state = lock(&self.0.state);
         if let Slot::Waiting(waker) = &mut state.slots[index] {
-            let old = (!waker.will_wake(context.waker())).then(|| mem::replace(waker, context.waker().clone()));
+            let old = (!waker.will_wake(context.waker()))
+                .then(|| mem::replace(waker, context.waker().clone()));
             drop(state);
             drop(old);
             return Poll::Pending;
@@ -124,7 +136,9 @@ impl<C, R> HandleEnd<C, R> {
         *key = None;
         match state.remove(index) {
             Slot::Finished(result) => Poll::Ready(result),
-            Slot::Waiting(_) | Slot::Abandoned => unreachable!("only `abandon` abandons a slot, and it takes the key"),
+            Slot::Waiting(_) | Slot::Abandoned => {
+                unreachable!("only `abandon` abandons a slot, and it takes the key")
+            }
         }
     }
 
@@ -156,9 +170,13 @@ impl<C, R> Drop for HandleEnd<C, R> {
 pub(crate) struct TaskEnd<C, R>(Arc<Mailbox<C, R>>);
 
 impl<C, R> TaskEnd<C, R> {
-    /// Moves all waiting commands into `batch`, which must be empty. Returns `false` if there are none, and the other
-    /// end was dropped.
-    pub(crate) fn poll_commands(&self, context: &mut Context<'_>, batch: &mut Vec<C>) -> Poll<bool> {
+    /// Moves all waiting commands into `batch`, which must be empty. Returns `false` if there are
+    /// none, and the other end was dropped.
+    pub(crate) fn poll_commands(
+        &self,
+        context: &mut Context<'_>,
+        batch: &mut Vec<C>,
+    ) -> Poll<bool> {
         // Callers on other threads must not keep this task from yielding.
         let budget = ready!(coop::poll_proceed(context));
         batch.shrink_to(KEPT_ITEMS);
@@ -183,9 +201,14 @@ impl<C, R> TaskEnd<C, R> {
 
     /// Stores results, and then wakes their callers in the same order.
     #[inline]
-    pub(crate) fn deliver<'a>(&'a self, results: impl ExactSizeIterator<Item = (Waiter<'a, C, R>, R)>) {
+    pub(crate) fn deliver<'a>(
+        &'a self,
+        results: impl ExactSizeIterator<Item = (Waiter<'a, C, R>, R)>,
+    ) {
         if results.len() > 0 {
-            self.finish(results.map(|(waiter, result)| (ManuallyDrop::new(waiter).index, Some(result))));
+            self.finish(
+                results.map(|(waiter, result)| (ManuallyDrop::new(waiter).index, Some(result))),
+            );
         }
     }
 
@@ -216,7 +239,8 @@ impl<C, R> Drop for TaskEnd<C, R> {
         state.closed = true;
         let left = (mem::take(&mut state.commands), state.task.take());
         let waiting = state.slots.iter_mut().filter(|(_, slot)| matches!(slot, Slot::Waiting(_)));
-        let waiting: Vec<_> = waiting.map(|(_, slot)| mem::replace(slot, Slot::Finished(None))).collect();
+        let waiting: Vec<_> =
+            waiting.map(|(_, slot)| mem::replace(slot, Slot::Finished(None))).collect();
         drop(state);
         drop(left);
         for slot in waiting {

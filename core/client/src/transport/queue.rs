@@ -24,11 +24,12 @@ pub enum WatchItem {
     Event {
         /// The change and its path.
         event: Event,
-        /// Data and stat as of delivery, if the watch asked for values and the znode exists then. The stat says which
-        /// change the data belong to: it may be a later one than this event's.
+        /// Data and stat as of delivery, if the watch asked for values and the znode exists then.
+        /// The stat says which change the data belong to: it may be a later one than this event's.
         value: Option<(Option<Bytes>, Stat)>,
     },
-    /// Changes up to `zxid` may have been missed, so read the data again. The watch continues after it.
+    /// Changes up to `zxid` may have been missed, so read the data again. The watch continues after
+    /// it.
     Resync {
         /// The last change that may have been missed.
         zxid: Zxid,
@@ -99,7 +100,9 @@ impl Queue {
             WatchUpdate::Resync(zxid) => (Ok(WatchItem::Resync { zxid }), (zxid, u32::MAX)),
         };
         let bytes = weight(&item);
-        if inner.items.len() >= QUEUE_MAX_ITEMS || (!inner.items.is_empty() && inner.bytes + bytes > QUEUE_MAX_BYTES) {
+        if inner.items.len() >= QUEUE_MAX_ITEMS
+            || (!inner.items.is_empty() && inner.bytes + bytes > QUEUE_MAX_BYTES)
+        {
             inner.halted = true;
             return false;
         }

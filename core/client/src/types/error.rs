@@ -1,9 +1,9 @@
 //! [`Error`]: why a call failed, and what can be done about it.
 //!
-//! [`Error::retry`] returns one of three kinds: the call certainly did not happen and can be repeated
-//! ([`Retry::Safe`]), it may have happened ([`Retry::Unknown`]), or the same request will be refused again
-//! ([`Retry::Never`]). A write that the cluster refused is never `Unknown`. The text is one sentence that names the
-//! path or host that it is about.
+//! [`Error::retry`] returns one of three kinds: the call certainly did not happen and can be
+//! repeated ([`Retry::Safe`]), it may have happened ([`Retry::Unknown`]), or the same request will
+//! be refused again ([`Retry::Never`]). A write that the cluster refused is never `Unknown`. The
+//! text is one sentence that names the path or host that it is about.
 //!
 //! Not here: secrets, request data, anything else that must not be logged.
 
@@ -32,14 +32,19 @@ impl Error {
         Self(Box::new(Inner { code, retry, about, step: None, detail }))
     }
 
-    /// The cluster refused it, by a rule that is the same on every node; nothing of the request was done.
+    /// The cluster refused it, by a rule that is the same on every node; nothing of the request was
+    /// done.
     pub(crate) fn refused(refusal: Refusal, about: String, detail: String) -> Self {
         let Refusal { code, step } = refusal;
         Self(Box::new(Inner { code, retry: code.retry(), about, step, detail }))
     }
 
     /// It certainly did not happen.
-    pub(crate) fn not_done(code: Code, about: impl Into<String>, detail: impl Into<String>) -> Self {
+    pub(crate) fn not_done(
+        code: Code,
+        about: impl Into<String>,
+        detail: impl Into<String>,
+    ) -> Self {
         Self::new(code, Retry::Safe, about.into(), detail.into())
     }
 
@@ -92,7 +97,8 @@ impl Error {
         self
     }
 
-    /// Replaces the path or host that the error is about, for example by the path without the namespace.
+    /// Replaces the path or host that the error is about, for example by the path without the
+    /// namespace.
     pub(crate) fn map_about(mut self, map: impl FnOnce(&str) -> Option<String>) -> Self {
         if let Some(about) = map(&self.0.about) {
             self.0.about = about;
@@ -109,7 +115,9 @@ fn next_step(code: Code, retry: Retry) -> &'static str {
         (Code::BadVersion, _) => "read it again, then decide",
         (Code::NotEmpty, _) => "delete the children first, or the whole tree",
         (Code::NoAuth, _) => "connect with credentials that the ACL names",
-        (Code::SessionExpired | Code::UnknownSession, _) => "what it held is gone; continue in a new session",
+        (Code::SessionExpired | Code::UnknownSession, _) => {
+            "what it held is gone; continue in a new session"
+        }
         (Code::AuthFailed, _) => "check the credentials",
         (Code::ClientClosed, _) => "connect again",
         (Code::ConnectionLoss, Retry::Safe) => "check that the hosts are up, then ask again",
@@ -138,15 +146,21 @@ impl fmt::Display for Error {
             write!(f, "{}: ", shortened(about))?;
         }
         let text = match (code, retry) {
-            // The code's own text says that it may have happened, and here that is known to be wrong.
+            // The code's own text says that it may have happened, and here that is known to be
+            // wrong.
             (Code::ConnectionLoss, Retry::Safe | Retry::Never) => "no connection",
             (Code::OperationTimeout, Retry::Safe | Retry::Never) => "not done in time",
             _ => code.text(),
         };
         // The host is named already.
-        let detail = detail.strip_prefix(about.as_str()).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(detail);
-        // Some details say in full what is wrong: those of recipes and of arguments, and those that repeat the code's text.
-        let says_all = matches!(code, Code::NotFound | Code::Conflict | Code::BadArguments) || detail.contains(text);
+        let detail = detail
+            .strip_prefix(about.as_str())
+            .and_then(|rest| rest.strip_prefix(": "))
+            .unwrap_or(detail);
+        // Some details say in full what is wrong: those of recipes and of arguments, and those that
+        // repeat the code's text.
+        let says_all = matches!(code, Code::NotFound | Code::Conflict | Code::BadArguments)
+            || detail.contains(text);
         if detail.is_empty() || !says_all {
             f.write_str(text)?;
         }
@@ -193,20 +207,33 @@ mod tests {
 
     #[test]
     fn text_names_the_thing_and_the_next_step() {
-        let refused = Error::refused(Refusal { code: Code::NoNode, step: Some(2) }, "/a/b".into(), String::new());
+        let refused = Error::refused(
+            Refusal { code: Code::NoNode, step: Some(2) },
+            "/a/b".into(),
+            String::new(),
+        );
         assert_eq!(refused.to_string(), "/a/b: no such znode (step 2); check the path");
-        assert_eq!((refused.code(), refused.retry(), refused.about()), (Code::NoNode, Retry::Never, "/a/b"));
-        let full =
-            Error::refused(Refusal { code: Code::DiskLow, step: None }, "/a".into(), Code::DiskLow.text().into());
+        assert_eq!(
+            (refused.code(), refused.retry(), refused.about()),
+            (Code::NoNode, Retry::Never, "/a/b")
+        );
+        let full = Error::refused(
+            Refusal { code: Code::DiskLow, step: None },
+            "/a".into(),
+            Code::DiskLow.text().into(),
+        );
         assert_eq!(full.to_string(), format!("/a: {}", Code::DiskLow.text()), "it is said once");
-        let recipe = Error::refused(Code::NotFound.into(), "lock.break".into(), "nobody holds `a`".into());
+        let recipe =
+            Error::refused(Code::NotFound.into(), "lock.break".into(), "nobody holds `a`".into());
         assert_eq!(recipe.to_string(), "lock.break: nobody holds `a`");
         let refused = Error::not_done(Code::ConnectionLoss, "h:1", "h:1: connection refused");
         assert_eq!(
             refused.to_string(),
             "h:1: no connection: connection refused; check that the hosts are up, then ask again"
         );
-        let long = Error::refused(Code::NoNode.into(), format!("/{}", "ä".repeat(2_500)), String::new()).to_string();
+        let long =
+            Error::refused(Code::NoNode.into(), format!("/{}", "ä".repeat(2_500)), String::new())
+                .to_string();
         assert!(long.len() < 200 && long.contains("... (5001 bytes): no such znode"), "{long}");
     }
 

@@ -1,11 +1,12 @@
 //! [`Target`]: a parsed connection string. `Hosts`: which host to try next, and how long to wait before.
 //!
-//! `quorate://h1[:port],h2,h3/namespace?timeout=10s`, or `unix:/path/to/admin.sock` for the socket in a node's data
-//! directory, or `quorates://h1,h2/namespace?ca=ca.crt&cert=me.crt&key=me.key` for TLS (any of `ca`, `cert`, `key`,
-//! `server_name` means TLS, also with the plain scheme). `token=qt_...` authenticates the client. Names are resolved at
-//! each connect, so a host that moved is found again. The order is random, so that a thousand clients don't all begin
-//! with the first host. The first round through all hosts is immediate, because a failed node must cost little time.
-//! Then each round waits longer, 50 ms to 2 s, half of it at random.
+//! `quorate://h1[:port],h2,h3/namespace?timeout=10s`, or `unix:/path/to/admin.sock` for the socket
+//! in a node's data directory, or `quorates://h1,h2/namespace?ca=ca.crt&cert=me.crt&key=me.key` for
+//! TLS (any of `ca`, `cert`, `key`, `server_name` means TLS, also with the plain scheme).
+//! `token=qt_...` authenticates the client. Names are resolved at each connect, so a host that
+//! moved is found again. The order is random, so that a thousand clients don't all begin with the
+//! first host. The first round through all hosts is immediate, because a failed node must cost
+//! little time. Then each round waits longer, 50 ms to 2 s, half of it at random.
 //!
 //! Not here: sockets, name resolution, clocks. Randomness comes from a seed that the caller gives.
 
@@ -30,16 +31,17 @@ pub const UNIX: &str = "unix:";
 pub const TOKEN: &str = "token";
 
 /// Why a client with a token doesn't connect.
-pub const UNSAFE_TOKEN: &str =
-    "a token isn't sent to another machine without encryption; connect with quorates:// and ?ca=FILE";
+pub const UNSAFE_TOKEN: &str = "a token isn't sent to another machine without encryption; connect with quorates:// and ?ca=FILE";
 
-/// Whether a host is this machine, so that no other machine can read what is sent. Names other than `localhost` may be
-/// those of other machines.
+/// Whether a host is this machine, so that no other machine can read what is sent. Names other than
+/// `localhost` may be those of other machines.
 pub fn is_local(host: &str) -> bool {
     let name = host.rsplit_once(':').map_or(host, |(name, _)| name).trim_matches(['[', ']']);
     host.starts_with(UNIX)
         || name.eq_ignore_ascii_case("localhost")
-        || name.parse::<std::net::IpAddr>().is_ok_and(|address| address.to_canonical().is_loopback())
+        || name
+            .parse::<std::net::IpAddr>()
+            .is_ok_and(|address| address.to_canonical().is_loopback())
 }
 
 /// The token of a connection string, if it has one.
@@ -86,7 +88,9 @@ impl Target {
             Some(("quorate", rest)) => (None, rest),
             Some(("quorates", rest)) => (Some(Tls::new()), rest),
             Some((scheme, _)) => {
-                return Err(wrong(format!("the scheme is \"{scheme}\", expected \"quorate\" or \"quorates\"")));
+                return Err(wrong(format!(
+                    "the scheme is \"{scheme}\", expected \"quorate\" or \"quorates\""
+                )));
             }
             None => (None, text),
         };
@@ -95,12 +99,19 @@ impl Target {
             if path.is_empty() {
                 return Err(wrong("a Unix socket has the form unix:/path/to/admin.sock".into()));
             }
-            // A socket leads to one node, and its path has slashes, so there is no list of hosts and no namespace.
-            return Ok(Self { hosts: vec![rest.into()], namespace: "/".into(), timeout_ms: None, tls: None });
+            // A socket leads to one node, and its path has slashes, so there is no list of hosts
+            // and no namespace.
+            return Ok(Self {
+                hosts: vec![rest.into()],
+                namespace: "/".into(),
+                timeout_ms: None,
+                tls: None,
+            });
         }
         let (hosts, path) = rest.find('/').map_or((rest, ""), |at| rest.split_at(at));
         let namespace = if path.is_empty() { "/" } else { path };
-        quorate_model::path::validate(namespace).map_err(|error| wrong(format!("the namespace: {error}")))?;
+        quorate_model::path::validate(namespace)
+            .map_err(|error| wrong(format!("the namespace: {error}")))?;
         let mut timeout_ms = None;
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             match pair.split_once('=') {
@@ -116,7 +127,9 @@ impl Target {
                 Some(("ca", file)) => tls = Some(tls.unwrap_or_default().ca_file(file)),
                 Some(("cert", file)) => tls = Some(tls.unwrap_or_default().cert_file(file)),
                 Some(("key", file)) => tls = Some(tls.unwrap_or_default().key_file(file)),
-                Some(("server_name", name)) => tls = Some(tls.unwrap_or_default().server_name(name)),
+                Some(("server_name", name)) => {
+                    tls = Some(tls.unwrap_or_default().server_name(name))
+                }
                 _ => {
                     return Err(wrong(format!(
                         "\"{pair}\" is not known; there are timeout=10s, token, and for TLS ca, cert, key and server_name"
@@ -124,9 +137,11 @@ impl Target {
                 }
             }
         }
-        let hosts = hosts.split(',').map(|host| with_port(host).ok_or(host)).collect::<Result<Vec<_>, _>>();
-        let hosts = hosts
-            .map_err(|host| wrong(format!("\"{host}\" is not a host; expected name, name:port or [ipv6]:port")))?;
+        let hosts =
+            hosts.split(',').map(|host| with_port(host).ok_or(host)).collect::<Result<Vec<_>, _>>();
+        let hosts = hosts.map_err(|host| {
+            wrong(format!("\"{host}\" is not a host; expected name, name:port or [ipv6]:port"))
+        })?;
         Ok(Self { hosts, namespace: namespace.into(), timeout_ms, tls })
     }
 }
@@ -182,7 +197,8 @@ impl Jitter {
         self.next() % bound
     }
 
-    /// Returns the wait before round `round` (1, 2, ...), in ms. It doubles each time, and half of it is random.
+    /// Returns the wait before round `round` (1, 2, ...), in ms. It doubles each time, and half of
+    /// it is random.
     pub(crate) fn backoff(&mut self, round: u32) -> u64 {
         let full = (BACKOFF_MIN_MS << round.saturating_sub(1).min(16)).min(BACKOFF_MAX_MS);
         full / 2 + self.below(full / 2 + 1)
@@ -230,7 +246,8 @@ impl Hosts {
         self.failures / self.all.len()
     }
 
-    /// Moves on to the next host after the current one failed. Returns how long to wait before trying it, in ms.
+    /// Moves on to the next host after the current one failed. Returns how long to wait before
+    /// trying it, in ms.
     pub(crate) fn failed(&mut self) -> u64 {
         self.at = (self.at + 1) % self.all.len();
         self.failures += 1;
@@ -240,7 +257,8 @@ impl Hosts {
 
     /// Adds the addresses that the cluster reports; the given ones stay.
     pub(crate) fn learn(&mut self, endpoints: Vec<String>) {
-        // A Unix socket gives permissions that no other address gives, so the client must stay with it.
+        // A Unix socket gives permissions that no other address gives, so the client must stay with
+        // it.
         if self.all.iter().any(|host| host.starts_with(UNIX)) {
             return;
         }
@@ -270,18 +288,27 @@ mod tests {
         );
         assert_eq!(Target::parse("h?timeout=2m").unwrap().timeout_ms, Some(120_000));
         assert_eq!(Target::parse("h/").unwrap().namespace, "/");
-        assert_eq!((target.tls, Target::parse("quorates://h").unwrap().tls), (None, Some(Tls::new())));
-        let secure = Target::parse("quorates://h/n?ca=/a/ca.crt&cert=c&key=k&server_name=db&timeout=1s").unwrap();
+        assert_eq!(
+            (target.tls, Target::parse("quorates://h").unwrap().tls),
+            (None, Some(Tls::new()))
+        );
+        let secure =
+            Target::parse("quorates://h/n?ca=/a/ca.crt&cert=c&key=k&server_name=db&timeout=1s")
+                .unwrap();
         let wanted = Tls::new().ca_file("/a/ca.crt").cert_file("c").key_file("k").server_name("db");
         assert_eq!((secure.tls, secure.namespace.as_str()), (Some(wanted), "/n"));
-        // A CA enables TLS by itself, so that a forgotten `s` in the scheme never leads to plain text.
+        // A CA enables TLS by itself, so that a forgotten `s` in the scheme never leads to plain
+        // text.
         assert_eq!(Target::parse("quorate://h?ca=x").unwrap().tls, Some(Tls::new().ca_file("x")));
     }
 
     #[test]
     fn a_unix_socket_is_one_host() {
         let target = Target::parse("unix:/var/lib/quorate/admin.sock").unwrap();
-        assert_eq!((target.hosts, target.namespace.as_str()), (vec!["unix:/var/lib/quorate/admin.sock".into()], "/"));
+        assert_eq!(
+            (target.hosts, target.namespace.as_str()),
+            (vec!["unix:/var/lib/quorate/admin.sock".into()], "/")
+        );
         assert!(Target::parse("unix:").unwrap_err().to_string().contains("admin.sock"));
         let mut hosts = Hosts::new(vec!["unix:/a".into()], 1);
         hosts.learn(vec!["b:1".into()]);
@@ -342,7 +369,9 @@ mod tests {
     #[test]
     fn learnt_hosts_are_bounded_and_never_replace_the_given() {
         let mut hosts = Hosts::new(vec!["a:1".into()], 1);
-        hosts.learn((0..100).map(|n| format!("h{n}:9")).chain(["a:1".into(), "no host".into()]).collect());
+        hosts.learn(
+            (0..100).map(|n| format!("h{n}:9")).chain(["a:1".into(), "no host".into()]).collect(),
+        );
         assert_eq!(hosts.all.len(), 1 + LEARNT_MAX);
         assert_eq!(hosts.all[0], "a:1");
     }

@@ -1,8 +1,9 @@
-//! The JSON forms of stats, ACLs and statuses. The command line, the HTTP API and the SDKs use the same.
+//! The JSON forms of stats, ACLs and statuses. The command line, the HTTP API and the SDKs use the
+//! same.
 //!
-//! Names are in snake_case and have their unit. Session ids and zxids are strings ([`id`]), because JSON numbers lose
-//! digits beyond 2^53. Node ids are numbers: they have 31 bits. The forms are stable: fields are only added. Not here:
-//! tables and HTTP codes, which are the server's.
+//! Names are in snake_case and have their unit. Session ids and zxids are strings ([`id`]), because
+//! JSON numbers lose digits beyond 2^53. Node ids are numbers: they have 31 bits. The forms are
+//! stable: fields are only added. Not here: tables and HTTP codes, which are the server's.
 
 use quorate_model::{Acl, Stat};
 use quorate_proto::v1;

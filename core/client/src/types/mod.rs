@@ -1,4 +1,5 @@
-//! The first layer: errors, addresses, TLS and other values that all layers share. It uses no other layer.
+//! The first layer: errors, addresses, TLS and other values that all layers share. It uses no other
+//! layer.
 
 pub(crate) mod connect;
 pub mod error;

@@ -1,7 +1,7 @@
 //! [`Namespace`]: a prefix that is added to every path on the way out and removed on the way in.
 //!
-//! It lets many programs share one cluster as if each of them owned `/`. It is a convenience of the client, not a
-//! security boundary: ACLs are that.
+//! It lets many programs share one cluster as if each of them owned `/`. It is a convenience of the
+//! client, not a security boundary: ACLs are that.
 //!
 //! Not here: validation of paths.
 
@@ -20,8 +20,8 @@ impl Namespace {
         Self(if path == "/" { String::new() } else { path.into() })
     }
 
-    /// Returns the path as the cluster knows it. Recipes are in the same place for all namespaces, since instances have
-    /// names, not paths.
+    /// Returns the path as the cluster knows it. Recipes are in the same place for all namespaces,
+    /// since instances have names, not paths.
     pub(crate) fn full(&self, path: &str) -> String {
         match path {
             _ if is_under(path, RECIPES_ROOT) => path.into(),
@@ -34,7 +34,8 @@ impl Namespace {
         *path = self.full(path);
     }
 
-    /// Returns the path as the program knows it; `None` if it is outside of the namespace, or stays the same.
+    /// Returns the path as the program knows it; `None` if it is outside of the namespace, or stays
+    /// the same.
     pub(crate) fn short(&self, path: &str) -> Option<String> {
         if self.0.is_empty() || !is_under(path, &self.0) {
             return None;
@@ -75,11 +76,13 @@ impl Namespace {
                 self.enter_steps(or_else);
             }
             // Instances have names, not paths.
-            Write::CloseSession | Write::Call(_) | Write::Cancel { .. } | Write::Acknowledge(_) => {}
+            Write::CloseSession | Write::Call(_) | Write::Cancel { .. } | Write::Acknowledge(_) => {
+            }
         }
     }
 
-    /// The path of a sequential znode is the beginning of its name, so `/` means an empty name within the namespace.
+    /// The path of a sequential znode is the beginning of its name, so `/` means an empty name
+    /// within the namespace.
     fn enter_create(&self, path: &mut String, sequential: bool) {
         *path = if sequential { format!("{}{path}", self.0) } else { self.full(path) };
     }
@@ -142,7 +145,9 @@ impl Namespace {
     pub(crate) fn leave_answer(&self, answer: &mut Answer) {
         match answer {
             Answer::Ephemerals(paths) => paths.iter_mut().for_each(|path| self.leave(path)),
-            Answer::Multi(results) => results.iter_mut().flatten().for_each(|answer| self.leave_answer(answer)),
+            Answer::Multi(results) => {
+                results.iter_mut().flatten().for_each(|answer| self.leave_answer(answer))
+            }
             Answer::Node { .. }
             | Answer::Exists(_)
             | Answer::Children { .. }
@@ -170,25 +175,51 @@ mod tests {
             assert_eq!(space.short(full).as_deref(), Some(short));
         }
         assert_eq!(space.short("/app/xy"), None);
-        assert_eq!(space.full("/quorate/recipes/lock/k/a"), "/quorate/recipes/lock/k/a", "one place for all");
+        assert_eq!(
+            space.full("/quorate/recipes/lock/k/a"),
+            "/quorate/recipes/lock/k/a",
+            "one place for all"
+        );
         let none = Namespace::new("/");
-        assert_eq!((none.full("/"), none.full("/a"), none.short("/a")), ("/".into(), "/a".into(), None));
+        assert_eq!(
+            (none.full("/"), none.full("/a"), none.short("/a")),
+            ("/".into(), "/a".into(), None)
+        );
     }
 
     #[test]
     fn every_path_of_a_write_goes_out() {
         let space = Namespace::new("/n");
-        let create = |path: &str, sequential| Create { path: path.into(), sequential, ..Create::default() };
+        let create =
+            |path: &str, sequential| Create { path: path.into(), sequential, ..Create::default() };
         let mut txn = Write::Txn {
-            compare: vec![Compare::Absent("/a".into()), Compare::Data("/b".into(), Default::default())],
-            then: vec![Step::Create(create("/", true)), Step::Guard { path: "/c".into(), token: 1.into() }],
-            or_else: vec![Step::CreateIfAbsent(create("/d", false)), Step::CheckAbsent { path: "/".into() }],
+            compare: vec![
+                Compare::Absent("/a".into()),
+                Compare::Data("/b".into(), Default::default()),
+            ],
+            then: vec![
+                Step::Create(create("/", true)),
+                Step::Guard { path: "/c".into(), token: 1.into() },
+            ],
+            or_else: vec![
+                Step::CreateIfAbsent(create("/d", false)),
+                Step::CheckAbsent { path: "/".into() },
+            ],
         };
         space.enter_write(&mut txn);
         let expected = Write::Txn {
-            compare: vec![Compare::Absent("/n/a".into()), Compare::Data("/n/b".into(), Default::default())],
-            then: vec![Step::Create(create("/n/", true)), Step::Guard { path: "/n/c".into(), token: 1.into() }],
-            or_else: vec![Step::CreateIfAbsent(create("/n/d", false)), Step::CheckAbsent { path: "/n".into() }],
+            compare: vec![
+                Compare::Absent("/n/a".into()),
+                Compare::Data("/n/b".into(), Default::default()),
+            ],
+            then: vec![
+                Step::Create(create("/n/", true)),
+                Step::Guard { path: "/n/c".into(), token: 1.into() },
+            ],
+            or_else: vec![
+                Step::CreateIfAbsent(create("/n/d", false)),
+                Step::CheckAbsent { path: "/n".into() },
+            ],
         };
         assert_eq!(txn, expected);
         let mut reads = Read::Multi(vec![Read::Get("/".into()), Read::Sync]);
@@ -200,11 +231,21 @@ mod tests {
     fn every_path_of_a_result_comes_back() {
         let space = Namespace::new("/n");
         let stat = Stat::default();
-        let mut reply = Reply::Multi(vec![StepReply::Created { path: "/n/a".into(), stat }, StepReply::Deleted]);
+        let mut reply = Reply::Multi(vec![
+            StepReply::Created { path: "/n/a".into(), stat },
+            StepReply::Deleted,
+        ]);
         space.leave_reply(&mut reply);
-        assert_eq!(reply, Reply::Multi(vec![StepReply::Created { path: "/a".into(), stat }, StepReply::Deleted]));
-        let mut answer = Answer::Multi(vec![Ok(Answer::Ephemerals(vec!["/n".into(), "/n/e".into()]))]);
+        assert_eq!(
+            reply,
+            Reply::Multi(vec![StepReply::Created { path: "/a".into(), stat }, StepReply::Deleted])
+        );
+        let mut answer =
+            Answer::Multi(vec![Ok(Answer::Ephemerals(vec!["/n".into(), "/n/e".into()]))]);
         space.leave_answer(&mut answer);
-        assert_eq!(answer, Answer::Multi(vec![Ok(Answer::Ephemerals(vec!["/".into(), "/e".into()]))]));
+        assert_eq!(
+            answer,
+            Answer::Multi(vec![Ok(Answer::Ephemerals(vec!["/".into(), "/e".into()]))])
+        );
     }
 }

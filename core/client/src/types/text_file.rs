@@ -1,10 +1,13 @@
-//! Text files as people save them: with a byte order mark, in UTF-16, with the line ends of any system.
+//! Text files as people save them: with a byte order mark, in UTF-16, with the line ends of any
+//! system.
 //!
-//! Configurations, certificates and contexts are read through this module, so that all of them accept the same files.
+//! Configurations, certificates and contexts are read through this module, so that all of them
+//! accept the same files.
 
 use std::{fs, io, path::Path};
 
-/// Reads a text file. Line ends become `\n`, but for those of Windows, which every format of ours accepts.
+/// Reads a text file. Line ends become `\n`, but for those of Windows, which every format of ours
+/// accepts.
 ///
 /// Errors: the file's; `InvalidData` where it is neither UTF-8 nor UTF-16, with the next step.
 pub fn read(path: &Path) -> io::Result<String> {
@@ -17,11 +20,15 @@ pub fn read(path: &Path) -> io::Result<String> {
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
     let text = quorate_flags::text(bytes).map_err(|problem| problem.to_string())?;
     // Old Macs ended lines with a carriage return alone.
-    Ok(if text.contains('\r') && !text.contains('\n') { text.replace('\r', "\n") } else { text.into_owned() })
+    Ok(if text.contains('\r') && !text.contains('\n') {
+        text.replace('\r', "\n")
+    } else {
+        text.into_owned()
+    })
 }
 
-/// Returns PEM text without what an editor has put around it. Bytes that are no text stay as they are, for the parser
-/// to refuse.
+/// Returns PEM text without what an editor has put around it. Bytes that are no text stay as they
+/// are, for the parser to refuse.
 pub fn pem(bytes: Vec<u8>) -> Vec<u8> {
     decode(&bytes).map_or(bytes, String::into_bytes)
 }

@@ -1,11 +1,13 @@
 //! [`Tls`]: how a client verifies the nodes, and how it authenticates itself.
 //!
-//! The nodes' certificates are checked against one CA that the program names (the system's own list is not used,
-//! because a cluster has its private CA), and against the name of the host that was connected to. A client certificate
-//! is sent if one is given; the cluster then knows the client by its subject, as `x509:CN=...` in ACLs. Certificates
-//! given as files are read again at each connect, so that a renewed one is used without a restart.
+//! The nodes' certificates are checked against one CA that the program names (the system's own list
+//! is not used, because a cluster has its private CA), and against the name of the host that was
+//! connected to. A client certificate is sent if one is given; the cluster then knows the client by
+//! its subject, as `x509:CN=...` in ACLs. Certificates given as files are read again at each
+//! connect, so that a renewed one is used without a restart.
 //!
-//! [`sentence`] explains a failure to users, because the messages of the TLS library are written for its authors.
+//! [`sentence`] explains a failure to users, because the messages of the TLS library are written
+//! for its authors.
 //!
 //! Not here: TLS of other programs' sockets, revocation lists, the system's list of CAs.
 
@@ -52,9 +54,9 @@ impl Pem {
     fn read(&self) -> Result<Vec<u8>> {
         match self {
             Self::Bytes(bytes) => Ok(text_file::pem(bytes.clone())),
-            Self::File(path) => fs::read(path)
-                .map(text_file::pem)
-                .map_err(|error| Error::argument(path.display().to_string(), format!("cannot be read: {error}"))),
+            Self::File(path) => fs::read(path).map(text_file::pem).map_err(|error| {
+                Error::argument(path.display().to_string(), format!("cannot be read: {error}"))
+            }),
         }
     }
 
@@ -125,7 +127,8 @@ impl Tls {
         self
     }
 
-    /// The name that the nodes' certificates must be for, instead of the host's: behind a tunnel or a balancer.
+    /// The name that the nodes' certificates must be for, instead of the host's: behind a tunnel or
+    /// a balancer.
     pub fn server_name(mut self, name: &str) -> Self {
         self.server_name = Some(name.into());
         self
@@ -142,15 +145,23 @@ impl Tls {
 
     /// Returns a connector that uses TLS over the connections of `inner`.
     ///
-    /// Errors: `BadArguments` for a file that cannot be read or is not what it should be, and for a missing CA.
+    /// Errors: `BadArguments` for a file that cannot be read or is not what it should be, and for a
+    /// missing CA.
     pub fn connector(self, inner: Arc<dyn Connect>) -> Result<Arc<dyn Connect>> {
         let name = match &self.server_name {
             None => None,
-            Some(name) => Some(server_name(name).ok_or_else(|| Error::argument(name, "is no name of a server"))?),
+            Some(name) => Some(
+                server_name(name).ok_or_else(|| Error::argument(name, "is no name of a server"))?,
+            ),
         };
         let pems = self.read()?;
         let config = Arc::new(self.config(&pems)?);
-        Ok(Arc::new(Secure { tls: self, name, inner, current: Mutex::new(CurrentConfig { pems, config }) }))
+        Ok(Arc::new(Secure {
+            tls: self,
+            name,
+            inner,
+            current: Mutex::new(CurrentConfig { pems, config }),
+        }))
     }
 
     /// CA, certificate, key; empty where not given.
@@ -169,7 +180,9 @@ impl Tls {
         let ca_name = ca_from.name("the CA");
         let mut roots = RootCertStore::empty();
         for certificate in certificates(ca, &ca_name)? {
-            roots.add(certificate).map_err(|error| Error::argument(&ca_name, format!("is no CA: {error}")))?;
+            roots
+                .add(certificate)
+                .map_err(|error| Error::argument(&ca_name, format!("is no CA: {error}")))?;
         }
         let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
@@ -181,24 +194,36 @@ impl Tls {
                 let cert_name = cert_from.name("the certificate");
                 let key_name = key_from.name("the key");
                 let key = private_key(key).map_err(|why| Error::argument(&key_name, why))?;
-                config.with_client_auth_cert(certificates(cert, &cert_name)?, key).map_err(|error| match error {
-                    rustls::Error::InconsistentKeys(_) => {
-                        Error::argument(&key_name, format!("is not the key of the certificate {cert_name}"))
-                    }
-                    rustls::Error::General(_) => Error::argument(&key_name, UNSUPPORTED_KEY),
-                    other => Error::argument(&cert_name, format!("cannot be used: {other}")),
-                })?
+                config.with_client_auth_cert(certificates(cert, &cert_name)?, key).map_err(
+                    |error| match error {
+                        rustls::Error::InconsistentKeys(_) => Error::argument(
+                            &key_name,
+                            format!("is not the key of the certificate {cert_name}"),
+                        ),
+                        rustls::Error::General(_) => Error::argument(&key_name, UNSUPPORTED_KEY),
+                        other => Error::argument(&cert_name, format!("cannot be used: {other}")),
+                    },
+                )?
             }
-            (Some(_), None) => return Err(Error::argument("", "a client certificate needs its key: add key=FILE")),
-            (None, Some(_)) => return Err(Error::argument("", "a client key needs its certificate: add cert=FILE")),
+            (Some(_), None) => {
+                return Err(Error::argument(
+                    "",
+                    "a client certificate needs its key: add key=FILE",
+                ));
+            }
+            (None, Some(_)) => {
+                return Err(Error::argument(
+                    "",
+                    "a client key needs its certificate: add cert=FILE",
+                ));
+            }
         };
         Ok(config)
     }
 }
 
 /// Why a well-formed key is refused.
-pub const UNSUPPORTED_KEY: &str =
-    "is a private key of a type that isn't supported; use RSA, Ed25519, or ECDSA with P-256 or P-384";
+pub const UNSUPPORTED_KEY: &str = "is a private key of a type that isn't supported; use RSA, Ed25519, or ECDSA with P-256 or P-384";
 
 /// Returns the private key in a PEM text.
 ///
@@ -237,8 +262,8 @@ struct Secure {
     current: Mutex<CurrentConfig>,
 }
 
-/// The last valid certificates, and the configuration made from them. It is kept, because a new one would lose the TLS
-/// sessions that can be resumed.
+/// The last valid certificates, and the configuration made from them. It is kept, because a new one
+/// would lose the TLS sessions that can be resumed.
 struct CurrentConfig {
     pems: [Vec<u8>; 3],
     config: Arc<ClientConfig>,
@@ -262,9 +287,11 @@ impl Connect for Secure {
             let config = self.config().map_err(|error| io::Error::other(error.to_string()))?;
             let bare = host.rsplit_once(':').map_or(host, |(bare, _)| bare);
             let name = self.name.clone().or_else(|| server_name(bare));
-            let name = name.ok_or_else(|| io::Error::other(format!("{bare} is no name of a server")))?;
+            let name =
+                name.ok_or_else(|| io::Error::other(format!("{bare} is no name of a server")))?;
             let stream = self.inner.connect(host).await?;
-            let stream = TlsConnector::from(config).connect(name, stream).await.map_err(explained)?;
+            let stream =
+                TlsConnector::from(config).connect(name, stream).await.map_err(explained)?;
             Ok(Box::new(Explained(stream)) as Box<dyn Io>)
         })
     }
@@ -278,17 +305,26 @@ impl Connect for Secure {
     }
 }
 
-/// A stream that explains its failures. In TLS 1.3 a node refuses a client's certificate only after the handshake.
+/// A stream that explains its failures. In TLS 1.3 a node refuses a client's certificate only after
+/// the handshake.
 struct Explained(TlsStream<Box<dyn Io>>);
 
 impl AsyncRead for Explained {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0).poll_read(cx, buf).map_err(explained)
     }
 }
 
 impl AsyncWrite for Explained {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(cx, buf).map_err(explained)
     }
     fn poll_write_vectored(
@@ -319,8 +355,9 @@ pub fn connector(tls: Option<Tls>, inner: Arc<dyn Connect>) -> Result<Arc<dyn Co
     }
 }
 
-/// Returns the connector for a client with a token, which must not be sent to another machine in plain text. Each
-/// connect checks this, because a cluster may report addresses that were not in the connection string.
+/// Returns the connector for a client with a token, which must not be sent to another machine in
+/// plain text. Each connect checks this, because a cluster may report addresses that were not in
+/// the connection string.
 pub(crate) fn for_token(connector: Arc<dyn Connect>) -> Arc<dyn Connect> {
     if connector.is_encrypted() { connector } else { Arc::new(LocalOnly(connector)) }
 }
@@ -332,7 +369,10 @@ impl Connect for LocalOnly {
         if is_local(host) {
             return self.0.connect(host);
         }
-        Box::pin(std::future::ready(Err(io::Error::new(io::ErrorKind::PermissionDenied, UNSAFE_TOKEN))))
+        Box::pin(std::future::ready(Err(io::Error::new(
+            io::ErrorKind::PermissionDenied,
+            UNSAFE_TOKEN,
+        ))))
     }
 
     fn resolve<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<()>> {
@@ -360,15 +400,19 @@ impl Connect for Plain {
     }
 }
 
-/// A stream that detects by the first byte whether the other side speaks TLS: a frame begins with a zero, and HTTP/2
-/// with a length, which is small.
+/// A stream that detects by the first byte whether the other side speaks TLS: a frame begins with a
+/// zero, and HTTP/2 with a length, which is small.
 struct PlainStream {
     io: Box<dyn Io>,
     is_first_byte_read: bool,
 }
 
 impl AsyncRead for PlainStream {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let this = &mut *self;
         let before = buf.filled().len();
         let polled = Pin::new(&mut this.io).poll_read(cx, buf);
@@ -386,7 +430,11 @@ impl AsyncRead for PlainStream {
 }
 
 impl AsyncWrite for PlainStream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.io).poll_write(cx, buf)
     }
     fn poll_write_vectored(
@@ -417,13 +465,19 @@ pub fn explained(error: io::Error) -> io::Error {
 
 /// Explains a failure of a TLS connection; `None` if it has nothing to do with TLS.
 pub fn sentence(error: &io::Error) -> Option<String> {
-    let Some(inner) = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) else {
+    let Some(inner) = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>())
+    else {
         // This is how tokio-rustls reports it.
-        let cut = error.kind() == io::ErrorKind::UnexpectedEof && error.to_string().contains("tls handshake");
-        return cut.then(|| "it closed the connection during the TLS handshake; does it speak TLS?".to_owned());
+        let cut = error.kind() == io::ErrorKind::UnexpectedEof
+            && error.to_string().contains("tls handshake");
+        return cut.then(|| {
+            "it closed the connection during the TLS handshake; does it speak TLS?".to_owned()
+        });
     };
     let text = match inner {
-        rustls::Error::InvalidMessage(_) => "it does not speak TLS; to a plain port, connect with quorate://".into(),
+        rustls::Error::InvalidMessage(_) => {
+            "it does not speak TLS; to a plain port, connect with quorate://".into()
+        }
         rustls::Error::InvalidCertificate(why) => match why {
             // The second one occurs if a CA was created again under its old name.
             CertificateError::UnknownIssuer | CertificateError::BadSignature => {
@@ -449,20 +503,36 @@ pub fn sentence(error: &io::Error) -> Option<String> {
             other => format!("its certificate is not accepted: {other}"),
         },
         rustls::Error::AlertReceived(alert) => match alert {
-            AlertDescription::CertificateRequired => "it asks for a client certificate; give one, with its key".into(),
-            AlertDescription::UnknownCA => "it does not trust the CA of the certificate it was shown".into(),
-            AlertDescription::CertificateExpired => "the certificate it was shown has expired".into(),
-            AlertDescription::CertificateRevoked => "the certificate it was shown was revoked".into(),
+            AlertDescription::CertificateRequired => {
+                "it asks for a client certificate; give one, with its key".into()
+            }
+            AlertDescription::UnknownCA => {
+                "it does not trust the CA of the certificate it was shown".into()
+            }
+            AlertDescription::CertificateExpired => {
+                "the certificate it was shown has expired".into()
+            }
+            AlertDescription::CertificateRevoked => {
+                "the certificate it was shown was revoked".into()
+            }
             AlertDescription::BadCertificate
             | AlertDescription::DecryptError
             | AlertDescription::CertificateUnknown
             | AlertDescription::UnsupportedCertificate
-            | AlertDescription::AccessDenied => "it does not accept the certificate it was shown".into(),
-            AlertDescription::ProtocolVersion => "it supports no TLS version that this client supports".into(),
-            AlertDescription::NoApplicationProtocol => "it speaks TLS, but offers another protocol".into(),
+            | AlertDescription::AccessDenied => {
+                "it does not accept the certificate it was shown".into()
+            }
+            AlertDescription::ProtocolVersion => {
+                "it supports no TLS version that this client supports".into()
+            }
+            AlertDescription::NoApplicationProtocol => {
+                "it speaks TLS, but offers another protocol".into()
+            }
             other => format!("it ended the TLS connection: {other:?}"),
         },
-        rustls::Error::NoCertificatesPresented => "it showed no certificate, and one is required here".into(),
+        rustls::Error::NoCertificatesPresented => {
+            "it showed no certificate, and one is required here".into()
+        }
         other => format!("TLS failed: {other}"),
     };
     Some(text)
@@ -503,13 +573,21 @@ mod tests {
 
     #[test]
     fn keys_are_never_shown() {
-        let text = format!("{:?}", Tls::new().ca_file("ca.crt").identity_pem("cert", "secret").server_name("db"));
-        assert!(text.contains("ca.crt") && text.contains("db") && !text.contains("secret"), "{text}");
+        let text = format!(
+            "{:?}",
+            Tls::new().ca_file("ca.crt").identity_pem("cert", "secret").server_name("db")
+        );
+        assert!(
+            text.contains("ca.crt") && text.contains("db") && !text.contains("secret"),
+            "{text}"
+        );
     }
 
     #[test]
     fn failures_have_sentences() {
-        let message = |error: rustls::Error| sentence(&io::Error::new(io::ErrorKind::InvalidData, error)).expect("TLS");
+        let message = |error: rustls::Error| {
+            sentence(&io::Error::new(io::ErrorKind::InvalidData, error)).expect("TLS")
+        };
         let issuer = rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer);
         assert!(message(issuer).contains("no CA that is trusted here"));
         let signature = rustls::Error::InvalidCertificate(CertificateError::BadSignature);

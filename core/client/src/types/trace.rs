@@ -35,7 +35,8 @@ impl fmt::Debug for TraceParent {
 impl FromStr for TraceParent {
     type Err = Error;
 
-    /// Parses `VERSION-TRACE_ID-SPAN_ID-FLAGS`. Later versions may have more fields, which are ignored.
+    /// Parses `VERSION-TRACE_ID-SPAN_ID-FLAGS`. Later versions may have more fields, which are
+    /// ignored.
     fn from_str(text: &str) -> Result<Self, Error> {
         let parse = || {
             let mut fields = text.trim().split('-');
@@ -48,7 +49,9 @@ impl FromStr for TraceParent {
                 return None;
             }
             let mut bytes = [0; TRACE_ID + SPAN_ID + 1];
-            for (byte, digits) in bytes.iter_mut().zip([trace, span, flags].concat().as_bytes().chunks(2)) {
+            for (byte, digits) in
+                bytes.iter_mut().zip([trace, span, flags].concat().as_bytes().chunks(2))
+            {
                 let digits = std::str::from_utf8(digits).ok()?;
                 // A sign would be accepted as a digit.
                 if !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
@@ -78,7 +81,10 @@ mod tests {
         let parent: TraceParent = GOOD.parse().expect("valid");
         assert_eq!(format!("{parent:?}"), format!("TraceParent({GOOD})"));
         assert_eq!(parent.to_bytes()[16..], [0, 0xf0, 0x67, 0xaa, 0x0b, 0xa9, 0x02, 0xb7, 1]);
-        assert_eq!(format!("01{}-later", &GOOD[2..]).parse::<TraceParent>().expect("a later version"), parent);
+        assert_eq!(
+            format!("01{}-later", &GOOD[2..]).parse::<TraceParent>().expect("a later version"),
+            parent
+        );
         for wrong in [
             "",
             "00",

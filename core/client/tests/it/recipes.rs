@@ -1,4 +1,5 @@
-//! The typed APIs over real sockets against a fake cluster: what is sent, what is released, and when a guard is lost.
+//! The typed APIs over real sockets against a fake cluster: what is sent, what is released, and
+//! when a guard is lost.
 
 mod jobs;
 
@@ -46,7 +47,10 @@ fn refusal(code: Code) -> Option<CallAnswer> {
 }
 
 /// Records each call before the recipe answers it.
-fn recorded(calls: &Calls, mut play: impl FnMut(&str, &Value) -> Option<CallAnswer> + Send + 'static) -> Recipe {
+fn recorded(
+    calls: &Calls,
+    mut play: impl FnMut(&str, &Value) -> Option<CallAnswer> + Send + 'static,
+) -> Recipe {
     let calls = calls.clone();
     Box::new(move |call: &Call| {
         let args: Value = serde_json::from_slice(&call.args).expect("JSON");
@@ -55,7 +59,9 @@ fn recorded(calls: &Calls, mut play: impl FnMut(&str, &Value) -> Option<CallAnsw
     })
 }
 
-async fn start(play: impl FnMut(&str, &Value) -> Option<CallAnswer> + Send + 'static) -> (Fake, Client, Calls) {
+async fn start(
+    play: impl FnMut(&str, &Value) -> Option<CallAnswer> + Send + 'static,
+) -> (Fake, Client, Calls) {
     let fake = Fake::default();
     let calls = Calls::default();
     fake.world().recipe = Some(recorded(&calls, play));
@@ -127,15 +133,20 @@ async fn a_guard_has_its_token_and_is_given_back_once() {
     assert_eq!(methods(&calls), ["acquire", "release", "acquire", "acquire", "release"]);
 }
 
-/// After a release there is no guard with which the program could try again, and the session may live for days.
+/// After a release there is no guard with which the program could try again, and the session may
+/// live for days.
 #[tokio::test]
 async fn what_could_not_be_given_back_in_time_is_given_back_later() {
     let fake = Fake::default();
     let calls = Calls::default();
-    fake.world().recipe = Some(recorded(&calls, |method, _| if method == "release" { None } else { granted() }));
+    fake.world().recipe =
+        Some(recorded(&calls, |method, _| if method == "release" { None } else { granted() }));
     let address = fake.start().await.to_string();
-    let client =
-        Client::builder().operation_timeout(Duration::from_secs(1)).connect(&address).await.expect("it answers");
+    let client = Client::builder()
+        .operation_timeout(Duration::from_secs(1))
+        .connect(&address)
+        .await
+        .expect("it answers");
     let guard = client.lock("a").acquire().await.expect("granted");
     let error = guard.release().await.expect_err("nobody answers");
     assert_eq!((error.code(), error.retry()), (Code::OperationTimeout, Retry::Unknown));
@@ -145,7 +156,8 @@ async fn what_could_not_be_given_back_in_time_is_given_back_later() {
     assert_eq!(methods(&calls), ["acquire", "release"]);
 }
 
-/// A late `resign` with the same id would revoke the grant of the next campaign, and its guard would get no notice.
+/// A late `resign` with the same id would revoke the grant of the next campaign, and its guard
+/// would get no notice.
 #[tokio::test]
 async fn what_is_dropped_is_given_back_before_what_is_asked_next() {
     let (_fake, client, calls) = start(|method, _| match method {
@@ -171,7 +183,8 @@ fn group(method: &str) -> Option<CallAnswer> {
     }
 }
 
-/// Both get the grant that exists. Releasing it for the first one would take it from the second, without a notice.
+/// Both get the grant that exists. Releasing it for the first one would take it from the second,
+/// without a notice.
 #[tokio::test]
 async fn what_several_have_under_one_id_is_given_back_by_the_last() {
     let (_fake, client, calls) = start(|method, _| group(method)).await;
@@ -209,7 +222,14 @@ async fn what_is_refused_for_now_is_given_back_later() {
         _ => granted(),
     })
     .await;
-    client.lock("a").acquire().await.expect("granted").release().await.expect("given back in the end");
+    client
+        .lock("a")
+        .acquire()
+        .await
+        .expect("granted")
+        .release()
+        .await
+        .expect("given back in the end");
     assert_eq!(methods(&calls), ["acquire", "release", "release", "release"]);
 }
 
@@ -223,7 +243,8 @@ async fn what_a_suspended_recipe_refuses_is_given_back_when_it_goes_on() {
         _ => granted(),
     })
     .await;
-    let error = client.lock("a").acquire().await.expect("granted").release().await.expect_err("suspended");
+    let error =
+        client.lock("a").acquire().await.expect("granted").release().await.expect_err("suspended");
     assert_eq!(error.code(), Code::Suspended);
     played(&calls, 3).await;
     assert_eq!(methods(&calls), ["acquire", "release", "release"]);
@@ -233,11 +254,23 @@ async fn what_a_suspended_recipe_refuses_is_given_back_when_it_goes_on() {
 async fn who_waits_in_vain_for_a_release_hears_why() {
     let fake = Fake::default();
     fake.world().recipe =
-        Some(Box::new(|call: &Call| if call.method == "release" { refusal(Code::DiskLow) } else { granted() }));
+        Some(Box::new(
+            |call: &Call| if call.method == "release" { refusal(Code::DiskLow) } else { granted() },
+        ));
     let address = fake.start().await.to_string();
-    let client =
-        Client::builder().operation_timeout(Duration::from_secs(1)).connect(&address).await.expect("it answers");
-    let error = client.lock("a").acquire().await.expect("granted").release().await.expect_err("never taken");
+    let client = Client::builder()
+        .operation_timeout(Duration::from_secs(1))
+        .connect(&address)
+        .await
+        .expect("it answers");
+    let error = client
+        .lock("a")
+        .acquire()
+        .await
+        .expect("granted")
+        .release()
+        .await
+        .expect_err("never taken");
     assert_eq!((error.code(), error.retry()), (Code::OperationTimeout, Retry::Unknown));
     assert!(error.to_string().contains("disk space is low"), "{error}");
 }
@@ -247,7 +280,11 @@ async fn a_release_may_take_as_long_as_it_likes() {
     let fake = Fake::default();
     fake.world().recipe = Some(Box::new(|_: &Call| granted()));
     let address = fake.start().await.to_string();
-    let client = Client::builder().operation_timeout(Duration::MAX).connect(&address).await.expect("it answers");
+    let client = Client::builder()
+        .operation_timeout(Duration::MAX)
+        .connect(&address)
+        .await
+        .expect("it answers");
     client.lock("a").acquire().await.expect("granted").release().await.expect("given back");
 }
 
@@ -287,8 +324,10 @@ async fn what_is_had_again_is_not_given_back_late() {
     drop(workers.member("w2").join().await.expect("joined"));
     played(&calls, 6).await;
     let seen = calls.lock().expect("whole").clone();
-    let seen: Vec<_> =
-        seen.iter().map(|(method, args)| (method.as_str(), args["id"].as_str().expect("an id"))).collect();
+    let seen: Vec<_> = seen
+        .iter()
+        .map(|(method, args)| (method.as_str(), args["id"].as_str().expect("an id")))
+        .collect();
     let first = [("join", "w1"), ("leave", "w1"), ("join", "w1")];
     assert_eq!(seen, [&first[..], &[("join", "w2"), ("leave", "w2"), ("leave", "w2")]].concat());
 }
@@ -297,8 +336,16 @@ async fn what_is_had_again_is_not_given_back_late() {
 async fn a_wait_that_is_given_up_is_withdrawn() {
     let (fake, client, calls) = start(lock(false)).await;
     assert!(client.lock("a").try_acquire().await.expect("asked").is_none());
-    let error = client.lock("a").timeout(Duration::from_millis(50)).acquire().await.expect_err("held by another");
-    assert_eq!((error.code(), error.retry(), error.about()), (Code::OperationTimeout, Retry::Safe, "lock.acquire"));
+    let error = client
+        .lock("a")
+        .timeout(Duration::from_millis(50))
+        .acquire()
+        .await
+        .expect_err("held by another");
+    assert_eq!(
+        (error.code(), error.retry(), error.about()),
+        (Code::OperationTimeout, Retry::Safe, "lock.acquire")
+    );
     assert!(fake.world().parked.is_empty());
     // Dropped while it waits.
     let waiting = tokio::spawn({
@@ -347,7 +394,11 @@ async fn client_with_manual_clock() -> (Fake, Client, Arc<ManualClock>) {
     fake.world().recipe = Some(recorded(&Calls::default(), lock(true)));
     let address = fake.start().await;
     let clock = Arc::new(ManualClock(AtomicU64::new(1_000_000)));
-    let client = Client::builder().clock(clock.clone()).connect(&address.to_string()).await.expect("it answers");
+    let client = Client::builder()
+        .clock(clock.clone())
+        .connect(&address.to_string())
+        .await
+        .expect("it answers");
     (fake, client, clock)
 }
 
@@ -420,7 +471,11 @@ struct Sleeper {
 
 impl Clock for Sleeper {
     fn now_ms(&self) -> u64 {
-        let asleep = self.asleep.lock().expect("whole").take_if(|(thread, ..)| *thread == thread::current().id());
+        let asleep = self
+            .asleep
+            .lock()
+            .expect("whole")
+            .take_if(|(thread, ..)| *thread == thread::current().id());
         if let Some((_, fake, client)) = asleep {
             let before = client.session_id();
             let late = Instant::now() + SOON;
@@ -443,10 +498,19 @@ async fn nothing_is_acquired_by_another_session_than_the_guards() {
     fake.world().recipe = Some(recorded(&calls, lock(true)));
     let address = fake.start().await.to_string();
     let clock = Arc::new(Sleeper { now: AtomicU64::new(1), asleep: Mutex::default() });
-    let client = Client::builder().clock(clock.clone()).reopen().connect(&address).await.expect("it answers");
+    let client = Client::builder()
+        .clock(clock.clone())
+        .reopen()
+        .connect(&address)
+        .await
+        .expect("it answers");
     *clock.asleep.lock().expect("whole") = Some((thread::current().id(), fake, client.clone()));
     // For a lease, the clock is read after the session is chosen and before the call is sent.
-    let error = client.semaphore("a").try_lease(Duration::from_secs(60)).await.expect_err("the session is over");
+    let error = client
+        .semaphore("a")
+        .try_lease(Duration::from_secs(60))
+        .await
+        .expect_err("the session is over");
     assert_eq!(error.code(), Code::SessionExpired);
     assert!(methods(&calls).is_empty());
     assert!(!client.lock("a").acquire().await.expect("granted").is_lost());
@@ -464,14 +528,20 @@ async fn what_is_taken_away_is_told_with_its_reason() {
     assert!(guard.is_lost() && !other.is_lost(), "one token, two holders");
     drop(guard);
     other.release().await.expect("given back");
-    assert_eq!(methods(&calls), ["acquire", "acquire", "release"], "what is lost is not given back");
+    assert_eq!(
+        methods(&calls),
+        ["acquire", "acquire", "release"],
+        "what is lost is not given back"
+    );
 }
 
 /// The guard is lost as a whole, but the cluster has revoked only one of its keys.
 #[tokio::test]
 async fn what_is_left_of_a_lock_of_several_keys_is_given_back() {
     let (fake, client, calls) = start(|method, _| match method {
-        "acquire" => answer(json!({"token": 7, "mode": "exclusive", "paths": ["k/a/h1.x", "k/b/h1.x"]})),
+        "acquire" => {
+            answer(json!({"token": 7, "mode": "exclusive", "paths": ["k/a/h1.x", "k/b/h1.x"]}))
+        }
         _ => answer(json!({"released": 1})),
     })
     .await;
@@ -495,10 +565,16 @@ async fn observers_see_how_things_are_and_then_each_change() {
     .await;
     let mut states = client.election("web").observe();
     let state = soon(states.next()).await.expect("goes on").expect("good");
-    assert_eq!(state.leader.map(|leader| (leader.holder, leader.token)), Some(("one".into(), Zxid(5))));
-    fake.world().emit("/quorate/recipes/election/events/web", r#"{"event":"vacant","reason":"resigned"}"#);
+    assert_eq!(
+        state.leader.map(|leader| (leader.holder, leader.token)),
+        Some(("one".into(), Zxid(5)))
+    );
     fake.world()
-        .emit("/quorate/recipes/election/events/web", &json!({"event": "elected", "leader": leader}).to_string());
+        .emit("/quorate/recipes/election/events/web", r#"{"event":"vacant","reason":"resigned"}"#);
+    fake.world().emit(
+        "/quorate/recipes/election/events/web",
+        &json!({"event": "elected", "leader": leader}).to_string(),
+    );
     let vacant = soon(states.next()).await.expect("goes on").expect("good");
     assert_eq!((vacant.leader, vacant.reason), (None, Some(json!("resigned"))));
     let elected = soon(states.next()).await.expect("goes on").expect("good");
@@ -513,7 +589,10 @@ async fn observers_see_how_things_are_and_then_each_change() {
     fake.world().emit("/quorate/recipes/group/events/workers", left);
     match soon(changes.next()).await.expect("goes on").expect("good") {
         Change::Left(member, reason) => {
-            assert_eq!((member.id.as_str(), member.present, reason), ("w1", false, json!("its session has ended")));
+            assert_eq!(
+                (member.id.as_str(), member.present, reason),
+                ("w1", false, json!("its session has ended"))
+            );
         }
         other => panic!("{other:?}"),
     }
@@ -530,11 +609,15 @@ async fn who_joins_while_a_long_list_is_read_is_told() {
     let mut changes = client.group("workers").observe();
     let reading = tokio::spawn(async move { (changes.next().await, changes) });
     played(&calls, 1).await;
-    fake.world().emit("/quorate/recipes/group/events/workers", r#"{"event":"joined","id":"a","token":3}"#);
+    fake.world()
+        .emit("/quorate/recipes/group/events/workers", r#"{"event":"joined","id":"a","token":3}"#);
     let (first, mut changes) = soon(reading).await.expect("no panic");
     match first.expect("goes on").expect("good") {
         Change::Members(members) => {
-            assert_eq!(members.iter().map(|member| member.id.as_str()).collect::<Vec<_>>(), ["b", "c"])
+            assert_eq!(
+                members.iter().map(|member| member.id.as_str()).collect::<Vec<_>>(),
+                ["b", "c"]
+            )
         }
         other => panic!("{other:?}"),
     }
@@ -555,16 +638,35 @@ async fn jobs_that_are_dropped_go_back() {
     .await;
     let queue = client.queue("jobs").visibility(Duration::from_secs(60));
     let job = queue.take().await.expect("taken");
-    assert_eq!((job.id(), job.token(), job.data(), job.attempts()), ("1-0", Zxid(3), &json!("x"), 2));
+    assert_eq!(
+        (job.id(), job.token(), job.data(), job.attempts()),
+        ("1-0", Zxid(3), &json!("x"), 2)
+    );
     job.ack().await.expect("acknowledged");
-    assert!(!queue.take().await.expect("taken").nack("no luck", Duration::from_secs(5)).await.expect("given back"));
+    assert!(
+        !queue
+            .take()
+            .await
+            .expect("taken")
+            .nack("no luck", Duration::from_secs(5))
+            .await
+            .expect("given back")
+    );
     drop(queue.take().await.expect("taken"));
     played(&calls, 6).await;
-    let seen: Vec<(String, Value)> =
-        calls.lock().expect("whole").iter().filter(|(method, _)| method != "take").cloned().collect();
+    let seen: Vec<(String, Value)> = calls
+        .lock()
+        .expect("whole")
+        .iter()
+        .filter(|(method, _)| method != "take")
+        .cloned()
+        .collect();
     let expected: [(String, Value); 3] = [
         ("ack".into(), json!({"key": "jobs", "id": "1-0", "token": 3})),
-        ("nack".into(), json!({"key": "jobs", "id": "1-0", "token": 3, "reason": "no luck", "delay-ms": 5000})),
+        (
+            "nack".into(),
+            json!({"key": "jobs", "id": "1-0", "token": 3, "reason": "no luck", "delay-ms": 5000}),
+        ),
         ("nack".into(), json!({"key": "jobs", "id": "1-0", "token": 3, "reason": "dropped"})),
     ];
     assert_eq!(seen, expected);
@@ -596,5 +698,8 @@ async fn what_cannot_be_is_refused_before_it_is_sent() {
     assert_eq!(counter.add(1).await.expect_err("no sum").code(), Code::MarshallingError);
     fake.world().recipe = Some(recorded(&calls, |_, _| refusal(Code::LimitExceeded)));
     let error = counter.add(1).await.expect_err("refused");
-    assert_eq!((error.code(), error.about(), error.detail()), (Code::LimitExceeded, "counter.add", "as told"));
+    assert_eq!(
+        (error.code(), error.about(), error.detail()),
+        (Code::LimitExceeded, "counter.add", "as told")
+    );
 }

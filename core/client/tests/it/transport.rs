@@ -1,4 +1,5 @@
-//! The client over real sockets against a fake server in the same process: what the machine's own tests cannot show.
+//! The client over real sockets against a fake server in the same process: what the machine's own
+//! tests cannot show.
 
 use std::{
     io::{ErrorKind, IoSlice},
@@ -52,7 +53,10 @@ async fn calls_come_to_their_results() {
     assert_eq!(client.set("/a", "two").version(0).await.expect("set").version, 1);
     assert_eq!(client.last_zxid(), client.sync().await.expect("synced"));
     let error = client.set("/a", "three").version(0).await.expect_err("another version");
-    assert_eq!((error.code(), error.retry(), error.about()), (Code::BadVersion, Retry::Never, "/a"));
+    assert_eq!(
+        (error.code(), error.retry(), error.about()),
+        (Code::BadVersion, Retry::Never, "/a")
+    );
     let numbered = client.create("/a/n-", "").sequential().ephemeral().await.expect("made");
     assert_eq!(numbered.path, "/a/n-0000000001");
     client.delete("/a/n-0000000001").await.expect("deleted");
@@ -78,7 +82,9 @@ async fn what_cannot_be_is_refused_before_it_is_sent() {
 async fn the_namespace_is_seen_by_the_cluster_only() {
     let fake = Fake::default();
     let address = fake.start().await;
-    let client = Client::connect(&format!("quorate://{address}/app/x?timeout=5s")).await.expect("it answers");
+    let client = Client::connect(&format!("quorate://{address}/app/x?timeout=5s"))
+        .await
+        .expect("it answers");
     client.ensure_path("/").await.expect("made");
     let mut watch = client.watch("/").recursive().await.expect("armed");
     assert_eq!(client.create("/a", "").await.expect("made").path, "/a");
@@ -90,7 +96,8 @@ async fn the_namespace_is_seen_by_the_cluster_only() {
     assert_eq!(client.get("/zz").await.expect_err("there is none").about(), "/zz");
 }
 
-/// A node closes the connection of a client that sends too much, and the client would be closed for good.
+/// A node closes the connection of a client that sends too much, and the client would be closed for
+/// good.
 #[tokio::test]
 async fn limits_are_those_of_the_full_path() {
     let fake = Fake::default();
@@ -105,8 +112,15 @@ async fn limits_are_those_of_the_full_path() {
         client.ensure_path(&long).await.expect_err("too long"),
         client.set_quota(&long, limits).await.expect_err("too long"),
     ] {
-        assert_eq!((error.code(), error.retry(), error.about()), (Code::TooLarge, Retry::Never, long.as_str()));
-        assert!(error.detail().ends_with("limit 4096; paths count with the namespace /app/x"), "{}", error.detail());
+        assert_eq!(
+            (error.code(), error.retry(), error.about()),
+            (Code::TooLarge, Retry::Never, long.as_str())
+        );
+        assert!(
+            error.detail().ends_with("limit 4096; paths count with the namespace /app/x"),
+            "{}",
+            error.detail()
+        );
     }
     assert_eq!(fake.world().requests, before);
     client.sync().await.expect("it goes on");
@@ -121,11 +135,17 @@ async fn listings_go_page_by_page() {
     }
     let all: Vec<String> = (0..25).map(|name| format!("{name:02}")).collect();
     assert_eq!(client.children("/d").page_size(10).await.expect("asked"), all);
-    let page = client.children("/d").page_size(10).after("03").with_stat().page().await.expect("asked");
+    let page =
+        client.children("/d").page_size(10).after("03").with_stat().page().await.expect("asked");
     assert_eq!((page.entries.len(), page.entries[0].name.as_str(), page.more), (10, "04", true));
     assert!(page.entries[0].stat.is_some());
-    let names: Vec<String> =
-        client.children("/d").page_size(7).stream().map(|entry| entry.expect("listed").name).collect().await;
+    let names: Vec<String> = client
+        .children("/d")
+        .page_size(7)
+        .stream()
+        .map(|entry| entry.expect("listed").name)
+        .collect()
+        .await;
     assert_eq!(names, all);
     assert_eq!(client.delete_tree("/d").await.expect("deleted"), 26);
 }
@@ -157,7 +177,11 @@ async fn a_write_whose_answer_was_lost_happens_once() {
     assert_eq!(soon(client.set("/n", "x")).await.expect("set").version, 1);
     assert_eq!(fake.world().nodes["/n"].1.version, 1);
     assert_eq!(client.state(), State::Connected);
-    assert!(client.last_trouble().contains("the server closed the connection"), "{}", client.last_trouble());
+    assert!(
+        client.last_trouble().contains("the server closed the connection"),
+        "{}",
+        client.last_trouble()
+    );
 }
 
 #[tokio::test]
@@ -168,7 +192,9 @@ async fn another_host_takes_over() {
     let closed_port = closed.local_addr().expect("bound");
     drop(closed);
     for _ in 0..4 {
-        let client = soon(Client::connect(&format!("{closed_port},{open_port}"))).await.expect("one of them answers");
+        let client = soon(Client::connect(&format!("{closed_port},{open_port}")))
+            .await
+            .expect("one of them answers");
         soon(client.sync()).await.expect("it works");
     }
 }
@@ -180,12 +206,21 @@ async fn nobody_there_is_said_with_the_reason() {
     drop(closed);
     let builder = Client::builder().operation_timeout(Duration::from_millis(200));
     let error = soon(builder.connect(&closed_port)).await.expect_err("nobody is there");
-    assert_eq!((error.code(), error.retry(), error.about()), (Code::ConnectionLoss, Retry::Safe, closed_port.as_str()));
+    assert_eq!(
+        (error.code(), error.retry(), error.about()),
+        (Code::ConnectionLoss, Retry::Safe, closed_port.as_str())
+    );
     assert!(error.to_string().contains("refused"), "{error}");
-    // A call that waits for a connection gets the same reason, and a code that says that it was never sent.
+    // A call that waits for a connection gets the same reason, and a code that says that it was
+    // never sent.
     let lazy = Client::builder().connect_lazy(&closed_port).expect("well formed");
-    let error = soon(lazy.set("/a", "x").timeout(Duration::from_millis(200))).await.expect_err("nobody is there");
-    assert_eq!((error.code(), error.retry(), error.about()), (Code::OperationTimeout, Retry::Safe, "/a"));
+    let error = soon(lazy.set("/a", "x").timeout(Duration::from_millis(200)))
+        .await
+        .expect_err("nobody is there");
+    assert_eq!(
+        (error.code(), error.retry(), error.about()),
+        (Code::OperationTimeout, Retry::Safe, "/a")
+    );
     assert!(error.to_string().contains("refused"), "{error}");
     assert_eq!(lazy.state(), State::Connecting);
 }
@@ -197,7 +232,10 @@ async fn a_refused_client_is_told_why() {
     for (code, state) in [(Code::AuthFailed, State::Lost), (Code::NotInitialized, State::Closed)] {
         fake.world().refuse = Some(code);
         let error = soon(Client::connect(&address)).await.expect_err("refused");
-        assert_eq!((error.code(), error.retry(), error.about()), (code, Retry::Never, address.as_str()));
+        assert_eq!(
+            (error.code(), error.retry(), error.about()),
+            (code, Retry::Never, address.as_str())
+        );
         assert!(error.to_string().contains("as told"), "{error}");
         let lazy = Client::builder().digest("u", "p").connect_lazy(&address).expect("well formed");
         assert_eq!(soon(lazy.get("/a")).await.expect_err("refused").code(), code);
@@ -211,7 +249,11 @@ async fn a_dropped_call_that_was_not_sent_never_happens() {
     let address = fake.start().await;
     fake.world().refuse = Some(Code::NoLeader);
     let client = Client::builder().connect_lazy(&address.to_string()).expect("well formed");
-    let dropped = tokio::time::timeout(Duration::from_millis(50), client.create("/dropped", "").into_future()).await;
+    let dropped = tokio::time::timeout(
+        Duration::from_millis(50),
+        client.create("/dropped", "").into_future(),
+    )
+    .await;
     assert!(dropped.is_err(), "there is no session yet");
     fake.world().refuse = None;
     soon(client.create("/kept", "")).await.expect("made");
@@ -254,7 +296,8 @@ async fn a_slow_reader_is_halted_and_misses_nothing() {
     for _ in 0..changes {
         fake.change("/w", "x");
     }
-    // All replies and events before this have been dealt with; the watch must not have kept it from coming.
+    // All replies and events before this have been dealt with; the watch must not have kept it from
+    // coming.
     soon(client.sync()).await.expect("synced");
     let mut zxids = Vec::new();
     while zxids.len() < changes {
@@ -263,7 +306,10 @@ async fn a_slow_reader_is_halted_and_misses_nothing() {
     let created: Vec<Zxid> = fake.world().changes.iter().skip(1).map(|event| event.zxid).collect();
     assert_eq!(zxids, created);
     let orders = fake.world().orders.clone();
-    assert!(orders.len() > 1 && orders[1].1.is_some(), "it was ordered again, from its place: {orders:?}");
+    assert!(
+        orders.len() > 1 && orders[1].1.is_some(),
+        "it was ordered again, from its place: {orders:?}"
+    );
 }
 
 #[tokio::test]
@@ -308,8 +354,9 @@ async fn after_a_pause_the_state_is_lost_before_anything_runs() {
     let fake = Fake::default();
     let address = fake.start().await.to_string();
     let hand = Arc::new(ManualClock(AtomicU64::new(1)));
-    let client =
-        soon(Client::builder().clock(hand.clone()).never_reopen().connect(&address)).await.expect("it answers");
+    let client = soon(Client::builder().clock(hand.clone()).never_reopen().connect(&address))
+        .await
+        .expect("it answers");
     soon(client.create("/a", "")).await.expect("made");
     let mut states = client.states();
     assert_eq!(states.next().await, Some(State::Connected));
@@ -345,7 +392,11 @@ async fn a_loss_that_is_soon_mended_is_not_left_out() {
     }
     assert_eq!(soon(states.next()).await, Some(State::Lost));
     assert_eq!(soon(states.next()).await, Some(State::Connected));
-    assert_eq!(data_of(soon(watch.next()).await).0, EventKind::DataChanged, "watches outlive the session");
+    assert_eq!(
+        data_of(soon(watch.next()).await).0,
+        EventKind::DataChanged,
+        "watches outlive the session"
+    );
 }
 
 #[tokio::test]
@@ -368,9 +419,10 @@ async fn multis_come_back_in_order() {
     let (_fake, client) = start().await;
     let steps = vec![step::create("/a", "1"), step::create_if_absent("/b", "2")];
     assert_eq!(client.multi(steps).await.expect("done").len(), 2);
-    // The fake server has no transactions. This only shows that the code compiles; the tests of the cluster show the
-    // rest.
-    let _never_sent = client.txn().when(Compare::Exists("/a".into())).then(step::delete("/a")).commit();
+    // The fake server has no transactions. This only shows that the code compiles; the tests of the
+    // cluster show the rest.
+    let _never_sent =
+        client.txn().when(Compare::Exists("/a".into())).then(step::delete("/a")).commit();
 }
 
 /// TLS and HTTP/2 write in this way.
@@ -386,7 +438,9 @@ async fn a_vectored_write_to_a_closed_connection_raises_no_sigpipe() {
     drop(listener.accept().await.expect("accepted"));
 
     let parts = [IoSlice::new(b"one"), IoSlice::new(b"two")];
-    let is_broken = |written: std::io::Result<usize>| written.is_err_and(|error| error.kind() == ErrorKind::BrokenPipe);
+    let is_broken = |written: std::io::Result<usize>| {
+        written.is_err_and(|error| error.kind() == ErrorKind::BrokenPipe)
+    };
     while !is_broken(soon(socket.write_vectored(&parts)).await) {}
 
     // The handler has run before the write returned; the wait only lets the runtime pass that on.

@@ -1,10 +1,12 @@
-//! Compares the speed of quorate-flags with that of flagd's own evaluation in Rust (flagd-evaluation-engine).
+//! Compares the speed of quorate-flags with that of flagd's own evaluation in Rust
+//! (flagd-evaluation-engine).
 //!
 //! Run it with `cargo run --release --manifest-path core/flags/bench/Cargo.toml`.
 //!
-//! Both sides get the same document and the same contexts, and must choose the same variants. They take turns, and the
-//! medians of all rounds are printed. `fractional` is absent from the comparison: this version of flagd-evaluation-engine
-//! hashes subjects in another way than flagd's published suite expects, so the results differ.
+//! Both sides get the same document and the same contexts, and must choose the same variants. They
+//! take turns, and the medians of all rounds are printed. `fractional` is absent from the
+//! comparison: this version of flagd-evaluation-engine hashes subjects in another way than flagd's
+//! published suite expects, so the results differ.
 
 use std::{
     hint::black_box,

@@ -1,4 +1,5 @@
-//! Tests of `check`: mistakes in documents and where they are reported; which flags changed; limits.
+//! Tests of `check`: mistakes in documents and where they are reported; which flags changed;
+//! limits.
 //!
 //! flagd's own tests are in `flagd.rs`, generated documents in `random.rs`.
 
@@ -11,7 +12,9 @@ fn flag(properties: &str) -> String {
 
 /// A document with one flag, whose targeting is given. It stands in line 7.
 fn targeting(rule: &str) -> String {
-    flag(&format!("\"state\": \"ENABLED\",\n\"variants\": {{\"on\": true, \"off\": false}},\n\"targeting\":\n{rule}"))
+    flag(&format!(
+        "\"state\": \"ENABLED\",\n\"variants\": {{\"on\": true, \"off\": false}},\n\"targeting\":\n{rule}"
+    ))
 }
 
 fn problems(document: impl AsRef<[u8]>) -> Vec<Problem> {
@@ -38,9 +41,20 @@ fn an_unknown_operator_is_reported_with_the_nearest_one() {
         at,
         &["start_with", "mean \"starts_with\""],
     );
-    expect_problem(targeting(r#"{"semver": [{"var": "v"}, "=", "1.0.0"]}"#), 7, at, &["mean \"sem_ver\""]);
-    expect_problem(targeting(r#"{"regex": [{"var": "id"}, "a"]}"#), 7, at, &["unknown", "expected one of \"var\""]);
-    let nested = targeting("{\"if\": [\n{\"and\": [true,\n{\"fractionl\": [[\"on\"]]}]},\n\"on\"]}");
+    expect_problem(
+        targeting(r#"{"semver": [{"var": "v"}, "=", "1.0.0"]}"#),
+        7,
+        at,
+        &["mean \"sem_ver\""],
+    );
+    expect_problem(
+        targeting(r#"{"regex": [{"var": "id"}, "a"]}"#),
+        7,
+        at,
+        &["unknown", "expected one of \"var\""],
+    );
+    let nested =
+        targeting("{\"if\": [\n{\"and\": [true,\n{\"fractionl\": [[\"on\"]]}]},\n\"on\"]}");
     expect_problem(nested, 9, "/flags/dark/targeting/if/0/and/1", &["mean \"fractional\""]);
 }
 
@@ -49,10 +63,30 @@ fn wrong_arguments_are_reported_with_what_is_expected() {
     let rule = |condition: &str| targeting(&format!("{{\"if\": [\n{condition},\n\"on\"]}}"));
     let at = |rest: &str| format!("/flags/dark/targeting/if/0/{rest}");
     expect_problem(rule(r#"{"==": [1]}"#), 8, &at("=="), &["has 1 arguments", "expected 2"]);
-    expect_problem(rule(r#"{"sem_ver": [{"var": "v"}, "=>", "1.0.0"]}"#), 8, &at("sem_ver/1"), &["=>", "\">=\""]);
-    expect_problem(rule(r#"{"sem_ver": [{"var": "v"}, ">", "one"]}"#), 8, &at("sem_ver/2"), &["such as \"1.2.3\""]);
-    expect_problem(rule(r#"{"ends_with": [{"var": "id"}, 7]}"#), 8, &at("ends_with/1"), &["7", "expected a text"]);
-    expect_problem(rule(r#"{"var": "$flagd.key"}"#), 8, &at("var"), &["$flagd.key", "$flagd.flagKey"]);
+    expect_problem(
+        rule(r#"{"sem_ver": [{"var": "v"}, "=>", "1.0.0"]}"#),
+        8,
+        &at("sem_ver/1"),
+        &["=>", "\">=\""],
+    );
+    expect_problem(
+        rule(r#"{"sem_ver": [{"var": "v"}, ">", "one"]}"#),
+        8,
+        &at("sem_ver/2"),
+        &["such as \"1.2.3\""],
+    );
+    expect_problem(
+        rule(r#"{"ends_with": [{"var": "id"}, 7]}"#),
+        8,
+        &at("ends_with/1"),
+        &["7", "expected a text"],
+    );
+    expect_problem(
+        rule(r#"{"var": "$flagd.key"}"#),
+        8,
+        &at("var"),
+        &["$flagd.key", "$flagd.flagKey"],
+    );
     expect_problem(
         rule(r#"{"==": [1, 1], "!": 1}"#),
         8,
@@ -67,14 +101,35 @@ fn wrong_arguments_are_reported_with_what_is_expected() {
 fn a_variant_that_does_not_exist_is_reported_where_it_is_used() {
     let known = "expected one of";
     let document = targeting("{\"if\": [{\"var\": \"beta\"},\n\"On\",\n\"off\"]}");
-    expect_problem(document, 8, "/flags/dark/targeting/if/1", &["no variant \"On\"", known, "\"on\""]);
+    expect_problem(
+        document,
+        8,
+        "/flags/dark/targeting/if/1",
+        &["no variant \"On\"", known, "\"on\""],
+    );
     let document = targeting("{\"fractional\": [[\"on\", 10],\n[\"of\", 90]]}");
-    expect_problem(document, 8, "/flags/dark/targeting/fractional/1/0", &["no variant \"of\"", known]);
-    let document =
-        flag("\"state\": \"ENABLED\",\n\"variants\": {\"on\": true, \"off\": false},\n\"defaultVariant\": \"no\"");
-    expect_problem(document, 6, "/flags/dark/defaultVariant", &["no variant \"no\"", known, "\"off\""]);
+    expect_problem(
+        document,
+        8,
+        "/flags/dark/targeting/fractional/1/0",
+        &["no variant \"of\"", known],
+    );
+    let document = flag(
+        "\"state\": \"ENABLED\",\n\"variants\": {\"on\": true, \"off\": false},\n\"defaultVariant\": \"no\"",
+    );
+    expect_problem(
+        document,
+        6,
+        "/flags/dark/defaultVariant",
+        &["no variant \"no\"", known, "\"off\""],
+    );
     let condition = targeting(r#"{"==": [{"var": "plan"}, "pro"]}"#);
-    expect_problem(condition, 7, "/flags/dark/targeting", &["returns true or false", "use it in an \"if\""]);
+    expect_problem(
+        condition,
+        7,
+        "/flags/dark/targeting",
+        &["returns true or false", "use it in an \"if\""],
+    );
 }
 
 #[test]
@@ -83,7 +138,12 @@ fn a_variant_that_a_shared_rule_returns_is_reported_at_the_reference() {
         "targeting": {"if": [{"var": "beta"},
             {"$ref": "colour"}]}}},
         "$evaluators": {"colour": {"if": [{"var": "x"}, "red", "on"]}}}"#;
-    expect_problem(document, 3, "/flags/dark/targeting/if/1", &["shared rule \"colour\"", "no variant \"red\""]);
+    expect_problem(
+        document,
+        3,
+        "/flags/dark/targeting/if/1",
+        &["shared rule \"colour\"", "no variant \"red\""],
+    );
 }
 
 #[test]
@@ -102,21 +162,44 @@ fn missing_and_misspelt_properties_are_reported() {
         "/flags/dark/state",
         &["\"on\"", "\"ENABLED\""],
     );
-    let misspelt = flag(&format!("\"state\": \"ENABLED\",\n{variants},\n\"defaultvariant\": \"on\""));
-    expect_problem(misspelt, 6, "/flags/dark/defaultvariant", &["unknown", "mean \"defaultVariant\""]);
+    let misspelt =
+        flag(&format!("\"state\": \"ENABLED\",\n{variants},\n\"defaultvariant\": \"on\""));
+    expect_problem(
+        misspelt,
+        6,
+        "/flags/dark/defaultvariant",
+        &["unknown", "mean \"defaultVariant\""],
+    );
     expect_problem("{\"metadata\": {}}", 1, "", &["\"flags\" is missing"]);
     let mixed = flag("\"state\": \"ENABLED\",\n\"variants\": {\"a\": true,\n\"b\": \"false\"}");
-    expect_problem(mixed, 6, "/flags/dark/variants/b", &["one type", "expected true or false", "found a text"]);
-    let own = flag(&format!("\"state\": \"ENABLED\",\n{variants},\n\"$comment\": \"for Ann\", \"owner\": \"shop\""));
+    expect_problem(
+        mixed,
+        6,
+        "/flags/dark/variants/b",
+        &["one type", "expected true or false", "found a text"],
+    );
+    let own = flag(&format!(
+        "\"state\": \"ENABLED\",\n{variants},\n\"$comment\": \"for Ann\", \"owner\": \"shop\""
+    ));
     assert!(check(own.as_bytes()).is_ok(), "properties of others are allowed");
 }
 
 #[test]
 fn a_property_or_flag_that_is_defined_twice_is_reported_at_the_last_place() {
     let document = targeting("null").replace("\"targeting\":\nnull", "\"state\":\n\"DISABLED\"");
-    expect_problem(document, 7, "/flags/dark/state", &["\"state\" is defined 2 times", "expected it once"]);
+    expect_problem(
+        document,
+        7,
+        "/flags/dark/state",
+        &["\"state\" is defined 2 times", "expected it once"],
+    );
     let flag = r#"{"key": "dark", "state": "ENABLED", "variants": {"on": true}}"#;
-    expect_problem(format!("{{\"flags\": [{flag},\n{flag}]}}"), 2, "/flags/1/key", &["\"dark\" is defined twice"]);
+    expect_problem(
+        format!("{{\"flags\": [{flag},\n{flag}]}}"),
+        2,
+        "/flags/1/key",
+        &["\"dark\" is defined twice"],
+    );
 }
 
 #[test]
@@ -154,14 +237,25 @@ fn a_document_has_at_most_one_mebibyte() {
 #[test]
 fn documents_are_read_as_editors_save_them() {
     let document = targeting(r#"{"if": [{"==": [{"var": "city"}, "Köln"]}, "on", "off"]}"#);
-    let little: Vec<u8> = [0xFF, 0xFE].into_iter().chain(document.encode_utf16().flat_map(u16::to_le_bytes)).collect();
+    let little: Vec<u8> = [0xFF, 0xFE]
+        .into_iter()
+        .chain(document.encode_utf16().flat_map(u16::to_le_bytes))
+        .collect();
     let context = Context::from_json(r#"{"city": "Köln"}"#).expect("an object");
     for saved in [document.as_bytes(), format!("\u{feff}{document}").as_bytes(), &little] {
         for flags in [check(saved).expect("correct"), FlagSet::parse(saved).expect("well-formed")] {
-            assert_eq!(flags.evaluate("dark", Kind::Boolean, &context, 0).expect("a value").variant, Some("on"));
+            assert_eq!(
+                flags.evaluate("dark", Kind::Boolean, &context, 0).expect("a value").variant,
+                Some("on")
+            );
         }
     }
-    expect_problem(b"{\"flags\":\n{\"K\xF6ln\": 1}}", 2, "", &["not UTF-8", "save the file as UTF-8"]);
+    expect_problem(
+        b"{\"flags\":\n{\"K\xF6ln\": 1}}",
+        2,
+        "",
+        &["not UTF-8", "save the file as UTF-8"],
+    );
 }
 
 /// A document with one flag that refers to the rule `a`, and these shared rules.
@@ -186,7 +280,8 @@ fn a_shared_rule_that_refers_to_itself_is_reported() {
     expect_problem(&document, 5, "/$evaluators/a", &["\"a\" refers to itself", "expected"]);
     assert_eq!(error_code(&document), "PARSE_ERROR");
     let document = with_shared("\"a\": {\"!\": [{\"$ref\": \"b\"}]},\n\"b\": {\"$ref\": \"a\"}");
-    let pointers: Vec<_> = problems(&document).into_iter().map(|problem| (problem.line, problem.pointer)).collect();
+    let pointers: Vec<_> =
+        problems(&document).into_iter().map(|problem| (problem.line, problem.pointer)).collect();
     assert_eq!(pointers, [(4, "/$evaluators/a".to_owned()), (5, "/$evaluators/b".to_owned())]);
     assert_eq!(error_code(&document), "PARSE_ERROR");
 }
@@ -194,7 +289,12 @@ fn a_shared_rule_that_refers_to_itself_is_reported() {
 #[test]
 fn a_shared_rule_that_does_not_exist_is_reported_at_the_reference() {
     let document = with_shared("\"staff\": {\"var\": \"staff\"}");
-    expect_problem(&document, 2, "/flags/dark/targeting/if/0", &["no rule \"a\"", "expected \"staff\""]);
+    expect_problem(
+        &document,
+        2,
+        "/flags/dark/targeting/if/0",
+        &["no rule \"a\"", "expected \"staff\""],
+    );
     assert_eq!(error_code(&document), "PARSE_ERROR");
 }
 
@@ -202,19 +302,27 @@ fn a_shared_rule_that_does_not_exist_is_reported_at_the_reference() {
 fn references_that_multiply_are_bounded() {
     // Each rule refers to the next one four times: 4^30 values.
     let rule = |name: usize| {
-        format!("\"r{name}\": {{\"or\": [{}]}}", vec![format!("{{\"$ref\": \"r{}\"}}", name + 1); 4].join(","))
+        format!(
+            "\"r{name}\": {{\"or\": [{}]}}",
+            vec![format!("{{\"$ref\": \"r{}\"}}", name + 1); 4].join(",")
+        )
     };
     let rules: Vec<String> = (0..30).map(rule).collect();
-    let document = with_shared(&format!("\"a\": {{\"$ref\": \"r0\"}},\n\"r30\": true,\n{}", rules.join(",\n")));
+    let document = with_shared(&format!(
+        "\"a\": {{\"$ref\": \"r0\"}},\n\"r30\": true,\n{}",
+        rules.join(",\n")
+    ));
     let found = problems(&document);
     assert!(found.iter().all(|problem| problem.message.contains("too many values")), "{found:#?}");
     assert!(found.iter().any(|problem| problem.pointer == "/$evaluators/a"), "{found:#?}");
     assert_eq!(error_code(&document), "PARSE_ERROR");
     // Many flags that each refer to a large rule: the sum counts.
-    let large = format!("\"a\": {{\"in\": [{{\"var\": \"id\"}}, [{}]]}}", vec!["1"; 50_000].join(","));
+    let large =
+        format!("\"a\": {{\"in\": [{{\"var\": \"id\"}}, [{}]]}}", vec!["1"; 50_000].join(","));
     let dark = with_shared(&large);
     assert!(check(dark.as_bytes()).is_ok());
-    let flag = &dark[dark.find("{\"state").expect("a flag")..dark.find("},\n\"$evaluators").expect("the rules")];
+    let flag = &dark[dark.find("{\"state").expect("a flag")
+        ..dark.find("},\n\"$evaluators").expect("the rules")];
     let others: String = (0..30).map(|index| format!("\"f{index}\":{flag},")).collect();
     let found = problems(dark.replacen("\"dark\"", &format!("{others}\"dark\""), 1));
     assert_eq!(found.len(), 1, "{found:#?}");
@@ -223,8 +331,10 @@ fn references_that_multiply_are_bounded() {
 
 #[test]
 fn deep_nesting_is_an_error_and_does_not_overflow_the_stack() {
-    let nested = |levels: usize| format!("{}true{}", "{\"!\": [".repeat(levels), "]}".repeat(levels));
-    let if_nested = |levels: usize| targeting(&format!("{{\"if\": [{}, \"on\", \"off\"]}}", nested(levels)));
+    let nested =
+        |levels: usize| format!("{}true{}", "{\"!\": [".repeat(levels), "]}".repeat(levels));
+    let if_nested =
+        |levels: usize| targeting(&format!("{{\"if\": [{}, \"on\", \"off\"]}}", nested(levels)));
     assert!(check(if_nested(50).as_bytes()).is_ok());
     for levels in [70, 100_000] {
         let document = if_nested(levels);
@@ -233,7 +343,8 @@ fn deep_nesting_is_an_error_and_does_not_overflow_the_stack() {
     }
     // Rules that are not too deep by themselves.
     let deep = |name: &str, next: &str| format!("\"{name}\": {}", nested(55).replace("true", next));
-    let rules = [deep("a", "{\"$ref\": \"b\"}"), deep("b", "{\"$ref\": \"c\"}"), deep("c", "true")].join(",\n");
+    let rules = [deep("a", "{\"$ref\": \"b\"}"), deep("b", "{\"$ref\": \"c\"}"), deep("c", "true")]
+        .join(",\n");
     let document = with_shared(&rules);
     let found = problems(&document);
     assert!(found.iter().all(|problem| problem.message.contains("nested too deep")), "{found:#?}");
@@ -243,16 +354,22 @@ fn deep_nesting_is_an_error_and_does_not_overflow_the_stack() {
 #[test]
 fn changed_since_names_the_flags_that_changed() {
     let flag = |targeting: &str, more: &str| {
-        format!(r#"{{"state": "ENABLED", "variants": {{"on": true, "off": false}}, "targeting": {targeting}{more}}}"#)
+        format!(
+            r#"{{"state": "ENABLED", "variants": {{"on": true, "off": false}}, "targeting": {targeting}{more}}}"#
+        )
     };
     let set = |flags: &[(&str, String)], staff: &str| {
-        let flags: Vec<String> = flags.iter().map(|(name, flag)| format!("\"{name}\": {flag}")).collect();
-        let shared =
-            format!(r#"{{"staff": {{"var": "{staff}"}}, "other": {{"$ref": "staff"}}, "free": {{"var": "free"}}}}"#);
-        let document = format!("{{\"flags\": {{{}}}, \"$evaluators\": {shared}}}", flags.join(", "));
+        let flags: Vec<String> =
+            flags.iter().map(|(name, flag)| format!("\"{name}\": {flag}")).collect();
+        let shared = format!(
+            r#"{{"staff": {{"var": "{staff}"}}, "other": {{"$ref": "staff"}}, "free": {{"var": "free"}}}}"#
+        );
+        let document =
+            format!("{{\"flags\": {{{}}}, \"$evaluators\": {shared}}}", flags.join(", "));
         check(document.as_bytes()).unwrap_or_else(|problems| panic!("{document}: {problems:#?}"))
     };
-    let by_rule = |name: &str| flag(&format!(r#"{{"if": [{{"$ref": "{name}"}}, "on", "off"]}}"#), "");
+    let by_rule =
+        |name: &str| flag(&format!(r#"{{"if": [{{"$ref": "{name}"}}, "on", "off"]}}"#), "");
     let escaped = by_rule("staff").replace("$ref", "\\u0024ref");
     let flags = [
         ("direct", by_rule("staff")),

@@ -1,5 +1,5 @@
-//! Tests that no rule and no context can make an evaluation or a check use unlimited time or memory, and that large
-//! rules within the limits keep their results.
+//! Tests that no rule and no context can make an evaluation or a check use unlimited time or
+//! memory, and that large rules within the limits keep their results.
 
 use quorate_flags::{Budget, Context, EvaluationError, FlagSet, Kind, MAX_BYTES, check};
 use serde_json::{Map, Value, json};
@@ -23,7 +23,8 @@ fn context(attributes: &Value) -> Context {
 }
 
 fn evaluate(condition: &Value, attributes: &Value) -> Result<bool, EvaluationError> {
-    let flags = FlagSet::parse(&document([("f".into(), flag(condition))], &json!({}))).expect("well-formed");
+    let flags = FlagSet::parse(&document([("f".into(), flag(condition))], &json!({})))
+        .expect("well-formed");
     let context = context(attributes);
 
     // It has the same limits, and must return, too.
@@ -51,7 +52,8 @@ fn nested_all(levels: usize) -> Value {
 fn four_levels(leaf: &Value) -> Value {
     let mut shared = json!({"r0": leaf});
     for level in 1..=4 {
-        shared[format!("r{level}")] = json!({"or": vec![json!({"$ref": format!("r{}", level - 1)}); 10]});
+        shared[format!("r{level}")] =
+            json!({"or": vec![json!({"$ref": format!("r{}", level - 1)}); 10]});
     }
     shared
 }
@@ -65,15 +67,31 @@ fn rules_that_build_ever_larger_values_are_stopped() {
     assert_stopped(&appended, &ones(30_000), BYTES);
     assert_eq!(evaluate(&appended, &ones(1_000)), Ok(true));
 
-    assert_stopped(&reduce(json!({"cat": [accumulator, accumulator]}), json!("x")), &ones(40), BYTES);
-    assert_stopped(&json!({"cat": [reduce(json!([accumulator, accumulator]), json!(1))]}), &ones(60), STEPS);
-    assert_stopped(&json!({"cat": [reduce(json!([accumulator]), json!(1))]}), &ones(30_000), "nested too deep");
+    assert_stopped(
+        &reduce(json!({"cat": [accumulator, accumulator]}), json!("x")),
+        &ones(40),
+        BYTES,
+    );
+    assert_stopped(
+        &json!({"cat": [reduce(json!([accumulator, accumulator]), json!(1))]}),
+        &ones(60),
+        STEPS,
+    );
+    assert_stopped(
+        &json!({"cat": [reduce(json!([accumulator]), json!(1))]}),
+        &ones(30_000),
+        "nested too deep",
+    );
 }
 
 #[test]
 fn rules_that_copy_much_without_a_loop_are_stopped() {
     for operator in ["cat", "merge", "missing"] {
-        assert_stopped(&json!({operator: vec![json!({"var": "many"}); 20_000]}), &ones(30_000), BYTES);
+        assert_stopped(
+            &json!({operator: vec![json!({"var": "many"}); 20_000]}),
+            &ones(30_000),
+            BYTES,
+        );
     }
 
     // Each level doubles the backslashes. The engine would compute this constant while it compiles.
@@ -88,24 +106,42 @@ fn rules_that_run_for_long_are_stopped() {
 
     let search = json!({"in": [2, {"var": "many"}]});
     assert_stopped(&json!({"or": vec![search; 10_000]}), &ones(30_000), STEPS);
-    assert_stopped(&json!({"some": [{"var": "many"}, {"in": [2, {"val": [[2], "many"]}]}]}), &ones(30_000), STEPS);
-    assert_stopped(&json!({"some": [{"var": "many"}, {"in": [{"var": ""}, vec![2; 90_000]]}]}), &ones(30_000), STEPS);
+    assert_stopped(
+        &json!({"some": [{"var": "many"}, {"in": [2, {"val": [[2], "many"]}]}]}),
+        &ones(30_000),
+        STEPS,
+    );
+    assert_stopped(
+        &json!({"some": [{"var": "many"}, {"in": [{"var": ""}, vec![2; 90_000]]}]}),
+        &ones(30_000),
+        STEPS,
+    );
 
     let long_key = json!({"targetingKey": "k".repeat(30_000), "many": vec![1; 15_000]});
-    assert_stopped(&json!({"all": [{"var": "many"}, {"fractional": [["a"], ["b"]]}]}), &long_key, STEPS);
+    assert_stopped(
+        &json!({"all": [{"var": "many"}, {"fractional": [["a"], ["b"]]}]}),
+        &long_key,
+        STEPS,
+    );
 
-    let wide: Map<String, Value> = (0..6_000).map(|number| (format!("a{number}"), 1.into())).collect();
+    let wide: Map<String, Value> =
+        (0..6_000).map(|number| (format!("a{number}"), 1.into())).collect();
     assert_stopped(&json!({"missing": vec!["b"; 90_000]}), &wide.into(), STEPS);
 }
 
 #[test]
 fn large_rules_and_contexts_of_real_programs_are_evaluated() {
-    let users: Vec<String> = (0..30_000).map(|number| format!("user-{number}@example.org")).collect();
+    let users: Vec<String> =
+        (0..30_000).map(|number| format!("user-{number}@example.org")).collect();
     let last = json!({"email": users[29_999], "aliases": users[29_900..]});
     assert_eq!(evaluate(&json!({"in": [{"var": "email"}, users]}), &last), Ok(true));
-    assert_eq!(evaluate(&json!({"all": [{"var": "aliases"}, {"in": [{"var": ""}, users]}]}), &last), Ok(true));
+    assert_eq!(
+        evaluate(&json!({"all": [{"var": "aliases"}, {"in": [{"var": ""}, users]}]}), &last),
+        Ok(true)
+    );
 
-    let each: Vec<Value> = users[20_000..].iter().map(|user| json!({"==": [{"var": "email"}, user]})).collect();
+    let each: Vec<Value> =
+        users[20_000..].iter().map(|user| json!({"==": [{"var": "email"}, user]})).collect();
     assert_eq!(evaluate(&json!({"or": each}), &last), Ok(true));
 
     let sum = json!({"reduce": [{"var": "many"}, {"+": [{"var": "accumulator"}, {"var": "current"}]}, 0]});
@@ -118,7 +154,10 @@ fn references_are_counted_in_bytes() {
     let document = document([("f".into(), flag(&json!({"$ref": "r4"})))], &shared);
 
     let problems = check(&document).expect_err("is too large");
-    assert!(problems.iter().all(|problem| problem.message.contains("too much text")), "{problems:?}");
+    assert!(
+        problems.iter().all(|problem| problem.message.contains("too much text")),
+        "{problems:?}"
+    );
     assert!(problems.iter().any(|problem| problem.pointer == "/flags/f/targeting"), "{problems:?}");
 
     let flags = FlagSet::parse(&document).expect("well-formed");
@@ -133,12 +172,18 @@ fn a_document_beyond_the_total_size_is_refused_by_the_check_but_apps_still_evalu
     let document = document(flags, &shared);
 
     let problems = check(&document).expect_err("is too large");
-    assert!(matches!(&problems[..], [only] if only.message.contains("134217728 in a document")), "{problems:?}");
+    assert!(
+        matches!(&problems[..], [only] if only.message.contains("134217728 in a document")),
+        "{problems:?}"
+    );
 
     let flags = FlagSet::parse(&document).expect("well-formed");
     let context = context(&json!({"id": "x"}));
     for name in flags.names() {
-        assert_eq!(flags.evaluate(name, Kind::Any, &context, 0).expect("evaluates").variant, Some("on"));
+        assert_eq!(
+            flags.evaluate(name, Kind::Any, &context, 0).expect("evaluates").variant,
+            Some("on")
+        );
     }
 }
 
@@ -150,9 +195,13 @@ fn flags_share_the_budget_of_an_answer() {
     let flags = FlagSet::parse(&document(slow.chain(others), &json!({}))).expect("well-formed");
 
     let mut budget = Budget::default();
-    let mut evaluate = |name| flags.evaluate_within(name, Kind::Any, &Context::default(), 0, &mut budget).map(drop);
-    let results: Map<String, Value> =
-        flags.names().map(|name| (name.into(), evaluate(name).err().map(|error| error.to_string()).into())).collect();
+    let mut evaluate = |name| {
+        flags.evaluate_within(name, Kind::Any, &Context::default(), 0, &mut budget).map(drop)
+    };
+    let results: Map<String, Value> = flags
+        .names()
+        .map(|name| (name.into(), evaluate(name).err().map(|error| error.to_string()).into()))
+        .collect();
 
     let error = |name: &str| results[name].as_str().unwrap_or_default();
     assert!(error("slow-00").contains(STEPS), "{results:?}");
@@ -171,15 +220,23 @@ fn comparing_two_documents_is_limited() {
 
     // The rules are equal. Beyond the limit they are not compared any more, and count as changed.
     let changed = version(2).changed_since(&version(1));
-    assert!(!changed.contains(&"f100".to_owned()) && changed.contains(&"f299".to_owned()), "{changed:?}");
+    assert!(
+        !changed.contains(&"f100".to_owned()) && changed.contains(&"f299".to_owned()),
+        "{changed:?}"
+    );
 }
 
 #[test]
 fn problems_stay_short_however_many_and_long_the_names_are() {
     let missing = (0..25_000).map(|number| (format!("r{number}"), json!({"$ref": "x"})));
-    let shared: Map<String, Value> = [("a".repeat(100_000), true.into())].into_iter().chain(missing).collect();
+    let shared: Map<String, Value> =
+        [("a".repeat(100_000), true.into())].into_iter().chain(missing).collect();
 
     let problems = check(&document([], &shared.into())).expect_err("has missing references");
     assert_eq!(problems.len(), 100);
-    assert!(problems.iter().all(|problem| problem.message.len() < 500 && problem.message.contains("24991 others")));
+    assert!(
+        problems
+            .iter()
+            .all(|problem| problem.message.len() < 500 && problem.message.contains("24991 others"))
+    );
 }

@@ -1,6 +1,7 @@
 //! Generated documents: every document that `check` accepts can be evaluated, and nothing panics.
 //!
-//! The seed is fixed, so that a run is repeatable; proptest prints the smallest document that fails.
+//! The seed is fixed, so that a run is repeatable; proptest prints the smallest document that
+//! fails.
 
 use std::cell::Cell;
 
@@ -13,7 +14,8 @@ use proptest::{
 use quorate_flags::{Context, FlagSet, Kind, check};
 use serde_json::{Map, Value, json};
 
-const KINDS: [Kind; 6] = [Kind::Boolean, Kind::String, Kind::Integer, Kind::Float, Kind::Object, Kind::Any];
+const KINDS: [Kind; 6] =
+    [Kind::Boolean, Kind::String, Kind::Integer, Kind::Float, Kind::Object, Kind::Any];
 
 /// Operators, and how many arguments they get.
 const OPERATORS: &[(&str, usize)] = &[
@@ -100,7 +102,8 @@ fn scalar() -> impl Strategy<Value = Value> {
 /// A rule that is mostly written correctly.
 fn rule() -> impl Strategy<Value = Value> {
     scalar().prop_recursive(4, 40, 4, |inner| {
-        let bucket = (select(&["on", "off"][..]), 0_u32..50).prop_map(|(name, weight)| json!([name, weight]));
+        let bucket = (select(&["on", "off"][..]), 0_u32..50)
+            .prop_map(|(name, weight)| json!([name, weight]));
         prop_oneof![
             1 => vec(inner.clone(), 0..4).prop_map(Value::from),
             1 => inner.clone().prop_map(|single| json!({"var": single})),
@@ -119,14 +122,20 @@ fn rule() -> impl Strategy<Value = Value> {
 fn context() -> impl Strategy<Value = Context> {
     let name = select(&["a", "on", "targetingKey", "$flagd", "", "0", "ü"][..]);
     vec((name, rule()), 0..5).prop_map(|fields| {
-        Context::from(fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect::<Map<_, _>>())
+        Context::from(
+            fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect::<Map<_, _>>(),
+        )
     })
 }
 
 /// Uses a flag in every way, and returns the code of its error.
 fn use_flag(flags: &FlagSet, name: &str, context: &Context) -> Option<&'static str> {
     flags.explain(name, context, u64::MAX);
-    KINDS.into_iter().filter_map(|kind| flags.evaluate(name, kind, context, 0).err()).map(|error| error.code()).next()
+    KINDS
+        .into_iter()
+        .filter_map(|kind| flags.evaluate(name, kind, context, 0).err())
+        .map(|error| error.code())
+        .next()
 }
 
 #[test]
@@ -145,36 +154,58 @@ fn whatever_check_accepts_can_be_evaluated() {
         Ok(())
     });
     result.unwrap_or_else(|error| panic!("{error}"));
-    assert!(accepted.get() > 300, "only {} documents were accepted, which proves little", accepted.get());
+    assert!(
+        accepted.get() > 300,
+        "only {} documents were accepted, which proves little",
+        accepted.get()
+    );
 }
 
 #[test]
 fn no_document_makes_parse_panic() {
-    let names =
-        ["flags", "$evaluators", "metadata", "state", "variants", "defaultVariant", "targeting", "key", "$ref", "if"];
+    let names = [
+        "flags",
+        "$evaluators",
+        "metadata",
+        "state",
+        "variants",
+        "defaultVariant",
+        "targeting",
+        "key",
+        "$ref",
+        "if",
+    ];
     let json = scalar().prop_recursive(6, 60, 6, move |inner| {
         let members = vec((select(names.to_vec()), inner.clone()), 0..6);
         prop_oneof![
             vec(inner, 0..4).prop_map(Value::from),
-            members.prop_map(|members| members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()),
+            members.prop_map(|members| members
+                .into_iter()
+                .map(|(name, value)| (name.to_owned(), value))
+                .collect()),
         ]
     });
-    let result = runner(1500).run(&(json, any::<usize>(), any::<u8>()), |(json, position, byte)| {
-        let document = json!({"flags": json, "$evaluators": json["flags"], "metadata": json["metadata"]}).to_string();
-        let mut damaged = document.clone().into_bytes();
-        let position = position % damaged.len();
-        damaged[position] = byte;
-        for document in [json.to_string().as_bytes(), document.as_bytes(), &damaged, &damaged[..position]] {
-            let accepted = check(document).is_ok();
-            let Ok(flags) = FlagSet::parse(document) else {
-                prop_assert!(!accepted);
-                continue;
-            };
-            for name in flags.names() {
-                use_flag(&flags, name, &Context::default());
+    let result =
+        runner(1500).run(&(json, any::<usize>(), any::<u8>()), |(json, position, byte)| {
+            let document =
+                json!({"flags": json, "$evaluators": json["flags"], "metadata": json["metadata"]})
+                    .to_string();
+            let mut damaged = document.clone().into_bytes();
+            let position = position % damaged.len();
+            damaged[position] = byte;
+            for document in
+                [json.to_string().as_bytes(), document.as_bytes(), &damaged, &damaged[..position]]
+            {
+                let accepted = check(document).is_ok();
+                let Ok(flags) = FlagSet::parse(document) else {
+                    prop_assert!(!accepted);
+                    continue;
+                };
+                for name in flags.names() {
+                    use_flag(&flags, name, &Context::default());
+                }
             }
-        }
-        Ok(())
-    });
+            Ok(())
+        });
     result.unwrap_or_else(|error| panic!("{error}"));
 }

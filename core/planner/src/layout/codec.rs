@@ -1,4 +1,5 @@
-//! [`Writer`] and [`Reader`]: the bytes of records. Numbers are little-endian, and variable parts begin with a length.
+//! [`Writer`] and [`Reader`]: the bytes of records. Numbers are little-endian, and variable parts
+//! begin with a length.
 //!
 //! Not here: the meaning of the records.
 

@@ -1,7 +1,8 @@
-//! [`GroupRecord`] and [`SettingsRecord`]: the records of a group and of a resource, with their long lists left encoded.
+//! [`GroupRecord`] and [`SettingsRecord`]: the records of a group and of a resource, with their
+//! long lists left encoded.
 //!
-//! A call needs few of a thousand names, and decoding all would use up its fuel. The bytes are those of [`Group`] and
-//! [`Settings`]. Not here: limits on the lists, which the recipe checks.
+//! A call needs few of a thousand names, and decoding all would use up its fuel. The bytes are
+//! those of [`Group`] and [`Settings`]. Not here: limits on the lists, which the recipe checks.
 
 use core::{cell::OnceCell, ops::Range};
 
@@ -34,14 +35,18 @@ pub struct GroupRecord {
     pub head: Group,
     bytes: Vec<u8>,
     head_bytes: usize,
-    /// For each list, where its names begin and where the list ends. A list is indexed when it is first used.
+    /// For each list, where its names begin and where the list ends. A list is indexed when it is
+    /// first used.
     offsets: [OnceCell<Vec<usize>>; 4],
     are_names_changed: bool,
 }
 
 /// Returns the number at an offset, or 0 if the bytes end before it.
 fn word_at(bytes: &[u8], at: usize) -> usize {
-    bytes.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |four| u32::from_le_bytes(*four) as usize)
+    bytes
+        .get(at..)
+        .and_then(<[u8]>::first_chunk)
+        .map_or(0, |four| u32::from_le_bytes(*four) as usize)
 }
 
 /// Returns the eight bytes at an offset as a number, or 0 if the bytes end before.
@@ -50,14 +55,16 @@ fn long_at(bytes: &[u8], at: usize) -> u64 {
     bytes.get(at..at + 8).and_then(|eight| eight.try_into().ok()).map_or(0, u64::from_le_bytes)
 }
 
-/// Returns whether two names are equal. It compares many bytes at a time, and the end first, where names usually differ.
-/// In WebAssembly, `==` compares single bytes.
+/// Returns whether two names are equal. It compares many bytes at a time, and the end first, where
+/// names usually differ. In WebAssembly, `==` compares single bytes.
 #[inline(always)]
 fn is_same(one: &[u8], other: &[u8]) -> bool {
     if one.len() != other.len() {
         return false;
     }
-    let Some(last) = one.len().checked_sub(8) else { return one.iter().zip(other).all(|(a, b)| a == b) };
+    let Some(last) = one.len().checked_sub(8) else {
+        return one.iter().zip(other).all(|(a, b)| a == b);
+    };
 
     let difference = |one: &[u8], other: &[u8], at: usize| long_at(one, at) ^ long_at(other, at);
     let is_same_block = |(a, b): (&[u8], &[u8])| {
@@ -71,7 +78,8 @@ fn is_same(one: &[u8], other: &[u8]) -> bool {
 /// Returns a hash of all bytes of a name.
 #[inline(always)]
 fn hash(name: &[u8]) -> u64 {
-    let mix = |hash: u64, word: u64| (hash.rotate_left(23) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let mix =
+        |hash: u64, word: u64| (hash.rotate_left(23) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let last = match name.len().checked_sub(8) {
         Some(last) => long_at(name, last),
         None => name.iter().fold(0, |word, byte| (word << 8) | u64::from(*byte)),
@@ -89,7 +97,13 @@ impl GroupRecord {
         let head = Group::read_head(&mut from)?;
         let head_bytes = bytes.len() - from.0.len();
 
-        Ok(GroupRecord { head, bytes, head_bytes, offsets: Default::default(), are_names_changed: false })
+        Ok(GroupRecord {
+            head,
+            bytes,
+            head_bytes,
+            offsets: Default::default(),
+            are_names_changed: false,
+        })
     }
 
     /// Returns the size of the record in bytes.
@@ -102,7 +116,9 @@ impl GroupRecord {
     fn start(&self, list: Names) -> usize {
         match (list as usize).checked_sub(1) {
             None => self.head_bytes,
-            Some(previous) => self.offsets(Names::ALL[previous]).last().copied().unwrap_or_default(),
+            Some(previous) => {
+                self.offsets(Names::ALL[previous]).last().copied().unwrap_or_default()
+            }
         }
     }
 
@@ -115,7 +131,10 @@ impl GroupRecord {
             let mut offsets = Vec::with_capacity(count + 8);
             offsets.push(at);
             offsets.extend((0..count).map(|_| {
-                at = at.saturating_add(word_at(&self.bytes, at)).saturating_add(4).min(self.bytes.len());
+                at = at
+                    .saturating_add(word_at(&self.bytes, at))
+                    .saturating_add(4)
+                    .min(self.bytes.len());
                 at
             }));
             offsets
@@ -156,7 +175,8 @@ impl GroupRecord {
     pub fn position_from(&self, list: Names, first: usize, name: &str) -> Option<usize> {
         let length = name.len() + 4;
         let found = self.offsets(list).get(first..)?.windows(2).position(|ends| {
-            ends[1] - ends[0] == length && is_same(&self.bytes[ends[0] + 4..ends[1]], name.as_bytes())
+            ends[1] - ends[0] == length
+                && is_same(&self.bytes[ends[0] + 4..ends[1]], name.as_bytes())
         });
         found.map(|found| first + found)
     }
@@ -378,10 +398,17 @@ mod tests {
     #[test]
     fn pins_that_are_changed_in_place_give_the_bytes_of_the_decoded_settings() {
         let mut random = Random(1);
-        let mut settings = Settings { states: vec![("leader".into(), 1)], config: b"{}".into(), ..Settings::default() };
+        let mut settings = Settings {
+            states: vec![("leader".into(), 1)],
+            config: b"{}".into(),
+            ..Settings::default()
+        };
         for _ in 0..300 {
             let record = SettingsRecord::decode(settings.encode()).expect("settings");
-            assert_eq!(record.encode_with(&record.without_pins().expect("settings")), settings.encode());
+            assert_eq!(
+                record.encode_with(&record.without_pins().expect("settings")),
+                settings.encode()
+            );
 
             let partition = random.below(12) as u32;
             let id = Some("m".repeat(random.below(4) as usize)).filter(|id| !id.is_empty());

@@ -2,17 +2,20 @@
 //!
 //! The rules, in order of priority:
 //!
-//! 1. One member leads at a time. Each new leader has a new epoch: the zxid of the entry that made it the leader.
-//! 2. An available leader leads until it has released the partition, or until the deadline for that has passed. A
-//!    revocation is never withdrawn, so a confirmation always belongs to the newest one.
-//! 3. The next leader must have the partition already. Only if all members that had it are gone for good, another
-//!    one starts with an empty partition. An unavailable member is waited for within its grace period.
+//! 1. One member leads at a time. Each new leader has a new epoch: the zxid of the entry that made
+//!    it the leader.
+//! 2. An available leader leads until it has released the partition, or until the deadline for that
+//!    has passed. A revocation is never withdrawn, so a confirmation always belongs to the newest
+//!    one.
+//! 3. The next leader must have the partition already. Only if all members that had it are gone for
+//!    good, another one starts with an empty partition. An unavailable member is waited for within
+//!    its grace period.
 //! 4. A follower is added before another one is removed.
-//! 5. If a member was removed and has to copy the partition again, it does so in a new epoch. So it can't confirm
-//!    its earlier copy: the leader hasn't waited for this member in between.
+//! 5. If a member was removed and has to copy the partition again, it does so in a new epoch. So it
+//!    can't confirm its earlier copy: the leader hasn't waited for this member in between.
 //!
-//! These are pure functions of an entry. The recipe runs them on commit, and tests and simulations run the same ones.
-//! Not here: deadlines, which the recipe manages.
+//! These are pure functions of an entry. The recipe runs them on commit, and tests and simulations
+//! run the same ones. Not here: deadlines, which the recipe manages.
 
 use super::page::{Entry, REVOKED, VACANT};
 use crate::NOBODY;
@@ -29,7 +32,8 @@ pub enum Presence {
 }
 
 impl Entry {
-    /// Assigns the partition to other members. [`advance`](Entry::advance) carries this out, step by step.
+    /// Assigns the partition to other members. [`advance`](Entry::advance) carries this out, step
+    /// by step.
     pub fn retarget(&mut self, targets: &[u16]) {
         let before = self.targets;
         for (at, place) in self.targets[..usize::from(self.replicas)].iter_mut().enumerate() {
@@ -57,12 +61,15 @@ impl Entry {
     pub fn advance(&mut self, presence: &impl Fn(u16) -> Presence, zxid: u64) {
         let is = |member: u16, wanted: Presence| member != NOBODY && presence(member) == wanted;
         let count = usize::from(self.replicas);
-        // Most partitions need nothing: exactly the members that should have them do, and all are present.
+        // Most partitions need nothing: exactly the members that should have them do, and all are
+        // present.
         if self.flags & (REVOKED | VACANT) == 0
             && self.holders[..count] == self.targets[..count]
             && self.holders[count] == NOBODY
             && self.holders[0] != NOBODY
-            && self.targets[..count].iter().all(|target| *target == NOBODY || presence(*target) == Presence::Present)
+            && self.targets[..count]
+                .iter()
+                .all(|target| *target == NOBODY || presence(*target) == Presence::Present)
         {
             return;
         }
@@ -84,7 +91,10 @@ impl Entry {
         let targets = &targets[..count];
         let complete = !self.joining().any(|member| is(member, Presence::Present));
         for place in &mut self.holders[1..=count] {
-            if *place == leader || is(*place, Presence::Away) || complete && !targets.contains(place) {
+            if *place == leader
+                || is(*place, Presence::Away)
+                || complete && !targets.contains(place)
+            {
                 *place = NOBODY;
             }
         }
@@ -106,7 +116,8 @@ impl Entry {
         }
         let places = 1..=usize::from(self.replicas);
         let free = places.clone().find(|at| self.holders[*at] == NOBODY);
-        let place = free.or_else(|| places.clone().find(|at| !self.is_wanted_by(self.holders[*at])));
+        let place =
+            free.or_else(|| places.clone().find(|at| !self.is_wanted_by(self.holders[*at])));
         if let Some(place) = place {
             let before = std::mem::replace(&mut self.holders[place], member);
             self.note_removed(before);
@@ -114,14 +125,17 @@ impl Entry {
         place.is_some()
     }
 
-    /// Ends the current leader's epoch, after its release or the deadline. Returns whether a release was requested.
+    /// Ends the current leader's epoch, after its release or the deadline. Returns whether a
+    /// release was requested.
     pub fn released(&mut self, presence: &impl Fn(u16) -> Presence, zxid: u64) -> bool {
         if !self.is_revoked() {
             return false;
         }
         if self.replicas == 1 {
-            // No other member has the partition, so the next target starts with it. This can be the same member.
-            let is_next = |target: &u16| *target != NOBODY && presence(*target) == Presence::Present;
+            // No other member has the partition, so the next target starts with it. This can be the
+            // same member.
+            let is_next =
+                |target: &u16| *target != NOBODY && presence(*target) == Presence::Present;
             if let Some(next) = self.targets().iter().copied().find(is_next) {
                 self.holders[0] = next;
             }
@@ -133,7 +147,8 @@ impl Entry {
         true
     }
 
-    /// Begins a new epoch with the same leader, so that confirmations and fences of the current one no longer count.
+    /// Begins a new epoch with the same leader, so that confirmations and fences of the current one
+    /// no longer count.
     pub fn renew(&mut self, presence: &impl Fn(u16) -> Presence, zxid: u64) {
         if self.leader().is_some() {
             self.begin(zxid);
@@ -149,16 +164,24 @@ impl Entry {
     /// Chooses a leader among the members that are present, or leaves the partition vacant.
     fn elect(&mut self, presence: &impl Fn(u16) -> Presence, zxid: u64) {
         let is = |member: u16, wanted: Presence| member != NOBODY && presence(member) == wanted;
-        let wanted =
-            self.targets().iter().copied().find(|target| is(*target, Presence::Present) && self.is_held_by(*target));
-        let next = wanted.or_else(|| self.holders().iter().copied().find(|holder| is(*holder, Presence::Present)));
+        let wanted = self
+            .targets()
+            .iter()
+            .copied()
+            .find(|target| is(*target, Presence::Present) && self.is_held_by(*target));
+        let next = wanted.or_else(|| {
+            self.holders().iter().copied().find(|holder| is(*holder, Presence::Present))
+        });
         if let Some(next) = next {
             let place = self.holders.iter().position(|holder| *holder == next).unwrap_or_default();
             self.holders.swap(0, place);
             return self.begin(zxid);
         }
-        let to_others = self.replicas == 1 && self.targets().iter().any(|target| is(*target, Presence::Present));
-        if let Some(away) = self.holders().iter().position(|holder| *holder != NOBODY).filter(|_| !to_others) {
+        let to_others = self.replicas == 1
+            && self.targets().iter().any(|target| is(*target, Presence::Present));
+        if let Some(away) =
+            self.holders().iter().position(|holder| *holder != NOBODY).filter(|_| !to_others)
+        {
             // This member has the partition. Either it comes back, or its grace period ends.
             self.holders.swap(0, away);
             self.flags = self.flags & !REVOKED | VACANT;

@@ -1,6 +1,8 @@
-//! [`Proposal`] and [`Delta`]: a piece of a plan on its way to the recipe, and the event that reports changed partitions.
+//! [`Proposal`] and [`Delta`]: a piece of a plan on its way to the recipe, and the event that
+//! reports changed partitions.
 //!
-//! Both contain many partitions, for which JSON would need too much fuel. Not here: how proposals are applied.
+//! Both contain many partitions, for which JSON would need too much fuel. Not here: how proposals
+//! are applied.
 
 use super::{
     codec::{Malformed, Reader, Writer},
@@ -10,11 +12,12 @@ use super::{
 /// Version of the messages below.
 const VERSION: u8 = 1;
 
-/// Maximum number of changes in a proposal. Fewer fit into one call if they are spread over many pages or resources.
+/// Maximum number of changes in a proposal. Fewer fit into one call if they are spread over many
+/// pages or resources.
 pub const PROPOSAL_CHANGES_MAX: usize = 150;
 
-/// Returns the fuel that applying one change usually needs. With limits on members (`limited`), their loads are checked
-/// too, also against each resource that must be `apart`.
+/// Returns the fuel that applying one change usually needs. With limits on members (`limited`),
+/// their loads are checked too, also against each resource that must be `apart`.
 #[must_use]
 pub fn change_fuel(replicas: u8, limited: bool, apart: usize) -> usize {
     let for_limits = if limited { 2_000 + 100 * apart } else { 0 };
@@ -113,10 +116,12 @@ pub struct Delta {
     pub entries: Vec<(u32, Entry)>,
 }
 
-/// The first byte of an event with deltas. Other events of the recipe are JSON, which begins with `{`.
+/// The first byte of an event with deltas. Other events of the recipe are JSON, which begins with
+/// `{`.
 pub const DELTA_MARK: u8 = 1;
 
-/// Returns the first bytes of an event with deltas. For each partition, its number and its entry follow.
+/// Returns the first bytes of an event with deltas. For each partition, its number and its entry
+/// follow.
 #[must_use]
 pub fn delta_head(resource: u16, replicas: u8) -> Vec<u8> {
     let [low, high] = resource.to_le_bytes();

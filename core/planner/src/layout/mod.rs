@@ -1,6 +1,7 @@
 //! The layout of the assignment recipe's state: the recipe writes it, clients and planners read it.
 //!
-//! Numbers are little-endian. Records that may grow begin with a version. docs/recipes/assignment.md lists the paths.
+//! Numbers are little-endian. Records that may grow begin with a version.
+//! docs/recipes/assignment.md lists the paths.
 
 mod codec;
 mod encoded;
@@ -16,11 +17,13 @@ pub use codec::Malformed;
 pub use encoded::{GroupRecord, Names, SettingsRecord};
 pub use handover::Presence;
 pub use keys::partition_of;
-pub use messages::{DELTA_MARK, Delta, PROPOSAL_CHANGES_MAX, Proposal, Retarget, change_fuel, delta_head};
+pub use messages::{
+    DELTA_MARK, Delta, PROPOSAL_CHANGES_MAX, Proposal, Retarget, change_fuel, delta_head,
+};
 pub use page::{Entry, PAGE_PARTITIONS, PLACES, REPLICAS_MAX, entry_bytes, next_with, resize_page};
 pub use records::{
-    DIMENSIONS_MAX, Group, MEMBERS_MAX, Maintenance, SEAT_BYTES, Seat, Settings, TAGS_MAX, free_number, presence,
-    retire, tags, zones,
+    DIMENSIONS_MAX, Group, MEMBERS_MAX, Maintenance, SEAT_BYTES, Seat, Settings, TAGS_MAX,
+    free_number, presence, retire, tags, zones,
 };
 pub use seats::{Backlog, backlog, set_backlog, set_token, token};
 pub use snapshot::{Snapshot, Stored};

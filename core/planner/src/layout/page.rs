@@ -1,9 +1,10 @@
 //! [`Entry`]: one partition, as it is stored in a page of the recipe's state and sent in events about changes.
 //!
-//! A page is a znode with [`PAGE_PARTITIONS`] entries of equal length. An entry has the epoch (8 bytes), flags (2), the
-//! members that were removed in this epoch (2), the targets (2 bytes for each replica) and the holders (one more, so
-//! that a follower is added before one is removed). All parts begin at even offsets, so [`next_with`] can compare
-//! several members at once. Not here: how an entry changes (`handover.rs`).
+//! A page is a znode with [`PAGE_PARTITIONS`] entries of equal length. An entry has the epoch (8
+//! bytes), flags (2), the members that were removed in this epoch (2), the targets (2 bytes for
+//! each replica) and the holders (one more, so that a follower is added before one is removed). All
+//! parts begin at even offsets, so [`next_with`] can compare several members at once. Not here: how
+//! an entry changes (`handover.rs`).
 
 use crate::NOBODY;
 
@@ -29,8 +30,8 @@ pub fn entry_bytes(replicas: u8) -> usize {
     PLACES + 2 + 4 * usize::from(replicas)
 }
 
-/// Returns the first entry of a page, starting at `from`, that may name a member. It may be one that doesn't, because
-/// its epoch can contain the same number.
+/// Returns the first entry of a page, starting at `from`, that may name a member. It may be one
+/// that doesn't, because its epoch can contain the same number.
 #[must_use]
 pub fn next_with(member: u16, page: &[u8], replicas: u8, from: usize) -> Option<usize> {
     const ONES: u64 = 0x0001_0001_0001_0001;
@@ -39,9 +40,11 @@ pub fn next_with(member: u16, page: &[u8], replicas: u8, from: usize) -> Option<
     let page = page.get(from * length..)?;
     let mut rest = page;
     while let Some((block, more)) = rest.split_first_chunk::<32>() {
-        // This sets the highest bit of each equal number. Other bits can be wrong only next to an equal number.
+        // This sets the highest bit of each equal number. Other bits can be wrong only next to an
+        // equal number.
         let equal = |at: usize| {
-            let differs = block[at..].first_chunk().map_or(0, |eight| u64::from_le_bytes(*eight)) ^ pattern;
+            let differs =
+                block[at..].first_chunk().map_or(0, |eight| u64::from_le_bytes(*eight)) ^ pattern;
             differs.wrapping_sub(ONES) & !differs
         };
         if (equal(0) | equal(8) | equal(16) | equal(24)) & (ONES << 15) != 0 {
@@ -53,7 +56,8 @@ pub fn next_with(member: u16, page: &[u8], replicas: u8, from: usize) -> Option<
     Some(from + (page.len() - rest.len() + 2 * found) / length)
 }
 
-/// Returns a page with another number of replicas. Each entry is what [`Entry::resized`] returns, for less fuel.
+/// Returns a page with another number of replicas. Each entry is what [`Entry::resized`] returns,
+/// for less fuel.
 #[must_use]
 pub fn resize_page(page: &[u8], before: u8, after: u8) -> Vec<u8> {
     let targets = 2 * usize::from(before.min(after));
@@ -61,10 +65,13 @@ pub fn resize_page(page: &[u8], before: u8, after: u8) -> Vec<u8> {
     let new_holders = PLACES + 2 * usize::from(after);
 
     let mut resized = vec![0; page.len() / entry_bytes(before) * entry_bytes(after)];
-    for (old, new) in page.chunks_exact(entry_bytes(before)).zip(resized.chunks_exact_mut(entry_bytes(after))) {
+    for (old, new) in
+        page.chunks_exact(entry_bytes(before)).zip(resized.chunks_exact_mut(entry_bytes(after)))
+    {
         new[..PLACES + targets].copy_from_slice(&old[..PLACES + targets]);
         new[PLACES - 2..PLACES].copy_from_slice(&u16::MAX.to_le_bytes());
-        new[new_holders..new_holders + targets + 2].copy_from_slice(&old[old_holders..old_holders + targets + 2]);
+        new[new_holders..new_holders + targets + 2]
+            .copy_from_slice(&old[old_holders..old_holders + targets + 2]);
     }
     resized
 }
@@ -72,11 +79,13 @@ pub fn resize_page(page: &[u8], before: u8, after: u8) -> Vec<u8> {
 /// One partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
-    /// The zxid of the entry that made the current leader the leader, or 0 if there was no leader yet.
+    /// The zxid of the entry that made the current leader the leader, or 0 if there was no leader
+    /// yet.
     pub epoch: u64,
     pub(crate) flags: u8,
     pub(crate) replicas: u8,
-    /// Members that lost the partition, or the place for it, in this epoch. The bit is their number modulo 16.
+    /// Members that lost the partition, or the place for it, in this epoch. The bit is their number
+    /// modulo 16.
     pub(crate) removed: u16,
     pub(crate) targets: [u16; REPLICAS_MAX as usize],
     pub(crate) holders: [u16; REPLICAS_MAX as usize + 1],
@@ -93,7 +102,9 @@ impl Entry {
     #[must_use]
     pub fn read(bytes: &[u8], replicas: u8) -> Entry {
         let mut entry = Entry::new(replicas);
-        let Some((&[ref epoch @ .., flags, _, low, high], places)) = bytes.split_first_chunk::<PLACES>() else {
+        let Some((&[ref epoch @ .., flags, _, low, high], places)) =
+            bytes.split_first_chunk::<PLACES>()
+        else {
             return entry;
         };
         entry.epoch = u64::from_le_bytes(*epoch);
@@ -106,18 +117,23 @@ impl Entry {
         entry
     }
 
-    /// Returns the epoch and the leader of an entry without reading the rest, which needs much more fuel.
+    /// Returns the epoch and the leader of an entry without reading the rest, which needs much more
+    /// fuel.
     #[must_use]
     #[inline]
     pub fn epoch_and_leader(bytes: &[u8]) -> (u64, Option<u16>) {
-        let Some((&[ref epoch @ .., flags, _, _, _], places)) = bytes.split_first_chunk::<PLACES>() else {
+        let Some((&[ref epoch @ .., flags, _, _, _], places)) = bytes.split_first_chunk::<PLACES>()
+        else {
             return (0, None);
         };
 
         // There is one more holder than there are targets.
         let holders = &places[places.len().saturating_sub(2) / 2..];
         let first = holders.first_chunk().map_or(NOBODY, |two| u16::from_le_bytes(*two));
-        (u64::from_le_bytes(*epoch), Some(first).filter(|first| *first != NOBODY && flags & VACANT == 0))
+        (
+            u64::from_le_bytes(*epoch),
+            Some(first).filter(|first| *first != NOBODY && flags & VACANT == 0),
+        )
     }
 
     /// Writes the entry over bytes of [`entry_bytes`].
@@ -133,7 +149,9 @@ impl Entry {
         head[10..].copy_from_slice(&self.removed.to_le_bytes());
         let mut changed = bytes[..PLACES] != head;
         bytes[..PLACES].copy_from_slice(&head);
-        for (two, member) in bytes[PLACES..].chunks_exact_mut(2).zip(self.targets().iter().chain(self.holders())) {
+        for (two, member) in
+            bytes[PLACES..].chunks_exact_mut(2).zip(self.targets().iter().chain(self.holders()))
+        {
             let [low, high] = member.to_le_bytes();
             changed |= two[0] != low || two[1] != high;
             (two[0], two[1]) = (low, high);
@@ -152,14 +170,20 @@ impl Entry {
     #[must_use]
     pub fn resized(&self, replicas: u8) -> Entry {
         // Any member may have lost its place, so all bits are set.
-        let mut entry = Entry { epoch: self.epoch, flags: self.flags, removed: u16::MAX, ..Entry::new(replicas) };
+        let mut entry = Entry {
+            epoch: self.epoch,
+            flags: self.flags,
+            removed: u16::MAX,
+            ..Entry::new(replicas)
+        };
         let count = usize::from(entry.replicas);
         entry.targets[..count].copy_from_slice(&self.targets[..count]);
         entry.holders[..=count].copy_from_slice(&self.holders[..=count]);
         entry
     }
 
-    /// Returns the members that have the partition now, the leader first if there is one. [`NOBODY`] is an empty place.
+    /// Returns the members that have the partition now, the leader first if there is one.
+    /// [`NOBODY`] is an empty place.
     #[must_use]
     pub fn holders(&self) -> &[u16] {
         &self.holders[..=usize::from(self.replicas)]
@@ -206,8 +230,8 @@ impl Entry {
         member != NOBODY && self.targets().contains(&member)
     }
 
-    /// Returns the members that should become followers and haven't confirmed yet. A partition with one replica has
-    /// none, because its next owner starts when the current one has released it.
+    /// Returns the members that should become followers and haven't confirmed yet. A partition with
+    /// one replica has none, because its next owner starts when the current one has released it.
     pub fn joining(&self) -> impl Iterator<Item = u16> + '_ {
         let targets = if self.replicas > 1 { self.targets() } else { &[] };
         targets.iter().copied().filter(|member| *member != NOBODY && !self.is_held_by(*member))

@@ -1,4 +1,5 @@
-//! [`Group`], [`Settings`] and [`Seat`]: what the recipe stores in addition to the pages of partitions.
+//! [`Group`], [`Settings`] and [`Seat`]: what the recipe stores in addition to the pages of
+//! partitions.
 //!
 //! Not here: the names and metadata of members. The members' own znodes contain them as JSON.
 
@@ -23,7 +24,8 @@ pub const TAGS_MAX: usize = 64;
 /// A group of members that share resources.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
-    /// The zxid of the last change of members, resources or rules. It identifies the input of a plan.
+    /// The zxid of the last change of members, resources or rules. It identifies the input of a
+    /// plan.
     pub inputs: u64,
     /// Whether only partitions without an owner are assigned, and why.
     pub maintenance: Maintenance,
@@ -41,12 +43,13 @@ pub struct Group {
     pub more: bool,
     /// Whether a member or a resource has ever limited the replicas of members.
     pub limited: bool,
-    /// The progress of the current plan: partitions that were changed, partitions that had changed since it was made,
-    /// and from the third place on, refused partitions by rule.
+    /// The progress of the current plan: partitions that were changed, partitions that had changed
+    /// since it was made, and from the third place on, refused partitions by rule.
     pub tally: Vec<u32>,
     /// Names of resources, by id. An empty name means that the id is free.
     pub resources: Vec<String>,
-    /// Zones that members have named: region, zone, rack. Their numbers are their positions in this list, from 1.
+    /// Zones that members have named: region, zone, rack. Their numbers are their positions in this
+    /// list, from 1.
     pub zones: Vec<String>,
     /// Tags. The bit of a tag is its position in this list.
     pub tags: Vec<String>,
@@ -98,7 +101,9 @@ impl Group {
     pub fn decode(bytes: &[u8]) -> Result<Group, Malformed> {
         let mut from = Reader(bytes);
         let mut group = Group::read_head(&mut from)?;
-        for names in [&mut group.resources, &mut group.zones, &mut group.tags, &mut group.dimensions] {
+        for names in
+            [&mut group.resources, &mut group.zones, &mut group.tags, &mut group.dimensions]
+        {
             *names = from.list(Reader::text)?;
         }
         from.end()?;
@@ -145,7 +150,8 @@ pub struct Settings {
     pub replicas: u8,
     /// How members are chosen.
     pub strategy: Strategy,
-    /// Number of levels of zones over which replicas are spread (region, zone, rack); 0: they aren't spread.
+    /// Number of levels of zones over which replicas are spread (region, zone, rack); 0: they
+    /// aren't spread.
     pub spread: u8,
     /// Whether `spread` is a soft rule: replicas share a zone rather than stay unassigned.
     pub spread_soft: bool,
@@ -256,7 +262,8 @@ impl Settings {
         from.end()
     }
 
-    /// Returns the name of a replica's state, by its place among the owners. The last state has all remaining places.
+    /// Returns the name of a replica's state, by its place among the owners. The last state has all
+    /// remaining places.
     #[must_use]
     pub fn state(&self, place: usize) -> &str {
         let mut end = 0;
@@ -268,7 +275,8 @@ impl Settings {
     }
 }
 
-/// What planning needs to know about a member. The roster has [`SEAT_BYTES`] for each member number.
+/// What planning needs to know about a member. The roster has [`SEAT_BYTES`] for each member
+/// number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seat {
     /// `None`: no member has this number.
@@ -312,7 +320,8 @@ impl Seat {
         }
     }
 
-    /// Writes the seat with this number, and enlarges the roster if necessary. A member keeps its token and backlog.
+    /// Writes the seat with this number, and enlarges the roster if necessary. A member keeps its
+    /// token and backlog.
     pub fn write(&self, roster: &mut Vec<u8>, number: u16) {
         let start = usize::from(number) * SEAT_BYTES;
         if roster.len() < start + SEAT_BYTES {
@@ -337,7 +346,8 @@ impl Seat {
     }
 }
 
-/// Marks the seat of a member that has left. Its number isn't given to others while partitions may still name it.
+/// Marks the seat of a member that has left. Its number isn't given to others while partitions may
+/// still name it.
 pub fn retire(roster: &mut [u8], number: u16) {
     if let Some(seat) = roster.get_mut(usize::from(number) * SEAT_BYTES) {
         *seat = RETIRED;
@@ -347,7 +357,8 @@ pub fn retire(roster: &mut [u8], number: u16) {
 /// Returns the lowest number that no member has and no partition names, or `None` if all are taken.
 #[must_use]
 pub fn free_number(roster: &[u8]) -> Option<u16> {
-    let taken = |number: &u16| roster.get(usize::from(*number) * SEAT_BYTES).is_some_and(|seat| *seat != 0);
+    let taken =
+        |number: &u16| roster.get(usize::from(*number) * SEAT_BYTES).is_some_and(|seat| *seat != 0);
     (1..=MEMBERS_MAX).find(|number| !taken(number))
 }
 
@@ -371,7 +382,10 @@ pub fn zones(roster: &[u8], number: u16) -> [u16; 3] {
 #[must_use]
 pub fn tags(roster: &[u8], number: u16) -> u64 {
     let start = usize::from(number) * SEAT_BYTES + 16;
-    roster.get(start..start + 8).and_then(|eight| eight.try_into().ok()).map_or(0, u64::from_le_bytes)
+    roster
+        .get(start..start + 8)
+        .and_then(|eight| eight.try_into().ok())
+        .map_or(0, u64::from_le_bytes)
 }
 
 /// Returns whether the member with this number is available. This reads a single byte.

@@ -1,9 +1,10 @@
-//! Replicated logs on top of the hand-over, as an application would write them. The test checks that a new leader has
-//! every record that an earlier leader has acknowledged.
+//! Replicated logs on top of the hand-over, as an application would write them. The test checks
+//! that a new leader has every record that an earlier leader has acknowledged.
 //!
-//! The processes follow the rules for applications (docs/recipes/assignment.md): a leader waits for all members of the
-//! partition and for those that have begun to copy, followers refuse older epochs, and a follower confirms only what it
-//! has copied. All processes learn of changes late, confirmations arrive late or never, and processes fail and return.
+//! The processes follow the rules for applications (docs/recipes/assignment.md): a leader waits for
+//! all members of the partition and for those that have begun to copy, followers refuse older
+//! epochs, and a follower confirms only what it has copied. All processes learn of changes late,
+//! confirmations arrive late or never, and processes fail and return.
 
 use super::{tests::Random, *};
 use crate::NOBODY;
@@ -69,9 +70,13 @@ impl Cluster {
         let before = self.entry;
         what(&mut self.entry, &presence, self.zxid);
         self.entry.advance(&presence, self.zxid);
-        let had = before.holders().iter().filter(|member| **member != NOBODY && presence(**member) != Presence::Gone);
+        let had = before
+            .holders()
+            .iter()
+            .filter(|member| **member != NOBODY && presence(**member) != Presence::Gone);
         if had.count() == 0 {
-            // All members with the data are gone for good, so another one starts with an empty partition.
+            // All members with the data are gone for good, so another one starts with an empty
+            // partition.
             self.acknowledged.clear();
         }
     }
@@ -87,7 +92,8 @@ impl Cluster {
         }
     }
 
-    /// Copies a leader's log to another process. Returns `false` if that process refuses or can't be reached.
+    /// Copies a leader's log to another process. Returns `false` if that process refuses or can't
+    /// be reached.
     fn copy(&mut self, leader: u16, to: u16) -> bool {
         let Process { table, log, .. } = self.processes[usize::from(leader)].clone();
         let follower = &mut self.processes[usize::from(to)];
@@ -101,7 +107,8 @@ impl Cluster {
         true
     }
 
-    /// Any process that considers itself the leader takes a record, and acknowledges it when all others have it.
+    /// Any process that considers itself the leader takes a record, and acknowledges it when all
+    /// others have it.
     fn produce(&mut self, leader: u16, record: u64) {
         let process = &mut self.processes[usize::from(leader)];
         let leads = process.table.leader() == Some(leader) && process.epoch == process.table.epoch;
@@ -113,7 +120,8 @@ impl Cluster {
         let present = &process.present;
         process.copying.retain(|member| is_named(&table, *member) && present.contains(member));
         let copying = process.copying.clone();
-        let waited_for = table.holders().iter().copied().filter(|member| *member != NOBODY).chain(copying);
+        let waited_for =
+            table.holders().iter().copied().filter(|member| *member != NOBODY).chain(copying);
         let others: Vec<u16> = waited_for.filter(|member| *member != leader).collect();
         if others.into_iter().all(|other| self.copy(leader, other)) {
             self.acknowledged.push(record);
@@ -123,16 +131,27 @@ impl Cluster {
     /// A member does what the table requires. Its confirmation arrives later.
     fn obey(&mut self, member: u16) {
         let Process { table, epoch, .. } = self.processes[usize::from(member)];
-        let confirmation = Confirmation { member, session: self.sessions[usize::from(member)], epoch: table.epoch };
+        let confirmation = Confirmation {
+            member,
+            session: self.sessions[usize::from(member)],
+            epoch: table.epoch,
+        };
         if table.leader() == Some(member) && table.is_revoked() {
             self.processes[usize::from(member)].released = table.epoch;
             self.confirmations.push(confirmation);
-        } else if let Some(leader) = table.leader().filter(|_| table.joining().any(|joining| joining == member)) {
+        } else if let Some(leader) =
+            table.leader().filter(|_| table.joining().any(|joining| joining == member))
+        {
             // The leader reads the newest table before it lets another member copy.
             self.update_table(leader);
             let known = &mut self.processes[usize::from(leader)];
-            let leads = known.table.leader() == Some(leader) && known.epoch == epoch && table.epoch == epoch;
-            if leads && is_named(&known.table, member) && self.where_is[usize::from(leader)] == Presence::Present {
+            let leads = known.table.leader() == Some(leader)
+                && known.epoch == epoch
+                && table.epoch == epoch;
+            if leads
+                && is_named(&known.table, member)
+                && self.where_is[usize::from(leader)] == Presence::Present
+            {
                 known.copying.push(member);
                 if self.copy(leader, member) {
                     self.confirmations.push(confirmation);
@@ -155,7 +174,8 @@ impl Cluster {
     fn check(&self, seed: u64) {
         let Some(leader) = self.entry.leader() else { return };
         let log = &self.processes[usize::from(leader)].log;
-        let lost: Vec<&u64> = self.acknowledged.iter().filter(|record| !log.contains(record)).collect();
+        let lost: Vec<&u64> =
+            self.acknowledged.iter().filter(|record| !log.contains(record)).collect();
         assert!(lost.is_empty(), "seed {seed}: {leader} leads without {lost:?}: {:?}", self.entry);
     }
 }
@@ -172,8 +192,9 @@ fn whoever_leads_has_every_acknowledged_record() {
                 0 => {
                     let mut members: Vec<u16> = (1..=MEMBERS).collect();
                     let count = cluster.entry.targets().len();
-                    let targets: Vec<u16> =
-                        (0..count).map(|_| members.remove(random.below(members.len() as u64) as usize)).collect();
+                    let targets: Vec<u16> = (0..count)
+                        .map(|_| members.remove(random.below(members.len() as u64) as usize))
+                        .collect();
                     cluster.change(|entry, _, _| entry.retarget(&targets));
                 }
                 1 => {

@@ -1,5 +1,5 @@
-//! What the recipe notes in a member's seat beside its description: its token, and whether its partitions are up to
-//! date. Version 1.0.0 of the recipe leaves these bytes at 0.
+//! What the recipe notes in a member's seat beside its description: its token, and whether its
+//! partitions are up to date. Version 1.0.0 of the recipe leaves these bytes at 0.
 //!
 //! Not here: the description ([`Seat`](super::Seat)), and updating the partitions.
 
@@ -33,13 +33,16 @@ pub fn backlog(roster: &[u8], number: u16) -> Option<Backlog> {
 
 /// Sets the backlog of a member.
 pub fn set_backlog(roster: &mut [u8], number: u16, backlog: Option<Backlog>) {
-    let encode = |backlog: Backlog| 1 | (u8::from(backlog.in_pass) << 1) | (u8::from(backlog.replaced) * REPLACED);
+    let encode = |backlog: Backlog| {
+        1 | (u8::from(backlog.in_pass) << 1) | (u8::from(backlog.replaced) * REPLACED)
+    };
     if let Some(byte) = roster.get_mut(usize::from(number) * SEAT_BYTES + BACKLOG_AT) {
         *byte = backlog.map_or(0, encode);
     }
 }
 
-/// Returns the zxid at which a member's current process joined, or 0 if it isn't known. Lower epochs aren't its own.
+/// Returns the zxid at which a member's current process joined, or 0 if it isn't known. Lower
+/// epochs aren't its own.
 #[must_use]
 #[inline]
 pub fn token(roster: &[u8], number: u16) -> u64 {

@@ -16,8 +16,8 @@ impl Random {
     }
 }
 
-/// In any order of events: an available leader is replaced only after it was asked to release and did so, each leader
-/// has its own epoch, and in the end, available targets have the partition.
+/// In any order of events: an available leader is replaced only after it was asked to release and
+/// did so, each leader has its own epoch, and in the end, available targets have the partition.
 #[test]
 fn no_order_of_events_gives_an_epoch_two_leaders_or_leaves_a_partition_without_one() {
     const MEMBERS: u16 = 5;
@@ -35,12 +35,14 @@ fn no_order_of_events_gives_an_epoch_two_leaders_or_leaves_a_partition_without_o
             match random.below(6) {
                 0 => {
                     where_is[usize::from(member)] =
-                        [Presence::Present, Presence::Away, Presence::Gone][random.below(3) as usize];
+                        [Presence::Present, Presence::Away, Presence::Gone]
+                            [random.below(3) as usize];
                 }
                 1 => {
                     let mut members: Vec<u16> = (1..=MEMBERS).collect();
-                    let targets: Vec<u16> =
-                        (0..replicas).map(|_| members.remove(random.below(members.len() as u64) as usize)).collect();
+                    let targets: Vec<u16> = (0..replicas)
+                        .map(|_| members.remove(random.below(members.len() as u64) as usize))
+                        .collect();
                     entry.retarget(&targets);
                 }
                 2 | 3 => {
@@ -67,7 +69,9 @@ fn no_order_of_events_gives_an_epoch_two_leaders_or_leaves_a_partition_without_o
             zxid += 1;
             entry.advance(&presence, zxid);
             let joining: Vec<u16> = entry.joining().collect();
-            joining.into_iter().for_each(|member| assert!(entry.joined(member), "seed {seed}: it was waited for"));
+            joining
+                .into_iter()
+                .for_each(|member| assert!(entry.joined(member), "seed {seed}: it was waited for"));
             entry.advance(&presence, zxid);
             entry.released(&presence, zxid);
         }
@@ -76,26 +80,42 @@ fn no_order_of_events_gives_an_epoch_two_leaders_or_leaves_a_partition_without_o
     }
 }
 
-fn check(before: &Entry, after: &Entry, presence: &impl Fn(u16) -> Presence, released: bool, zxid: u64, seed: u64) {
+fn check(
+    before: &Entry,
+    after: &Entry,
+    presence: &impl Fn(u16) -> Presence,
+    released: bool,
+    zxid: u64,
+    seed: u64,
+) {
     assert!(after.epoch >= before.epoch, "seed {seed}: epochs never go back");
     if after.leader().is_some() && after.leader() != before.leader() {
-        assert_eq!(after.epoch, zxid, "seed {seed}: another leader, another epoch: {before:?} {after:?}");
+        assert_eq!(
+            after.epoch, zxid,
+            "seed {seed}: another leader, another epoch: {before:?} {after:?}"
+        );
     }
     if let Some(leader) = before.leader() {
         if presence(leader) == Presence::Present && !released {
-            assert_eq!(after.leader(), Some(leader), "seed {seed}: it was not asked, or has not released");
+            assert_eq!(
+                after.leader(),
+                Some(leader),
+                "seed {seed}: it was not asked, or has not released"
+            );
         }
     }
     if let Some(leader) = after.leader() {
         assert_eq!(presence(leader), Presence::Present, "seed {seed}: who leads is there");
     }
-    let mut members: Vec<u16> = after.holders().iter().copied().filter(|member| *member != NOBODY).collect();
+    let mut members: Vec<u16> =
+        after.holders().iter().copied().filter(|member| *member != NOBODY).collect();
     members.sort_unstable();
     members.dedup();
     let places = after.holders().iter().filter(|member| **member != NOBODY).count();
     assert_eq!(members.len(), places, "seed {seed}: nobody has it twice: {before:?} {after:?}");
-    let here =
-        |members: &[u16]| members.iter().any(|member| *member != NOBODY && presence(*member) == Presence::Present);
+    let here = |members: &[u16]| {
+        members.iter().any(|member| *member != NOBODY && presence(*member) == Presence::Present)
+    };
     if here(after.holders()) {
         assert!(after.leader().is_some(), "seed {seed}: who has it leads: {before:?} {after:?}");
     }
@@ -107,7 +127,11 @@ fn a_follower_is_added_before_one_is_removed_and_the_leader_goes_last() {
     let mut entry = Entry::new(2);
     entry.retarget(&[1, 2]);
     entry.advance(&presence, 10);
-    assert_eq!((entry.leader(), entry.epoch, entry.is_settled()), (Some(1), 10, true), "nothing is there to be copied");
+    assert_eq!(
+        (entry.leader(), entry.epoch, entry.is_settled()),
+        (Some(1), 10, true),
+        "nothing is there to be copied"
+    );
     entry.retarget(&[3, 4]);
     entry.advance(&presence, 11);
     assert_eq!(entry.joining().collect::<Vec<_>>(), [3, 4]);
@@ -130,7 +154,11 @@ fn who_is_away_is_waited_for_and_who_is_gone_is_not() {
     entry.advance(&|_| Presence::Away, 11);
     assert_eq!((entry.leader(), entry.epoch), (None, 10));
     entry.advance(&|_| Presence::Present, 12);
-    assert_eq!((entry.leader(), entry.epoch), (Some(1), 12), "back, with an epoch that fences what it did before");
+    assert_eq!(
+        (entry.leader(), entry.epoch),
+        (Some(1), 12),
+        "back, with an epoch that fences what it did before"
+    );
     let one_is_gone = |member: u16| if member == 1 { Presence::Gone } else { Presence::Present };
     entry.advance(&one_is_gone, 13);
     assert_eq!((entry.leader(), entry.targets()), (None, &[NOBODY][..]));
@@ -147,7 +175,8 @@ fn a_member_is_found_in_a_page_wherever_it_stands() {
         let mut named = Vec::new();
         for at in 0..PAGE_PARTITIONS as usize {
             let mut entry = Entry::new(replicas);
-            let targets: Vec<u16> = (1..=u16::from(replicas)).map(|one| 10 * one + random.below(9) as u16).collect();
+            let targets: Vec<u16> =
+                (1..=u16::from(replicas)).map(|one| 10 * one + random.below(9) as u16).collect();
             entry.retarget(&targets);
             entry.advance(&|_| Presence::Present, 1 + random.below(90));
             entry.append(&mut page);
@@ -158,7 +187,9 @@ fn a_member_is_found_in_a_page_wherever_it_stands() {
         let mut found = Vec::new();
         let mut next = 0;
         while let Some(at) = next_with(10 * u16::from(replicas), &page, replicas, next) {
-            if Entry::read(&page[at * entry_bytes(replicas)..], replicas).is_held_by(10 * u16::from(replicas)) {
+            if Entry::read(&page[at * entry_bytes(replicas)..], replicas)
+                .is_held_by(10 * u16::from(replicas))
+            {
                 found.push(at);
             }
             next = at + 1;
@@ -204,7 +235,10 @@ fn records_come_back_as_they_were_and_damaged_ones_are_refused() {
         ..Settings::default()
     };
     assert_eq!(Settings::decode(&settings.encode()), Ok(settings.clone()));
-    assert_eq!((settings.state(0), settings.state(1), settings.state(5)), ("leader", "follower", "follower"));
+    assert_eq!(
+        (settings.state(0), settings.state(1), settings.state(5)),
+        ("leader", "follower", "follower")
+    );
     // A delta that is cut after an entry is a valid shorter one. All other cuts are refused.
     let cuts = |bytes: Vec<u8>| (0..bytes.len()).map(move |length| bytes[..length].to_vec());
     assert!(cuts(proposal.encode()).all(|cut| Proposal::decode(&cut).is_err()));

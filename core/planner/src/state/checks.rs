@@ -22,8 +22,8 @@ impl State<'_> {
         self.parts[one].zones == self.parts[other].zones
     }
 
-    /// Returns whether a member may get replicas of a resource at all: it is available, has the tags, and has no
-    /// resource that must be apart from this one.
+    /// Returns whether a member may get replicas of a resource at all: it is available, has the
+    /// tags, and has no resource that must be apart from this one.
     pub(crate) fn admits(&self, resource: usize, member: u16) -> bool {
         self.members[usize::from(member)].standing == Standing::Present
             && self.has_tags(resource, member)
@@ -35,7 +35,8 @@ impl State<'_> {
         self.members[usize::from(member)].tags & tags == tags
     }
 
-    /// Returns whether a member has a resource that must be apart from this one, or is reserved for such a resource.
+    /// Returns whether a member has a resource that must be apart from this one, or is reserved for
+    /// such a resource.
     pub(crate) fn meets_apart(&self, resource: usize, member: u16) -> bool {
         !self.separation.admits(resource, member)
             || self.apart.from(resource).any(|other| self.tracked(other, member) > 0)
@@ -44,11 +45,14 @@ impl State<'_> {
     /// Returns the resource because of which a member can't have this one.
     pub(crate) fn apart_from(&self, resource: usize, member: u16) -> Option<usize> {
         let has = |other: &usize| self.tracked(*other, member) > 0;
-        let free = || (!self.separation.admits(resource, member)).then(|| self.apart.from(resource).next());
+        let free = || {
+            (!self.separation.admits(resource, member)).then(|| self.apart.from(resource).next())
+        };
         self.apart.from(resource).find(has).or_else(|| free().flatten())
     }
 
-    /// Returns a member's number of replicas of a resource. It is known only for resources with a rule that needs it.
+    /// Returns a member's number of replicas of a resource. It is known only for resources with a
+    /// rule that needs it.
     pub(crate) fn tracked(&self, resource: usize, member: u16) -> u32 {
         let row = self.parts[resource].row;
         row.map_or(0, |row| self.rows[row * self.members.len() + usize::from(member)])
@@ -78,7 +82,9 @@ impl State<'_> {
         let zones = &self.zones[self.parts[slot.resource].zones].of;
         let range = self.range(slot);
         let mut places = range.clone().zip(&self.owners[range]);
-        places.any(|(place, owner)| place != slot.place && *owner != NONE && zones[usize::from(*owner)] == zone)
+        places.any(|(place, owner)| {
+            place != slot.place && *owner != NONE && zones[usize::from(*owner)] == zone
+        })
     }
 
     /// Returns whether a member can share the partition with the members in the other places.
@@ -100,7 +106,9 @@ impl State<'_> {
 
     /// Returns whether a member has its maximum number of replicas of all resources.
     pub(crate) fn has_most(&self, member: u16) -> bool {
-        self.members[usize::from(member)].max.is_some_and(|max| self.total[usize::from(member)] >= max)
+        self.members[usize::from(member)]
+            .max
+            .is_some_and(|max| self.total[usize::from(member)] >= max)
     }
 
     /// Returns whether a member has its maximum number of replicas of a resource.
@@ -112,18 +120,24 @@ impl State<'_> {
     /// Returns whether a member has more replicas than its maximum.
     pub(crate) fn has_too_many(&self, resource: usize, member: u16) -> bool {
         let most = self.problem.resources[resource].member_max;
-        self.members[usize::from(member)].max.is_some_and(|max| self.total[usize::from(member)] > max)
+        self.members[usize::from(member)]
+            .max
+            .is_some_and(|max| self.total[usize::from(member)] > max)
             || most.is_some_and(|most| self.tracked(resource, member) > most)
     }
 
-    /// Returns the dimension in which a member has no capacity for a replica, if another one leaves at the same time.
+    /// Returns the dimension in which a member has no capacity for a replica, if another one leaves
+    /// at the same time.
     pub(crate) fn lacks(&self, slot: Slot, member: u16, leaves: Option<Slot>) -> Option<usize> {
         let capacity = &self.members[usize::from(member)].capacity;
-        let weight =
-            |slot: Slot, dimension| u64::from(self.problem.resources[slot.resource].weight(dimension, slot.partition));
+        let weight = |slot: Slot, dimension| {
+            u64::from(self.problem.resources[slot.resource].weight(dimension, slot.partition))
+        };
         (0..self.dimensions.min(capacity.len())).find(|dimension| {
-            let load = self.load(*dimension, member) - leaves.map_or(0, |leaves| weight(leaves, *dimension));
-            // A replica that needs nothing of a dimension fits, even if the dimension is overloaded.
+            let load = self.load(*dimension, member)
+                - leaves.map_or(0, |leaves| weight(leaves, *dimension));
+            // A replica that needs nothing of a dimension fits, even if the dimension is
+            // overloaded.
             let more = weight(slot, *dimension);
             more > 0 && capacity[*dimension].is_some_and(|capacity| load + more > capacity)
         })
@@ -138,7 +152,8 @@ impl State<'_> {
     pub(crate) fn is_exhausted(&self, member: u16) -> bool {
         let capacity = &self.members[usize::from(member)].capacity;
         (0..self.dimensions.min(capacity.len())).any(|dimension| {
-            let left = capacity[dimension].map(|capacity| capacity.saturating_sub(self.load(dimension, member)));
+            let left = capacity[dimension]
+                .map(|capacity| capacity.saturating_sub(self.load(dimension, member)));
             left.is_some_and(|left| left < u64::from(self.least[dimension]))
         })
     }
@@ -146,8 +161,9 @@ impl State<'_> {
     /// Returns whether a member's replicas need more of a dimension than it has.
     pub(crate) fn is_overloaded(&self, member: u16) -> bool {
         let capacity = &self.members[usize::from(member)].capacity;
-        let over =
-            |dimension: usize| capacity[dimension].is_some_and(|capacity| self.load(dimension, member) > capacity);
+        let over = |dimension: usize| {
+            capacity[dimension].is_some_and(|capacity| self.load(dimension, member) > capacity)
+        };
         (0..self.dimensions.min(capacity.len())).any(over)
     }
 

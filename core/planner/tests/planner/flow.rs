@@ -1,6 +1,7 @@
 //! Calculates how many replicas can be placed at all: a maximum flow, with the simplest method.
 //!
-//! Not here: capacity and resources that must be apart. With them, an exact answer would take too long.
+//! Not here: capacity and resources that must be apart. With them, an exact answer would take too
+//! long.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,11 @@ pub(crate) fn placeable(problem: &Problem) -> u32 {
             if member.tags & resource.tags != resource.tags {
                 continue;
             }
-            edge(Point::Held(at, member.number), Point::Member(member.number), resource.member_max.unwrap_or(u32::MAX));
+            edge(
+                Point::Held(at, member.number),
+                Point::Member(member.number),
+                resource.member_max.unwrap_or(u32::MAX),
+            );
             for partition in 0..resource.partitions() {
                 edge(Point::Source, Point::Partition(at, partition), u32::from(resource.replicas));
                 let spread = resource.spread > 0 && !resource.spread_soft;
@@ -60,8 +65,12 @@ pub(crate) fn placeable(problem: &Problem) -> u32 {
         }
         let mut point = Point::Sink;
         while let Some(from) = came.get(&point).copied() {
-            *edges.get_mut(&from).and_then(|to| to.get_mut(&point)).expect("the edge was used") -= 1;
-            let back = edges.get_mut(&point).and_then(|to| to.get_mut(&from)).expect("each edge has one back");
+            *edges.get_mut(&from).and_then(|to| to.get_mut(&point)).expect("the edge was used") -=
+                1;
+            let back = edges
+                .get_mut(&point)
+                .and_then(|to| to.get_mut(&from))
+                .expect("each edge has one back");
             *back = back.saturating_add(1);
             point = from;
         }

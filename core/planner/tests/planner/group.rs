@@ -23,8 +23,8 @@ fn resources_with_one_partition_go_to_different_members() {
     }
 }
 
-/// The replicas that move are chosen one after the other. So in a few groups, one or two replicas more than necessary
-/// move.
+/// The replicas that move are chosen one after the other. So in a few groups, one or two replicas
+/// more than necessary move.
 #[test]
 fn a_new_member_gets_its_part_of_many_small_resources() {
     let mut too_many = 0;
@@ -32,7 +32,9 @@ fn a_new_member_gets_its_part_of_many_small_resources() {
         let random = &mut Random(seed);
         let members = random.below(12) as u16 + 2;
         let count = random.below(30) as u16 + 1;
-        let resources = (1..=count).map(|id| resource(id, Strategy::Sticky, random.below(8) as usize, 1)).collect();
+        let resources = (1..=count)
+            .map(|id| resource(id, Strategy::Sticky, random.below(8) as usize, 1))
+            .collect();
         let mut problem = group(members, resources);
         let first = plan(&problem);
         apply(&mut problem, &first);

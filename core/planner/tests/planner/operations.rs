@@ -1,7 +1,10 @@
-//! Tests what an operator does and sees: restarts, drains, limits on moves, rules that can't be kept.
+//! Tests what an operator does and sees: restarts, drains, limits on moves, rules that can't be
+//! kept.
 
 use crate::support::{STRATEGIES, apply, group, member, resource};
-use quorate_planner::{Member, NOBODY, Plan, Problem, Reason, Rule, Standing, Strategy, Violation, plan};
+use quorate_planner::{
+    Member, NOBODY, Plan, Problem, Reason, Rule, Standing, Strategy, Violation, plan,
+};
 
 /// Plans and applies the plans, until nothing is left to do.
 fn settle(problem: &mut Problem) -> Plan {
@@ -15,7 +18,13 @@ fn settle(problem: &mut Problem) -> Plan {
 }
 
 /// Returns a settled group whose members are in this many zones.
-fn settled(members: u16, zones: u16, strategy: Strategy, partitions: usize, replicas: u8) -> Problem {
+fn settled(
+    members: u16,
+    zones: u16,
+    strategy: Strategy,
+    partitions: usize,
+    replicas: u8,
+) -> Problem {
     let mut problem = group(members, vec![resource(1, strategy, partitions, replicas)]);
     for member in &mut problem.members {
         member.zones = vec![member.number % zones];
@@ -50,7 +59,11 @@ fn a_drained_member_gives_away_everything_and_nothing_else_moves() {
         problem.members[2].standing = Standing::Drained;
         let drain = plan(&problem);
         assert_eq!(drain.after.moves, 10, "{strategy:?}");
-        assert!(drain.changes.iter().all(|change| change.reason == Reason::Drained), "{:?}", drain.changes);
+        assert!(
+            drain.changes.iter().all(|change| change.reason == Reason::Drained),
+            "{:?}",
+            drain.changes
+        );
         apply(&mut problem, &drain);
         assert_eq!(held(&problem, 3), 0, "{strategy:?}");
     }
@@ -61,8 +74,13 @@ fn a_replica_stays_on_a_drained_member_if_no_other_can_have_it() {
     let mut problem = settled(3, 3, Strategy::Sticky, 4, 3);
     problem.members[0].standing = Standing::Drained;
     let drain = plan(&problem);
-    assert!(drain.changes.iter().all(|change| change.reason == Reason::Leaders), "{:?}", drain.changes);
-    let violation = Violation { resource: 1, rule: Rule::Members, partitions: 4, wanted: 3, available: 2 };
+    assert!(
+        drain.changes.iter().all(|change| change.reason == Reason::Leaders),
+        "{:?}",
+        drain.changes
+    );
+    let violation =
+        Violation { resource: 1, rule: Rule::Members, partitions: 4, wanted: 3, available: 2 };
     assert_eq!(drain.violations, [violation]);
 }
 
@@ -87,7 +105,10 @@ fn recovery_is_not_limited_and_drains_come_before_balance() {
     problem.members.push(member(6));
     let first = plan(&problem);
     let because = |reason| first.changes.iter().filter(|change| change.reason == reason).count();
-    assert_eq!((because(Reason::Unassigned), because(Reason::Drained), because(Reason::Balance)), (10, 4, 0));
+    assert_eq!(
+        (because(Reason::Unassigned), because(Reason::Drained), because(Reason::Balance)),
+        (10, 4, 0)
+    );
     assert!(first.more);
     problem.moving = 4;
     apply(&mut problem, &first);
@@ -125,7 +146,8 @@ fn a_pinned_partition_is_led_by_its_member_whatever_else_happens() {
             "{strategy:?}"
         );
         assert_eq!(held(&problem, 3), 2);
-        let unknown = Violation { resource: 1, rule: Rule::Pin, partitions: 1, wanted: 1, available: 0 };
+        let unknown =
+            Violation { resource: 1, rule: Rule::Pin, partitions: 1, wanted: 1, available: 0 };
         assert_eq!(pinned.violations, [unknown], "{strategy:?}");
     }
 }
@@ -135,7 +157,8 @@ fn replicas_share_a_zone_only_if_the_spread_is_a_wish() {
     let mut problem = settled(6, 2, Strategy::Sticky, 10, 3);
     let hard = plan(&problem);
     assert_eq!(hard.after.unassigned, 10);
-    let violation = Violation { resource: 1, rule: Rule::Spread, partitions: 10, wanted: 3, available: 2 };
+    let violation =
+        Violation { resource: 1, rule: Rule::Spread, partitions: 10, wanted: 3, available: 2 };
     assert_eq!(hard.violations, [violation]);
     problem.resources[0].spread_soft = true;
     let soft = settle(&mut problem);
@@ -151,7 +174,8 @@ fn a_tolerance_keeps_partitions_where_they_are() {
     let mut problem = settled(10, 1, Strategy::Sticky, 200, 1);
     problem.resources[0].tolerance = 20;
     // Each member has 20 partitions, so two more and two fewer are a difference of ten hundredths.
-    let from: Vec<usize> = (0..200).filter(|at| problem.resources[0].owners[*at] == 1).take(2).collect();
+    let from: Vec<usize> =
+        (0..200).filter(|at| problem.resources[0].owners[*at] == 1).take(2).collect();
     from.iter().for_each(|at| problem.resources[0].owners[*at] = 2);
     assert_eq!(plan(&problem).changes, []);
     problem.resources[0].tolerance = 5;
@@ -193,7 +217,8 @@ fn capacity_is_kept_and_the_numbers_are_reported() {
 #[test]
 fn resources_that_are_apart_share_the_members() {
     for sizes in [[10, 10], [30, 10], [1, 40]] {
-        let resources = [1, 2].map(|id| resource(id, Strategy::Sticky, sizes[usize::from(id) - 1], 1));
+        let resources =
+            [1, 2].map(|id| resource(id, Strategy::Sticky, sizes[usize::from(id) - 1], 1));
         let mut problem = group(8, resources.to_vec());
         problem.resources[0].apart = vec![2];
         let first = settle(&mut problem);

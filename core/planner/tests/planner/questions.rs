@@ -1,15 +1,16 @@
 //! Tests why a partition is at its members, and whether a member can stop.
 
 use quorate_planner::{
-    Affected, NOBODY, Obstacle, Problem, Resource, Rule, Standing, Stoppable, Strategy, Violation, Why, explain,
-    stoppable,
+    Affected, NOBODY, Obstacle, Problem, Resource, Rule, Standing, Stoppable, Strategy, Violation,
+    Why, explain, stoppable,
 };
 
 use crate::support::{Random, group, nonsense, resource};
 
 /// Returns a group with three replicas of one partition on members 1 to 3, and seven more members.
 fn orders() -> Problem {
-    let mut problem = group(10, vec![Resource { owners: vec![1, 2, 3], ..resource(7, Strategy::Sticky, 0, 3) }]);
+    let mut problem =
+        group(10, vec![Resource { owners: vec![1, 2, 3], ..resource(7, Strategy::Sticky, 0, 3) }]);
     for member in &mut problem.members {
         member.zones = vec![member.number];
     }
@@ -74,7 +75,10 @@ fn a_member_is_safe_to_stop_if_others_have_its_partitions() {
     let mut problem = orders();
     assert_eq!(
         stoppable(&problem, 1),
-        Stoppable { reduced: vec![Affected { resource: 7, partitions: 1 }], ..Stoppable::default() }
+        Stoppable {
+            reduced: vec![Affected { resource: 7, partitions: 1 }],
+            ..Stoppable::default()
+        }
     );
     problem.members[1].standing = Standing::Away;
     problem.members[2].standing = Standing::Away;
@@ -90,7 +94,8 @@ fn stopping_names_the_rules_that_cannot_be_kept_any_more() {
     problem.members.truncate(4);
     assert!(stoppable(&problem, 1).is_safe());
     problem.members.truncate(3);
-    let violation = Violation { resource: 7, rule: Rule::Members, partitions: 1, wanted: 3, available: 2 };
+    let violation =
+        Violation { resource: 7, rule: Rule::Members, partitions: 1, wanted: 3, available: 2 };
     assert_eq!(stoppable(&problem, 1).violations, [violation]);
 }
 

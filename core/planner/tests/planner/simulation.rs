@@ -32,9 +32,15 @@ fn a_restart_that_takes_too_long_moves_the_replicas_there_and_back() {
 #[test]
 fn a_lost_zone_leaves_no_partition_without_a_member() {
     let more = (10..13).map(|number| Member { zones: vec![7], ..member(number) }).collect();
-    let events = [Event::ZoneLoss(vec![1]), Event::Members(more), Event::Resource(resource(2, Strategy::Sticky, 9, 1))];
+    let events = [
+        Event::ZoneLoss(vec![1]),
+        Event::Members(more),
+        Event::Resource(resource(2, Strategy::Sticky, 9, 1)),
+    ];
     let simulation = simulate(&orders(), &events);
-    let [lost, joined, added] = &simulation.outcomes[..] else { panic!("three events have three outcomes") };
+    let [lost, joined, added] = &simulation.outcomes[..] else {
+        panic!("three events have three outcomes")
+    };
     assert_eq!((lost.unavailable, lost.moves, lost.after.unassigned), (0, 60, 0));
     assert_eq!((joined.moves, joined.after.imbalance), (60, 100));
     assert_eq!((added.moves, added.after.unassigned), (9, 0));
@@ -46,7 +52,8 @@ fn without_replicas_a_lost_member_makes_partitions_unavailable_until_they_are_as
     let mut problem = orders();
     problem.resources = vec![resource(1, Strategy::Sticky, 90, 1)];
     let simulation = simulate(&problem, &[Event::Restart(1), Event::Loss(1)]);
-    let seen: Vec<_> = simulation.outcomes.iter().map(|outcome| (outcome.unavailable, outcome.moves)).collect();
+    let seen: Vec<_> =
+        simulation.outcomes.iter().map(|outcome| (outcome.unavailable, outcome.moves)).collect();
     assert_eq!(seen, [(10, 0), (10, 10)]);
 }
 
@@ -62,12 +69,19 @@ fn a_limit_on_moves_takes_several_plans() {
 #[test]
 fn events_without_sense_have_no_effect() {
     let orders = orders();
-    let events = [Event::Loss(77), Event::Drain(0), Event::Members(vec![member(1)]), Event::ZoneLoss(vec![1, 2, 3])];
+    let events = [
+        Event::Loss(77),
+        Event::Drain(0),
+        Event::Members(vec![member(1)]),
+        Event::ZoneLoss(vec![1, 2, 3]),
+    ];
     let simulation = simulate(&orders, &events);
     assert!(simulation.outcomes.iter().all(|outcome| outcome.moves == 0));
     for seed in 0..300 {
         let problem = nonsense(&mut Random(seed));
-        let simulated = std::panic::catch_unwind(|| simulate(&problem, &[Event::Restart(1), Event::SlowRestart(2)]));
+        let simulated = std::panic::catch_unwind(|| {
+            simulate(&problem, &[Event::Restart(1), Event::SlowRestart(2)])
+        });
         assert!(simulated.is_ok(), "seed {seed}: {problem:?}");
     }
 }

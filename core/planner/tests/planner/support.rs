@@ -33,7 +33,15 @@ pub(crate) const STRATEGIES: [Strategy; 4] =
 
 /// Returns a member without any limit.
 pub(crate) fn member(number: u16) -> Member {
-    Member { number, standing: Standing::Present, share: 1, max: None, capacity: vec![], zones: vec![], tags: 0 }
+    Member {
+        number,
+        standing: Standing::Present,
+        share: 1,
+        max: None,
+        capacity: vec![],
+        zones: vec![],
+        tags: 0,
+    }
 }
 
 /// Returns a group with the members 1 to `members`.
@@ -43,7 +51,13 @@ pub(crate) fn group(members: u16, resources: Vec<Resource>) -> Problem {
 
 /// Returns a resource without owners.
 pub(crate) fn resource(id: u16, strategy: Strategy, partitions: usize, replicas: u8) -> Resource {
-    Resource { id, strategy, replicas, owners: vec![NOBODY; partitions * usize::from(replicas)], ..Resource::default() }
+    Resource {
+        id,
+        strategy,
+        replicas,
+        owners: vec![NOBODY; partitions * usize::from(replicas)],
+        ..Resource::default()
+    }
 }
 
 /// Applies a plan.
@@ -52,7 +66,8 @@ pub(crate) fn apply(problem: &mut Problem, plan: &Plan) {
         let found = problem.resources.iter_mut().find(|resource| resource.id == change.resource);
         let resource = found.expect("a plan names resources of the problem");
         let first = change.partition as usize * usize::from(resource.replicas);
-        resource.owners[first..first + usize::from(resource.replicas)].copy_from_slice(&change.owners);
+        resource.owners[first..first + usize::from(resource.replicas)]
+            .copy_from_slice(&change.owners);
     }
 }
 
@@ -73,7 +88,11 @@ pub(crate) fn random_group(random: &mut Random) -> Problem {
         },
         share: if shares { random.below(4) as u32 } else { 1 },
         max: (limits && random.once_in(2)).then(|| random.below(12) as u32),
-        capacity: if limits && random.once_in(2) { vec![Some(random.below(30)), None] } else { vec![] },
+        capacity: if limits && random.once_in(2) {
+            vec![Some(random.below(30)), None]
+        } else {
+            vec![]
+        },
         zones: vec![(u64::from(number) % zones) as u16, random.below(2) as u16],
         tags: if tags { random.below(4) } else { 3 },
         ..member(number)
@@ -94,7 +113,11 @@ pub(crate) fn random_group(random: &mut Random) -> Problem {
             } else {
                 vec![]
             },
-            pins: if random.once_in(5) { vec![(random.below(13) as u32, random.below(9) as u16)] } else { vec![] },
+            pins: if random.once_in(5) {
+                vec![(random.below(13) as u32, random.below(9) as u16)]
+            } else {
+                vec![]
+            },
             spread: random.below(3) as u8,
             spread_soft: random.once_in(2),
             tags: if random.once_in(3) { 1 } else { 0 },
@@ -121,7 +144,9 @@ pub(crate) fn broken(problem: &Problem, at: usize, partition: usize, replica: us
     let owners = resource.owners_of(partition);
     let find = |number: u16| problem.members.iter().find(|member| member.number == number);
     let Some(member) = find(owners[replica]) else { return vec![] };
-    let held = |resource: &Resource| resource.owners.iter().filter(|owner| **owner == member.number).count() as u64;
+    let held = |resource: &Resource| {
+        resource.owners.iter().filter(|owner| **owner == member.number).count() as u64
+    };
     let mut rules = vec![];
     let total: u64 = problem.resources.iter().map(held).sum();
     if member.max.is_some_and(|max| total > u64::from(max))
@@ -131,11 +156,14 @@ pub(crate) fn broken(problem: &Problem, at: usize, partition: usize, replica: us
     }
     for (dimension, capacity) in member.capacity.iter().enumerate() {
         let load = |resource: &Resource| -> u64 {
-            let mine = (0..resource.partitions()).filter(|p| resource.owners_of(*p).contains(&member.number));
+            let mine = (0..resource.partitions())
+                .filter(|p| resource.owners_of(*p).contains(&member.number));
             mine.map(|partition| u64::from(resource.weight(dimension, partition))).sum()
         };
         let load: u64 = problem.resources.iter().map(load).sum();
-        if capacity.is_some_and(|capacity| load > capacity) && resource.weight(dimension, partition) > 0 {
+        if capacity.is_some_and(|capacity| load > capacity)
+            && resource.weight(dimension, partition) > 0
+        {
             rules.push(Rule::Capacity);
         }
     }
@@ -149,12 +177,20 @@ pub(crate) fn broken(problem: &Problem, at: usize, partition: usize, replica: us
         let zones = &find(number).expect("an owner is a member").zones;
         zones[..zones.len().min(usize::from(resource.spread))].to_vec()
     };
-    let others = owners.iter().enumerate().filter(|(place, owner)| *place != replica && **owner != NOBODY);
-    if resource.spread > 0 && others.into_iter().any(|(_, owner)| zone(*owner) == zone(member.number)) {
+    let others =
+        owners.iter().enumerate().filter(|(place, owner)| *place != replica && **owner != NOBODY);
+    if resource.spread > 0
+        && others.into_iter().any(|(_, owner)| zone(*owner) == zone(member.number))
+    {
         rules.push(Rule::Spread);
     }
-    let apart = |other: &Resource| other.apart.contains(&resource.id) || resource.apart.contains(&other.id);
-    if problem.resources.iter().any(|other| other.id != resource.id && apart(other) && held(other) > 0) {
+    let apart =
+        |other: &Resource| other.apart.contains(&resource.id) || resource.apart.contains(&other.id);
+    if problem
+        .resources
+        .iter()
+        .any(|other| other.id != resource.id && apart(other) && held(other) > 0)
+    {
         rules.push(Rule::Apart);
     }
     rules
@@ -167,7 +203,9 @@ pub(crate) fn nonsense(random: &mut Random) -> Problem {
         standing: random.pick(&[Standing::Present, Standing::Away, Standing::Drained]),
         share: random.pick(&[0, 1, 7, u32::MAX]),
         max: random.pick(&[None, Some(0), Some(3), Some(u32::MAX)]),
-        capacity: (0..random.below(4)).map(|_| random.pick(&[None, Some(0), Some(9), Some(u64::MAX)])).collect(),
+        capacity: (0..random.below(4))
+            .map(|_| random.pick(&[None, Some(0), Some(9), Some(u64::MAX)]))
+            .collect(),
         zones: (0..random.below(4)).map(|_| random.pick(&[0, 1, u16::MAX])).collect(),
         tags: random.next(),
     });
@@ -176,7 +214,9 @@ pub(crate) fn nonsense(random: &mut Random) -> Problem {
         id: random.below(4) as u16,
         strategy: random.pick(&STRATEGIES),
         replicas: random.pick(&[0, 1, 2, 3, 9, 255]),
-        owners: (0..random.below(40)).map(|_| random.pick(&[0, 1, 2, 3, 4, 5, 6, 77, u16::MAX])).collect(),
+        owners: (0..random.below(40))
+            .map(|_| random.pick(&[0, 1, 2, 3, 4, 5, 6, 77, u16::MAX]))
+            .collect(),
         weights: (0..random.below(4))
             .map(|_| (0..random.below(30)).map(|_| random.pick(&[0, 1, 5, u32::MAX])).collect())
             .collect(),

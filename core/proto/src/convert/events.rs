@@ -63,7 +63,10 @@ impl TryFrom<v1::WatchOrder> for Order {
             Err(_) => return Err(Malformed::number("WatchOrder.mode", order.mode)),
         };
         if order.from_index.is_some() && order.from_zxid.is_none() {
-            return Err(Malformed { field: "WatchOrder.from_index", problem: "needs from_zxid".into() });
+            return Err(Malformed {
+                field: "WatchOrder.from_index",
+                problem: "needs from_zxid".into(),
+            });
         }
         Ok(Self {
             id: order.id,
@@ -87,7 +90,8 @@ pub fn encode_event(watch: u64, message: WatchMessage) -> v1::WatchEvent {
             kind: v1::EventKind::from(event.kind).into(),
             path: event.path,
             stat: Some(event.stat.into()),
-            value: value.map(|(data, stat)| v1::Node { data: to_data(data), stat: Some(stat.into()) }),
+            value: value
+                .map(|(data, stat)| v1::Node { data: to_data(data), stat: Some(stat.into()) }),
         }),
         WatchMessage::Established(zxid) => E::Established(zxid.0),
         WatchMessage::Resync(zxid) => E::Resync(zxid.0),

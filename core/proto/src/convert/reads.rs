@@ -36,7 +36,9 @@ impl From<Read> for v1::Read {
             Read::Multi(reads) => R::Multi(v1::MultiRead { reads: convert_all(reads) }),
             Read::WhoAmI => R::WhoAmI(v1::Empty {}),
             Read::Sync => R::Sync(v1::Empty {}),
-            Read::Query(Query { instance, method, args }) => R::Query(v1::Query { instance, method, args }),
+            Read::Query(Query { instance, method, args }) => {
+                R::Query(v1::Query { instance, method, args })
+            }
         };
         Self { read: Some(read) }
     }
@@ -57,7 +59,9 @@ impl TryFrom<v1::Read> for Read {
             R::Multi(multi) => Read::Multi(try_convert_all(multi.reads)?),
             R::WhoAmI(v1::Empty {}) => Read::WhoAmI,
             R::Sync(v1::Empty {}) => Read::Sync,
-            R::Query(v1::Query { instance, method, args }) => Read::Query(Query { instance, method, args }),
+            R::Query(v1::Query { instance, method, args }) => {
+                Read::Query(Query { instance, method, args })
+            }
         })
     }
 }
@@ -94,19 +98,39 @@ impl From<Answer> for v1::Answer {
     fn from(answer: Answer) -> Self {
         use v1::answer::Answer as A;
         let answer = match answer {
-            Answer::Node { data, stat } => A::Node(v1::Node { data: to_data(data), stat: Some(stat.into()) }),
-            Answer::Exists(stat) => A::Exists(v1::Existence { stat: stat.map(Into::into) }),
-            Answer::Children { entries, stat, more } => {
-                A::Children(v1::Children { entries: convert_all(entries), stat: Some(stat.into()), more })
+            Answer::Node { data, stat } => {
+                A::Node(v1::Node { data: to_data(data), stat: Some(stat.into()) })
             }
-            Answer::Acl { acl, stat } => A::Acl(v1::AclAnswer { acl: convert_all(acl), stat: Some(stat.into()) }),
+            Answer::Exists(stat) => A::Exists(v1::Existence { stat: stat.map(Into::into) }),
+            Answer::Children { entries, stat, more } => A::Children(v1::Children {
+                entries: convert_all(entries),
+                stat: Some(stat.into()),
+                more,
+            }),
+            Answer::Acl { acl, stat } => {
+                A::Acl(v1::AclAnswer { acl: convert_all(acl), stat: Some(stat.into()) })
+            }
             Answer::Ephemerals(paths) => A::Ephemerals(v1::Paths { paths }),
             Answer::Count(count) => A::Count(count),
-            Answer::Quota { count, bytes, count_limit, bytes_limit, count_hard_limit, bytes_hard_limit } => {
-                A::Quota(v1::QuotaAnswer { count, bytes, count_limit, bytes_limit, count_hard_limit, bytes_hard_limit })
-            }
+            Answer::Quota {
+                count,
+                bytes,
+                count_limit,
+                bytes_limit,
+                count_hard_limit,
+                bytes_hard_limit,
+            } => A::Quota(v1::QuotaAnswer {
+                count,
+                bytes,
+                count_limit,
+                bytes_limit,
+                count_hard_limit,
+                bytes_hard_limit,
+            }),
             Answer::Multi(results) => A::Multi(v1::MultiAnswer { results: convert_all(results) }),
-            Answer::WhoAmI(identities) => A::WhoAmI(v1::Identities { identities: convert_all(identities) }),
+            Answer::WhoAmI(identities) => {
+                A::WhoAmI(v1::Identities { identities: convert_all(identities) })
+            }
             Answer::Synced => A::Synced(v1::Empty {}),
             Answer::Queried(answer) => A::Queried(to_answer(answer)),
         };
@@ -119,14 +143,19 @@ impl TryFrom<v1::Answer> for Answer {
     fn try_from(answer: v1::Answer) -> Result<Self, Malformed> {
         use v1::answer::Answer as A;
         Ok(match answer.answer.ok_or(Malformed::missing("Answer.answer"))? {
-            A::Node(node) => Answer::Node { data: data(node.data), stat: stat(node.stat, "Node.stat")? },
+            A::Node(node) => {
+                Answer::Node { data: data(node.data), stat: stat(node.stat, "Node.stat")? }
+            }
             A::Exists(existence) => Answer::Exists(existence.stat.map(Into::into)),
             A::Children(children) => Answer::Children {
                 entries: convert_all(children.entries),
                 stat: stat(children.stat, "Children.stat")?,
                 more: children.more,
             },
-            A::Acl(acl) => Answer::Acl { acl: try_convert_all(acl.acl)?, stat: stat(acl.stat, "AclAnswer.stat")? },
+            A::Acl(acl) => Answer::Acl {
+                acl: try_convert_all(acl.acl)?,
+                stat: stat(acl.stat, "AclAnswer.stat")?,
+            },
             A::Ephemerals(paths) => Answer::Ephemerals(paths.paths),
             A::Count(count) => Answer::Count(count),
             A::Quota(quota) => Answer::Quota {
@@ -137,9 +166,9 @@ impl TryFrom<v1::Answer> for Answer {
                 count_hard_limit: quota.count_hard_limit,
                 bytes_hard_limit: quota.bytes_hard_limit,
             },
-            A::Multi(multi) => {
-                Answer::Multi(multi.results.into_iter().map(read_result).collect::<Result<_, Malformed>>()?)
-            }
+            A::Multi(multi) => Answer::Multi(
+                multi.results.into_iter().map(read_result).collect::<Result<_, Malformed>>()?,
+            ),
             A::WhoAmI(identities) => Answer::WhoAmI(convert_all(identities.identities)),
             A::Synced(v1::Empty {}) => Answer::Synced,
             A::Queried(queried) => Answer::Queried(self::answer(Some(queried), "Answer.queried")?),

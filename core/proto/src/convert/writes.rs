@@ -1,7 +1,8 @@
 //! Writes, their results, and calls of recipes that are answered later.
 
 use quorate_model::{
-    Acks, Call, CallAnswer, Compare, Create, CreateMode, Failure, Notice, Reply, Step, StepReply, Write, Zxid,
+    Acks, Call, CallAnswer, Compare, Create, CreateMode, Failure, Notice, Reply, Step, StepReply,
+    Write, Zxid,
 };
 
 use super::{Malformed, code, convert_all, data, stat, to_data, try_convert_all};
@@ -39,7 +40,10 @@ impl TryFrom<v1::Create> for Create {
             Err(_) => return Err(Malformed::number("Create.mode", create.mode)),
         };
         if create.ttl_ms != 0 && !matches!(mode, CreateMode::Ttl(_)) {
-            return Err(Malformed { field: "Create.ttl_ms", problem: "only a TTL znode has one".into() });
+            return Err(Malformed {
+                field: "Create.ttl_ms",
+                problem: "only a TTL znode has one".into(),
+            });
         }
         Ok(Self {
             path: create.path,
@@ -61,11 +65,15 @@ impl From<Step> for v1::Step {
             Step::DeleteIfUnchanged { path, mzxid } => {
                 S::DeleteIfUnchanged(v1::DeleteIfUnchanged { path, mzxid: mzxid.0 })
             }
-            Step::Set { path, data, version } => S::Set(v1::Set { path, data: to_data(data), version }),
+            Step::Set { path, data, version } => {
+                S::Set(v1::Set { path, data: to_data(data), version })
+            }
             Step::Check { path, version } => S::Check(v1::Check { path, version }),
             Step::CheckAbsent { path } => S::CheckAbsent(path),
             Step::Guard { path, token } => S::Guard(v1::Guard { path, token: token.0 }),
-            Step::RaiseCounter { path, created } => S::RaiseCounter(v1::RaiseCounter { path, created }),
+            Step::RaiseCounter { path, created } => {
+                S::RaiseCounter(v1::RaiseCounter { path, created })
+            }
         };
         Self { step: Some(step) }
     }
@@ -79,12 +87,16 @@ impl TryFrom<v1::Step> for Step {
             S::Create(create) => Step::Create(create.try_into()?),
             S::CreateIfAbsent(create) => Step::CreateIfAbsent(create.try_into()?),
             S::Delete(v1::Delete { path, version }) => Step::Delete { path, version },
-            S::DeleteIfUnchanged(step) => Step::DeleteIfUnchanged { path: step.path, mzxid: Zxid(step.mzxid) },
+            S::DeleteIfUnchanged(step) => {
+                Step::DeleteIfUnchanged { path: step.path, mzxid: Zxid(step.mzxid) }
+            }
             S::Set(set) => Step::Set { path: set.path, data: data(set.data), version: set.version },
             S::Check(v1::Check { path, version }) => Step::Check { path, version },
             S::CheckAbsent(path) => Step::CheckAbsent { path },
             S::Guard(guard) => Step::Guard { path: guard.path, token: Zxid(guard.token) },
-            S::RaiseCounter(raise) => Step::RaiseCounter { path: raise.path, created: raise.created },
+            S::RaiseCounter(raise) => {
+                Step::RaiseCounter { path: raise.path, created: raise.created }
+            }
         })
     }
 }
@@ -128,8 +140,12 @@ impl From<Write> for v1::Write {
         let write = match write {
             Write::Create(create) => W::Create(create.into()),
             Write::Delete { path, version } => W::Delete(v1::Delete { path, version }),
-            Write::Set { path, data, version } => W::Set(v1::Set { path, data: to_data(data), version }),
-            Write::SetAcl { path, acl, version } => W::SetAcl(v1::SetAcl { path, acl: convert_all(acl), version }),
+            Write::Set { path, data, version } => {
+                W::Set(v1::Set { path, data: to_data(data), version })
+            }
+            Write::SetAcl { path, acl, version } => {
+                W::SetAcl(v1::SetAcl { path, acl: convert_all(acl), version })
+            }
             Write::Multi(steps) => W::Multi(v1::Multi { steps: convert_all(steps) }),
             Write::Txn { compare, then, or_else } => W::Txn(v1::Txn {
                 compare: convert_all(compare),
@@ -155,8 +171,14 @@ impl TryFrom<v1::Write> for Write {
         Ok(match write.write.ok_or(Malformed::missing("Write.write"))? {
             W::Create(create) => Write::Create(create.try_into()?),
             W::Delete(v1::Delete { path, version }) => Write::Delete { path, version },
-            W::Set(set) => Write::Set { path: set.path, data: data(set.data), version: set.version },
-            W::SetAcl(set) => Write::SetAcl { path: set.path, acl: try_convert_all(set.acl)?, version: set.version },
+            W::Set(set) => {
+                Write::Set { path: set.path, data: data(set.data), version: set.version }
+            }
+            W::SetAcl(set) => Write::SetAcl {
+                path: set.path,
+                acl: try_convert_all(set.acl)?,
+                version: set.version,
+            },
             W::Multi(multi) => Write::Multi(try_convert_all(multi.steps)?),
             W::Txn(txn) => Write::Txn {
                 compare: try_convert_all(txn.compare)?,
@@ -178,7 +200,9 @@ impl From<StepReply> for v1::StepReply {
     fn from(reply: StepReply) -> Self {
         use v1::step_reply::Result as R;
         let result = match reply {
-            StepReply::Created { path, stat } => R::Created(v1::Created { path, stat: Some(stat.into()) }),
+            StepReply::Created { path, stat } => {
+                R::Created(v1::Created { path, stat: Some(stat.into()) })
+            }
             StepReply::Existed { stat } => R::Existed(stat.into()),
             StepReply::Deleted => R::Deleted(v1::Empty {}),
             StepReply::Kept => R::Kept(v1::Empty {}),
@@ -194,7 +218,9 @@ impl TryFrom<v1::StepReply> for StepReply {
     fn try_from(reply: v1::StepReply) -> Result<Self, Malformed> {
         use v1::step_reply::Result as R;
         Ok(match reply.result.ok_or(Malformed::missing("StepReply.result"))? {
-            R::Created(created) => StepReply::Created { path: created.path, stat: stat(created.stat, "Created.stat")? },
+            R::Created(created) => {
+                StepReply::Created { path: created.path, stat: stat(created.stat, "Created.stat")? }
+            }
             R::Existed(stat) => StepReply::Existed { stat: stat.into() },
             R::Deleted(v1::Empty {}) => StepReply::Deleted,
             R::Kept(v1::Empty {}) => StepReply::Kept,
@@ -208,17 +234,24 @@ impl From<Reply> for v1::WriteReply {
     fn from(reply: Reply) -> Self {
         use v1::write_reply::Result as R;
         let result = match reply {
-            Reply::Created { path, stat } => R::Created(v1::Created { path, stat: Some(stat.into()) }),
+            Reply::Created { path, stat } => {
+                R::Created(v1::Created { path, stat: Some(stat.into()) })
+            }
             Reply::Deleted => R::Deleted(v1::Empty {}),
             Reply::Set { stat } => R::Set(stat.into()),
             Reply::Multi(steps) => R::Multi(v1::MultiReply { steps: convert_all(steps) }),
-            Reply::Txn { succeeded, steps } => R::Txn(v1::TxnReply { succeeded, steps: convert_all(steps) }),
-            Reply::DeletedTree { deleted, more } => R::DeletedTree(v1::DeletedTree { deleted, more }),
+            Reply::Txn { succeeded, steps } => {
+                R::Txn(v1::TxnReply { succeeded, steps: convert_all(steps) })
+            }
+            Reply::DeletedTree { deleted, more } => {
+                R::DeletedTree(v1::DeletedTree { deleted, more })
+            }
             Reply::Closed => R::Closed(v1::Empty {}),
             Reply::Called(answer) => R::Called(to_answer(answer)),
             Reply::Parked => R::Parked(v1::Empty {}),
             Reply::Cancelled { answer } => R::Cancelled(v1::Cancelled {
-                completed: answer.map(|(zxid, answer)| encode_completion(Completed { seq: 0, zxid, answer })),
+                completed: answer
+                    .map(|(zxid, answer)| encode_completion(Completed { seq: 0, zxid, answer })),
             }),
             Reply::Acknowledged => R::Acknowledged(v1::Empty {}),
         };
@@ -231,18 +264,26 @@ impl TryFrom<v1::WriteReply> for Reply {
     fn try_from(reply: v1::WriteReply) -> Result<Self, Malformed> {
         use v1::write_reply::Result as R;
         Ok(match reply.result.ok_or(Malformed::missing("WriteReply.result"))? {
-            R::Created(created) => Reply::Created { path: created.path, stat: stat(created.stat, "Created.stat")? },
+            R::Created(created) => {
+                Reply::Created { path: created.path, stat: stat(created.stat, "Created.stat")? }
+            }
             R::Deleted(v1::Empty {}) => Reply::Deleted,
             R::Set(stat) => Reply::Set { stat: stat.into() },
             R::Multi(multi) => Reply::Multi(try_convert_all(multi.steps)?),
-            R::Txn(txn) => Reply::Txn { succeeded: txn.succeeded, steps: try_convert_all(txn.steps)? },
-            R::DeletedTree(v1::DeletedTree { deleted, more }) => Reply::DeletedTree { deleted, more },
+            R::Txn(txn) => {
+                Reply::Txn { succeeded: txn.succeeded, steps: try_convert_all(txn.steps)? }
+            }
+            R::DeletedTree(v1::DeletedTree { deleted, more }) => {
+                Reply::DeletedTree { deleted, more }
+            }
             R::Closed(v1::Empty {}) => Reply::Closed,
             R::Called(called) => Reply::Called(answer(Some(called), "WriteReply.called")?),
             R::Parked(v1::Empty {}) => Reply::Parked,
             R::Cancelled(v1::Cancelled { completed }) => {
                 let completed = completed.map(decode_completion).transpose()?;
-                Reply::Cancelled { answer: completed.map(|Completed { zxid, answer, .. }| (zxid, answer)) }
+                Reply::Cancelled {
+                    answer: completed.map(|Completed { zxid, answer, .. }| (zxid, answer)),
+                }
             }
             R::Acknowledged(v1::Empty {}) => Reply::Acknowledged,
         })
@@ -283,11 +324,16 @@ pub(super) fn to_answer(answer: CallAnswer) -> v1::CallAnswer {
     v1::CallAnswer { result: Some(result) }
 }
 
-pub(super) fn answer(answer: Option<v1::CallAnswer>, field: &'static str) -> Result<CallAnswer, Malformed> {
+pub(super) fn answer(
+    answer: Option<v1::CallAnswer>,
+    field: &'static str,
+) -> Result<CallAnswer, Malformed> {
     use v1::call_answer::Result as R;
     Ok(match answer.and_then(|answer| answer.result).ok_or(Malformed::missing(field))? {
         R::Reply(reply) => Ok(reply),
-        R::Failure(failure) => Err(Failure { code: code(failure.code, "Failure.code")?, detail: failure.detail }),
+        R::Failure(failure) => {
+            Err(Failure { code: code(failure.code, "Failure.code")?, detail: failure.detail })
+        }
     })
 }
 

@@ -23,7 +23,9 @@ pub(super) fn to_zigzag(number: i32) -> u64 {
 
 /// Returns `None` if the number has more than 32 bits.
 pub(super) fn from_zigzag(number: u64) -> Option<i32> {
-    u32::try_from(number).ok().map(|number| (number >> 1).cast_signed() ^ -(number & 1).cast_signed())
+    u32::try_from(number)
+        .ok()
+        .map(|number| (number >> 1).cast_signed() ^ -(number & 1).cast_signed())
 }
 
 fn varint_size(number: u64) -> usize {
@@ -46,8 +48,8 @@ pub(super) fn data_size(data: Option<&[u8]>) -> usize {
     data.map_or(0, |data| field_size(if data.is_empty() { 0 } else { field_size(data.len()) }))
 }
 
-/// Writes fields into space of their exact size. The methods are always inlined, so that the position stays in a
-/// register.
+/// Writes fields into space of their exact size. The methods are always inlined, so that the
+/// position stays in a register.
 pub(super) struct Writer<'a> {
     space: &'a mut [u8],
     at: usize,
@@ -115,8 +117,8 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Reads fields in the expected order. `None`: the bytes are something else. The methods are always inlined, so that
-/// the position stays in registers.
+/// Reads fields in the expected order. `None`: the bytes are something else. The methods are always
+/// inlined, so that the position stays in registers.
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -181,8 +183,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Reads the items at the beginning of a frame, as long as they have this key and `read` accepts them. Returns them,
-/// and the rest of the frame.
+/// Reads the items at the beginning of a frame, as long as they have this key and `read` accepts
+/// them. Returns them, and the rest of the frame.
 #[inline]
 pub(super) fn read_first<'a, T>(
     frame: &'a [u8],
@@ -194,7 +196,8 @@ pub(super) fn read_first<'a, T>(
     let mut reader = Reader(frame);
     while let Some(item) = reader.field(key).and_then(&read) {
         if items.is_empty() {
-            // Items in a frame tend to have the same size. A wrong estimate must not take much memory.
+            // Items in a frame tend to have the same size. A wrong estimate must not take much
+            // memory.
             items.reserve_exact((frame.len() / (frame.len() - reader.0.len()) + 1).min(256));
         }
         items.push(item);

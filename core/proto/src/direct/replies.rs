@@ -5,7 +5,8 @@ use prost::{DecodeError, Message};
 use quorate_model::{Answer, Reply, SessionId, Stat, Xid, Zxid};
 
 use super::fields::{
-    Reader, Writer, data_size, field_size, from_zigzag, length_key, number_key, number_size, read_first, to_zigzag,
+    Reader, Writer, data_size, field_size, from_zigzag, length_key, number_key, number_size,
+    read_first, to_zigzag,
 };
 use crate::{
     convert::{Body, Replied},
@@ -49,7 +50,11 @@ pub fn put_reply(Xid(xid): Xid, Zxid(zxid): Zxid, content: Frequent<'_>, out: &m
         Frequent::Set(_) => (REPLY_WRITE, inner_size),
         Frequent::Node(..) => (REPLY_READ, field_size(inner_size)),
     };
-    let mut reply = Writer::append(FRAME_REPLIES, number_size(xid) + number_size(zxid) + field_size(body_size), out);
+    let mut reply = Writer::append(
+        FRAME_REPLIES,
+        number_size(xid) + number_size(zxid) + field_size(body_size),
+        out,
+    );
     reply.number(REPLY_XID, xid);
     reply.number(REPLY_ZXID, zxid);
     reply.length(body_key, body_size);
@@ -122,7 +127,9 @@ fn read_reply(mut reply: Reader<'_>) -> Option<Answered> {
     let xid = Xid(reply.number(REPLY_XID)?);
     let zxid = Zxid(reply.number(REPLY_ZXID)?);
     let body = if reply.is_at(REPLY_WRITE) {
-        Body::Write(Reply::Set { stat: read_stat(reply.last_field(REPLY_WRITE)?.last_field(WRITE_REPLY_SET)?)? })
+        Body::Write(Reply::Set {
+            stat: read_stat(reply.last_field(REPLY_WRITE)?.last_field(WRITE_REPLY_SET)?)?,
+        })
     } else {
         let mut node = reply.last_field(REPLY_READ)?.last_field(ANSWER_NODE)?;
         let data = node.data(NODE_DATA)?;

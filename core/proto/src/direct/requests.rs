@@ -5,7 +5,8 @@ use prost::{DecodeError, Message};
 use quorate_model::{Read, Write, Xid, Zxid};
 
 use super::fields::{
-    Reader, Writer, data_size, field_size, from_zigzag, length_key, number_key, number_size, read_first, to_zigzag,
+    Reader, Writer, data_size, field_size, from_zigzag, length_key, number_key, number_size,
+    read_first, to_zigzag,
 };
 use crate::{convert::Op, v1};
 
@@ -23,8 +24,8 @@ const SET_PATH: u8 = length_key(1);
 const SET_DATA: u8 = length_key(2);
 const SET_VERSION: u8 = number_key(3);
 
-/// The operation of a frequent request. It is much smaller than an [`Op`] or a `v1::Request`. `P` is the type of its
-/// path: a node borrows it from the frame.
+/// The operation of a frequent request. It is much smaller than an [`Op`] or a `v1::Request`. `P`
+/// is the type of its path: a node borrows it from the frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FrequentOp<P = String> {
     /// [`Read::Get`].
@@ -56,7 +57,10 @@ impl FrequentOp {
             Self::Get { path, local, min_zxid } => {
                 let local = u64::from(*local);
                 let read_size = field_size(path.len());
-                let size = number_size(xid) + field_size(read_size) + number_size(local) + number_size(min_zxid.0);
+                let size = number_size(xid)
+                    + field_size(read_size)
+                    + number_size(local)
+                    + number_size(min_zxid.0);
                 let mut request = Writer::append(FRAME_REQUESTS, size, out);
                 request.number(REQUEST_XID, xid);
                 request.length(REQUEST_READ, read_size);
@@ -92,8 +96,12 @@ impl TryFrom<Op> for FrequentOp {
     #[inline]
     fn try_from(op: Op) -> Result<Self, Op> {
         match op {
-            Op::Read { read: Read::Get(path), local, min_zxid } => Ok(Self::Get { path, local, min_zxid }),
-            Op::Write { seq, write: Write::Set { path, data, version } } => Ok(Self::Set { seq, path, data, version }),
+            Op::Read { read: Read::Get(path), local, min_zxid } => {
+                Ok(Self::Get { path, local, min_zxid })
+            }
+            Op::Write { seq, write: Write::Set { path, data, version } } => {
+                Ok(Self::Set { seq, path, data, version })
+            }
             other => Err(other),
         }
     }
@@ -103,7 +111,9 @@ impl From<FrequentOp<&str>> for Op {
     #[inline]
     fn from(op: FrequentOp<&str>) -> Self {
         match op {
-            FrequentOp::Get { path, local, min_zxid } => Self::Read { read: Read::Get(path.into()), local, min_zxid },
+            FrequentOp::Get { path, local, min_zxid } => {
+                Self::Read { read: Read::Get(path.into()), local, min_zxid }
+            }
             FrequentOp::Set { seq, path, data, version } => {
                 Self::Write { seq, write: Write::Set { path: path.into(), data, version } }
             }
@@ -111,7 +121,8 @@ impl From<FrequentOp<&str>> for Op {
     }
 }
 
-/// Appends any request to an encoded `ClientFrame`, so that the request need not be copied into a frame first.
+/// Appends any request to an encoded `ClientFrame`, so that the request need not be copied into a
+/// frame first.
 pub fn put_request(request: &v1::Request, out: &mut BytesMut) {
     let at = out.len();
     out.resize(at + field_size(request.encoded_len()), FRAME_REQUESTS);

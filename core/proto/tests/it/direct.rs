@@ -1,4 +1,5 @@
-//! Compares the direct encoding of frequent messages with the generated code, for random values and damaged bytes.
+//! Compares the direct encoding of frequent messages with the generated code, for random values and
+//! damaged bytes.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
@@ -41,7 +42,10 @@ fn random_reply(random: &SimRandom, bits: u32, out: &mut BytesMut) -> Replied {
     let data = random_data(random);
     let (content, body) = match random.below(4) {
         0 => (Frequent::Set(&stat), Body::Write(Reply::Set { stat })),
-        _ => (Frequent::Node(data.as_deref(), &stat), Body::Read(Answer::Node { data: data.clone(), stat })),
+        _ => (
+            Frequent::Node(data.as_deref(), &stat),
+            Body::Read(Answer::Node { data: data.clone(), stat }),
+        ),
     };
     let xid = Xid(number());
     let zxid = Zxid(number());
@@ -51,7 +55,8 @@ fn random_reply(random: &SimRandom, bits: u32, out: &mut BytesMut) -> Replied {
 
 fn assert_same_meaning(bytes: &[u8]) {
     let direct = Received::from_bytes(bytes).map(|Received { first_replies, mut rest }| {
-        rest.replies.splice(..0, first_replies.into_iter().map(|reply| Replied::from(reply).into()));
+        rest.replies
+            .splice(..0, first_replies.into_iter().map(|reply| Replied::from(reply).into()));
         rest
     });
     assert_eq!(direct, v1::ServerFrame::decode(bytes), "{bytes:?}");
@@ -63,13 +68,19 @@ fn replies_have_the_bytes_of_the_generated_code() {
     for bits in [63, 64].repeat(1_000) {
         let mut bytes = BytesMut::new();
         let replies: Vec<_> = (0..3).map(|_| random_reply(&random, bits, &mut bytes)).collect();
-        let frame =
-            v1::ServerFrame { replies: replies.iter().cloned().map(Into::into).collect(), ..Default::default() };
+        let frame = v1::ServerFrame {
+            replies: replies.iter().cloned().map(Into::into).collect(),
+            ..Default::default()
+        };
         assert_eq!(bytes, frame.encode_to_vec());
         assert_same_meaning(&bytes);
         if bits == 63 {
             let first = Received::from_bytes(&bytes).expect("valid").first_replies;
-            assert_eq!(first.into_iter().map(Replied::from).collect::<Vec<_>>(), replies, "they are read directly");
+            assert_eq!(
+                first.into_iter().map(Replied::from).collect::<Vec<_>>(),
+                replies,
+                "they are read directly"
+            );
         }
     }
 }
@@ -137,8 +148,9 @@ fn assert_same_requests(bytes: &[u8]) {
         let later = std::mem::take(&mut rest.requests).into_iter().map(decode_request);
         (first.chain(later).collect::<Vec<_>>(), rest)
     });
-    let generated = v1::ClientFrame::decode(bytes)
-        .map(|mut frame| (std::mem::take(&mut frame.requests).into_iter().map(decode_request).collect(), frame));
+    let generated = v1::ClientFrame::decode(bytes).map(|mut frame| {
+        (std::mem::take(&mut frame.requests).into_iter().map(decode_request).collect(), frame)
+    });
     assert_eq!(direct, generated, "{bytes:?}");
 }
 
@@ -150,7 +162,11 @@ fn requests_have_the_bytes_of_the_generated_code() {
         let bytes = encode_directly(&requests);
         assert_same_requests(&bytes);
         if bits == 63 {
-            assert_eq!(Requested::from_bytes(&bytes).expect("valid").first_requests.len(), 3, "they are read directly");
+            assert_eq!(
+                Requested::from_bytes(&bytes).expect("valid").first_requests.len(),
+                3,
+                "they are read directly"
+            );
         }
     }
 }
@@ -159,22 +175,35 @@ fn requests_have_the_bytes_of_the_generated_code() {
 fn other_requests_keep_their_bytes_and_their_place_in_the_frame() {
     let random = SimRandom::new(4);
     let read = |read| Op::Read { read, local: true, min_zxid: Zxid(9) };
-    let set = |seq, path: &str| Op::Write { seq, write: Write::Set { path: path.into(), data: None, version: 0 } };
-    for other in [read(Read::Exists("/a".into())), read(Read::Get(String::new())), set(1, ""), set(0, "/a")] {
+    let set = |seq, path: &str| Op::Write {
+        seq,
+        write: Write::Set { path: path.into(), data: None, version: 0 },
+    };
+    for other in
+        [read(Read::Exists("/a".into())), read(Read::Get(String::new())), set(1, ""), set(0, "/a")]
+    {
         let requests = [random_request(&random, 63), (Xid(1), other), random_request(&random, 63)];
         assert_same_requests(&encode_directly(&requests));
     }
-    let traced = v1::Request { trace: vec![1; 25].into(), ..encode_request(Xid(1), read(Read::Get("/a".into()))) };
+    let traced = v1::Request {
+        trace: vec![1; 25].into(),
+        ..encode_request(Xid(1), read(Read::Get("/a".into())))
+    };
     let mut bytes = BytesMut::new();
     direct::put_request(&traced, &mut bytes);
-    assert_eq!(Requested::from_bytes(&bytes).expect("valid").rest.requests, [traced], "its trace is kept");
+    assert_eq!(
+        Requested::from_bytes(&bytes).expect("valid").rest.requests,
+        [traced],
+        "its trace is kept"
+    );
 }
 
 #[test]
 fn changed_and_cut_requests_mean_the_same_as_for_the_generated_code() {
     let random = SimRandom::new(5);
     for _ in 0..100 {
-        let mut bytes = encode_directly(&[random_request(&random, 64), random_request(&random, 64)]);
+        let mut bytes =
+            encode_directly(&[random_request(&random, 64), random_request(&random, 64)]);
         v1::ClientFrame { acked: 5, ..Default::default() }.encode(&mut bytes).expect("it grows");
         for_each_damaged(bytes, assert_same_requests);
     }

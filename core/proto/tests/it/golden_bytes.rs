@@ -1,21 +1,21 @@
 //! Every message frozen as hex, and a round trip of every model value through its message.
 //!
-//! The bytes are the protocol: a line that changes here breaks existing clients, so lines are only added. Each line is
-//! checked in both directions.
+//! The bytes are the protocol: a line that changes here breaks existing clients, so lines are only
+//! added. Each line is checked in both directions.
 
 use std::fmt::Write as _;
 
 use bytes::Bytes;
 use prost::Message;
 use quorate_model::{
-    Acks, Acl, Answer, Call, CallAnswer, ChildEntry, Code, Compare, Create, CreateMode, Event, EventKind, Failure,
-    Identity, ListChildren, Notice, Permissions, Query, Read, Refusal, Reply, SessionId, Stat, Step, StepReply,
-    WatchKind, WatchMode, Write, Xid, Zxid,
+    Acks, Acl, Answer, Call, CallAnswer, ChildEntry, Code, Compare, Create, CreateMode, Event,
+    EventKind, Failure, Identity, ListChildren, Notice, Permissions, Query, Read, Refusal, Reply,
+    SessionId, Stat, Step, StepReply, WatchKind, WatchMode, Write, Xid, Zxid,
 };
 use quorate_proto::{
     convert::{
-        Body, Completed, Malformed, Op, Order, Refused, Replied, WatchMessage, decode_completion, decode_event,
-        decode_request, encode_completion, encode_event, encode_request,
+        Body, Completed, Malformed, Op, Order, Refused, Replied, WatchMessage, decode_completion,
+        decode_event, decode_request, encode_completion, encode_event, encode_request,
     },
     v1,
 };
@@ -28,7 +28,10 @@ fn hex(message: &impl Message) -> String {
 }
 
 fn unhex(text: &str) -> Vec<u8> {
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hex")).collect()
+    (0..text.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hex"))
+        .collect()
 }
 
 fn stat() -> Stat {
@@ -94,7 +97,10 @@ fn writes() -> Vec<Write> {
         Write::Set { path: "/a".into(), data: None, version: 5 },
         Write::SetAcl {
             path: "/a".into(),
-            acl: vec![Acl { permissions: Permissions::READ, identity: Identity::new("ip", "10.0.0.0/8") }],
+            acl: vec![Acl {
+                permissions: Permissions::READ,
+                identity: Identity::new("ip", "10.0.0.0/8"),
+            }],
             version: 1,
         },
         Write::Multi(steps()),
@@ -136,7 +142,11 @@ fn reads() -> Vec<Read> {
         Read::Multi(vec![Read::Get("/a".into()), Read::WhoAmI]),
         Read::WhoAmI,
         Read::Sync,
-        Read::Query(Query { instance: "lock".into(), method: "holder".into(), args: Bytes::from_static(b"k") }),
+        Read::Query(Query {
+            instance: "lock".into(),
+            method: "holder".into(),
+            args: Bytes::from_static(b"k"),
+        }),
     ]
 }
 
@@ -214,7 +224,10 @@ fn watch_messages() -> Vec<WatchMessage> {
         stat: stat(),
     };
     vec![
-        WatchMessage::Changed { event: event(EventKind::Created), value: Some((some("v"), stat())) },
+        WatchMessage::Changed {
+            event: event(EventKind::Created),
+            value: Some((some("v"), stat())),
+        },
         WatchMessage::Changed { event: event(EventKind::Deleted), value: None },
         WatchMessage::Changed { event: event(EventKind::DataChanged), value: Some((None, stat())) },
         WatchMessage::Changed { event: event(EventKind::ChildrenChanged), value: None },
@@ -223,7 +236,10 @@ fn watch_messages() -> Vec<WatchMessage> {
         WatchMessage::Resync(Zxid(22)),
         WatchMessage::Ended(Code::NoAuth),
         WatchMessage::Progress(Zxid(23)),
-        WatchMessage::Changed { event: event(EventKind::Emitted), value: Some((some("p"), stat())) },
+        WatchMessage::Changed {
+            event: event(EventKind::Emitted),
+            value: Some((some("p"), stat())),
+        },
     ]
 }
 
@@ -240,7 +256,12 @@ fn orders() -> Vec<Order> {
     vec![
         order.clone(),
         Order { mode: WatchMode::OneShot, kind: WatchKind::Children, ..order.clone() },
-        Order { mode: WatchMode::Persistent, from: Some((Zxid(0), None)), with_values: true, ..order.clone() },
+        Order {
+            mode: WatchMode::Persistent,
+            from: Some((Zxid(0), None)),
+            with_values: true,
+            ..order.clone()
+        },
         Order { from: Some((Zxid(9), Some(0))), acl_events: true, ..order },
     ]
 }
@@ -251,7 +272,10 @@ fn golden() -> Vec<(&'static str, String)> {
         lines.push(("Request/Write", hex(&encode_request(Xid(5), Op::Write { seq: 6, write }))));
     }
     for read in reads() {
-        lines.push(("Request/Read", hex(&encode_request(Xid(5), Op::Read { read, local: true, min_zxid: Zxid(8) }))));
+        lines.push((
+            "Request/Read",
+            hex(&encode_request(Xid(5), Op::Read { read, local: true, min_zxid: Zxid(8) })),
+        ));
     }
     for reply in replies() {
         let replied = Replied { xid: Xid(5), zxid: Zxid(9), result: Ok(Body::Write(reply)) };
@@ -261,8 +285,12 @@ fn golden() -> Vec<(&'static str, String)> {
         let replied = Replied { xid: Xid(5), zxid: Zxid(9), result: Ok(Body::Read(answer)) };
         lines.push(("Reply/Read", hex(&v1::Reply::from(replied))));
     }
-    let refused = Refused { refusal: Refusal { code: Code::NoNode, step: Some(0) }, detail: "/a".into() };
-    lines.push(("Reply/Refused", hex(&v1::Reply::from(Replied { xid: Xid(5), zxid: Zxid(9), result: Err(refused) }))));
+    let refused =
+        Refused { refusal: Refusal { code: Code::NoNode, step: Some(0) }, detail: "/a".into() };
+    lines.push((
+        "Reply/Refused",
+        hex(&v1::Reply::from(Replied { xid: Xid(5), zxid: Zxid(9), result: Err(refused) })),
+    ));
     for message in watch_messages() {
         lines.push(("WatchEvent", hex(&encode_event(3, message))));
     }
@@ -339,7 +367,8 @@ fn completed() -> Completed {
 
 fn recipes() -> Vec<(&'static str, String)> {
     let bytes = Bytes::from_static;
-    let method = v1::Method { name: "acquire".into(), read_only: true, may_park: true, doc: "d".into() };
+    let method =
+        v1::Method { name: "acquire".into(), read_only: true, may_park: true, doc: "d".into() };
     let plugin = v1::Plugin {
         id: "i".into(),
         author_hash: "a".into(),
@@ -364,10 +393,20 @@ fn recipes() -> Vec<(&'static str, String)> {
         last_fault: "Trapped".into(),
         ..Default::default()
     };
-    let migration =
-        v1::Migration { to: "t".into(), from_version: 1, steps: 2, restarts: 3, failure: -4, detail: "d".into() };
-    let activate =
-        v1::ActivateRequest { instance: "n".into(), plugin: "i".into(), like: "l".into(), config: bytes(b"c") };
+    let migration = v1::Migration {
+        to: "t".into(),
+        from_version: 1,
+        steps: 2,
+        restarts: 3,
+        failure: -4,
+        detail: "d".into(),
+    };
+    let activate = v1::ActivateRequest {
+        instance: "n".into(),
+        plugin: "i".into(),
+        like: "l".into(),
+        config: bytes(b"c"),
+    };
     let listed = v1::ListRecipesReply {
         instances: vec![instance.clone()],
         plugins: vec![plugin.clone()],
@@ -376,14 +415,23 @@ fn recipes() -> Vec<(&'static str, String)> {
         standard_pending: false,
     };
     vec![
-        ("InstallRequest", hex(&v1::InstallRequest { component: bytes(b"w"), ..Default::default() })),
-        ("InstallRequest/signed", hex(&v1::InstallRequest { component: bytes(b"w"), signature: bytes(b"s") })),
+        (
+            "InstallRequest",
+            hex(&v1::InstallRequest { component: bytes(b"w"), ..Default::default() }),
+        ),
+        (
+            "InstallRequest/signed",
+            hex(&v1::InstallRequest { component: bytes(b"w"), signature: bytes(b"s") }),
+        ),
         ("InstallReply", hex(&v1::InstallReply { plugin: Some(plugin) })),
         ("PluginRequest", hex(&v1::PluginRequest { plugin: "i".into() })),
         ("ActivateRequest", hex(&activate)),
         ("InstanceRequest", hex(&v1::InstanceRequest { instance: "n".into() })),
         ("InstanceReply", hex(&v1::InstanceReply { instance: Some(instance) })),
-        ("Instance/migrating", hex(&v1::Instance { migration: Some(migration), ..Default::default() })),
+        (
+            "Instance/migrating",
+            hex(&v1::Instance { migration: Some(migration), ..Default::default() }),
+        ),
         ("ListRecipesRequest", hex(&v1::ListRecipesRequest { instance: "n".into() })),
         ("ListRecipesReply", hex(&listed)),
     ]
@@ -427,8 +475,22 @@ fn cluster() -> Vec<(&'static str, String)> {
         fault_margin: None,
     };
     let address = String::new();
-    let info = v1::SessionInfo { id: 1, timeout_ms: 2, node: 3, generation: 4, last_seq: 5, ephemerals: 6, address };
-    let chunk = v1::SnapshotChunk { data: Bytes::from_static(b"x"), offset: 1, total: 2, zxid: 3, digest: "d".into() };
+    let info = v1::SessionInfo {
+        id: 1,
+        timeout_ms: 2,
+        node: 3,
+        generation: 4,
+        last_seq: 5,
+        ephemerals: 6,
+        address,
+    };
+    let chunk = v1::SnapshotChunk {
+        data: Bytes::from_static(b"x"),
+        offset: 1,
+        total: 2,
+        zxid: 3,
+        digest: "d".into(),
+    };
     vec![
         ("StatusRequest", hex(&v1::StatusRequest {})),
         ("StatusReply", hex(&status)),
@@ -441,13 +503,19 @@ fn cluster() -> Vec<(&'static str, String)> {
         ("JoinTokenRequest", hex(&v1::JoinTokenRequest {})),
         ("JoinTokenReply", hex(&v1::JoinTokenReply { token: "t".into(), valid_seconds: 60 })),
         ("ListSessionsRequest", hex(&v1::ListSessionsRequest { after: 1, limit: 2 })),
-        ("ListSessionsReply", hex(&v1::ListSessionsReply { sessions: vec![info], more: true, zxid: 3 })),
+        (
+            "ListSessionsReply",
+            hex(&v1::ListSessionsReply { sessions: vec![info], more: true, zxid: 3 }),
+        ),
         ("CloseSessionRequest", hex(&v1::CloseSessionRequest { session: 1 })),
         ("CloseSessionReply", hex(&v1::CloseSessionReply { zxid: 1 })),
         ("SaveSnapshotRequest", hex(&v1::SaveSnapshotRequest {})),
         ("SnapshotChunk", hex(&chunk)),
         ("RecordRequest", hex(&v1::RecordRequest {})),
-        ("RecordingChunk", hex(&v1::RecordingChunk { data: Bytes::from_static(b"x"), offset: 1, total: 2 })),
+        (
+            "RecordingChunk",
+            hex(&v1::RecordingChunk { data: Bytes::from_static(b"x"), offset: 1, total: 2 }),
+        ),
         ("Frame", hex(&v1::Frame { kind: 1, data: Bytes::from_static(b"f"), quiet: false })),
     ]
 }
@@ -502,9 +570,11 @@ fn every_request_comes_back() {
 
 #[test]
 fn every_reply_comes_back() {
-    let good = replies().into_iter().map(Body::Write).chain(answers().into_iter().map(Body::Read)).map(Ok);
+    let good =
+        replies().into_iter().map(Body::Write).chain(answers().into_iter().map(Body::Read)).map(Ok);
     let bad = Code::ALL.iter().flat_map(|&code| {
-        [None, Some(0), Some(127)].map(|step| Err(Refused { refusal: Refusal { code, step }, detail: "why".into() }))
+        [None, Some(0), Some(127)]
+            .map(|step| Err(Refused { refusal: Refusal { code, step }, detail: "why".into() }))
     });
     for result in good.chain(bad) {
         let replied = Replied { xid: Xid(1), zxid: Zxid(2), result };
@@ -520,7 +590,10 @@ fn every_completion_comes_back() {
     }
     let notice = Notice { zxid: Zxid(5), index: 1, instance: "i".into(), payload: None };
     assert_eq!(Notice::from(v1::Notice::from(notice.clone())), notice);
-    assert_eq!(decode_completion(v1::Completion::default()).expect_err("no answer").field, "Completion.answer");
+    assert_eq!(
+        decode_completion(v1::Completion::default()).expect_err("no answer").field,
+        "Completion.answer"
+    );
 }
 
 #[test]
@@ -549,7 +622,10 @@ fn malformed_messages_name_the_field() {
     let good = v1::Create::from(create(CreateMode::Persistent));
     assert_eq!(field(decode_request(v1::Request::default())), "Request.op");
     assert_eq!(
-        field(decode_request(v1::Request { seq: 0, ..write(v1::write::Write::CloseSession(v1::Empty {})) })),
+        field(decode_request(v1::Request {
+            seq: 0,
+            ..write(v1::write::Write::CloseSession(v1::Empty {}))
+        })),
         "Request.seq"
     );
     let bad = v1::Create { mode: 9, ..good.clone() };
@@ -566,8 +642,14 @@ fn malformed_messages_name_the_field() {
     let reply = v1::Reply { error: -1, ..v1::Reply::default() };
     assert_eq!(Replied::try_from(reply).expect_err("unknown code").field, "Reply.error");
     let order = v1::WatchOrder { from_index: Some(1), ..v1::WatchOrder::default() };
-    assert_eq!(Order::try_from(order).expect_err("index without zxid").field, "WatchOrder.from_index");
-    assert_eq!(decode_event(v1::WatchEvent::default()).expect_err("no event").field, "WatchEvent.event");
+    assert_eq!(
+        Order::try_from(order).expect_err("index without zxid").field,
+        "WatchOrder.from_index"
+    );
+    assert_eq!(
+        decode_event(v1::WatchEvent::default()).expect_err("no event").field,
+        "WatchEvent.event"
+    );
 }
 
 /// Debug output must not bring secrets into a log.
@@ -579,7 +661,10 @@ fn debug_hides_secrets() {
             secret: Bytes::from_static(b"hush"),
             timeout_ms: 1,
         })),
-        credentials: vec![v1::Credential { scheme: "digest".into(), auth: Bytes::from_static(b"hush") }],
+        credentials: vec![v1::Credential {
+            scheme: "digest".into(),
+            auth: Bytes::from_static(b"hush"),
+        }],
         ..v1::Hello::default()
     };
     let attach = v1::AttachSession { session: 1, secret: Bytes::from_static(b"hush") };

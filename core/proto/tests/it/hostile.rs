@@ -1,7 +1,8 @@
-//! Hostile bytes for the native protocol's decoders: they are refused, or decode to a value that survives a round trip.
+//! Hostile bytes for the native protocol's decoders: they are refused, or decode to a value that
+//! survives a round trip.
 //!
-//! The corpus is every frozen message (`golden_bytes.txt`), damaged many times by seed and read as every kind of
-//! message. Not here: sockets and size limits of frames (the server's tests).
+//! The corpus is every frozen message (`golden_bytes.txt`), damaged many times by seed and read as
+//! every kind of message. Not here: sockets and size limits of frames (the server's tests).
 
 use bytes::Bytes;
 use prost::Message;
@@ -13,10 +14,14 @@ use quorate_seam::sim::{SimRandom, mutated};
 
 fn corpus() -> Vec<Vec<u8>> {
     let unhex = |text: &str| -> Vec<u8> {
-        (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hex")).collect()
+        (0..text.len())
+            .step_by(2)
+            .map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hex"))
+            .collect()
     };
     let lines = include_str!("golden_bytes.txt").lines();
-    let all: Vec<_> = lines.filter_map(|line| line.split_once(' ')).filter(|(_, hex)| *hex != "-").collect();
+    let all: Vec<_> =
+        lines.filter_map(|line| line.split_once(' ')).filter(|(_, hex)| *hex != "-").collect();
     assert!(all.len() >= 50, "the corpus is there: {} messages", all.len());
     all.into_iter().map(|(_, hex)| unhex(hex)).collect()
 }
@@ -26,7 +31,8 @@ fn decode_as_server(frame: v1::ClientFrame) -> usize {
     let mut valid = 0;
     for request in frame.requests {
         if let Ok((xid, op)) = convert::decode_request(request) {
-            let again = convert::decode_request(convert::encode_request(xid, op.clone())).expect("what was accepted");
+            let again = convert::decode_request(convert::encode_request(xid, op.clone()))
+                .expect("what was accepted");
             assert_eq!(again, (xid, op));
             valid += 1;
         }
@@ -58,7 +64,10 @@ fn damaged_messages_are_refused_or_mean_something() {
                 valid += decode_as_server(frame);
             }
             if let Ok(request) = v1::Request::decode(bytes.clone()) {
-                valid += decode_as_server(v1::ClientFrame { requests: vec![request], ..Default::default() });
+                valid += decode_as_server(v1::ClientFrame {
+                    requests: vec![request],
+                    ..Default::default()
+                });
             }
             if let Ok(order) = v1::WatchOrder::decode(bytes.clone()) {
                 let _ = Order::try_from(order);
@@ -84,6 +93,7 @@ fn nesting_beyond_reason_is_refused() {
     for _ in 0..1_000 {
         read = v1::Read { read: Some(v1::read::Read::Multi(v1::MultiRead { reads: vec![read] })) };
     }
-    let request = v1::Request { xid: 1, op: Some(v1::request::Op::Read(read)), ..Default::default() };
+    let request =
+        v1::Request { xid: 1, op: Some(v1::request::Op::Read(read)), ..Default::default() };
     assert!(v1::Request::decode(Bytes::from(request.encode_to_vec())).is_err());
 }

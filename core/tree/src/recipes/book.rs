@@ -8,9 +8,9 @@
 //! | tickets | (session, seq) -> a deferred call: waiting to run, parked, or answered and not acknowledged |
 //! | notices | messages of recipes to a session, until acknowledged |
 //!
-//! Every record is one term of the digest: the hash of its key and its postcard bytes. Indexes (which timer is due,
-//! which instance has something to run) are derived from the records and are in neither digest nor snapshot. Each
-//! mutator keeps both up to date. A clone is O(1).
+//! Every record is one term of the digest: the hash of its key and its postcard bytes. Indexes
+//! (which timer is due, which instance has something to run) are derived from the records and are
+//! in neither digest nor snapshot. Each mutator keeps both up to date. A clone is O(1).
 //!
 //! Not here: what calls do (`state/calls.rs`), what a run may access (`scope.rs`), znodes.
 
@@ -40,8 +40,8 @@ pub(crate) use contents::{Restored, RestoredInstance, RestoredMigration};
 pub(crate) use records::{Instance, Note, Pending, Ticket, TicketState, Timer, Upload};
 pub use records::{InstanceFacts, Plugin, Status};
 
-/// By how much the numbers of pending runs are raised to make room before the first one. This is so much that it happens
-/// only once until all of them have run.
+/// By how much the numbers of pending runs are raised to make room before the first one. This is so
+/// much that it happens only once until all of them have run.
 const PENDING_ROOM: u64 = 1 << 32;
 
 /// The records of recipes, with their indexes; see the module documentation.
@@ -157,9 +157,14 @@ impl RecipeState {
     /// Whether an instance uses a component, migrates to it, or may roll back to it.
     pub(crate) fn needs(&self, id: PluginId) -> bool {
         self.instances.values().any(|instance| {
-            let migration = instance.migration.as_ref().filter(|migration| migration.is_under_way());
-            [instance.core.plugin, instance.core.previous, migration.map(|migration| migration.facts.to)]
-                .contains(&Some(id))
+            let migration =
+                instance.migration.as_ref().filter(|migration| migration.is_under_way());
+            [
+                instance.core.plugin,
+                instance.core.previous,
+                migration.map(|migration| migration.facts.to),
+            ]
+            .contains(&Some(id))
         })
     }
 
@@ -172,7 +177,9 @@ impl RecipeState {
     }
 
     pub(crate) fn take_upload(&mut self) -> Option<Upload> {
-        self.upload.take().map(|upload| Arc::try_unwrap(upload).unwrap_or_else(|shared| (*shared).clone()))
+        self.upload
+            .take()
+            .map(|upload| Arc::try_unwrap(upload).unwrap_or_else(|shared| (*shared).clone()))
     }
 
     /// Returns the upload for a change in place; it is copied first if a view shares it.
@@ -204,8 +211,8 @@ impl RecipeState {
         self.index_instance(&name);
     }
 
-    /// Removes an instance with its timers, its migration, and the hooks and calls that it had still to run. The caller
-    /// handles its tickets.
+    /// Removes an instance with its timers, its migration, and the hooks and calls that it had
+    /// still to run. The caller handles its tickets.
     pub(crate) fn remove_instance(&mut self, name: &str) {
         let Some((name, instance)) = self.instances.remove_with_key(name) else { return };
         self.digest.sub(Self::core_term(&name, &instance.core));
@@ -239,7 +246,8 @@ impl RecipeState {
         self.index_instance(&name);
     }
 
-    /// Updates the index of due timers for an instance. Timers of an instance that isn't active are never due.
+    /// Updates the index of due timers for an instance. Timers of an instance that isn't active are
+    /// never due.
     fn index_timers(&mut self, name: &Arc<str>) {
         let Some(instance) = self.instances.get(name) else { return };
         for (timer, what) in &instance.timers {
@@ -255,7 +263,9 @@ impl RecipeState {
     /// Updates the other indexes for an instance.
     fn index_instance(&mut self, name: &Arc<str>) {
         let Some(instance) = self.instances.get(name) else { return };
-        for (index, belongs) in [(&mut self.busy, instance.is_busy()), (&mut self.migrating, instance.migrates())] {
+        for (index, belongs) in
+            [(&mut self.busy, instance.is_busy()), (&mut self.migrating, instance.migrates())]
+        {
             if belongs {
                 index.insert(Arc::clone(name));
             } else {
@@ -270,14 +280,17 @@ impl RecipeState {
         }
     }
 
-    /// Whether a component of an instance wants to be notified when a session ends that the instance knows.
+    /// Whether a component of an instance wants to be notified when a session ends that the
+    /// instance knows.
     pub(crate) fn wants_session_ends(&self, name: &str, component: Component) -> bool {
         let core = self.instances.get(name).map(|instance| &instance.core);
         let plugin = core.and_then(|core| match component {
             Component::Current => core.plugin,
             Component::CurrentOrLast => core.plugin.or(core.previous),
         });
-        plugin.and_then(|plugin| self.plugins.get(&plugin)).is_some_and(|p| p.descriptor.session_closed.is_some())
+        plugin
+            .and_then(|plugin| self.plugins.get(&plugin))
+            .is_some_and(|p| p.descriptor.session_closed.is_some())
     }
 
     /// Instances that are notified of the end of every session, in order.
@@ -336,8 +349,8 @@ impl RecipeState {
         }
     }
 
-    /// Keeps a [`Pending::SetAside`] outside of the instance's queue. The same record is kept only once, so that a timer
-    /// that is set again and again doesn't use up the room.
+    /// Keeps a [`Pending::SetAside`] outside of the instance's queue. The same record is kept only
+    /// once, so that a timer that is set again and again doesn't use up the room.
     pub(crate) fn set_aside(&mut self, name: &str, hook: Pending) {
         let Some(instance) = self.instances.get_mut(name).map(Arc::make_mut) else { return };
         if instance.set_aside.iter().all(|known| **known != hook) {
@@ -370,7 +383,10 @@ impl RecipeState {
     /// The digest terms of a migration's facts and of all its steps.
     fn migration_term(name: &str, migration: &Migration) -> Digest {
         let mut sum = record(b'g', &name, &migration.facts);
-        migration.steps.iter().for_each(|(number, step)| sum.add(Self::step_term(name, *number, step)));
+        migration
+            .steps
+            .iter()
+            .for_each(|(number, step)| sum.add(Self::step_term(name, *number, step)));
         sum
     }
 
@@ -413,7 +429,10 @@ impl RecipeState {
             migration.clear();
             migration.facts.failure = Some(failure);
         });
-        let was = self.instances.get(name).and_then(|instance| Some(instance.migration.as_ref()?.facts.was));
+        let was = self
+            .instances
+            .get(name)
+            .and_then(|instance| Some(instance.migration.as_ref()?.facts.was));
         self.update(name, |core| {
             core.status = was.unwrap_or(core.status);
             core.last_fault = Some(code);
@@ -421,7 +440,14 @@ impl RecipeState {
     }
 
     /// Stores what a step did. `size`: the number of its effects and their bytes.
-    pub(crate) fn put_step(&mut self, name: &str, step: Step, size: (u64, u64), cursor: Option<Bytes>, draft: Tree) {
+    pub(crate) fn put_step(
+        &mut self,
+        name: &str,
+        step: Step,
+        size: (u64, u64),
+        cursor: Option<Bytes>,
+        draft: Tree,
+    ) {
         let Some(instance) = self.instances.get_mut(name).map(Arc::make_mut) else { return };
         let Some(mut shared) = instance.migration.take() else { return };
         let migration = Arc::make_mut(&mut shared);
@@ -463,7 +489,8 @@ impl RecipeState {
         });
     }
 
-    /// Does the same for the instance to which a changed znode belongs. An emitted event changes no znode.
+    /// Does the same for the instance to which a changed znode belongs. An emitted event changes no
+    /// znode.
     pub(crate) fn restart_migration_at(&mut self, kind: EventKind, path: &str) {
         if kind == EventKind::Emitted {
             return;
@@ -477,7 +504,8 @@ impl RecipeState {
     /// Does the same for instances whose drafts have znodes of a session that ends.
     pub(crate) fn restart_migrations_of_session(&mut self, session: SessionId) {
         for name in self.migrating() {
-            let migration = self.instances.get(&name).and_then(|instance| instance.migration.as_ref());
+            let migration =
+                self.instances.get(&name).and_then(|instance| instance.migration.as_ref());
             if migration.is_some_and(|migration| migration.owns(session)) {
                 self.restart_migration(&name);
             }
@@ -519,7 +547,8 @@ impl RecipeState {
         due.filter_map(|(_, id)| self.parked.get(id).copied()).collect()
     }
 
-    /// When something has to run, in replicated ms: 0 for now; `None` if no timer or deadline is set.
+    /// When something has to run, in replicated ms: 0 for now; `None` if no timer or deadline is
+    /// set.
     pub(crate) fn next_wake(&self) -> Option<u64> {
         if !self.busy.is_empty() {
             return Some(0);

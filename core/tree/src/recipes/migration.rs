@@ -1,17 +1,18 @@
 //! [`Migration`]: moves an instance to a component with another layout of its state.
 //!
-//! The new component's `migrate` runs step by step, as many steps in an entry as fit, on a *draft*: a copy of the
-//! instance's znodes with the changes of the steps so far. What the steps did is kept as their effects, which are all
-//! applied in the entry of the last step. Until then they are invisible, and the old component answers queries from the
-//! unchanged state. If a step fails or the migration exceeds its limits, the instance keeps its state, component and
-//! status.
+//! The new component's `migrate` runs step by step, as many steps in an entry as fit, on a *draft*:
+//! a copy of the instance's znodes with the changes of the steps so far. What the steps did is kept
+//! as their effects, which are all applied in the entry of the last step. Until then they are
+//! invisible, and the old component answers queries from the unchanged state. If a step fails or
+//! the migration exceeds its limits, the instance keeps its state, component and status.
 //!
-//! Calls and timers wait meanwhile. What the server itself removes (the ephemerals and parked calls of a session that
-//! ends, znodes whose TTL ends) is removed at once. The old component runs the hooks for it, because the state still
-//! has its layout. Then the migration restarts, since its steps may have read what is gone.
+//! Calls and timers wait meanwhile. What the server itself removes (the ephemerals and parked calls
+//! of a session that ends, znodes whose TTL ends) is removed at once. The old component runs the
+//! hooks for it, because the state still has its layout. Then the migration restarts, since its
+//! steps may have read what is gone.
 //!
-//! The effects are records, in digest and snapshot. The draft is derived from them and from the tree, and is in
-//! neither. Not here: what starts and continues a migration (`state/migration.rs`).
+//! The effects are records, in digest and snapshot. The draft is derived from them and from the
+//! tree, and is in neither. Not here: what starts and continues a migration (`state/migration.rs`).
 
 use std::sync::Arc;
 
@@ -57,7 +58,17 @@ pub struct MigrationFacts {
 
 impl MigrationFacts {
     pub(crate) fn new(to: PluginId, from: u32, was: Status) -> Self {
-        Self { to, from, was, steps: 0, restarts: 0, failure: None, cursor: None, writes: 0, bytes: 0 }
+        Self {
+            to,
+            from,
+            was,
+            steps: 0,
+            restarts: 0,
+            failure: None,
+            cursor: None,
+            writes: 0,
+            bytes: 0,
+        }
     }
 }
 
@@ -93,14 +104,21 @@ pub(crate) struct Migration {
 
 impl Migration {
     pub(crate) fn new(facts: MigrationFacts) -> Self {
-        Self { facts, steps: OrdMap::new(), draft: None, earlier: Earlier::default(), owners: OrdSet::new() }
+        Self {
+            facts,
+            steps: OrdMap::new(),
+            draft: None,
+            earlier: Earlier::default(),
+            owners: OrdSet::new(),
+        }
     }
 
     pub(crate) fn is_under_way(&self) -> bool {
         self.facts.failure.is_none()
     }
 
-    /// Whether a restart would discard anything. Only the facts are checked, because they are the same on all nodes.
+    /// Whether a restart would discard anything. Only the facts are checked, because they are the
+    /// same on all nodes.
     pub(crate) fn has_begun(&self) -> bool {
         self.facts.cursor.is_some() || self.facts.writes > 0
     }
@@ -129,14 +147,21 @@ impl Migration {
         for step in self.steps.values() {
             let context = Context::of_server(step.zxid, step.wall_ms, step.tick_ms);
             let mut edit = Edit::new(&mut draft, context);
-            step.effects.iter().try_for_each(|effect| repeat(&mut edit, root, step.tick_ms, effect))?;
+            step.effects
+                .iter()
+                .try_for_each(|effect| repeat(&mut edit, root, step.tick_ms, effect))?;
         }
         Ok(draft)
     }
 }
 
 /// Applies an effect of a step to a tree. Effects that don't change the tree are skipped.
-pub(crate) fn repeat(edit: &mut Edit<'_>, root: &str, tick_ms: u64, effect: &Effect) -> Result<(), Code> {
+pub(crate) fn repeat(
+    edit: &mut Edit<'_>,
+    root: &str,
+    tick_ms: u64,
+    effect: &Effect,
+) -> Result<(), Code> {
     match effect {
         Effect::Create { path, data, life } => {
             edit.create_for_recipe(path, false, data, life.kind(tick_ms), root).map(drop)

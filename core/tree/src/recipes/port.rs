@@ -14,14 +14,15 @@ pub trait Recipes: Send + Sync {
     /// The engine epochs that this build can run.
     fn epochs(&self) -> RangeInclusive<u32>;
 
-    /// Starts to prepare a component in the background, and returns at once. Repeating it is harmless.
+    /// Starts to prepare a component in the background, and returns at once. Repeating it is
+    /// harmless.
     fn prepare(&self, plugin: PluginId, component: &Arc<[u8]>);
 
     /// Releases a component that is no longer installed.
     fn forget(&self, plugin: PluginId);
 
-    /// Runs one export, after waiting for the component to be ready if necessary. The scope is always returned; the
-    /// caller decides by the result whether its effects count.
+    /// Runs one export, after waiting for the component to be ready if necessary. The scope is
+    /// always returned; the caller decides by the result whether its effects count.
     fn run(
         &self,
         plugin: PluginId,
@@ -44,7 +45,13 @@ impl Recipes for NoRecipes {
 
     fn forget(&self, _: PluginId) {}
 
-    fn run(&self, plugin: PluginId, _: &Arc<[u8]>, _: &Export, scope: Scope) -> (Scope, Result<Ran, NodeFault>) {
+    fn run(
+        &self,
+        plugin: PluginId,
+        _: &Arc<[u8]>,
+        _: &Export,
+        scope: Scope,
+    ) -> (Scope, Result<Ran, NodeFault>) {
         (scope, Err(NodeFault(format!("it has no engine for component {plugin}"))))
     }
 }

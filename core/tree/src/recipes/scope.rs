@@ -1,12 +1,13 @@
 //! [`Scope`]: everything that one run of a recipe may access: the instance's own subtree, its parked calls and timers.
 //!
-//! It is an owned value, so that a host can keep it beside the guest while it runs. Writes to the tree change the tree
-//! in the scope, each recorded with what it replaced, and are undone together. Everything else is recorded as an
-//! [`Effect`] and applied only if the run succeeds. The list of effects is the run's whole write set, in order. It can
-//! be encoded, and it is what is compared when runs are compared between machines.
+//! It is an owned value, so that a host can keep it beside the guest while it runs. Writes to the
+//! tree change the tree in the scope, each recorded with what it replaced, and are undone together.
+//! Everything else is recorded as an [`Effect`] and applied only if the run succeeds. The list of
+//! effects is the run's whole write set, in order. It can be encoded, and it is what is compared
+//! when runs are compared between machines.
 //!
-//! Every answer depends only on the state and the entry: children are ordered by their bytes, time is replicated time,
-//! randomness comes from the entry's seed.
+//! Every answer depends only on the state and the entry: children are ordered by their bytes, time
+//! is replicated time, randomness comes from the entry's seed.
 //!
 //! Not here: fuel (the host charges it), and how the effects are applied (`state/calls.rs`).
 
@@ -25,7 +26,9 @@ use quorate_model::{CallAnswer, SessionId, Zxid, limits, path};
 use crate::{
     recipes::book::{Instance, RecipeState},
     types::{
-        effects::{CallerView, Effect, NODE_BYTES, OverLimit, ParkedCall, Remaining, TimerError, TreeError},
+        effects::{
+            CallerView, Effect, NODE_BYTES, OverLimit, ParkedCall, Remaining, TimerError, TreeError,
+        },
         recipe::{Export, clip},
     },
     znodes::{
@@ -36,9 +39,9 @@ use crate::{
 };
 
 pub(crate) use types::{
-    CHANGES_FACTOR_MAX, COMPLETES_MAX, EVENT_MAX_BYTES, EVENTS_MAX, Earlier, HOST_CALLS_MAX, LIST_MAX, Mode,
-    NOTE_MAX_BYTES, READ_MAX_BYTES, RunContext, TIMER_MAX_BYTES, TIMER_SETS_MAX, TIMERS_RESERVED, TimerReserve,
-    WRITE_MAX_BYTES, WRITES_MAX,
+    CHANGES_FACTOR_MAX, COMPLETES_MAX, EVENT_MAX_BYTES, EVENTS_MAX, Earlier, HOST_CALLS_MAX,
+    LIST_MAX, Mode, NOTE_MAX_BYTES, READ_MAX_BYTES, RunContext, TIMER_MAX_BYTES, TIMER_SETS_MAX,
+    TIMERS_RESERVED, TimerReserve, WRITE_MAX_BYTES, WRITES_MAX,
 };
 
 /// What is left of each limit.
@@ -68,7 +71,8 @@ pub struct Scope {
     completed: BTreeSet<Zxid>,
     timers: BTreeMap<Arc<str>, bool>,
     timer_count: usize,
-    /// Whether the run may use the timers that are reserved beyond the limit for work that must go on.
+    /// Whether the run may use the timers that are reserved beyond the limit for work that must go
+    /// on.
     timer_reserve: TimerReserve,
     /// The budget of this run as a multiple of the usual one.
     budget_factor: u32,
@@ -121,8 +125,8 @@ impl Scope {
         }
     }
 
-    /// Takes into account what earlier steps of a migration did to calls and timers. The tree has their other changes
-    /// already.
+    /// Takes into account what earlier steps of a migration did to calls and timers. The tree has
+    /// their other changes already.
     pub(crate) fn follow(&mut self, earlier: Earlier) {
         self.timer_count = self.timer_count.saturating_add_signed(earlier.timers_more as isize);
         self.earlier = earlier;
@@ -133,7 +137,8 @@ impl Scope {
         self.budget_factor = factor;
         self.budget.calls *= factor;
 
-        // What a run reads and changes stays in memory until the entry is applied, so these limits grow less.
+        // What a run reads and changes stays in memory until the entry is applied, so these limits
+        // grow less.
         let factor = factor.min(CHANGES_FACTOR_MAX);
         self.budget.read *= factor as usize;
         self.budget.written *= factor as usize;
@@ -173,7 +178,8 @@ impl Scope {
         HOST_CALLS_MAX * self.budget_factor - self.budget.calls
     }
 
-    /// Undoes all changes that the run made to the tree. `changes`: the number of the entry's changes before the run.
+    /// Undoes all changes that the run made to the tree. `changes`: the number of the entry's
+    /// changes before the run.
     pub(crate) fn undo_changes(&mut self, changes: usize) {
         for (path, old) in std::mem::take(&mut self.undo).into_iter().rev() {
             self.tree.replace(&path, old);
@@ -193,8 +199,8 @@ impl Scope {
         if self.mode == Mode::Describe { Err(OverLimit) } else { Ok(()) }
     }
 
-    /// Counts a host call that changes something besides the tree. It ends a query, because these calls have no error
-    /// for that.
+    /// Counts a host call that changes something besides the tree. It ends a query, because these
+    /// calls have no error for that.
     fn charge_change(&mut self) -> Result<(), OverLimit> {
         self.charge_call()?;
         if self.mode == Mode::Write { Ok(()) } else { Err(OverLimit) }
@@ -263,7 +269,11 @@ impl Scope {
     /// What the run may still do.
     pub fn remaining(&mut self) -> Result<Remaining, OverLimit> {
         self.charge_call()?;
-        Ok(Remaining { writes: self.budget.writes, events: self.budget.events, completions: self.budget.completes })
+        Ok(Remaining {
+            writes: self.budget.writes,
+            events: self.budget.events,
+            completions: self.budget.completes,
+        })
     }
 
     /// Counts a line that the guest logged as a host call.
@@ -285,7 +295,8 @@ impl Scope {
                 self.charge_written(failure.detail.len())?;
             }
         }
-        let is_over = self.earlier.completed.contains(&call) || !self.instance.parked.contains(&call);
+        let is_over =
+            self.earlier.completed.contains(&call) || !self.instance.parked.contains(&call);
         if is_over || !self.completed.insert(call) {
             return Ok(false);
         }
@@ -294,15 +305,22 @@ impl Scope {
         Ok(true)
     }
 
-    /// Returns parked calls of this instance with numbers above `after`, in the order in which they were made, at most
-    /// `limit`: those with this tag, or all.
-    pub fn parked(&mut self, tag: Option<&str>, after: Option<Zxid>, limit: u32) -> Result<Vec<ParkedCall>, OverLimit> {
+    /// Returns parked calls of this instance with numbers above `after`, in the order in which they
+    /// were made, at most `limit`: those with this tag, or all.
+    pub fn parked(
+        &mut self,
+        tag: Option<&str>,
+        after: Option<Zxid>,
+        limit: u32,
+    ) -> Result<Vec<ParkedCall>, OverLimit> {
         self.charge_call()?;
         let after = after.unwrap_or_default();
         let mut found = Vec::new();
         let mut bytes = 0;
         let ids: Box<dyn Iterator<Item = Zxid> + '_> = match tag {
-            None => Box::new(self.instance.parked.range((Bound::Excluded(after), Bound::Unbounded)).copied()),
+            None => Box::new(
+                self.instance.parked.range((Bound::Excluded(after), Bound::Unbounded)).copied(),
+            ),
             Some(tag) => {
                 let tag: Arc<str> = tag.into();
                 let from = (Bound::Excluded((Arc::clone(&tag), after)), Bound::Unbounded);
@@ -337,11 +355,19 @@ impl Scope {
     // ---- timers
 
     /// Sets a timer, or replaces the one with this name.
-    pub fn set_timer(&mut self, name: &str, at_ms: u64, payload: Bytes) -> Result<Result<(), TimerError>, OverLimit> {
+    pub fn set_timer(
+        &mut self,
+        name: &str,
+        at_ms: u64,
+        payload: Bytes,
+    ) -> Result<Result<(), TimerError>, OverLimit> {
         self.charge_change()?;
         self.charge_written(payload.len() + name.len())?;
         self.budget.timers = self.budget.timers.checked_sub(1).ok_or(OverLimit)?;
-        if payload.len() > TIMER_MAX_BYTES || name.is_empty() || name.len() > limits::RECIPE_NAME_MAX_BYTES {
+        if payload.len() > TIMER_MAX_BYTES
+            || name.is_empty()
+            || name.len() > limits::RECIPE_NAME_MAX_BYTES
+        {
             return Ok(Err(TimerError::TooLarge));
         }
         // A timer for the current tick is allowed, and fires in an entry of its own.
@@ -392,7 +418,10 @@ impl Scope {
         self.charge_change()?;
         self.event(payload.len())?;
         let full = format!("{}/events/{topic}", self.instance.core.root);
-        if topic.contains('/') || topic.len() > limits::RECIPE_NAME_MAX_BYTES || path::validate(&full).is_err() {
+        if topic.contains('/')
+            || topic.len() > limits::RECIPE_NAME_MAX_BYTES
+            || path::validate(&full).is_err()
+        {
             return Err(OverLimit);
         }
         self.effects.push(Effect::Emit { topic: topic.to_owned(), payload });

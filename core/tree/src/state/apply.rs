@@ -1,11 +1,12 @@
 //! [`State::apply`]: the only entry point for writes.
 //!
-//! Deterministic: the same state and entry give the same state, answers and changes on every node, in every run. Total:
-//! every command that decodes can be applied; a refusal is a result and counts as applied. If something impossible
-//! happens (an entry out of order), it panics and the node stops, because it could only guess how to continue.
+//! Deterministic: the same state and entry give the same state, answers and changes on every node,
+//! in every run. Total: every command that decodes can be applied; a refusal is a result and counts
+//! as applied. If something impossible happens (an entry out of order), it panics and the node
+//! stops, because it could only guess how to continue.
 //!
-//! Step 8 of a write in ARCHITECTURE.md. Not here: clocks, logging, I/O, and the delivery of the results (`applied.rs`
-//! defines them, the server delivers them).
+//! Step 8 of a write in ARCHITECTURE.md. Not here: clocks, logging, I/O, and the delivery of the
+//! results (`applied.rs` defines them, the server delivers them).
 
 use std::sync::Arc;
 
@@ -14,8 +15,8 @@ use quorate_model::{Code, Failure, Identity, Refusal, Reply, SessionId, Write, Z
 use crate::{
     recipes::port::Recipes,
     state::{
-        FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_SIGNED_RECIPES, Meta, State,
-        calls::ApplyContext,
+        FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_SIGNED_RECIPES, Meta,
+        State, calls::ApplyContext,
     },
     types::{
         access::AccessOrder,
@@ -34,9 +35,15 @@ impl State {
     /// Applies one entry.
     ///
     /// Before:  `zxid` is greater than the last one (asserted); `term` is that of the entry.
-    /// After:   `last_zxid` is `zxid`; `wall_ms` and `tick_ms` are at least the stamp's; `invariants()` hold.
-    /// Errors:  none; refusals are in the result.
-    pub fn apply(&mut self, zxid: Zxid, term: u64, command: &Command, recipes: &dyn Recipes) -> Applied {
+    /// After:   `last_zxid` is `zxid`; `wall_ms` and `tick_ms` are at least the stamp's;
+    /// `invariants()` hold. Errors:  none; refusals are in the result.
+    pub fn apply(
+        &mut self,
+        zxid: Zxid,
+        term: u64,
+        command: &Command,
+        recipes: &dyn Recipes,
+    ) -> Applied {
         self.advance(zxid);
         self.meta.wall_ms = self.meta.wall_ms.max(command.stamp.wall_ms);
         self.meta.tick_ms = self.meta.tick_ms.max(command.stamp.tick_ms);
@@ -53,9 +60,12 @@ impl State {
                 // Void if the expiry was decided in another term (rules.md 15).
                 if *decided == term {
                     let same = |(id, generation): &&(SessionId, u32)| {
-                        self.sessions.get(*id).is_some_and(|session| session.generation == *generation)
+                        self.sessions
+                            .get(*id)
+                            .is_some_and(|session| session.generation == *generation)
                     };
-                    let ending: Vec<SessionId> = sessions.iter().filter(same).map(|(id, _)| *id).collect();
+                    let ending: Vec<SessionId> =
+                        sessions.iter().filter(same).map(|(id, _)| *id).collect();
                     self.end(&ending, CloseReason::Expired, &mut turn, &mut applied);
                 }
             }
@@ -73,13 +83,17 @@ impl State {
             Body::Tick => {}
             Body::SetFeature { level, origin } => {
                 let raised = *level > self.meta.feature_level;
-                let bounds_hooks =
-                    self.meta.feature_level < FEATURE_LEVEL_BOUNDED_HOOKS && *level >= FEATURE_LEVEL_BOUNDED_HOOKS;
+                let bounds_hooks = self.meta.feature_level < FEATURE_LEVEL_BOUNDED_HOOKS
+                    && *level >= FEATURE_LEVEL_BOUNDED_HOOKS;
                 self.meta.feature_level = self.meta.feature_level.max(*level);
                 if bounds_hooks {
                     self.resume_instances_with_large_hooks(&mut turn);
                 }
-                let reply = if raised { OriginReply::Done } else { OriginReply::Refused(Code::BadArguments) };
+                let reply = if raised {
+                    OriginReply::Done
+                } else {
+                    OriginReply::Refused(Code::BadArguments)
+                };
                 answer(&mut applied, *origin, reply);
             }
             Body::Init { cluster, zxid_base } => {
@@ -98,8 +112,8 @@ impl State {
                 answer(&mut applied, *origin, reply);
             }
             Body::Config { servers, origin } => {
-                // Refused below the feature level that introduced it, the same on all nodes (rules.md 5). No older log
-                // contains it.
+                // Refused below the feature level that introduced it, the same on all nodes
+                // (rules.md 5). No older log contains it.
                 let reply = if self.meta.feature_level >= FEATURE_LEVEL_SIGNED_RECIPES {
                     self.edit_as_server(&mut turn, |edit| edit.configure(servers));
                     OriginReply::Done
@@ -149,7 +163,13 @@ impl State {
         self.callers.rights(&self.access, identities, self.meta.wall_ms).map(Some)
     }
 
-    fn write(&mut self, caller: &Caller, write: &Write, turn: &mut ApplyContext<'_>, applied: &mut Applied) -> Verdict {
+    fn write(
+        &mut self,
+        caller: &Caller,
+        write: &Write,
+        turn: &mut ApplyContext<'_>,
+        applied: &mut Applied,
+    ) -> Verdict {
         match self.sessions.admit(caller.session, caller.generation, caller.seq) {
             // The answer of a deferred call is not among the recorded answers (rules.md 18).
             Admission::Answer(Verdict::Ignored(Code::Stale))
@@ -188,7 +208,9 @@ impl State {
                 let caller = Caller { identities: Arc::clone(identities), ..caller.clone() };
                 self.call(&caller, call, turn, applied).map_err(Refusal::from)
             }
-            Write::Cancel { seq } => self.cancel(caller.session, *seq, turn, applied).map_err(Refusal::from),
+            Write::Cancel { seq } => {
+                self.cancel(caller.session, *seq, turn, applied).map_err(Refusal::from)
+            }
             Write::Acknowledge(acks) => {
                 self.acknowledge(caller.session, acks);
                 Ok(Reply::Acknowledged)
@@ -199,8 +221,8 @@ impl State {
         Verdict::Answered { zxid, result }
     }
 
-    /// Changes the tree on behalf of a session. This must be the first change of the entry, because a refused multi
-    /// takes back all changes of the entry.
+    /// Changes the tree on behalf of a session. This must be the first change of the entry, because
+    /// a refused multi takes back all changes of the entry.
     fn edit<T>(
         &mut self,
         session: SessionId,
@@ -234,21 +256,27 @@ impl State {
     ) -> T {
         let context = Context::of_server(self.meta.last_zxid, self.meta.wall_ms, self.meta.tick_ms);
         let before = turn.changes.len();
-        let mut edit = Edit::resume(&mut self.tree, context, std::mem::take(&mut turn.changes), None);
+        let mut edit =
+            Edit::resume(&mut self.tree, context, std::mem::take(&mut turn.changes), None);
         let result = change(&mut edit);
         turn.changes = edit.changes;
         self.restart_affected_migrations(&turn.changes, before);
         result
     }
 
-    /// Opens a session, or returns the one that this nonce opened before. In that case nothing changes, so that a late
-    /// repetition doesn't take the session from the connection that has attached it since.
+    /// Opens a session, or returns the one that this nonce opened before. In that case nothing
+    /// changes, so that a late repetition doesn't take the session from the connection that has
+    /// attached it since.
     fn open(&mut self, open: &OpenSession, applied: &mut Applied) {
         let known = self.sessions.by_nonce(open.nonce);
         let reply = match known {
-            Some((_, session)) if session.secret_hash != open.secret_hash => OriginReply::Refused(Code::AuthFailed),
+            Some((_, session)) if session.secret_hash != open.secret_hash => {
+                OriginReply::Refused(Code::AuthFailed)
+            }
             Some((id, session)) => opened(id, session),
-            None if !(limits::SESSION_TIMEOUT_MIN_MS..=limits::SESSION_TIMEOUT_MAX_MS).contains(&open.timeout_ms) => {
+            None if !(limits::SESSION_TIMEOUT_MIN_MS..=limits::SESSION_TIMEOUT_MAX_MS)
+                .contains(&open.timeout_ms) =>
+            {
                 OriginReply::Refused(Code::BadArguments)
             }
             None => {
@@ -274,13 +302,16 @@ impl State {
         answer(applied, open.origin, reply);
     }
 
-    /// Attaches a session. A node proposes an attach again if the first proposal may have been lost. The repetition
-    /// gets the same answer, because another generation would take the session from the connection that just got it.
+    /// Attaches a session. A node proposes an attach again if the first proposal may have been
+    /// lost. The repetition gets the same answer, because another generation would take the session
+    /// from the connection that just got it.
     fn attach(&mut self, attach: &Attach, applied: &mut Applied) {
         let id = attach.session;
         let reply = match self.sessions.get(id) {
             None => OriginReply::Refused(Code::SessionExpired),
-            Some(session) if session.secret_hash != attach.secret_hash => OriginReply::Refused(Code::AuthFailed),
+            Some(session) if session.secret_hash != attach.secret_hash => {
+                OriginReply::Refused(Code::AuthFailed)
+            }
             Some(session) if Some(attach.origin) == session.attached_by() => attached(id, session),
             Some(_) => {
                 self.sessions.update(id, |session| {
@@ -300,18 +331,28 @@ impl State {
         answer(applied, attach.origin, reply);
     }
 
-    /// Ends those of these sessions that are open. Their ephemerals and parked calls are removed in the same entry
-    /// (rules.md 15). Then the recipes' hooks run, as far as the entry's fuel lasts.
-    fn end(&mut self, sessions: &[SessionId], why: CloseReason, turn: &mut ApplyContext<'_>, applied: &mut Applied) {
+    /// Ends those of these sessions that are open. Their ephemerals and parked calls are removed in
+    /// the same entry (rules.md 15). Then the recipes' hooks run, as far as the entry's fuel lasts.
+    fn end(
+        &mut self,
+        sessions: &[SessionId],
+        why: CloseReason,
+        turn: &mut ApplyContext<'_>,
+        applied: &mut Applied,
+    ) {
         let mut open = sessions.to_vec();
         open.retain(|session| self.sessions.get(*session).is_some());
         let notified = self.remove_session_calls(&open, why);
         for &session in &open {
             if self.sessions.remove(session) {
-                applied.sessions.push(SessionNews::Ended { session, expired: why == CloseReason::Expired });
+                applied
+                    .sessions
+                    .push(SessionNews::Ended { session, expired: why == CloseReason::Expired });
             }
         }
-        self.edit_as_server(turn, |edit| sessions.iter().for_each(|&session| edit.remove_ephemerals(session)));
+        self.edit_as_server(turn, |edit| {
+            sessions.iter().for_each(|&session| edit.remove_ephemerals(session))
+        });
         for instance in notified {
             self.run_pending(&instance, turn, applied);
         }
@@ -341,7 +382,12 @@ fn attached(session: SessionId, found: &Session) -> OriginReply {
 }
 
 fn session_attached(session: SessionId, found: &Session) -> SessionNews {
-    SessionNews::Attached { session, generation: found.generation, timeout_ms: found.timeout_ms, node: found.node }
+    SessionNews::Attached {
+        session,
+        generation: found.generation,
+        timeout_ms: found.timeout_ms,
+        node: found.node,
+    }
 }
 
 #[cfg(test)]

@@ -1,16 +1,17 @@
-//! Tests of apply: sessions, exactly-once, the order of checks, multi, transactions, quotas, sweeps.
+//! Tests of apply: sessions, exactly-once, the order of checks, multi, transactions, quotas,
+//! sweeps.
 //!
 //! [`Bench`] applies commands one after the other and checks every invariant after each.
 
 use bytes::Bytes;
 use quorate_model::{
-    Acl, Answer, Code, Compare, Create, CreateMode, EventKind, Identity, ListChildren, NodeId, Permissions, Read,
-    Refusal, Reply, SessionId, Stat, Step, StepReply, Write, Zxid, limits,
+    Acl, Answer, Code, Compare, Create, CreateMode, EventKind, Identity, ListChildren, NodeId,
+    Permissions, Read, Refusal, Reply, SessionId, Stat, Step, StepReply, Write, Zxid, limits,
 };
 
 use crate::{
-    Applied, Body, Caller, Change, Command, Digest, History, Origin, OriginReply, SessionNews, Stamp, State, Subject,
-    Verdict,
+    Applied, Body, Caller, Change, Command, Digest, History, Origin, OriginReply, SessionNews,
+    Stamp, State, Subject, Verdict,
     recipes::port::NoRecipes,
     types::{
         command::{Attach, OpenSession},
@@ -34,13 +35,19 @@ impl Bench {
 
     pub(crate) fn apply(&mut self, body: Body) -> Applied {
         let zxid = self.state.last_zxid().next();
-        let applied = self.state.apply(zxid, self.term, &Command { stamp: self.stamp, body }, &NoRecipes);
+        let applied =
+            self.state.apply(zxid, self.term, &Command { stamp: self.stamp, body }, &NoRecipes);
         self.state.invariants().unwrap();
         applied
     }
 
     pub(crate) fn open(&mut self, nonce: u128) -> SessionId {
-        let body = Body::Open(OpenSession { nonce, secret_hash: [7; 32], timeout_ms: 10_000, origin: ORIGIN });
+        let body = Body::Open(OpenSession {
+            nonce,
+            secret_hash: [7; 32],
+            timeout_ms: 10_000,
+            origin: ORIGIN,
+        });
         match self.apply(body).origins[..] {
             [(ORIGIN, OriginReply::Opened { session, .. })] => session,
             ref other => panic!("{other:?}"),
@@ -90,7 +97,12 @@ impl Bench {
 }
 
 pub(crate) fn create(path: &str) -> Create {
-    Create { path: path.into(), data: Some(Bytes::from_static(b"x")), acl: Acl::open(), ..Create::default() }
+    Create {
+        path: path.into(),
+        data: Some(Bytes::from_static(b"x")),
+        acl: Acl::open(),
+        ..Create::default()
+    }
 }
 
 fn delete(path: &str) -> Write {
@@ -108,20 +120,35 @@ fn rules_11_exactly_once_in_order() {
     let first = bench.send(bench.caller(session), Write::Create(create("/a")));
     let Some((_, 1, answered)) = first.reply else { panic!() };
     assert_eq!(first.changes.len(), 1);
-    let caller = |seq, acked, generation| Caller { session, generation, seq, acked, identities: [].into() };
+    let caller =
+        |seq, acked, generation| Caller { session, generation, seq, acked, identities: [].into() };
     let mut verdict = |caller: Caller, write: Write| bench.send(caller, write).reply.unwrap().2;
-    assert_eq!(verdict(caller(1, 0, 1), delete("/a")), answered, "the record answers, nothing runs");
+    assert_eq!(
+        verdict(caller(1, 0, 1), delete("/a")),
+        answered,
+        "the record answers, nothing runs"
+    );
     assert_eq!(verdict(caller(1, 0, 2), delete("/a")), Verdict::Ignored(Code::SessionMoved));
     assert_eq!(verdict(caller(3, 0, 1), delete("/a")), Verdict::Ignored(Code::OutOfOrder));
     assert_eq!(verdict(caller(0, 0, 1), delete("/a")), Verdict::Ignored(Code::Stale));
     let missing = verdict(caller(2, 1, 1), delete("/nothing"));
-    let Verdict::Answered { result: Err(Refusal { code: Code::NoNode, step: None }), .. } = missing else { panic!() };
+    let Verdict::Answered { result: Err(Refusal { code: Code::NoNode, step: None }), .. } = missing
+    else {
+        panic!()
+    };
     assert_eq!(verdict(caller(2, 1, 1), delete("/a")), missing, "a refusal is recorded too");
-    assert_eq!(verdict(caller(1, 1, 1), delete("/a")), Verdict::Ignored(Code::Stale), "acknowledged, so forgotten");
+    assert_eq!(
+        verdict(caller(1, 1, 1), delete("/a")),
+        Verdict::Ignored(Code::Stale),
+        "acknowledged, so forgotten"
+    );
     assert_eq!(bench.state.recorded(session, 2), Some(missing));
     assert_eq!(bench.state.recorded(session, 1), None);
     let unknown = Caller { session: SessionId(77), ..caller(1, 0, 1) };
-    assert_eq!(bench.send(unknown, delete("/a")).reply.unwrap().2, Verdict::Ignored(Code::SessionExpired));
+    assert_eq!(
+        bench.send(unknown, delete("/a")).reply.unwrap().2,
+        Verdict::Ignored(Code::SessionExpired)
+    );
     bench.stat("/a");
 }
 
@@ -133,7 +160,9 @@ fn tree_fresh_is_zookeepers() {
     assert_eq!((bench.stat("/").cversion, bench.stat("/").num_children), (-1, 1));
     assert_eq!((bench.stat("/zookeeper").cversion, bench.stat("/zookeeper").num_children), (-2, 2));
     assert_eq!(bench.stat("/zookeeper/config").aversion, -1);
-    let Ok(Answer::Acl { acl, .. }) = bench.read(Read::GetAcl("/zookeeper/config".into())) else { panic!() };
+    let Ok(Answer::Acl { acl, .. }) = bench.read(Read::GetAcl("/zookeeper/config".into())) else {
+        panic!()
+    };
     assert_eq!(acl, Acl::read_only());
 }
 
@@ -144,12 +173,17 @@ fn create_is_checked_in_zookeepers_order() {
     let readers = vec![Acl { permissions: Permissions::READ, ..Acl::open()[0].clone() }];
     bench.make(session, "/open");
     bench.write(session, Write::Create(Create { acl: readers, ..create("/shut") })).unwrap();
-    bench.write(session, Write::Create(Create { mode: CreateMode::Ephemeral, ..create("/mine") })).unwrap();
+    bench
+        .write(session, Write::Create(Create { mode: CreateMode::Ephemeral, ..create("/mine") }))
+        .unwrap();
     let none = Create { acl: vec![], ..create("/no/x") };
     // One row per refusal. Each request also breaks as many of the rules below it as it can.
     for (request, code) in [
         (Create { mode: CreateMode::Ttl(0), acl: vec![], ..create("x") }, Code::BadArguments),
-        (Create { mode: CreateMode::Ttl(limits::TTL_MAX_MS + 1), ..create("/no/x") }, Code::BadArguments),
+        (
+            Create { mode: CreateMode::Ttl(limits::TTL_MAX_MS + 1), ..create("/no/x") },
+            Code::BadArguments,
+        ),
         (Create { path: "x".into(), ..none.clone() }, Code::BadArguments),
         (Create { path: "/no/x\0".into(), ..none.clone() }, Code::BadArguments),
         (none, Code::InvalidAcl),
@@ -175,10 +209,13 @@ fn delete_set_and_acl_are_checked_in_zookeepers_order() {
     bench.make(session, "/a");
     bench.make(session, "/a/b");
     bench.make(session, "/a/b/c");
-    bench.write(session, Write::Create(Create { acl: only(Permissions::CREATE), ..create("/shut") })).unwrap();
+    bench
+        .write(session, Write::Create(Create { acl: only(Permissions::CREATE), ..create("/shut") }))
+        .unwrap();
     bench.make(session, "/shut/x");
     let delete_version = |path: &str, version| Write::Delete { path: path.into(), version };
-    let acl = |path: &str, acl: Vec<Acl>, version| Write::SetAcl { path: path.into(), acl, version };
+    let acl =
+        |path: &str, acl: Vec<Acl>, version| Write::SetAcl { path: path.into(), acl, version };
     for (write, code) in [
         (delete_version("/zookeeper/quota", 9), Code::BadArguments),
         (delete_version("a", 9), Code::BadArguments),
@@ -244,9 +281,13 @@ fn multi_is_one_entry_or_nothing() {
     ];
     let caller = bench.caller(session);
     let applied = bench.send(caller, Write::Multi(steps));
-    let Some((_, _, Verdict::Answered { zxid, result: Ok(Reply::Multi(replies)) })) = applied.reply else { panic!() };
+    let Some((_, _, Verdict::Answered { zxid, result: Ok(Reply::Multi(replies)) })) = applied.reply
+    else {
+        panic!()
+    };
     assert!(matches!(replies[2], StepReply::Existed { .. }) && replies[6] == StepReply::Kept);
-    let changes: Vec<_> = applied.changes.iter().map(|change| (change.zxid, change.index, &*change.path)).collect();
+    let changes: Vec<_> =
+        applied.changes.iter().map(|change| (change.zxid, change.index, &*change.path)).collect();
     assert_eq!(changes, [(zxid, 0, "/a"), (zxid, 1, "/a/b"), (zxid, 2, "/a"), (zxid, 3, "/a/b")]);
     let before = (bench.state.tree.digest(), bench.state.history().len());
     let failing = vec![
@@ -266,12 +307,18 @@ fn rules_20_guard_holds_for_the_grant_alone() {
     let session = bench.open(1);
     bench.make(session, "/grant");
     let token = bench.stat("/grant").czxid;
-    let guarded = |token| Write::Multi(vec![Step::Guard { path: "/grant".into(), token }, Step::Create(create("/w"))]);
+    let guarded = |token| {
+        Write::Multi(vec![Step::Guard { path: "/grant".into(), token }, Step::Create(create("/w"))])
+    };
     bench.write(session, guarded(token)).unwrap();
     bench.write(session, delete("/w")).unwrap();
     bench.write(session, delete("/grant")).unwrap();
     bench.make(session, "/grant");
-    assert_eq!(bench.code(session, guarded(token)), Err(Code::GuardFailed), "the next grant is another token");
+    assert_eq!(
+        bench.code(session, guarded(token)),
+        Err(Code::GuardFailed),
+        "the next grant is another token"
+    );
 }
 
 #[test]
@@ -281,7 +328,11 @@ fn txn_compares_then_takes_a_branch() {
     bench.make(session, "/a");
     let txn = |compare: Vec<Compare>| Write::Txn {
         compare,
-        then: vec![Step::Set { path: "/a".into(), data: Some(Bytes::from_static(b"t")), version: -1 }],
+        then: vec![Step::Set {
+            path: "/a".into(),
+            data: Some(Bytes::from_static(b"t")),
+            version: -1,
+        }],
         or_else: vec![Step::Check { path: "/a".into(), version: -1 }],
     };
     let stat = bench.stat("/a");
@@ -298,14 +349,23 @@ fn txn_compares_then_takes_a_branch() {
         (Compare::NumChildren("/b".into(), 0), false),
     ] {
         match bench.write(session, txn(vec![compare.clone()])) {
-            Ok(Reply::Txn { succeeded, steps }) => assert_eq!((succeeded, steps.len()), (holds, 1), "{compare:?}"),
+            Ok(Reply::Txn { succeeded, steps }) => {
+                assert_eq!((succeeded, steps.len()), (holds, 1), "{compare:?}")
+            }
             other => panic!("{other:?}"),
         }
     }
-    let shut = Create { acl: vec![Acl { permissions: Permissions::WRITE, ..Acl::open()[0].clone() }], ..create("/s") };
+    let shut = Create {
+        acl: vec![Acl { permissions: Permissions::WRITE, ..Acl::open()[0].clone() }],
+        ..create("/s")
+    };
     bench.write(session, Write::Create(shut)).unwrap();
     let peek = vec![Compare::Absent("/a".into()), Compare::Exists("/s".into())];
-    assert_eq!(bench.write(session, txn(peek)), Err(Code::NoAuth.into()), "nothing is learned of the unreadable");
+    assert_eq!(
+        bench.write(session, txn(peek)),
+        Err(Code::NoAuth.into()),
+        "nothing is learned of the unreadable"
+    );
 }
 
 #[test]
@@ -328,9 +388,14 @@ fn delete_tree_goes_from_below_in_bounded_steps() {
     let applied = bench.send(caller, tree("/a", 3));
     let paths: Vec<_> = applied.changes.iter().map(|change| &*change.path).collect();
     assert_eq!(paths, ["/a/b/c", "/a/b/d", "/a/b"]);
-    assert_eq!(bench.write(session, tree("/a", 3)), Ok(Reply::DeletedTree { deleted: 2, more: false }));
+    assert_eq!(
+        bench.write(session, tree("/a", 3)),
+        Ok(Reply::DeletedTree { deleted: 2, more: false })
+    );
     bench.make(session, "/p");
-    bench.write(session, Write::Create(Create { acl: Acl::read_only(), ..create("/p/q") })).unwrap();
+    bench
+        .write(session, Write::Create(Create { acl: Acl::read_only(), ..create("/p/q") }))
+        .unwrap();
     bench.identities = vec![Identity::new("super", "")];
     bench.make(session, "/p/q/r");
     bench.identities.clear();
@@ -362,13 +427,22 @@ fn rules_12_open_and_attach() {
         (Body::SetFeature { level: 1, origin: ORIGIN }, Code::BadArguments),
     ] {
         let applied = bench.apply(body);
-        assert_eq!((applied.origins[0].1.clone(), applied.sessions), (OriginReply::Refused(code), vec![]));
+        assert_eq!(
+            (applied.origins[0].1.clone(), applied.sessions),
+            (OriginReply::Refused(code), vec![])
+        );
     }
     let before = bench.caller(session);
     let applied = bench.apply(attach(session, 7));
     let node = NodeId(2);
-    assert_eq!(applied.sessions, [SessionNews::Attached { session, generation: 2, timeout_ms: 10_000, node }]);
-    assert_eq!(bench.send(before, delete("/a")).reply.unwrap().2, Verdict::Ignored(Code::SessionMoved));
+    assert_eq!(
+        applied.sessions,
+        [SessionNews::Attached { session, generation: 2, timeout_ms: 10_000, node }]
+    );
+    assert_eq!(
+        bench.send(before, delete("/a")).reply.unwrap().2,
+        Verdict::Ignored(Code::SessionMoved)
+    );
     assert_eq!(bench.state.session(session).unwrap().node, node);
     // The same attach proposed again gets the same answer, and doesn't move the session.
     let again = bench.apply(attach(session, 7));
@@ -379,10 +453,13 @@ fn rules_12_open_and_attach() {
 #[test]
 fn rules_05_the_members_are_told_from_level_2_on() {
     let mut bench = Bench::new();
-    let server = |id, voter| Server { id: NodeId(id), peer: format!("n{id}:2381"), voter, client: None };
+    let server =
+        |id, voter| Server { id: NodeId(id), peer: format!("n{id}:2381"), voter, client: None };
     let config = |servers: &[Server]| Body::Config { servers: servers.to_vec(), origin: ORIGIN };
     let text = |bench: &Bench| match bench.read(Read::Get("/zookeeper/config".into())) {
-        Ok(Answer::Node { data, .. }) => String::from_utf8(data.unwrap_or_default().to_vec()).unwrap(),
+        Ok(Answer::Node { data, .. }) => {
+            String::from_utf8(data.unwrap_or_default().to_vec()).unwrap()
+        }
         other => panic!("{other:?}"),
     };
     let both = [server(2, false), server(1, true)];
@@ -408,9 +485,16 @@ fn rules_05_the_members_are_told_from_level_2_on() {
     let expected = Stat { mzxid: zxid, mtime: 77, version: -1, data_length: length, ..before };
     assert_eq!(bench.stat("/zookeeper/config"), expected);
     let again = bench.apply(config(&[server(1, true), server(2, false)]));
-    assert_eq!((again.changes.len(), bench.stat("/zookeeper/config")), (0, expected), "the same ones change nothing");
+    assert_eq!(
+        (again.changes.len(), bench.stat("/zookeeper/config")),
+        (0, expected),
+        "the same ones change nothing"
+    );
     bench.apply(config(&[server(1, true)]));
-    assert_eq!(text(&bench), format!("server.1=n1:2381:3381:participant\nversion={:x}", bench.state.last_zxid().0));
+    assert_eq!(
+        text(&bench),
+        format!("server.1=n1:2381:3381:participant\nversion={:x}", bench.state.last_zxid().0)
+    );
     // Other clients can't write there, unless the super user allows it.
     let session = bench.open(1);
     let set = || Write::Set { path: "/zookeeper/config".into(), data: None, version: -1 };
@@ -429,8 +513,10 @@ fn rules_15_a_session_ends_in_one_entry() {
     let mut bench = Bench::new();
     let mine = bench.open(1);
     let other = bench.open(2);
-    let fleeting = |path: &str| Write::Create(Create { mode: CreateMode::Ephemeral, ..create(path) });
-    let expire = |term, session, generation| Body::Expire { term, sessions: vec![(session, generation)] };
+    let fleeting =
+        |path: &str| Write::Create(Create { mode: CreateMode::Ephemeral, ..create(path) });
+    let expire =
+        |term, session, generation| Body::Expire { term, sessions: vec![(session, generation)] };
     for path in ["/b", "/a", "/c"] {
         bench.write(mine, fleeting(path)).unwrap();
     }
@@ -445,10 +531,16 @@ fn rules_15_a_session_ends_in_one_entry() {
     let paths: Vec<_> = applied.changes.iter().map(|change| &*change.path).collect();
     assert_eq!(paths, ["/a", "/b", "/c"]);
     let caller = Caller { session: mine, generation: 1, seq: 4, acked: 0, identities: [].into() };
-    assert_eq!(bench.send(caller, fleeting("/late")).reply.unwrap().2, Verdict::Ignored(Code::SessionExpired));
+    assert_eq!(
+        bench.send(caller, fleeting("/late")).reply.unwrap().2,
+        Verdict::Ignored(Code::SessionExpired)
+    );
     let caller = bench.caller(other);
     let closed = bench.send(caller, Write::CloseSession);
-    assert!(matches!(closed.reply, Some((_, 2, Verdict::Answered { result: Ok(Reply::Closed), .. }))));
+    assert!(matches!(
+        closed.reply,
+        Some((_, 2, Verdict::Answered { result: Ok(Reply::Closed), .. }))
+    ));
     assert_eq!(closed.sessions, [SessionNews::Ended { session: other, expired: false }]);
     let stats = bench.state.stats();
     assert_eq!((stats.sessions, stats.ephemerals, stats.znodes), (0, 0, 4));
@@ -471,7 +563,10 @@ fn rules_11_ring_is_bounded_by_count_and_bytes() {
     let seq = bench.state.session(session).unwrap().last_seq;
     assert_eq!(bench.state.recorded(session, seq), Some(Verdict::Ignored(Code::ResultTooOld)));
     let again = Caller { seq, ..bench.caller(session) };
-    assert_eq!(bench.send(again, delete("/")).reply.unwrap().2, Verdict::Ignored(Code::ResultTooOld));
+    assert_eq!(
+        bench.send(again, delete("/")).reply.unwrap().2,
+        Verdict::Ignored(Code::ResultTooOld)
+    );
 }
 
 #[test]
@@ -488,7 +583,11 @@ fn rules_29_quota_is_counted_and_hard_limits_refuse() {
     bench.make(session, "/q/b");
     assert_eq!(bench.code(session, Write::Create(create("/q/c"))), Err(Code::QuotaExceeded));
     assert_eq!(bench.code(session, set("/q/a", b"123456789", -1)), Err(Code::QuotaExceeded));
-    assert_eq!(bench.code(session, set("/q/a", b"123456789", 99)), Err(Code::QuotaExceeded), "before the version");
+    assert_eq!(
+        bench.code(session, set("/q/a", b"123456789", 99)),
+        Err(Code::QuotaExceeded),
+        "before the version"
+    );
     bench.write(session, set("/q/a", b"12345678", -1)).unwrap();
     let quota = Answer::Quota {
         count: 3,
@@ -499,7 +598,9 @@ fn rules_29_quota_is_counted_and_hard_limits_refuse() {
         bytes_hard_limit: 10,
     };
     assert_eq!(bench.read(Read::Quota("/q".into())), Ok(quota));
-    let Ok(Answer::Node { data, stat }) = bench.read(Read::Get("/zookeeper/quota/q/zookeeper_stats".into())) else {
+    let Ok(Answer::Node { data, stat }) =
+        bench.read(Read::Get("/zookeeper/quota/q/zookeeper_stats".into()))
+    else {
         panic!()
     };
     assert_eq!((data.as_deref(), stat.data_length), (Some(&b"count=3,bytes=10"[..]), 16));
@@ -546,9 +647,12 @@ fn rules_16_history_tells_all_above_its_horizon() {
     let mut bench = Bench::new();
     let session = bench.open(1);
     bench.make(session, "/a");
-    bench.write(session, Write::Multi(vec![Step::Create(create("/b")), Step::Create(create("/c"))])).unwrap();
+    bench
+        .write(session, Write::Multi(vec![Step::Create(create("/b")), Step::Create(create("/c"))]))
+        .unwrap();
     let history = bench.state.history();
-    let paths = |zxid| history.after(Zxid(zxid)).map(|change| change.path.to_string()).collect::<Vec<_>>();
+    let paths =
+        |zxid| history.after(Zxid(zxid)).map(|change| change.path.to_string()).collect::<Vec<_>>();
     assert_eq!(
         (paths(0), paths(2), paths(3)),
         (vec!["/a".into(), "/b".into(), "/c".into()], vec!["/b".into(), "/c".into()], vec![])
@@ -564,7 +668,11 @@ fn rules_16_history_tells_all_above_its_horizon() {
         small.push(change.into(), term);
     }
     assert_eq!((small.len(), small.horizon()), (limits::HISTORY_MAX_CHANGES, zxid.next()));
-    assert_eq!(small.after(small.horizon()).count(), 0, "an entry partly forgotten is not told in part");
+    assert_eq!(
+        small.after(small.horizon()).count(),
+        0,
+        "an entry partly forgotten is not told in part"
+    );
     assert!(small.from_cursor(zxid.next(), 8).is_none(), "what follows the cursor is forgotten");
     assert_eq!(small.from_cursor(zxid.next(), 9).unwrap().count(), small.len());
 }
@@ -574,7 +682,9 @@ fn rules_07_rebase_never_runs_backwards() {
     let mut bench = Bench::new();
     let session = bench.open(1);
     bench.make(session, "/a");
-    bench.write(session, Write::Create(Create { mode: CreateMode::Ephemeral, ..create("/a/e") })).unwrap();
+    bench
+        .write(session, Write::Create(Create { mode: CreateMode::Ephemeral, ..create("/a/e") }))
+        .unwrap();
     let seen = bench.state.last_zxid().0;
     let old = bench.state.clone();
     bench.state.rebase(9);
@@ -582,7 +692,10 @@ fn rules_07_rebase_never_runs_backwards() {
     let base = bench.state.zxid_base();
     assert_eq!((base, bench.state.last_zxid().0), (seen + limits::ZXID_BASE_STEP, base));
     assert_eq!((bench.state.cluster(), bench.state.history().horizon()), (Some(9), Zxid(base)));
-    assert!(bench.state.history().from_cursor(Zxid(seen), 0).is_none(), "old watches are told Resync");
+    assert!(
+        bench.state.history().from_cursor(Zxid(seen), 0).is_none(),
+        "old watches are told Resync"
+    );
     assert_eq!((bench.state.stats().sessions, bench.state.stats().ephemerals), (0, 0));
     assert_eq!(bench.stat("/a").pzxid, Zxid(base));
     assert_eq!(bench.open(1).0, base + 1, "a log that starts at index 1");
@@ -631,7 +744,10 @@ fn reads_list_in_pages_and_hide_the_unreadable() {
     assert_eq!(bench.read(Read::Exists("/a/n2".into())), Err(Code::NoAuth));
     assert_eq!(bench.read(Read::CountDescendants("/".into())), Ok(Answer::Count(10)));
     assert_eq!(bench.read(Read::CountDescendants("/a".into())), Ok(Answer::Count(5)));
-    let Ok(Answer::Multi(answers)) = bench.read(Read::Multi(vec![Read::Sync, Read::Multi(vec![])])) else { panic!() };
+    let Ok(Answer::Multi(answers)) = bench.read(Read::Multi(vec![Read::Sync, Read::Multi(vec![])]))
+    else {
+        panic!()
+    };
     assert_eq!(answers, [Ok(Answer::Synced), Err(Code::BadArguments.into())]);
 }
 

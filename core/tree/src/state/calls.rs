@@ -1,16 +1,18 @@
 //! How recipes change the state: calls, hooks, timers, instances, components.
 //!
-//! Each run has a scope of its own and is all or nothing. One entry may run several: first the instance's pending
-//! hooks, in order, then the call (rules.md 22). Each run gets full fuel, as long as the entry's fuel lasts. What
-//! doesn't fit stays in the state and is run by a later [`crate::Body::Wake`], which the leader proposes while there is
-//! something to run. At most one call runs per entry, so the entry's zxid identifies it.
+//! Each run has a scope of its own and is all or nothing. One entry may run several: first the
+//! instance's pending hooks, in order, then the call (rules.md 22). Each run gets full fuel, as
+//! long as the entry's fuel lasts. What doesn't fit stays in the state and is run by a later
+//! [`crate::Body::Wake`], which the leader proposes while there is something to run. At most one
+//! call runs per entry, so the entry's zxid identifies it.
 //!
-//! An activation that changes the layout of the state runs the new component's migration (`migration.rs`), in this
-//! entry and, if it doesn't fit, in later ones.
+//! An activation that changes the layout of the state runs the new component's migration
+//! (`migration.rs`), in this entry and, if it doesn't fit, in later ones.
 //!
-//! A hook that fails changes nothing, stays first in its instance's queue and is tried again. If it was too large for
-//! one run, it is split or gets a larger budget (`large_hooks.rs`). After [`FAULTS_MAX`] failures in a row such a hook
-//! is set aside, and any other one suspends the instance. A call that fails affects only its caller.
+//! A hook that fails changes nothing, stays first in its instance's queue and is tried again. If it
+//! was too large for one run, it is split or gets a larger budget (`large_hooks.rs`). After
+//! [`FAULTS_MAX`] failures in a row such a hook is set aside, and any other one suspends the
+//! instance. A call that fails affects only its caller.
 //!
 //! Not here: the execution itself (the port [`Recipes`]), and the records (`recipes/book.rs`).
 
@@ -59,7 +61,15 @@ pub(crate) struct ApplyContext<'a> {
 
 impl<'a> ApplyContext<'a> {
     pub(crate) fn new(recipes: &'a dyn Recipes, seed: u64) -> Self {
-        Self { recipes, changes: Changed::new(), fuel: ENTRY_FUEL, runs: 0, seed, called: false, is_wake: false }
+        Self {
+            recipes,
+            changes: Changed::new(),
+            fuel: ENTRY_FUEL,
+            runs: 0,
+            seed,
+            called: false,
+            is_wake: false,
+        }
     }
 
     /// Whether the entry has enough fuel for another run.
@@ -76,9 +86,16 @@ impl<'a> ApplyContext<'a> {
     pub(crate) fn next_moment(&mut self, meta: &Meta, caller: Option<CallerView>) -> RunContext {
         self.runs += 1;
         // Each run of each entry gets its own sequence of random numbers.
-        let seed =
-            self.seed ^ meta.last_zxid.0.rotate_left(32) ^ u64::from(self.runs).wrapping_mul(0xd6e8_feb8_6659_fd93);
-        RunContext { zxid: meta.last_zxid, wall_ms: meta.wall_ms, tick_ms: meta.tick_ms, seed, caller }
+        let seed = self.seed
+            ^ meta.last_zxid.0.rotate_left(32)
+            ^ u64::from(self.runs).wrapping_mul(0xd6e8_feb8_6659_fd93);
+        RunContext {
+            zxid: meta.last_zxid,
+            wall_ms: meta.wall_ms,
+            tick_ms: meta.tick_ms,
+            seed,
+            caller,
+        }
     }
 }
 
@@ -88,7 +105,8 @@ const PROPOSE: &str = "propose";
 /// The recipe's query that computes a plan.
 const PLAN: &str = "plan";
 
-/// The znode below an instance's root whose children ask for planning. The name of each child is the argument `group`.
+/// The znode below an instance's root whose children ask for planning. The name of each child is
+/// the argument `group`.
 const PLANNING: &str = "planning";
 
 impl State {
@@ -105,40 +123,62 @@ impl State {
         self.acknowledge(caller.session, &call.acks);
         let may_park = self.callable(&call.instance, &call.method, &caller.identities)?;
         let (tickets, bytes) = self.book.held_by(caller.session);
-        let full = tickets >= limits::SESSION_CALLS_MAX || bytes >= limits::SESSION_ANSWERS_MAX_BYTES;
+        let full =
+            tickets >= limits::SESSION_CALLS_MAX || bytes >= limits::SESSION_ANSWERS_MAX_BYTES;
         if full && (may_park || self.meta.feature_level < FEATURE_LEVEL_RELEASE_WHEN_FULL) {
             return Err(Code::LimitExceeded);
         }
         self.run_pending(&call.instance, turn, applied);
         // A hook that just failed may have suspended the instance.
         self.callable(&call.instance, &call.method, &caller.identities)?;
-        let Some((name, instance)) = self.book.instance(&call.instance) else { return Err(Code::UnknownInstance) };
+        let Some((name, instance)) = self.book.instance(&call.instance) else {
+            return Err(Code::UnknownInstance);
+        };
         let name = Arc::clone(name);
         let waits = instance.migrates() || !instance.pending.is_empty();
-        let view = CallerView { session: caller.session, principal: principal(&caller.identities), cxid: caller.seq };
+        let view = CallerView {
+            session: caller.session,
+            principal: principal(&caller.identities),
+            cxid: caller.seq,
+        };
         if waits || turn.called || !turn.may_run() {
             if instance.queued >= limits::QUEUED_CALLS_MAX {
                 return Err(Code::LimitExceeded);
             }
-            let state = TicketState::Queued { method: call.method.clone(), args: call.args.clone(), caller: view };
-            let ticket = Ticket { session: caller.session, seq: caller.seq, instance: Arc::clone(&name), state };
+            let state = TicketState::Queued {
+                method: call.method.clone(),
+                args: call.args.clone(),
+                caller: view,
+            };
+            let ticket = Ticket {
+                session: caller.session,
+                seq: caller.seq,
+                instance: Arc::clone(&name),
+                state,
+            };
             self.book.put_ticket(ticket);
-            self.book.push_pending(&name, Pending::Call { session: caller.session, seq: caller.seq });
+            self.book
+                .push_pending(&name, Pending::Call { session: caller.session, seq: caller.seq });
             return Ok(Reply::Parked);
         }
         let export = Export::Call { method: call.method.clone(), args: call.args.clone() };
         match self.run(&name, &export, Some(view), turn, applied) {
             Ok(Done::Park(park)) => {
                 let state = TicketState::Parked { id: self.meta.last_zxid, park };
-                self.book.put_ticket(Ticket { session: caller.session, seq: caller.seq, instance: name, state });
+                self.book.put_ticket(Ticket {
+                    session: caller.session,
+                    seq: caller.seq,
+                    instance: name,
+                    state,
+                });
                 Ok(Reply::Parked)
             }
             result => Ok(Reply::Called(answer_of(result))),
         }
     }
 
-    /// Returns whether the method may park its calls. Refuses a call that the instance doesn't accept from these
-    /// identities.
+    /// Returns whether the method may park its calls. Refuses a call that the instance doesn't
+    /// accept from these identities.
     fn callable(&self, name: &str, method: &str, identities: &[Identity]) -> Result<bool, Code> {
         let (_, instance) = self.book.instance(name).ok_or(Code::UnknownInstance)?;
         let (_, plugin) = callable(&self.tree, &self.book, instance, method, identities)?;
@@ -169,7 +209,8 @@ impl State {
     /// Removes the answers and notices that a client has acknowledged.
     pub(crate) fn acknowledge(&mut self, session: SessionId, acks: &Acks) {
         for &seq in &acks.calls {
-            let answered = |ticket: &Arc<Ticket>| matches!(ticket.state, TicketState::Answered { .. });
+            let answered =
+                |ticket: &Arc<Ticket>| matches!(ticket.state, TicketState::Answered { .. });
             if self.book.ticket_of(session, seq).is_some_and(answered) {
                 self.book.remove_ticket((session, seq));
             }
@@ -178,7 +219,8 @@ impl State {
     }
 }
 
-/// Returns the component that runs this call. Refuses a call that the instance doesn't accept from these identities.
+/// Returns the component that runs this call. Refuses a call that the instance doesn't accept from
+/// these identities.
 fn callable(
     tree: &crate::znodes::tree::Tree,
     book: &crate::recipes::book::RecipeState,
@@ -194,7 +236,8 @@ fn callable(
         Status::Migrating => {}
     }
     let root = tree.get(&instance.core.root).ok_or(Code::UnknownInstance)?;
-    if !crate::znodes::acl::allows(&root.acl.entries, identities, quorate_model::Permissions::READ) {
+    if !crate::znodes::acl::allows(&root.acl.entries, identities, quorate_model::Permissions::READ)
+    {
         return Err(Code::NoAuth);
     }
     let id = instance.core.plugin.ok_or(Code::Inactive)?;

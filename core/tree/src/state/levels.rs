@@ -1,9 +1,10 @@
 //! The feature level that each command needs (rules.md 5).
 //!
-//! A node of an older release stops at a command that it can't decode. So a command may enter the log only when the
-//! cluster has reached its level; the server checks that for every proposal. The matches here have no wildcard and name
-//! every field of a variant, so a new command doesn't compile until it has a level. The structs inside the variants are
-//! frozen like all formats: a new field needs a new variant.
+//! A node of an older release stops at a command that it can't decode. So a command may enter the
+//! log only when the cluster has reached its level; the server checks that for every proposal. The
+//! matches here have no wildcard and name every field of a variant, so a new command doesn't
+//! compile until it has a level. The structs inside the variants are frozen like all formats: a new
+//! field needs a new variant.
 //!
 //! Not here: what apply does differently from a level on. Apply reads the level from the state.
 
@@ -12,7 +13,10 @@
 use quorate_model::{Compare, Step, Write};
 
 use crate::{
-    state::{FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_INITIAL, FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_SIGNED_RECIPES},
+    state::{
+        FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_INITIAL, FEATURE_LEVEL_PLANNING,
+        FEATURE_LEVEL_SIGNED_RECIPES,
+    },
     types::{
         access::AccessOrder,
         command::{Body, RecipeCommand},
@@ -90,7 +94,14 @@ fn of_compare(compare: &Compare) -> u32 {
 
 fn of_recipe_order(order: &RecipeCommand) -> u32 {
     match order {
-        RecipeCommand::PutPlugin { plugin: _, author: _, descriptor: _, offset: _, total: _, bytes: _ }
+        RecipeCommand::PutPlugin {
+            plugin: _,
+            author: _,
+            descriptor: _,
+            offset: _,
+            total: _,
+            bytes: _,
+        }
         | RecipeCommand::RemovePlugin { plugin: _ }
         | RecipeCommand::Activate { instance: _, plugin: _, config: _, new: _ }
         | RecipeCommand::Suspend { instance: _ }

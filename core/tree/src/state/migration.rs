@@ -15,7 +15,9 @@ use crate::{
     state::{State, calls::ApplyContext},
     types::{
         applied::Applied,
-        recipe::{Done, Export, MIGRATION_MAX_BYTES, MIGRATION_STEPS_MAX, MIGRATION_WRITES_MAX, failed},
+        recipe::{
+            Done, Export, MIGRATION_MAX_BYTES, MIGRATION_STEPS_MAX, MIGRATION_WRITES_MAX, failed,
+        },
     },
     znodes::{edit::Changed, tree::Tree},
 };
@@ -44,13 +46,21 @@ impl State {
         }
     }
 
-    /// Runs the next step of an instance's migration, and completes the migration after the last step.
+    /// Runs the next step of an instance's migration, and completes the migration after the last
+    /// step.
     ///
     /// Before: it is under way, and there is fuel for a run.
-    pub(crate) fn step(&mut self, name: &Arc<str>, turn: &mut ApplyContext<'_>, applied: &mut Applied) {
+    pub(crate) fn step(
+        &mut self,
+        name: &Arc<str>,
+        turn: &mut ApplyContext<'_>,
+        applied: &mut Applied,
+    ) {
         let done = self.run_step(name, turn).and_then(|last| {
             if last {
-                self.atomically(turn, applied, |state, turn, applied| state.switch(name, turn, applied))
+                self.atomically(turn, applied, |state, turn, applied| {
+                    state.switch(name, turn, applied)
+                })
             } else {
                 Ok(())
             }
@@ -97,9 +107,15 @@ impl State {
             _ => None,
         };
         let (draft, _, effects) = scope.into_parts();
-        let step = Step { zxid: self.meta.last_zxid, wall_ms: self.meta.wall_ms, tick_ms: self.meta.tick_ms, effects };
+        let step = Step {
+            zxid: self.meta.last_zxid,
+            wall_ms: self.meta.wall_ms,
+            tick_ms: self.meta.tick_ms,
+            effects,
+        };
         let (writes, bytes) = step.size();
-        if facts.writes + writes > MIGRATION_WRITES_MAX || facts.bytes + bytes > MIGRATION_MAX_BYTES {
+        if facts.writes + writes > MIGRATION_WRITES_MAX || facts.bytes + bytes > MIGRATION_MAX_BYTES
+        {
             return Err(failed(
                 Code::LimitExceeded,
                 format!(
@@ -116,23 +132,35 @@ impl State {
     /// Applies the effects of all steps, and switches the instance to its new component.
     ///
     /// Errors: a quota refuses a change; the caller takes back the rest.
-    fn switch(&mut self, name: &Arc<str>, turn: &mut ApplyContext<'_>, applied: &mut Applied) -> Result<(), Failure> {
+    fn switch(
+        &mut self,
+        name: &Arc<str>,
+        turn: &mut ApplyContext<'_>,
+        applied: &mut Applied,
+    ) -> Result<(), Failure> {
         let migration = self.book.end_migration(name).expect("its caller has looked");
         let (_, instance) = self.book.instance(name).expect("its caller has looked");
         let root = Arc::clone(&instance.core.root);
         let to = migration.facts.to;
-        let version = self.book.plugin(to).expect("a component in use stays installed").descriptor.state_version;
+        let version = self
+            .book
+            .plugin(to)
+            .expect("a component in use stays installed")
+            .descriptor
+            .state_version;
         let tick_ms = self.meta.tick_ms;
         for effect in migration.steps.values().flat_map(|step| &step.effects) {
             let repeated = self.edit_as_server(turn, |edit| repeat(edit, &root, tick_ms, effect));
-            repeated.map_err(|code| failed(code, "what the migration writes does not fit there"))?;
+            repeated
+                .map_err(|code| failed(code, "what the migration writes does not fit there"))?;
             self.perform(name, effect.clone(), turn, applied);
         }
         self.switch_component(name, to, version, turn);
         Ok(())
     }
 
-    /// Restarts the migrations of instances whose znodes were changed; the first `before` changes are skipped.
+    /// Restarts the migrations of instances whose znodes were changed; the first `before` changes
+    /// are skipped.
     pub(crate) fn restart_affected_migrations(&mut self, changes: &Changed, before: usize) {
         if self.book.has_migrations() {
             for (change, _) in changes.iter().skip(before) {
@@ -153,8 +181,12 @@ impl State {
     }
 
     fn drafted(&self, name: &str) -> Result<Tree, String> {
-        let known = self.book.instance(name).and_then(|(_, instance)| Some((instance, instance.migration.as_ref()?)));
-        let (instance, migration) = known.ok_or_else(|| format!("instance {name} has no migration"))?;
+        let known = self
+            .book
+            .instance(name)
+            .and_then(|(_, instance)| Some((instance, instance.migration.as_ref()?)));
+        let (instance, migration) =
+            known.ok_or_else(|| format!("instance {name} has no migration"))?;
         let draft = migration.drafted(&self.tree, &instance.core.root);
         draft.map_err(|code| format!("the migration of instance {name} cannot be repeated: {code}"))
     }

@@ -1,13 +1,16 @@
-//! Tests of migrations, with native test doubles of components: steps over several entries, waiting calls, restarts,
-//! and what is undone.
+//! Tests of migrations, with native test doubles of components: steps over several entries, waiting
+//! calls, restarts, and what is undone.
 //!
-//! The invariants are checked after every entry. A second state, read from a snapshot taken before the entry, applies
-//! the entry as well and must give the same result ([`Bench::apply`]). So every test also shows that a migration
-//! continues after a restart or an installed snapshot, at any point.
+//! The invariants are checked after every entry. A second state, read from a snapshot taken before
+//! the entry, applies the entry as well and must give the same result ([`Bench::apply`]). So every
+//! test also shows that a migration continues after a restart or an installed snapshot, at any
+//! point.
 
 use std::ops::RangeInclusive;
 
-use quorate_model::{Acl, Call, CallAnswer, Create, NodeId, Query, Reply, Write, limits::SESSION_CALLS_MAX};
+use quorate_model::{
+    Acl, Call, CallAnswer, Create, NodeId, Query, Reply, Write, limits::SESSION_CALLS_MAX,
+};
 use sha2::{Digest as _, Sha256};
 
 use bytes::Bytes;
@@ -57,7 +60,12 @@ fn text(text: impl Into<String>) -> Bytes {
     Bytes::from(text.into())
 }
 
-fn names(scope: &mut Scope, folder: &str, after: Option<&str>, limit: u32) -> Result<Vec<String>, Stop> {
+fn names(
+    scope: &mut Scope,
+    folder: &str,
+    after: Option<&str>,
+    limit: u32,
+) -> Result<Vec<String>, Stop> {
     match scope.children(folder, after, limit).map_err(|_| Stop::Limit)? {
         Ok(names) => Ok(names),
         Err(_) => Ok(Vec::new()),
@@ -70,16 +78,22 @@ fn make(scope: &mut Scope, path: &str, life: Lifetime) -> Result<(), Stop> {
 
 fn call(folder: &str, scope: &mut Scope, method: &str, args: &Bytes) -> ExportResult {
     let args = String::from_utf8_lossy(args).into_owned();
-    let caller = scope.caller().map_err(|_| Stop::Limit)?.map(|caller| caller.session).unwrap_or_default();
+    let caller =
+        scope.caller().map_err(|_| Stop::Limit)?.map(|caller| caller.session).unwrap_or_default();
     match method {
         "add" => make(scope, &format!("{folder}/{args}"), Lifetime::Persistent)?,
         "own" => make(scope, &format!("{folder}/{args}"), Lifetime::Ephemeral(caller))?,
         "short" => make(scope, &format!("{folder}/{args}"), Lifetime::Ttl(10))?,
-        "park" => return Ok(Done::Park(Park { tag: "w".into(), deadline_ms: None, note: Bytes::new() })),
+        "park" => {
+            return Ok(Done::Park(Park { tag: "w".into(), deadline_ms: None, note: Bytes::new() }));
+        }
         "later" => {
             let set = scope.set_timer("t", 0, Bytes::new()).map_err(|_| Stop::Limit)?;
             set.or_else(|_| {
-                scope.set_timer("t", 2_000, Bytes::new()).map_err(|_| Stop::Limit)?.map_err(|_| Stop::Limit)
+                scope
+                    .set_timer("t", 2_000, Bytes::new())
+                    .map_err(|_| Stop::Limit)?
+                    .map_err(|_| Stop::Limit)
             })?;
         }
         "count" => {}
@@ -96,7 +110,8 @@ fn migrate_batch(scope: &mut Scope, cursor: Option<&Bytes>) -> ExportResult {
     let batch = ok(scope.scan("old", None, 4))?;
     for child in &batch {
         let owner = child.node.stat.ephemeral_owner;
-        let life = if owner == SessionId(0) { Lifetime::Persistent } else { Lifetime::Ephemeral(owner) };
+        let life =
+            if owner == SessionId(0) { Lifetime::Persistent } else { Lifetime::Ephemeral(owner) };
         make(scope, &format!("new/{}", child.name), life)?;
         ok(scope.delete(&format!("old/{}", child.name), None))?;
     }
@@ -212,7 +227,8 @@ impl Bench {
     }
 
     fn at_level(level: u32, znodes: usize) -> Self {
-        let mut bench = Self { state: State::new(), restored: State::new(), tick_ms: 1_000, checks: true };
+        let mut bench =
+            Self { state: State::new(), restored: State::new(), tick_ms: 1_000, checks: true };
         bench.apply(Body::SetFeature { level, origin: Origin::default() });
         for component in ["one", "two", "trap", "endless", "greedy", "calls"] {
             let methods = ["add", "own", "short", "park", "later", "count"].map(|name| Method {
@@ -250,7 +266,10 @@ impl Bench {
 
     fn apply(&mut self, body: Body) -> Applied {
         let zxid = self.state.last_zxid().next();
-        let command = Command { stamp: Stamp { wall_ms: 5_000, tick_ms: self.tick_ms, seed: zxid.0 * 77 }, body };
+        let command = Command {
+            stamp: Stamp { wall_ms: 5_000, tick_ms: self.tick_ms, seed: zxid.0 * 77 },
+            body,
+        };
         if !self.checks {
             return self.state.apply(zxid, 1, &command, &Doubles);
         }
@@ -263,7 +282,8 @@ impl Bench {
     }
 
     fn order(&mut self, order: RecipeCommand) -> OriginReply {
-        let applied = self.apply(Body::Recipe { order, origin: Origin { node: NodeId(1), ticket: 1 } });
+        let applied =
+            self.apply(Body::Recipe { order, origin: Origin { node: NodeId(1), ticket: 1 } });
         applied.origins[0].1.clone()
     }
 
@@ -272,7 +292,12 @@ impl Bench {
     }
 
     fn activation(component: &str) -> RecipeCommand {
-        RecipeCommand::Activate { instance: "it".into(), plugin: id(component), config: Bytes::new(), new: false }
+        RecipeCommand::Activate {
+            instance: "it".into(),
+            plugin: id(component),
+            config: Bytes::new(),
+            new: false,
+        }
     }
 
     fn activate(&mut self, component: &str) {
@@ -288,7 +313,12 @@ impl Bench {
 
     fn open(&mut self) -> SessionId {
         let nonce = self.state.last_zxid().0.into();
-        let open = OpenSession { nonce, secret_hash: [1; 32], timeout_ms: 10_000, origin: Origin::default() };
+        let open = OpenSession {
+            nonce,
+            secret_hash: [1; 32],
+            timeout_ms: 10_000,
+            origin: Origin::default(),
+        };
         self.apply(Body::Open(open));
         SessionId(self.state.last_zxid().0)
     }
@@ -331,7 +361,12 @@ impl Bench {
         let mut answers = Vec::new();
         while self.state.next_wake() == Some(0) {
             let applied = self.apply(Body::Wake);
-            answers.extend(applied.completions.into_iter().map(|(session, seq, _, answer)| (session, seq, answer)));
+            answers.extend(
+                applied
+                    .completions
+                    .into_iter()
+                    .map(|(session, seq, _, answer)| (session, seq, answer)),
+            );
         }
         answers
     }
@@ -364,7 +399,10 @@ fn one_entry_is_enough_for_little() {
     bench.activate("two");
     assert_eq!((bench.status(), bench.facts().facts.state_version), ("active", 2));
     assert_eq!(bench.query(), answered("new 7"));
-    assert_eq!(bench.state.stat("/quorate/recipes/it/new/n003").map(|stat| stat.czxid), Some(bench.state.last_zxid()));
+    assert_eq!(
+        bench.state.stat("/quorate/recipes/it/new/n003").map(|stat| stat.czxid),
+        Some(bench.state.last_zxid())
+    );
     assert_eq!(bench.facts().migration, None);
     assert_eq!(bench.state.next_wake(), None);
 }
@@ -384,7 +422,9 @@ fn rules_05_one_entry_has_to_do_below_the_second_level() {
 
 #[test]
 fn who_waits_for_too_much_can_still_let_go() {
-    for (level, refused) in [(FEATURE_LEVEL_SIGNED_RECIPES, true), (FEATURE_LEVEL_RELEASE_WHEN_FULL, false)] {
+    for (level, refused) in
+        [(FEATURE_LEVEL_SIGNED_RECIPES, true), (FEATURE_LEVEL_RELEASE_WHEN_FULL, false)]
+    {
         let mut bench = Bench { checks: false, ..Bench::at_level(level, 1) };
         let ann = bench.open();
         for _ in 0..SESSION_CALLS_MAX {
@@ -397,7 +437,9 @@ fn who_waits_for_too_much_can_still_let_go() {
 
 #[test]
 fn an_inactive_instance_hears_later_who_has_gone() {
-    for (level, notifications) in [(FEATURE_LEVEL_SIGNED_RECIPES, 0), (FEATURE_LEVEL_RELEASE_WHEN_FULL, 1)] {
+    for (level, notifications) in
+        [(FEATURE_LEVEL_SIGNED_RECIPES, 0), (FEATURE_LEVEL_RELEASE_WHEN_FULL, 1)]
+    {
         let mut bench = Bench::at_level(level, 1);
         let ann = bench.open();
         assert_eq!(bench.call(ann, "park", ""), parked());
@@ -407,7 +449,10 @@ fn an_inactive_instance_hears_later_who_has_gone() {
         bench.activate("one");
         bench.finish();
         let set_root = ["", "old:  gone, 1 lost"][notifications];
-        assert_eq!((bench.status(), bench.facts().pending, &*bench.root_data()), ("active", 0, set_root));
+        assert_eq!(
+            (bench.status(), bench.facts().pending, &*bench.root_data()),
+            ("active", 0, set_root)
+        );
     }
 }
 
@@ -419,8 +464,14 @@ fn many_steps_take_many_entries_and_calls_wait() {
     let before = bench.under_root();
     bench.activate("two");
     assert!(bench.migrates());
-    let status = bench.state.value(&Subject::default(), "/quorate/recipes/it/status").expect("it is shown").data;
-    assert!(String::from_utf8_lossy(&status.expect("data")).starts_with(r#"{"status":"migrating""#));
+    let status = bench
+        .state
+        .value(&Subject::default(), "/quorate/recipes/it/status")
+        .expect("it is shown")
+        .data;
+    assert!(
+        String::from_utf8_lossy(&status.expect("data")).starts_with(r#"{"status":"migrating""#)
+    );
     let steps = bench.facts().migration.expect("under way").steps;
     assert!((1..=5).contains(&steps), "{steps} steps in one entry");
     // Each of these entries continues the migration and then queues its call.
@@ -444,15 +495,22 @@ fn many_steps_take_many_entries_and_calls_wait() {
         bench.state.stat("/quorate/recipes/it/new/n000").map(|stat| (stat.czxid, stat.mzxid)),
         Some((zxid, zxid))
     );
-    let first = last.completions.iter().map(|(session, seq, _, answer)| (*session, *seq, answer.clone()));
+    let first =
+        last.completions.iter().map(|(session, seq, _, answer)| (*session, *seq, answer.clone()));
     let answers: Vec<_> = first.chain(bench.finish()).collect();
     assert_eq!(
         answers,
         [(ann, 1, answered("new 91")), (bob, 1, answered("new 92")), (ann, 2, answered("new 92"))],
         "in the order in which they came"
     );
-    assert_eq!((bench.facts().facts.plugin, bench.facts().facts.previous), (Some(id("two")), Some(id("one"))));
-    assert_eq!((bench.state.stat("/quorate/recipes/it/old"), bench.facts().migration), (None, None));
+    assert_eq!(
+        (bench.facts().facts.plugin, bench.facts().facts.previous),
+        (Some(id("two")), Some(id("one")))
+    );
+    assert_eq!(
+        (bench.state.stat("/quorate/recipes/it/old"), bench.facts().migration),
+        (None, None)
+    );
 }
 
 #[test]
@@ -509,7 +567,10 @@ fn what_is_taken_away_meanwhile_is_told_to_the_old_one_and_begins_it_anew() {
     bench.finish();
     assert_eq!(bench.query(), answered("new 61"));
     assert_eq!(bench.state.stat("/quorate/recipes/it/new/n001-of-ann"), None);
-    assert_eq!(bench.state.stat("/quorate/recipes/it/new/n002-of-bob").map(|stat| stat.ephemeral_owner), Some(bob));
+    assert_eq!(
+        bench.state.stat("/quorate/recipes/it/new/n002-of-bob").map(|stat| stat.ephemeral_owner),
+        Some(bob)
+    );
     bench.write(bob, Write::CloseSession);
     assert_eq!(bench.root_data(), "new: new/n002-of-bob gone, 0 lost");
 }
@@ -578,19 +639,24 @@ fn a_migration_is_stopped_by_going_back_and_by_taking_the_component() {
     let other = bench.refused(Bench::activation("trap"));
     assert_eq!(other.code, Code::Conflict);
     assert_eq!(bench.refused(RecipeCommand::Resume { instance: "it".into() }).code, Code::Conflict);
-    assert_eq!(bench.refused(RecipeCommand::RemovePlugin { plugin: id("two") }).code, Code::Conflict);
+    assert_eq!(
+        bench.refused(RecipeCommand::RemovePlugin { plugin: id("two") }).code,
+        Code::Conflict
+    );
     bench.activate("one");
     assert_eq!((bench.status(), bench.facts().migration), ("active", None));
     assert_eq!(bench.finish(), [(ann, 1, answered("old 60"))]);
     bench.activate("two");
     bench.done(RecipeCommand::Suspend { instance: "it".into() });
     assert_eq!((bench.status(), bench.facts().migration), ("suspended", None));
-    // A suspended instance is suspended again if its migration is stopped, and active if it completes.
+    // A suspended instance is suspended again if its migration is stopped, and active if it
+    // completes.
     bench.activate("two");
     assert_eq!(bench.call(ann, "count", ""), parked());
     bench.activate("one");
     assert_eq!(bench.status(), "suspended");
-    let answers: Vec<_> = bench.state.answered(ann).map(|(seq, _, answer)| (seq, answer.clone())).collect();
+    let answers: Vec<_> =
+        bench.state.answered(ann).map(|(seq, _, answer)| (seq, answer.clone())).collect();
     assert_eq!(answers.last(), Some(&(2, Err(Code::Suspended.into()))));
     bench.activate("two");
     bench.done(RecipeCommand::Deactivate { instance: "it".into() });
@@ -633,12 +699,17 @@ fn a_quota_refuses_the_switch() {
     let before = bench.under_root();
     bench.finish();
     assert_eq!(bench.failure().code, Code::QuotaExceeded);
-    assert_eq!((bench.status(), bench.under_root(), bench.query()), ("active", before, answered("old 60")));
+    assert_eq!(
+        (bench.status(), bench.under_root(), bench.query()),
+        ("active", before, answered("old 60"))
+    );
 }
 
 #[test]
 fn a_migration_beyond_its_limits_ends() {
-    for (component, expected) in [("endless", "took 100000 steps"), ("greedy", "more than 65536 things")] {
+    for (component, expected) in
+        [("endless", "took 100000 steps"), ("greedy", "more than 65536 things")]
+    {
         let mut bench = Bench { checks: false, ..Bench::new(1) };
         bench.activate(component);
         while bench.migrates() {
@@ -646,20 +717,30 @@ fn a_migration_beyond_its_limits_ends() {
         }
         bench.state.invariants().expect("they hold");
         let failure = bench.failure();
-        assert!(failure.code == Code::LimitExceeded && failure.detail.contains(expected), "{failure}");
-        assert_eq!((bench.status(), bench.query(), bench.root_data()), ("active", answered("old 1"), String::new()));
+        assert!(
+            failure.code == Code::LimitExceeded && failure.detail.contains(expected),
+            "{failure}"
+        );
+        assert_eq!(
+            (bench.status(), bench.query(), bench.root_data()),
+            ("active", answered("old 1"), String::new())
+        );
     }
 }
 
 #[test]
 fn a_trial_goes_to_the_end_at_once() {
     let mut bench = Bench::new(60);
-    let plugin = |component: &str| (**bench.state.view().plugin(id(component)).expect("installed")).clone();
+    let plugin =
+        |component: &str| (**bench.state.view().plugin(id(component)).expect("installed")).clone();
     let two = plugin("two");
     let trap = plugin("trap");
     let zxid = bench.state.last_zxid();
     let mut trial = bench.state.clone();
-    assert_eq!(trial.try_component("it", id("trap"), trap, &Doubles).expect_err("it traps").code, Code::Trapped);
+    assert_eq!(
+        trial.try_component("it", id("trap"), trap, &Doubles).expect_err("it traps").code,
+        Code::Trapped
+    );
     assert_eq!(trial.digest(), bench.state.digest(), "it has what it had");
     bench.activate("trap");
     assert!(bench.migrates());

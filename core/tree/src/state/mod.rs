@@ -1,11 +1,12 @@
 //! [`State`]: everything that is replicated, in one value.
 //!
-//! A clone is O(1) and shares structure with the original, which is how read views and snapshots are taken. A clone
-//! that is kept costs memory for the parts that change meanwhile, so views are published once per applied batch and old
-//! ones are dropped.
+//! A clone is O(1) and shares structure with the original, which is how read views and snapshots
+//! are taken. A clone that is kept costs memory for the parts that change meanwhile, so views are
+//! published once per applied batch and old ones are dropped.
 //!
-//! Writes enter only through [`State::apply`] (`apply.rs`), reads only through [`State::view`] (`query.rs`).
-//! `zxid_base` changes in two places only: `Body::Init`, and [`State::rebase`] on a state that leaves its cluster.
+//! Writes enter only through [`State::apply`] (`apply.rs`), reads only through [`State::view`]
+//! (`query.rs`). `zxid_base` changes in two places only: `Body::Init`, and [`State::rebase`] on a
+//! state that leaves its cluster.
 
 pub(crate) mod apply;
 pub(crate) mod calls;
@@ -38,23 +39,26 @@ use crate::{
 /// The feature level of a fresh state (rules.md 5).
 pub const FEATURE_LEVEL_INITIAL: u32 = 1;
 
-/// From this level on, the log may set `/zookeeper/config` ([`crate::Body::Config`]) and the trusted keys, and contain
-/// signed components; and a migration may take several entries.
+/// From this level on, the log may set `/zookeeper/config` ([`crate::Body::Config`]) and the
+/// trusted keys, and contain signed components; and a migration may take several entries.
 pub const FEATURE_LEVEL_SIGNED_RECIPES: u32 = 2;
 
-/// From this level on, a session with the maximum number of waiting calls can still make calls that never park, so that
-/// it can release what it holds. And an instance without a component is notified of the sessions that ended once it has
-/// a component again.
+/// From this level on, a session with the maximum number of waiting calls can still make calls that
+/// never park, so that it can release what it holds. And an instance without a component is
+/// notified of the sessions that ended once it has a component again.
 pub const FEATURE_LEVEL_RELEASE_WHEN_FULL: u32 = 3;
 
-/// From this level on, the leader may pass the result of a planner to recipes ([`crate::RecipeCommand::Propose`]).
+/// From this level on, the leader may pass the result of a planner to recipes
+/// ([`crate::RecipeCommand::Propose`]).
 pub const FEATURE_LEVEL_PLANNING: u32 = 4;
 
-/// From this level on, the log may change grants, roles and tokens ([`crate::Body::Access`]), and ACLs may name tokens.
+/// From this level on, the log may change grants, roles and tokens ([`crate::Body::Access`]), and
+/// ACLs may name tokens.
 pub const FEATURE_LEVEL_GRANTS: u32 = 5;
 
-/// From this level on, a hook that is too large for one run is split, gets more fuel or is set aside, components may
-/// ask what is left of their budget, and a guard may depend on a second znode.
+/// From this level on, a hook that is too large for one run is split, gets more fuel or is set
+/// aside, components may ask what is left of their budget, and a guard may depend on a second
+/// znode.
 pub const FEATURE_LEVEL_BOUNDED_HOOKS: u32 = 6;
 
 /// The highest feature level that this build supports.
@@ -122,7 +126,8 @@ impl Default for State {
 }
 
 impl State {
-    /// Returns a fresh state: `/`, `/zookeeper`, `/zookeeper/quota`, `/zookeeper/config`; zxid 0, no cluster.
+    /// Returns a fresh state: `/`, `/zookeeper`, `/zookeeper/quota`, `/zookeeper/config`; zxid 0,
+    /// no cluster.
     pub fn new() -> Self {
         let meta = Meta {
             last_zxid: Zxid(0),
@@ -148,7 +153,8 @@ impl State {
         self.advance(zxid);
     }
 
-    /// Sets the last zxid. Panics if the entry is out of order, because this node is faulty then and must not continue.
+    /// Sets the last zxid. Panics if the entry is out of order, because this node is faulty then
+    /// and must not continue.
     pub(crate) fn advance(&mut self, zxid: Zxid) {
         assert!(zxid > self.meta.last_zxid, "entry {zxid} applied after {}", self.meta.last_zxid);
         self.meta.last_zxid = zxid;
@@ -217,7 +223,8 @@ impl State {
         digest
     }
 
-    /// Checks everything that must always hold, in time proportional to the state; for tests, after every apply.
+    /// Checks everything that must always hold, in time proportional to the state; for tests, after
+    /// every apply.
     ///
     /// Errors: a sentence about the first thing that is wrong.
     pub fn invariants(&self) -> Result<(), String> {
@@ -234,7 +241,8 @@ impl State {
         {
             return Err(format!("instance {lost} has no root"));
         }
-        if let Some(orphan) = self.tree.owners().find(|owner| self.sessions.get(**owner).is_none()) {
+        if let Some(orphan) = self.tree.owners().find(|owner| self.sessions.get(**owner).is_none())
+        {
             return Err(format!("ephemerals of session {orphan}, which is not open"));
         }
         self.draft_invariants()?;
@@ -261,7 +269,8 @@ impl State {
         self.sessions.iter()
     }
 
-    /// The recorded answer of a session's write, for replies after a snapshot was installed (rules.md 17).
+    /// The recorded answer of a session's write, for replies after a snapshot was installed
+    /// (rules.md 17).
     pub fn recorded(&self, session: SessionId, seq: u64) -> Option<Verdict> {
         self.sessions.recorded(session, seq)
     }
@@ -271,10 +280,11 @@ impl State {
         &self.history
     }
 
-    /// At most `limit` paths of container and TTL znodes that are due for removal, sorted. Reads an index, not the
-    /// tree.
+    /// At most `limit` paths of container and TTL znodes that are due for removal, sorted. Reads an
+    /// index, not the tree.
     pub fn due(&self, limit: usize) -> Vec<String> {
-        let mut due: Vec<_> = self.tree.due(self.meta.tick_ms).take(limit).map(|path| path.to_string()).collect();
+        let mut due: Vec<_> =
+            self.tree.due(self.meta.tick_ms).take(limit).map(|path| path.to_string()).collect();
         due.sort_unstable();
         due
     }
@@ -306,17 +316,18 @@ impl State {
         }
     }
 
-    /// Makes this the first state of another cluster: a restored backup, or what is left after a forced recovery.
+    /// Makes this the first state of another cluster: a restored backup, or what is left after a
+    /// forced recovery.
     ///
     /// After:
     ///
     /// - All sessions and their ephemerals are gone, so old clients get Lost.
     /// - The history is empty with its horizon at the new base, so old watches get Resync.
     /// - Recipes have hooks waiting that report this to them.
-    /// - `last_zxid` = `zxid_base` = the greatest zxid seen + [`limits::ZXID_BASE_STEP`]. A log that starts again at
-    ///   index 1 gives the next entry base + 1, one that continues at index n gives base + n. Either is above every
-    ///   zxid and fencing token ever given, also above those of entries that followed the backup, as long as they were
-    ///   fewer than the step.
+    /// - `last_zxid` = `zxid_base` = the greatest zxid seen + [`limits::ZXID_BASE_STEP`]. A log
+    ///   that starts again at index 1 gives the next entry base + 1, one that continues at index n
+    ///   gives base + n. Either is above every zxid and fencing token ever given, also above those
+    ///   of entries that followed the backup, as long as they were fewer than the step.
     pub fn rebase(&mut self, cluster: u128) {
         let base = self.meta.last_zxid.0.saturating_add(limits::ZXID_BASE_STEP);
         let meta = self.meta;
@@ -338,10 +349,13 @@ impl State {
 impl State {
     /// The content of `/zookeeper/config`.
     pub fn config(&self) -> Config {
-        Config::read(self.tree.get(CONFIG_PATH).and_then(|node| node.data.as_deref()).unwrap_or_default())
+        Config::read(
+            self.tree.get(CONFIG_PATH).and_then(|node| node.data.as_deref()).unwrap_or_default(),
+        )
     }
 
-    /// Whether a client with these identities may change the members: by a grant, or because it may write this znode.
+    /// Whether a client with these identities may change the members: by a grant, or because it may
+    /// write this znode.
     pub fn may_configure(&self, identities: &[Identity]) -> bool {
         let acl = self.tree.get(CONFIG_PATH).map(|node| &node.acl.entries);
         let writes = acl.is_some_and(|acl| acl::allows(acl, identities, Permissions::WRITE));

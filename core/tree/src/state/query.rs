@@ -1,19 +1,20 @@
 //! [`View`]: the only entry point for reads: the state as it was after one entry.
 //!
-//! A view is taken in O(1) after a batch and shared by any number of readers. Readers never wait for apply, and apply
-//! never waits for them. Reads are checked in ZooKeeper's order: the znode first, then its ACL. A path that could not
-//! exist is reported as missing. Where grants are required, they are checked before both, so that a refusal doesn't
-//! reveal whether there is a znode.
+//! A view is taken in O(1) after a batch and shared by any number of readers. Readers never wait
+//! for apply, and apply never waits for them. Reads are checked in ZooKeeper's order: the znode
+//! first, then its ACL. A path that could not exist is reported as missing. Where grants are
+//! required, they are checked before both, so that a refusal doesn't reveal whether there is a
+//! znode.
 //!
-//! Cost: look-ups are O(1); listings cost what they return; `CountDescendants` walks the subtree that it counts. Not
-//! here: freshness (the server decides which view a read may use), watches.
+//! Cost: look-ups are O(1); listings cost what they return; `CountDescendants` walks the subtree
+//! that it counts. Not here: freshness (the server decides which view a read may use), watches.
 
 use std::{ops::Bound, sync::Arc};
 
 use bytes::Bytes;
 use quorate_model::{
-    Acl, Answer, ChildEntry, Code, Identity, ListChildren, Permissions, Read, Refusal, Stat, Zxid, access::Permission,
-    limits, path,
+    Acl, Answer, ChildEntry, Code, Identity, ListChildren, Permissions, Read, Refusal, Stat, Zxid,
+    access::Permission, limits, path,
 };
 
 use crate::{
@@ -31,7 +32,8 @@ use crate::{
     },
 };
 
-/// A page of children ends before it holds more than this, in bytes of names and data (but never empty).
+/// A page of children ends before it holds more than this, in bytes of names and data (but never
+/// empty).
 const PAGE_BYTES: usize = limits::DATA_MAX_BYTES;
 
 /// A read view of the state.
@@ -50,7 +52,8 @@ pub struct View {
 }
 
 impl State {
-    /// The stat of a znode, without a check of permissions. For events, whose permissions were checked before.
+    /// The stat of a znode, without a check of permissions. For events, whose permissions were
+    /// checked before.
     pub fn stat(&self, path: &str) -> Option<Stat> {
         self.tree.get(path).map(|node| node.stat())
     }
@@ -126,10 +129,13 @@ impl View {
 
     /// Answers one read.
     ///
-    /// Errors: NoAuth, NoNode; in a multi-read BadArguments for a nested one and LimitExceeded for too many.
+    /// Errors: NoAuth, NoNode; in a multi-read BadArguments for a nested one and LimitExceeded for
+    /// too many.
     pub fn query(&self, subject: &Subject, read: &Read) -> Result<Answer, Refusal> {
         match read {
-            Read::Multi(reads) if reads.len() > limits::MULTI_READ_MAX => Err(Code::LimitExceeded.into()),
+            Read::Multi(reads) if reads.len() > limits::MULTI_READ_MAX => {
+                Err(Code::LimitExceeded.into())
+            }
             Read::Multi(reads) => {
                 let read_one = |read: &Read| match read {
                     Read::Multi(_) => Err(Code::BadArguments.into()),
@@ -167,20 +173,26 @@ impl View {
         self.find(subject, path, Permissions::READ).map(|node| self.data_and_stat(node).1)
     }
 
-    /// The stat of a znode if there is one, whatever its ACL is. ZooKeeper doesn't check it either when a client
-    /// reconnects, sets its watches again and gets the events that it missed.
+    /// The stat of a znode if there is one, whatever its ACL is. ZooKeeper doesn't check it either
+    /// when a client reconnects, sets its watches again and gets the events that it missed.
     pub fn peek(&self, path: &str) -> Option<Stat> {
         self.tree.get(path).map(|node| node.stat())
     }
 
-    /// The data of a znode if there is one, whatever its ACL and the grants are. For the server's own use.
+    /// The data of a znode if there is one, whatever its ACL and the grants are. For the server's
+    /// own use.
     pub fn peek_data(&self, path: &str) -> Option<&[u8]> {
         self.tree.get(path).map(|node| node.data.as_deref().unwrap_or_default())
     }
 
-    /// The names of a znode's children, sorted by bytes, whatever its ACL and the grants are. For the server's own use.
+    /// The names of a znode's children, sorted by bytes, whatever its ACL and the grants are. For
+    /// the server's own use.
     pub fn peek_names(&self, path: &str) -> impl Iterator<Item = &str> + use<'_> {
-        self.tree.children(path).unwrap_or(&self.no_children).iter().map(|child| path::name_of(child))
+        self.tree
+            .children(path)
+            .unwrap_or(&self.no_children)
+            .iter()
+            .map(|child| path::name_of(child))
     }
 
     /// Names of all children, sorted by bytes, in one list; and the parent's stat.
@@ -198,12 +210,15 @@ impl View {
     }
 
     fn single(&self, subject: &Subject, read: &Read) -> Result<Answer, Code> {
-        if self.access.is_required() && self.access.missing(&subject.identities, &needs_of_read(read)).is_some() {
+        if self.access.is_required()
+            && self.access.missing(&subject.identities, &needs_of_read(read)).is_some()
+        {
             return Err(Code::NoAuth);
         }
         match read {
             Read::Get(path) => {
-                let (data, stat) = self.data_and_stat(self.find(subject, path, Permissions::READ)?);
+                let (data, stat) =
+                    self.data_and_stat(self.find(subject, path, Permissions::READ)?);
                 Ok(Answer::Node { data, stat })
             }
             Read::Exists(path) => match self.find(subject, path, Permissions::READ) {
@@ -225,15 +240,20 @@ impl View {
             Read::Ephemerals(top) => {
                 let owned = subject.session.and_then(|session| self.tree.ephemerals(session));
                 let sees = |path: &str| {
-                    let allows = |permission| self.access.allows(&subject.identities, permission, path);
+                    let allows =
+                        |permission| self.access.allows(&subject.identities, permission, path);
                     allows(Permission::Read) || allows(Permission::Write)
                 };
-                let below = owned.into_iter().flatten().filter(|path| path::is_under(path, top) && sees(path));
+                let below = owned
+                    .into_iter()
+                    .flatten()
+                    .filter(|path| path::is_under(path, top) && sees(path));
                 Ok(Answer::Ephemerals(below.map(|path| path.to_string()).collect()))
             }
             Read::CountDescendants(path) => {
                 let node = self.find(subject, path, Permissions::READ)?;
-                let with_itself = if &*node.path == "/" { self.tree.len() } else { self.tree.walk(path).count() };
+                let with_itself =
+                    if &*node.path == "/" { self.tree.len() } else { self.tree.walk(path).count() };
                 Ok(Answer::Count(with_itself as u64 - 1))
             }
             Read::Quota(path) => {
@@ -256,16 +276,22 @@ impl View {
         }
     }
 
-    fn find(&self, subject: &Subject, path: &str, wanted: Permissions) -> Result<&Arc<Znode>, Code> {
+    fn find(
+        &self,
+        subject: &Subject,
+        path: &str,
+        wanted: Permissions,
+    ) -> Result<&Arc<Znode>, Code> {
         let node = self.tree.get(path).ok_or(Code::NoNode)?;
         if self.allows(&node.acl.entries, subject, wanted) { Ok(node) } else { Err(Code::NoAuth) }
     }
 
-    /// Returns data and stat as readers see them. A `zookeeper_stats` node shows the current usage, whatever was
-    /// written to it.
+    /// Returns data and stat as readers see them. A `zookeeper_stats` node shows the current usage,
+    /// whatever was written to it.
     fn data_and_stat(&self, node: &Znode) -> (Option<Bytes>, Stat) {
         let mut stat = node.stat();
-        let Some(quota) = quota::counted_by(&node.path).and_then(|path| self.tree.quota(path)) else {
+        let Some(quota) = quota::counted_by(&node.path).and_then(|path| self.tree.quota(path))
+        else {
             return (node.bytes(), stat);
         };
         let text = format!("count={},bytes={}", quota.count, quota.bytes);
@@ -292,10 +318,11 @@ impl View {
         let children = self.tree.children(&list.path);
         let range = children.map(|children| children.range::<_, str>((start, Bound::Unbounded)));
         for child in range.into_iter().flatten().take_while(|child| child.starts_with(&prefix)) {
-            let mut entry = ChildEntry { name: path::name_of(child).to_owned(), stat: None, data: None };
+            let mut entry =
+                ChildEntry { name: path::name_of(child).to_owned(), stat: None, data: None };
             if list.with_stat || list.with_data {
-                // Stat and data are included if the child's own ACL allows reading it. A grant for the parent also
-                // covers its children.
+                // Stat and data are included if the child's own ACL allows reading it. A grant for
+                // the parent also covers its children.
                 if let Ok(node) = self.find(subject, child, Permissions::READ) {
                     let (data, stat) = self.data_and_stat(node);
                     entry.stat = list.with_stat.then_some(stat);

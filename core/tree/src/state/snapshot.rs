@@ -1,12 +1,13 @@
 //! Snapshots: the state as bytes that can be checked before they are used.
 //!
-//! The bytes are the same on every node for the same state and meta: znodes in the order of a walk, ACLs numbered by
-//! first use, nothing from the layout of maps. Each block has its checksum. The trailer has counts and the digest,
-//! which [`read`] recomputes from what it read. A backup, a snapshot sent to a lagging node and the one read at a
-//! restart all have this format; docs/snapshot-format.md has the byte tables.
+//! The bytes are the same on every node for the same state and meta: znodes in the order of a walk,
+//! ACLs numbered by first use, nothing from the layout of maps. Each block has its checksum. The
+//! trailer has counts and the digest, which [`read`] recomputes from what it read. A backup, a
+//! snapshot sent to a lagging node and the one read at a restart all have this format;
+//! docs/snapshot-format.md has the byte tables.
 //!
-//! [`read`] accepts any hostile bytes: every length is checked against its limit before memory is allocated for it, and
-//! the memory in use never exceeds about the decompressed size of the input.
+//! [`read`] accepts any hostile bytes: every length is checked against its limit before memory is
+//! allocated for it, and the memory in use never exceeds about the decompressed size of the input.
 //!
 //! Not here: files, fsync, renaming, transfer (the server does them); the meaning of `meta`.
 
@@ -23,7 +24,8 @@ use block::{BlockReader, BlockWriter, Trailer};
 /// Newest version of the format: with grants, roles and tokens. A reader refuses what is newer.
 pub const VERSION: u32 = 4;
 
-/// Version of the format with migrations of recipes, in which a state without grants is still written.
+/// Version of the format with migrations of recipes, in which a state without grants is still
+/// written.
 pub const VERSION_MIGRATIONS: u32 = 3;
 
 /// Version of the format with recipes, in which a state without a migration is still written.
@@ -65,7 +67,9 @@ pub enum SnapshotError {
     #[error("not a snapshot: its first bytes are not those of the format")]
     Magic,
     /// It has an unknown version.
-    #[error("snapshot version {0} is not known, this build reads up to {VERSION}; use the build that wrote it")]
+    #[error(
+        "snapshot version {0} is not known, this build reads up to {VERSION}; use the build that wrote it"
+    )]
     Version(u32),
     /// A checksum or a length is wrong.
     #[error("snapshot block {0} is damaged: {1}; use another copy")]
@@ -86,11 +90,17 @@ pub enum SnapshotError {
     Trailing,
 }
 
-/// Writes a state, and `meta` in front of it (at most [`META_MAX_BYTES`]). `pace` is called with the bytes written so
-/// far after each block; it may wait, so that a snapshot doesn't starve the log of the disk.
+/// Writes a state, and `meta` in front of it (at most [`META_MAX_BYTES`]). `pace` is called with
+/// the bytes written so far after each block; it may wait, so that a snapshot doesn't starve the
+/// log of the disk.
 ///
 /// Errors: those of `out`; `InvalidInput` if `meta` is too long.
-pub fn write(state: &State, meta: &[u8], out: &mut dyn io::Write, pace: &mut dyn FnMut(u64)) -> io::Result<Info> {
+pub fn write(
+    state: &State,
+    meta: &[u8],
+    out: &mut dyn io::Write,
+    pace: &mut dyn FnMut(u64),
+) -> io::Result<Info> {
     if meta.len() > META_MAX_BYTES {
         let text = format!("snapshot meta of {} bytes, limit {META_MAX_BYTES}", meta.len());
         return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
@@ -108,7 +118,8 @@ pub fn write(state: &State, meta: &[u8], out: &mut dyn io::Write, pace: &mut dyn
     blocks.finish(trailer)
 }
 
-/// Reads a state and its meta, and checks everything: framing, checksums, order, counts, digest, and that nothing follows.
+/// Reads a state and its meta, and checks everything: framing, checksums, order, counts, digest,
+/// and that nothing follows.
 ///
 /// Errors: the first thing that is wrong; nothing of the state is returned then.
 pub fn read(input: &mut dyn io::Read) -> Result<(State, Vec<u8>, Info), SnapshotError> {
@@ -120,13 +131,18 @@ pub fn read(input: &mut dyn io::Read) -> Result<(State, Vec<u8>, Info), Snapshot
         return Err(SnapshotError::Digest { written: info.digest, read: state.digest() });
     }
     let stats = state.stats();
-    if (info.zxid, info.znodes, info.sessions) != (state.last_zxid(), stats.znodes as u64, stats.sessions as u64) {
-        return Err(SnapshotError::Content("the trailer's counts are not those of the content".into()));
+    if (info.zxid, info.znodes, info.sessions)
+        != (state.last_zxid(), stats.znodes as u64, stats.sessions as u64)
+    {
+        return Err(SnapshotError::Content(
+            "the trailer's counts are not those of the content".into(),
+        ));
     }
     Ok((state, meta, info))
 }
 
-/// Checks a snapshot as [`read`] does and returns its meta and facts. Takes as much memory as reading it.
+/// Checks a snapshot as [`read`] does and returns its meta and facts. Takes as much memory as
+/// reading it.
 ///
 /// Errors: as [`read`].
 pub fn verify(input: &mut dyn io::Read) -> Result<(Vec<u8>, Info), SnapshotError> {

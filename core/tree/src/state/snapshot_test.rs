@@ -18,9 +18,18 @@ fn sample() -> State {
     let session = bench.open(5);
     bench.make(session, "/a");
     bench.write(session, Write::Create(Create { acl: Acl::creator(), ..create("/a/ä") })).unwrap();
-    bench.write(session, Write::Create(Create { mode: CreateMode::Ephemeral, ..create("/a/e") })).unwrap();
-    bench.write(session, Write::Create(Create { mode: CreateMode::Ttl(9), data: None, ..create("/b") })).unwrap();
-    bench.write(session, Write::Create(Create { mode: CreateMode::Container, ..create("/a-c") })).unwrap();
+    bench
+        .write(session, Write::Create(Create { mode: CreateMode::Ephemeral, ..create("/a/e") }))
+        .unwrap();
+    bench
+        .write(
+            session,
+            Write::Create(Create { mode: CreateMode::Ttl(9), data: None, ..create("/b") }),
+        )
+        .unwrap();
+    bench
+        .write(session, Write::Create(Create { mode: CreateMode::Container, ..create("/a-c") }))
+        .unwrap();
     bench.make(session, "/zookeeper/quota/a");
     let limits = Some(Bytes::from_static(b"count=9,bytes=-1=;countHardLimit=20"));
     let quota = Create { data: limits, ..create("/zookeeper/quota/a/zookeeper_limits") };
@@ -62,7 +71,8 @@ fn snapshot_there_and_back_is_the_same_state() {
 #[test]
 fn snapshot_bytes_are_frozen() {
     let (bytes, info) = bytes_of(&sample());
-    // The compressor's output may change with its version, what the blocks hold may not: so the content is frozen.
+    // The compressor's output may change with its version, what the blocks hold may not: so the
+    // content is frozen.
     let content = content_of(&bytes);
     let hex: String = content.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(hex, include_str!("snapshot_golden.hex").replace(char::is_whitespace, ""));
@@ -70,7 +80,10 @@ fn snapshot_bytes_are_frozen() {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     assert_eq!(hex(&bytes[..12]), "51534e4150000d0a01000000", "magic and version");
     let trailer = &bytes[bytes.len() - 56..bytes.len() - 20];
-    assert_eq!(hex(trailer), "0000000001000000000000000b000000000000000a000000000000000100000000000000");
+    assert_eq!(
+        hex(trailer),
+        "0000000001000000000000000b000000000000000a000000000000000100000000000000"
+    );
 }
 
 #[test]
@@ -105,7 +118,12 @@ fn large() -> State {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             *byte = (random >> 56) as u8;
         }
-        bench.write(session, Write::Create(Create { data: Some(data.into()), ..create(&format!("/n{n}")) })).unwrap();
+        bench
+            .write(
+                session,
+                Write::Create(Create { data: Some(data.into()), ..create(&format!("/n{n}")) }),
+            )
+            .unwrap();
     }
     bench.state
 }
@@ -119,7 +137,9 @@ fn snapshot_blocks_have_their_place() {
     assert!(info.blocks > 5 && paces.len() as u64 == info.blocks && paces.is_sorted());
     assert_eq!(read(&mut bytes.as_slice()).unwrap().0.digest(), state.digest());
     // Header, then blocks: take the first two and exchange them, then leave one out.
-    let end = |at: usize| at + 12 + u32::from_le_bytes(bytes[at + 4..at + 8].try_into().unwrap()) as usize;
+    let end = |at: usize| {
+        at + 12 + u32::from_le_bytes(bytes[at + 4..at + 8].try_into().unwrap()) as usize
+    };
     let first = 16..end(16);
     let second = end(16)..end(end(16));
     let parts = |order: &[&std::ops::Range<usize>]| {
@@ -136,7 +156,8 @@ fn snapshot_blocks_have_their_place() {
 
 #[test]
 fn snapshot_content_that_is_no_state_is_refused() {
-    // The blocks are valid, so that only the checks of the content can refuse this: each prefix, each flipped bit.
+    // The blocks are valid, so that only the checks of the content can refuse this: each prefix,
+    // each flipped bit.
     let (bytes, info) = bytes_of(&sample());
     let mut content = content_of(&bytes);
     let frame = |content: &[u8]| {

@@ -1,13 +1,15 @@
 //! [`Applied`]: the results of one entry: a reply, changes for watches, and changes of sessions.
 //!
-//! Apply returns it, and the server delivers it to the clients that are attached to its node. `Applied` itself is not
-//! replicated. The recorded reply and the change history are: they are part of the state.
+//! Apply returns it, and the server delivers it to the clients that are attached to its node.
+//! `Applied` itself is not replicated. The recorded reply and the change history are: they are part
+//! of the state.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_model::{
-    Acl, CallAnswer, Code, EventKind, Failure, Identity, Notice, Refusal, Reply, SessionId, Stat, Zxid,
+    Acl, CallAnswer, Code, EventKind, Failure, Identity, Notice, Refusal, Reply, SessionId, Stat,
+    Zxid,
 };
 
 use smallvec::SmallVec;
@@ -21,17 +23,18 @@ pub struct Change {
     pub zxid: Zxid,
     /// Index of the change within the entry, from 0.
     pub index: u32,
-    /// `Created`, `Deleted`, `DataChanged`, `AclChanged` or `Emitted`. The first two imply `ChildrenChanged` of the
-    /// parent.
+    /// `Created`, `Deleted`, `DataChanged`, `AclChanged` or `Emitted`. The first two imply
+    /// `ChildrenChanged` of the parent.
     pub kind: EventKind,
     /// The path of the znode, or of the emitted event.
     pub path: Arc<str>,
     /// The znode's stat right after the change; for a deletion, right before it.
     pub stat: Stat,
-    /// The ACL that decides who may see the change. For a deletion or a change of ACL it is the old one, so that
-    /// clients that lose READ still get this event.
+    /// The ACL that decides who may see the change. For a deletion or a change of ACL it is the old
+    /// one, so that clients that lose READ still get this event.
     pub acl: Arc<[Acl]>,
-    /// The parent's ACL, which filters `ChildrenChanged`; `None` if the change doesn't affect the list of children.
+    /// The parent's ACL, which filters `ChildrenChanged`; `None` if the change doesn't affect the
+    /// list of children.
     pub parent_acl: Option<Arc<[Acl]>>,
     /// The payload of [`EventKind::Emitted`]; `None` for all others.
     pub payload: Option<Bytes>,
@@ -47,8 +50,8 @@ pub enum Verdict {
         /// Its result.
         result: Result<Reply, Refusal>,
     },
-    /// It was not considered: session not open, generation not current, stale, out of order, reply no longer kept.
-    /// Nothing was recorded and no number consumed.
+    /// It was not considered: session not open, generation not current, stale, out of order, reply
+    /// no longer kept. Nothing was recorded and no number consumed.
     Ignored(Code),
 }
 
@@ -128,7 +131,8 @@ pub struct Applied {
     pub completions: Vec<(SessionId, u64, Zxid, CallAnswer)>,
     /// Notices from recipes to single sessions.
     pub notices: Vec<(SessionId, Notice)>,
-    /// Whether grants, roles or tokens have changed, so that clients may have lost permissions or their token.
+    /// Whether grants, roles or tokens have changed, so that clients may have lost permissions or
+    /// their token.
     pub access_changed: bool,
     /// The fuel that recipes have used in this entry.
     pub fuel: u64,

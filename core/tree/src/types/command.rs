@@ -1,12 +1,13 @@
 //! [`Command`]: what one log entry asks of the state machine, and its encoding.
 //!
-//! A command carries everything that apply may know about its caller (rules.md 9): operation, session, generation,
-//! number, identities and the leader's stamp. The bytes are `version, stamp, body`. The stamp comes first and has a
-//! fixed length, so that the leader can stamp what a follower forwarded without decoding it. Admission decodes, checks
-//! limits and encodes again, so that nothing enters the log that apply can't decode (rules.md 3).
+//! A command carries everything that apply may know about its caller (rules.md 9): operation,
+//! session, generation, number, identities and the leader's stamp. The bytes are
+//! `version, stamp, body`. The stamp comes first and has a fixed length, so that the leader can
+//! stamp what a follower forwarded without decoding it. Admission decodes, checks limits and
+//! encodes again, so that nothing enters the log that apply can't decode (rules.md 3).
 //!
-//! Steps 5 to 8 of a write in ARCHITECTURE.md. Not here: clocks (the server reads the leader's), results
-//! (`applied.rs`).
+//! Steps 5 to 8 of a write in ARCHITECTURE.md. Not here: clocks (the server reads the leader's),
+//! results (`applied.rs`).
 
 use std::sync::Arc;
 
@@ -31,9 +32,11 @@ pub const HEADER_BYTES: usize = 1 + 8 + 8 + 8;
 /// Values that the leader adds when a command is proposed (rules.md 8).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamp {
-    /// Wall clock, ms since the Unix epoch; apply takes the maximum with the last one. For ctime and mtime only.
+    /// Wall clock, ms since the Unix epoch; apply takes the maximum with the last one. For ctime
+    /// and mtime only.
     pub wall_ms: u64,
-    /// Replicated time in ms, advanced by the leader's boot clock; drives TTL, timers and deadlines.
+    /// Replicated time in ms, advanced by the leader's boot clock; drives TTL, timers and
+    /// deadlines.
     pub tick_ms: u64,
     /// Drawn by the leader; the only randomness a recipe sees.
     pub seed: u64,
@@ -101,8 +104,8 @@ pub enum Body {
     Open(OpenSession),
     /// Attaches a batch of sessions.
     Attach(Vec<Attach>),
-    /// Ends sessions that timed out. Void for a session whose generation has changed, and altogether if `term` is not
-    /// the term of the entry itself (rules.md 15). Never forwarded.
+    /// Ends sessions that timed out. Void for a session whose generation has changed, and
+    /// altogether if `term` is not the term of the entry itself (rules.md 15). Never forwarded.
     Expire {
         /// The leader's term in which the expiry was decided.
         term: u64,
@@ -116,7 +119,8 @@ pub enum Body {
         /// The waiter for the answer.
         origin: Origin,
     },
-    /// Removes container and TTL znodes that the leader's sweep found due; apply checks each of them again.
+    /// Removes container and TTL znodes that the leader's sweep found due; apply checks each of
+    /// them again.
     Reap(Vec<String>),
     /// Advances the replicated time and does nothing else.
     Tick,
@@ -127,7 +131,8 @@ pub enum Body {
         /// The waiter for the answer.
         origin: Origin,
     },
-    /// Initialises the cluster: its id and the base of its zxids (rules.md 6, 7). The first command of every log.
+    /// Initialises the cluster: its id and the base of its zxids (rules.md 6, 7). The first command
+    /// of every log.
     Init {
         /// The cluster's id: 128 random bits.
         cluster: u128,
@@ -143,20 +148,21 @@ pub enum Body {
         /// The waiter for the answer.
         origin: Origin,
     },
-    /// Sets the members in `/zookeeper/config`; only from [`crate::FEATURE_LEVEL_SIGNED_RECIPES`] on. If they are the same as
-    /// before, nothing changes. Answered through `origin`.
+    /// Sets the members in `/zookeeper/config`; only from [`crate::FEATURE_LEVEL_SIGNED_RECIPES`]
+    /// on. If they are the same as before, nothing changes. Answered through `origin`.
     Config {
         /// All members.
         servers: Vec<Server>,
         /// The waiter for the answer.
         origin: Origin,
     },
-    /// Changes grants, roles and tokens; only from [`crate::FEATURE_LEVEL_GRANTS`] on. Answered through `origin`.
+    /// Changes grants, roles and tokens; only from [`crate::FEATURE_LEVEL_GRANTS`] on. Answered
+    /// through `origin`.
     Access {
         /// The change.
         order: AccessOrder,
-        /// The client's identities. The node adds `super` for clients that its own configuration allows to administer
-        /// the cluster.
+        /// The client's identities. The node adds `super` for clients that its own configuration
+        /// allows to administer the cluster.
         by: Arc<[Identity]>,
         /// The waiter for the answer.
         origin: Origin,
@@ -217,14 +223,16 @@ pub enum RecipeCommand {
         /// The instance's name.
         instance: String,
     },
-    /// Raises the engine epoch that the log may require (rules.md 25); proposed when all members support it.
+    /// Raises the engine epoch that the log may require (rules.md 25); proposed when all members
+    /// support it.
     SetEpoch {
         /// The new epoch.
         epoch: u32,
     },
     /// As `PutPlugin`, with a signature.
     PutSigned {
-        /// The public key and the signature, [`crate::types::trust::SIGNED_BYTES`]; the same with every piece.
+        /// The public key and the signature, [`crate::types::trust::SIGNED_BYTES`]; the same with
+        /// every piece.
         signature: Bytes,
         /// The hash of the whole component.
         plugin: PluginId,
@@ -239,8 +247,8 @@ pub enum RecipeCommand {
         /// The piece; at most [`limits::PLUGIN_CHUNK_MAX_BYTES`].
         bytes: Bytes,
     },
-    /// Replaces the trusted keys. From then on components are installed only with the signature of one of them. Without
-    /// any trusted key, a signature is optional.
+    /// Replaces the trusted keys. From then on components are installed only with the signature of
+    /// one of them. Without any trusted key, a signature is optional.
     Trust {
         /// The trusted keys; at most [`crate::types::trust::KEYS_MAX`].
         keys: Vec<Key>,
@@ -324,7 +332,8 @@ impl Decoder {
         if bytes[0] != COMMAND_VERSION {
             return Err(DecodeError::Version(bytes[0]));
         }
-        let u64_at = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
+        let u64_at =
+            |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
         let stamp = Stamp { wall_ms: u64_at(1), tick_ms: u64_at(9), seed: u64_at(17) };
         let (body, rest) = match &bytes[HEADER_BYTES..] {
             [WRITE_TAG, rest @ ..] => self.write(rest)?,
@@ -336,15 +345,22 @@ impl Decoder {
         Ok(Command { stamp, body })
     }
 
-    /// Decodes a write, field by field in the order of [`Body::Write`]. A test compares this with the derived decoding.
+    /// Decodes a write, field by field in the order of [`Body::Write`]. A test compares this with
+    /// the derived decoding.
     fn write<'a>(&mut self, bytes: &'a [u8]) -> Result<(Body, &'a [u8]), DecodeError> {
         let ((session, generation, seq, acked), bytes) = take::<(SessionId, u32, u64, u64)>(bytes)?;
         let (identities, bytes) = self.identities(bytes)?;
         let (write, bytes) = take(bytes)?;
-        Ok((Body::Write { caller: Caller { session, generation, seq, acked, identities }, write }, bytes))
+        Ok((
+            Body::Write { caller: Caller { session, generation, seq, acked, identities }, write },
+            bytes,
+        ))
     }
 
-    fn identities<'a>(&mut self, bytes: &'a [u8]) -> Result<(Arc<[Identity]>, &'a [u8]), DecodeError> {
+    fn identities<'a>(
+        &mut self,
+        bytes: &'a [u8],
+    ) -> Result<(Arc<[Identity]>, &'a [u8]), DecodeError> {
         let (count, mut rest) = take::<u64>(bytes)?;
         for _ in 0..count.saturating_mul(2) {
             rest = take::<&[u8]>(rest)?.1;
@@ -375,7 +391,8 @@ pub fn encode_body(body: &Body) -> BytesMut {
     writer.into_inner()
 }
 
-/// Encodes a session's write as [`encode_body`] would, from borrowed parts: the hot path clones nothing.
+/// Encodes a session's write as [`encode_body`] would, from borrowed parts: the hot path clones
+/// nothing.
 pub fn encode_write(
     session: SessionId,
     generation: u32,
@@ -401,7 +418,10 @@ pub fn put_write(
 ) {
     out.push(COMMAND_VERSION);
     out.extend_from_slice(&[0; HEADER_BYTES - 1]);
-    let body = BorrowedBody::Write { caller: BorrowedCaller { session, generation, seq, acked, identities }, write };
+    let body = BorrowedBody::Write {
+        caller: BorrowedCaller { session, generation, seq, acked, identities },
+        write,
+    };
     postcard::to_io(&body, out).expect("writing into memory cannot fail");
 }
 
@@ -427,7 +447,8 @@ pub fn stamp(bytes: &mut BytesMut, stamp: Stamp) {
     bytes[17..25].copy_from_slice(&stamp.seed.to_le_bytes());
 }
 
-/// Checks the limits that keep one command small; semantics are checked at apply, in their exact order.
+/// Checks the limits that keep one command small; semantics are checked at apply, in their exact
+/// order.
 ///
 /// Errors: a sentence that names the thing, its size and the limit.
 pub fn check_limits(body: &Body) -> Result<(), String> {
@@ -436,20 +457,40 @@ pub fn check_limits(body: &Body) -> Result<(), String> {
         Body::Recipe { order: RecipeCommand::PutSigned { signature, .. }, .. }
             if signature.len() != trust::SIGNED_BYTES =>
         {
-            return Err(format!("a signature of {} bytes, expected {}", signature.len(), trust::SIGNED_BYTES));
+            return Err(format!(
+                "a signature of {} bytes, expected {}",
+                signature.len(),
+                trust::SIGNED_BYTES
+            ));
         }
-        Body::Recipe { order: RecipeCommand::Trust { keys }, .. } if keys.len() > trust::KEYS_MAX => {
-            return Err(format!("too many trusted keys: {}, limit {}", keys.len(), trust::KEYS_MAX));
+        Body::Recipe { order: RecipeCommand::Trust { keys }, .. }
+            if keys.len() > trust::KEYS_MAX =>
+        {
+            return Err(format!(
+                "too many trusted keys: {}, limit {}",
+                keys.len(),
+                trust::KEYS_MAX
+            ));
         }
-        Body::Recipe { order: RecipeCommand::Propose { args, .. }, .. } if args.len() > limits::CALL_ARGS_MAX_BYTES => {
-            return Err(format!("a proposal of {} bytes, limit {}", args.len(), limits::CALL_ARGS_MAX_BYTES));
+        Body::Recipe { order: RecipeCommand::Propose { args, .. }, .. }
+            if args.len() > limits::CALL_ARGS_MAX_BYTES =>
+        {
+            return Err(format!(
+                "a proposal of {} bytes, limit {}",
+                args.len(),
+                limits::CALL_ARGS_MAX_BYTES
+            ));
         }
         Body::Recipe {
-            order: RecipeCommand::PutPlugin { bytes, .. } | RecipeCommand::PutSigned { bytes, .. }, ..
+            order: RecipeCommand::PutPlugin { bytes, .. } | RecipeCommand::PutSigned { bytes, .. },
+            ..
         } => {
             return match bytes.len() {
                 0..=limits::PLUGIN_CHUNK_MAX_BYTES => Ok(()),
-                size => Err(format!("piece of a component: {size} bytes, limit {}", limits::PLUGIN_CHUNK_MAX_BYTES)),
+                size => Err(format!(
+                    "piece of a component: {size} bytes, limit {}",
+                    limits::PLUGIN_CHUNK_MAX_BYTES
+                )),
             };
         }
         _ => return Ok(()),
@@ -481,7 +522,11 @@ mod tests {
                     acked: 3,
                     identities: [Identity::new("ip", "127.0.0.1")].into(),
                 },
-                write: Write::Set { path: "/a".into(), data: Some(Bytes::from_static(b"x")), version: -1 },
+                write: Write::Set {
+                    path: "/a".into(),
+                    data: Some(Bytes::from_static(b"x")),
+                    version: -1,
+                },
             },
         }
     }
@@ -501,15 +546,23 @@ mod tests {
     fn borrowed_write_encodes_like_the_owned_one() {
         let command = sample();
         let Body::Write { caller, write } = &command.body else { panic!("a write") };
-        let borrowed =
-            encode_write(caller.session, caller.generation, caller.seq, caller.acked, &caller.identities, write);
+        let borrowed = encode_write(
+            caller.session,
+            caller.generation,
+            caller.seq,
+            caller.acked,
+            &caller.identities,
+            write,
+        );
         assert_eq!(borrowed, encode_body(&command.body).freeze());
     }
 
     #[test]
     fn writes_are_decoded_as_derived_and_callers_are_made_once() {
         let mut decoder = Decoder::default();
-        let derived = |bytes: &[u8]| take::<Body>(&bytes[HEADER_BYTES..]).map(|(body, rest)| (body, rest.len()));
+        let derived = |bytes: &[u8]| {
+            take::<Body>(&bytes[HEADER_BYTES..]).map(|(body, rest)| (body, rest.len()))
+        };
         let mut shared: Option<Arc<[Identity]>> = None;
         for seq in 1..100 {
             let mut command = sample();
@@ -530,7 +583,9 @@ mod tests {
             }
         }
         let mut huge = sample().encode()[..HEADER_BYTES].to_vec();
-        huge.extend([WRITE_TAG, 1, 1, 1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1]);
+        huge.extend([
+            WRITE_TAG, 1, 1, 1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1,
+        ]);
         assert_eq!(decoder.decode(&huge), Err(DecodeError::Body), "a claimed count costs nothing");
     }
 

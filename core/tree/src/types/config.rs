@@ -1,17 +1,19 @@
 //! `/zookeeper/config`: the members of the cluster as ZooKeeper clients see them.
 //!
-//! The text has one line for each server, ordered by id: `server.ID=HOST:PORT:ELECTION:participant;HOST:PORT`. Then
-//! comes `version=` with the zxid of the entry that wrote it, in hexadecimal, without a newline at the end. After the
-//! `;` is the address for ZooKeeper clients, if the server has one. Quorate has no port for elections, but ZooKeeper's
-//! parser refuses a line in which it is missing or equals the peer port. So the line has a number there
-//! ([`election_port`]) on which no server listens.
+//! The text has one line for each server, ordered by id:
+//! `server.ID=HOST:PORT:ELECTION:participant;HOST:PORT`. Then comes `version=` with the zxid of the
+//! entry that wrote it, in hexadecimal, without a newline at the end. After the `;` is the address
+//! for ZooKeeper clients, if the server has one. Quorate has no port for elections, but ZooKeeper's
+//! parser refuses a line in which it is missing or equals the peer port. So the line has a number
+//! there ([`election_port`]) on which no server listens.
 //!
-//! The same servers give the same text in whatever order they come, and then the version doesn't change.
-//! [`Config::read`] reads what [`Config::text`] writes. Not here: which servers are members (consensus reports it to
-//! the leader, and the leader proposes it).
+//! The same servers give the same text in whatever order they come, and then the version doesn't
+//! change. [`Config::read`] reads what [`Config::text`] writes. Not here: which servers are members
+//! (consensus reports it to the leader, and the leader proposes it).
 //!
-//! Source: ZooKeeper server/quorum/QuorumPeer.java `QuorumServer.toString`, flexible/QuorumMaj.java `toString`,
-//! server/PrepRequestProcessor.java `OpCode.reconfig` (its stat's version is -1 ever after).
+//! Source: ZooKeeper server/quorum/QuorumPeer.java `QuorumServer.toString`, flexible/QuorumMaj.java
+//! `toString`, server/PrepRequestProcessor.java `OpCode.reconfig` (its stat's version is -1 ever
+//! after).
 
 use std::{fmt, fmt::Write as _};
 
@@ -30,7 +32,8 @@ pub struct Server {
     pub peer: String,
     /// Whether it votes: a `participant` if so, otherwise an `observer`.
     pub voter: bool,
-    /// `host:port` of its listener for ZooKeeper clients; `None` if it has none, or has not reported it yet.
+    /// `host:port` of its listener for ZooKeeper clients; `None` if it has none, or has not
+    /// reported it yet.
     pub client: Option<String>,
 }
 
@@ -47,7 +50,8 @@ impl fmt::Display for Server {
     }
 }
 
-/// Returns the number that is written as the election port. It is as far from the peer port as 3888 is from 2888.
+/// Returns the number that is written as the election port. It is as far from the peer port as 3888
+/// is from 2888.
 pub fn election_port(peer: u16) -> u16 {
     peer.checked_add(1_000).unwrap_or(peer.wrapping_sub(1_000))
 }
@@ -62,7 +66,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Parses the text of the znode. Other lines are skipped, because a client may have written them.
+    /// Parses the text of the znode. Other lines are skipped, because a client may have written
+    /// them.
     pub fn read(data: &[u8]) -> Self {
         let mut config = Self::default();
         for line in String::from_utf8_lossy(data).lines() {
@@ -120,12 +125,18 @@ mod tests {
     fn config_is_written_as_zookeeper_writes_it() {
         let servers = vec![server(1, "127.0.0.1:32888", true, Some("127.0.0.1:32181"))];
         let config = Config { servers, version: Zxid(0x1_0000_0000) };
-        assert_eq!(config.text(), "server.1=127.0.0.1:32888:33888:participant;127.0.0.1:32181\nversion=100000000");
+        assert_eq!(
+            config.text(),
+            "server.1=127.0.0.1:32888:33888:participant;127.0.0.1:32181\nversion=100000000"
+        );
     }
 
     #[test]
     fn election_port_is_another() {
-        assert_eq!([2888, 64_535, 64_536, 65_535].map(election_port), [3888, 65_535, 63_536, 64_535]);
+        assert_eq!(
+            [2888, 64_535, 64_536, 65_535].map(election_port),
+            [3888, 65_535, 63_536, 64_535]
+        );
         assert!((0..=u16::MAX).all(|port| election_port(port) != port));
     }
 

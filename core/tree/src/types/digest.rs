@@ -1,12 +1,12 @@
 //! [`Digest`]: a hash of the whole state that each change keeps up to date (rules.md 26).
 //!
-//! Every fact of the state (a znode, a session, a recorded reply, a change of the history, the meta fields) has a term:
-//! the xxh3 128-bit hash of a domain tag and its fields. The digest is the sum of all terms, in two 64-bit numbers that
-//! wrap. So it depends neither on the order of changes nor on the layout of the structures, and one change costs two
-//! terms.
+//! Every fact of the state (a znode, a session, a recorded reply, a change of the history, the meta
+//! fields) has a term: the xxh3 128-bit hash of a domain tag and its fields. The digest is the sum
+//! of all terms, in two 64-bit numbers that wrap. So it depends neither on the order of changes nor
+//! on the layout of the structures, and one change costs two terms.
 //!
-//! It detects bugs and damage, not attacks, because xxh3 is not a cryptographic hash. Not here: what is hashed; each
-//! type defines its own term.
+//! It detects bugs and damage, not attacks, because xxh3 is not a cryptographic hash. Not here:
+//! what is hashed; each type defines its own term.
 
 use serde::Serialize;
 use std::fmt;
@@ -42,12 +42,12 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// Buffer size for the longest term (a change with a payload: 146 bytes). Parts of variable length are added as their
-/// hash.
+/// Buffer size for the longest term (a change with a payload: 146 bytes). Parts of variable length
+/// are added as their hash.
 const TERM_BYTES: usize = 160;
 
-/// Collects the fields of one term on the stack. The methods change it in place: a builder that is passed on by value
-/// is copied for each field, and those copies took a tenth of apply's time.
+/// Collects the fields of one term on the stack. The methods change it in place: a builder that is
+/// passed on by value is copied for each field, and those copies took a tenth of apply's time.
 pub(crate) struct Term {
     bytes: [u8; TERM_BYTES],
     len: usize,
@@ -114,7 +114,8 @@ impl Term {
 
 /// Returns the digest term of a record, from its key and its encoded value.
 pub(crate) fn record<T: Serialize>(domain: u8, key: &impl Serialize, value: &T) -> Digest {
-    let bytes = postcard::to_stdvec(&(key, value)).expect("encoding plain values into memory cannot fail");
+    let bytes =
+        postcard::to_stdvec(&(key, value)).expect("encoding plain values into memory cannot fail");
     Term::new(domain).hashed(&bytes).finish()
 }
 

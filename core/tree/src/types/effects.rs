@@ -152,7 +152,9 @@ impl Effect {
     pub(crate) fn bytes(&self) -> usize {
         NODE_BYTES
             + match self {
-                Effect::Create { path, data, .. } | Effect::Set { path, data } => path.len() + data.len(),
+                Effect::Create { path, data, .. } | Effect::Set { path, data } => {
+                    path.len() + data.len()
+                }
                 Effect::Delete { path } => path.len(),
                 Effect::Complete { answer: Ok(reply), .. } => reply.len(),
                 Effect::Complete { answer: Err(failure), .. } => failure.detail.len(),

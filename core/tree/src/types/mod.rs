@@ -1,4 +1,5 @@
-//! The first layer: commands, results and other values that all layers share. It uses no other layer.
+//! The first layer: commands, results and other values that all layers share. It uses no other
+//! layer.
 
 pub(crate) mod access;
 pub mod applied;

@@ -1,7 +1,8 @@
 //! Deliberate bugs, one at a time, which the cluster simulation has to find (feature `mutants`).
 //!
-//! They are built in where such a bug would be: here, and in the server. The switch is per thread, because a whole
-//! simulation runs in one thread. A build without the feature contains neither this module nor the lines that ask it.
+//! They are built in where such a bug would be: here, and in the server. The switch is per thread,
+//! because a whole simulation runs in one thread. A build without the feature contains neither this
+//! module nor the lines that ask it.
 
 use std::cell::Cell;
 

@@ -1,6 +1,8 @@
-//! What a component is asked and answers: its exports, their results, its description, and the limits of runs.
+//! What a component is asked and answers: its exports, their results, its description, and the
+//! limits of runs.
 //!
-//! Not here: what a run changes (`effects.rs`), and how components run (the port in `recipes/port.rs`).
+//! Not here: what a run changes (`effects.rs`), and how components run (the port in
+//! `recipes/port.rs`).
 
 use bytes::Bytes;
 use quorate_model::{Code, Failure, SessionId, Zxid, limits};
@@ -11,18 +13,20 @@ use crate::types::effects::Child;
 /// All instances have their roots below this; ordinary writes there are refused (rules.md 20).
 pub const RECIPES_ROOT: &str = "/quorate/recipes";
 
-/// The data of a recipe's znode begin with this if a guard on it also needs another znode of the instance. The path of
-/// that znode follows, from the instance's root (rules.md 20).
+/// The data of a recipe's znode begin with this if a guard on it also needs another znode of the
+/// instance. The path of that znode follows, from the instance's root (rules.md 20).
 pub(crate) const DEPENDS_ON: &[u8] = b"quorate:depends-on:";
 
-/// The first engine epoch. An epoch identifies the engine, its settings, the cost table, the WIT and the rewriting of
-/// components (rules.md 25).
+/// The first engine epoch. An epoch identifies the engine, its settings, the cost table, the WIT
+/// and the rewriting of components (rules.md 25).
 pub const EPOCH_FIRST: u32 = 1;
 
-/// Fuel of one run. A usual call takes 3 to 5 thousand, so a small change in costs affects only runaway calls.
+/// Fuel of one run. A usual call takes 3 to 5 thousand, so a small change in costs affects only
+/// runaway calls.
 pub const RUN_FUEL: u64 = 2_000_000;
 
-/// Fuel of one plan. Plans run outside of the log, so only the leader's time limits them: some seconds.
+/// Fuel of one plan. Plans run outside of the log, so only the leader's time limits them: some
+/// seconds.
 pub const PLAN_FUEL: u64 = 2_000_000_000;
 
 /// Fuel of one entry, hooks included. A run begins only while a whole [`RUN_FUEL`] is left.
@@ -34,28 +38,33 @@ pub const ENTRY_RUNS: u32 = 4_096;
 /// Maximum number of removed znodes and lost calls in one run of `on-session-closed`.
 pub const HOOK_PORTION: usize = 32;
 
-/// Maximum size of the paths, data, tags and notes in one run of `on-session-closed`, in bytes, unless it has only one
-/// item. A recipe's work depends on these bytes more than on the number of items.
+/// Maximum size of the paths, data, tags and notes in one run of `on-session-closed`, in bytes,
+/// unless it has only one item. A recipe's work depends on these bytes more than on the number of
+/// items.
 pub const HOOK_PORTION_BYTES: usize = 16 * 1024;
 
-/// The budgets of a hook that can't be split and has exceeded its budget, as multiples of the usual one, by the number
-/// of its failures. The last one takes about half a second. The standard recipes of 0.1.0 need it at their limits.
+/// The budgets of a hook that can't be split and has exceeded its budget, as multiples of the usual
+/// one, by the number of its failures. The last one takes about half a second. The standard recipes
+/// of 0.1.0 need it at their limits.
 pub const HOOK_BUDGETS: [u32; FAULTS_MAX as usize] = [1, 4, 16, 64, 128];
 
 /// Number of failures in a row after which a hook is set aside, or its instance is suspended.
 pub const FAULTS_MAX: u32 = 5;
 
-/// Maximum number of hooks that one instance keeps set aside. With more, the fault isn't that of a single key, and the
-/// instance is suspended.
+/// Maximum number of hooks that one instance keeps set aside. With more, the fault isn't that of a
+/// single key, and the instance is suspended.
 pub const SET_ASIDE_MAX: usize = 32;
 
-/// Maximum number of steps of one migration, including repeated ones, so that a migration without progress ends.
+/// Maximum number of steps of one migration, including repeated ones, so that a migration without
+/// progress ends.
 pub const MIGRATION_STEPS_MAX: u64 = 100_000;
 
-/// Maximum number of effects of one migration. They are applied in one entry, and the history holds as many changes.
+/// Maximum number of effects of one migration. They are applied in one entry, and the history holds
+/// as many changes.
 pub const MIGRATION_WRITES_MAX: u64 = limits::HISTORY_MAX_CHANGES as u64;
 
-/// Maximum size of these effects in bytes. They are kept in memory and in snapshots until the last step.
+/// Maximum size of these effects in bytes. They are kept in memory and in snapshots until the last
+/// step.
 pub const MIGRATION_MAX_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Greatest cursor of a migration, in bytes.
@@ -86,7 +95,8 @@ pub enum Export {
         session: SessionId,
         /// How it ended.
         why: CloseReason,
-        /// The session's ephemeral znodes in this instance, as they were. Names are paths from the instance's root.
+        /// The session's ephemeral znodes in this instance, as they were. Names are paths from the
+        /// instance's root.
         removed: Vec<Child>,
         /// The session's parked calls in this instance.
         lost: Vec<LostCall>,
@@ -182,12 +192,14 @@ pub enum Done {
     More(Bytes),
 }
 
-/// Why an export did not succeed. The guest caused it, so it is the same on every node. The run has no effects.
+/// Why an export did not succeed. The guest caused it, so it is the same on every node. The run has
+/// no effects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stop {
     /// The guest returned this failure.
     Failure(Failure),
-    /// It trapped: unreachable code, a bad access, bad arithmetic, a call too deep, too much memory, a bad value.
+    /// It trapped: unreachable code, a bad access, bad arithmetic, a call too deep, too much
+    /// memory, a bad value.
     Trap,
     /// It used up its fuel.
     Fuel,
@@ -234,7 +246,8 @@ pub struct Method {
     pub doc: String,
 }
 
-/// A component's description of itself. It is read once, when the component is admitted, and stored.
+/// A component's description of itself. It is read once, when the component is admitted, and
+/// stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Descriptor {
     /// Its name, for users.

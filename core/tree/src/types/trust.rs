@@ -1,19 +1,21 @@
-//! Signatures of components: ed25519, checked when a component enters the log and again when it is applied.
+//! Signatures of components: ed25519, checked when a component enters the log and again when it is
+//! applied.
 //!
-//! The signed message contains the hash of the component as its author provided it, the hash of the bytes in the log,
-//! and the component's description of itself, so that a signature is valid for exactly these. The check is a pure
-//! function of the message, the keys and the signature. A key is trusted as long as it is listed; installed components
-//! stay when it is removed.
+//! The signed message contains the hash of the component as its author provided it, the hash of the
+//! bytes in the log, and the component's description of itself, so that a signature is valid for
+//! exactly these. The check is a pure function of the message, the keys and the signature. A key is
+//! trusted as long as it is listed; installed components stay when it is removed.
 //!
-//! Not here: private keys and files (the server has them), and the list of trusted keys (`recipes/book.rs`).
+//! Not here: private keys and files (the server has them), and the list of trusted keys
+//! (`recipes/book.rs`).
 
 use quorate_model::PluginId;
 use ring::signature::{ED25519, UnparsedPublicKey};
 
 use crate::types::recipe::Descriptor;
 
-/// Prefix of the signed message, so that a signature made for another purpose is not valid here. A new format of the
-/// message gets another number.
+/// Prefix of the signed message, so that a signature made for another purpose is not valid here. A
+/// new format of the message gets another number.
 const DOMAIN: &[u8] = b"quorate component 2\0";
 
 /// Bytes of a public key.
@@ -47,8 +49,9 @@ pub enum SignatureError {
     UntrustedKey(Key),
 }
 
-/// Checks whether a component may be installed. A signature that comes with it must be valid. If there are trusted
-/// keys, a signature of one of them is required. `signed`: empty, or [`SIGNED_BYTES`] long.
+/// Checks whether a component may be installed. A signature that comes with it must be valid. If
+/// there are trusted keys, a signature of one of them is required. `signed`: empty, or
+/// [`SIGNED_BYTES`] long.
 pub fn check(trusted: &[Key], message: &[u8], signed: &[u8]) -> Result<(), SignatureError> {
     if signed.is_empty() {
         return if trusted.is_empty() { Ok(()) } else { Err(SignatureError::Unsigned) };
@@ -58,7 +61,11 @@ pub fn check(trusted: &[Key], message: &[u8], signed: &[u8]) -> Result<(), Signa
     if UnparsedPublicKey::new(&ED25519, key).verify(message, signature).is_err() {
         return Err(SignatureError::Wrong(*key));
     }
-    if trusted.is_empty() || trusted.contains(key) { Ok(()) } else { Err(SignatureError::UntrustedKey(*key)) }
+    if trusted.is_empty() || trusted.contains(key) {
+        Ok(())
+    } else {
+        Err(SignatureError::UntrustedKey(*key))
+    }
 }
 
 #[cfg(test)]
@@ -70,8 +77,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        Body, Command, FEATURE_LEVEL_SIGNED_RECIPES, Origin, OriginReply, RecipeCommand, Stamp, State,
-        recipes::port::NoRecipes, state::snapshot, types::command::check_limits,
+        Body, Command, FEATURE_LEVEL_SIGNED_RECIPES, Origin, OriginReply, RecipeCommand, Stamp,
+        State, recipes::port::NoRecipes, state::snapshot, types::command::check_limits,
     };
 
     const COMPONENT: &[u8] = b"a component";
@@ -83,7 +90,10 @@ mod tests {
     }
 
     fn order(state: &mut State, order: RecipeCommand) -> Result<(), Code> {
-        let command = Command { stamp: Stamp::default(), body: Body::Recipe { order, origin: Origin::default() } };
+        let command = Command {
+            stamp: Stamp::default(),
+            body: Body::Recipe { order, origin: Origin::default() },
+        };
         check_limits(&command.body).expect("a node admits it");
         let command = Command::decode(&command.encode()).expect("what was encoded decodes");
         let applied = state.apply(state.last_zxid().next(), 1, &command, &NoRecipes);
@@ -118,17 +128,35 @@ mod tests {
             if signature.is_empty() {
                 RecipeCommand::PutPlugin { plugin, author, descriptor, offset, total, bytes }
             } else {
-                RecipeCommand::PutSigned { signature, plugin, author, descriptor, offset, total, bytes }
+                RecipeCommand::PutSigned {
+                    signature,
+                    plugin,
+                    author,
+                    descriptor,
+                    offset,
+                    total,
+                    bytes,
+                }
             }
         };
         let mut state = State::new();
         let trust = |keys: &[Key]| RecipeCommand::Trust { keys: keys.to_vec() };
         for early in [trust(&[key]), piece(signed(&good, plugin))] {
-            assert_eq!(order(&mut state, early), Err(Code::Unimplemented), "an older level does not know it");
+            assert_eq!(
+                order(&mut state, early),
+                Err(Code::Unimplemented),
+                "an older level does not know it"
+            );
         }
         assert!(state.trusted_keys().is_empty() && !state.has_plugin(plugin));
-        let body = Body::SetFeature { level: FEATURE_LEVEL_SIGNED_RECIPES, origin: Origin::default() };
-        state.apply(state.last_zxid().next(), 1, &Command { stamp: Stamp::default(), body }, &NoRecipes);
+        let body =
+            Body::SetFeature { level: FEATURE_LEVEL_SIGNED_RECIPES, origin: Origin::default() };
+        state.apply(
+            state.last_zxid().next(),
+            1,
+            &Command { stamp: Stamp::default(), body },
+            &NoRecipes,
+        );
         let before = state.digest();
         assert_eq!(order(&mut state, RecipeCommand::Trust { keys: vec![key, key] }), Ok(()));
         assert_eq!(state.trusted_keys(), [key]);
@@ -144,7 +172,10 @@ mod tests {
         // Without trusted keys no signature is required, but an invalid one is still refused.
         assert_eq!(order(&mut state, RecipeCommand::RemovePlugin { plugin }), Ok(()));
         assert_eq!(order(&mut state, RecipeCommand::Trust { keys: Vec::new() }), Ok(()));
-        assert_eq!(order(&mut state, piece(signed(&good, PluginId([9; 32])))), Err(Code::PluginRefused));
+        assert_eq!(
+            order(&mut state, piece(signed(&good, PluginId([9; 32])))),
+            Err(Code::PluginRefused)
+        );
         assert_eq!(order(&mut state, piece(Bytes::new())), Ok(()));
     }
 
@@ -170,7 +201,10 @@ mod tests {
     #[test]
     fn a_known_signature_is_good_and_every_flipped_bit_is_not() {
         let bytes = |hex: &str| -> Vec<u8> {
-            (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+            (0..hex.len())
+                .step_by(2)
+                .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
+                .collect()
         };
         let key = bytes("3d4017c3e843895a92b70aa74d1b7ebc9c982ccf2ec4968cc0cd55f12af4660c");
         let signature = bytes(
@@ -183,11 +217,17 @@ mod tests {
         }
         assert_eq!(check(&[[0; 32]], &message, &signed), Err(SignatureError::UntrustedKey(key)));
         assert_eq!(check(&[key], &[0x73], &signed), Err(SignatureError::Wrong(key)));
-        assert_eq!((check(&[], &message, &[]), check(&[key], &message, &[])), (Ok(()), Err(SignatureError::Unsigned)));
+        assert_eq!(
+            (check(&[], &message, &[]), check(&[key], &message, &[])),
+            (Ok(()), Err(SignatureError::Unsigned))
+        );
         for bit in 0..8 * signed.len() {
             let mut flipped = signed.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            assert!(matches!(check(&[], &message, &flipped), Err(SignatureError::Wrong(_))), "bit {bit}");
+            assert!(
+                matches!(check(&[], &message, &flipped), Err(SignatureError::Wrong(_))),
+                "bit {bit}"
+            );
         }
         for length in [1, 95, 97] {
             let other: Vec<u8> = signed.iter().copied().cycle().take(length).collect();
@@ -197,10 +237,16 @@ mod tests {
 
     #[test]
     fn what_is_signed_is_frozen() {
-        let descriptor = Descriptor { name: "n".into(), version: "v".into(), ..Descriptor::default() };
-        let hex: String =
-            message(&[7; 32], PluginId([8; 32]), &descriptor).iter().map(|byte| format!("{byte:02x}")).collect();
+        let descriptor =
+            Descriptor { name: "n".into(), version: "v".into(), ..Descriptor::default() };
+        let hex: String = message(&[7; 32], PluginId([8; 32]), &descriptor)
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
         let domain: String = DOMAIN.iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(hex, format!("{domain}{}{}016e01760000000000", "07".repeat(32), "08".repeat(32)));
+        assert_eq!(
+            hex,
+            format!("{domain}{}{}016e01760000000000", "07".repeat(32), "08".repeat(32))
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Counts steps that could grow with the state, so that tests can limit work without measuring time.
+//! Counts steps that could grow with the state, so that tests can limit work without measuring
+//! time.
 //!
 //! It exists only in the unit tests. The count is per thread, like a test.
 

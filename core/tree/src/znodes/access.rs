@@ -1,18 +1,21 @@
 //! [`Access`]: who may do what beyond the ACLs of znodes: grants, roles, tokens, and whether grants are required at
 //! all.
 //!
-//! Grants only add permissions, so their order doesn't matter. A role holds grants like an identity, with the scheme
-//! `role`; every identity that has the role gets its grants. [`needs_of_write`] and [`needs_of_read`] list the
-//! permissions that a request needs. They are checked before anything is looked up, so that a refusal reveals nothing
-//! about the tree. The ACL of the znode is checked afterwards as well.
+//! Grants only add permissions, so their order doesn't matter. A role holds grants like an
+//! identity, with the scheme `role`; every identity that has the role gets its grants.
+//! [`needs_of_write`] and [`needs_of_read`] list the permissions that a request needs. They are
+//! checked before anything is looked up, so that a refusal reveals nothing about the tree. The ACL
+//! of the znode is checked afterwards as well.
 //!
-//! Only the hash of a token's secret is stored. In the log, the identity of a client with a token also names the entry
-//! that created the token ([`Token::identity`]), so a revoked token stays revoked when a new one gets its name.
+//! Only the hash of a token's secret is stored. In the log, the identity of a client with a token
+//! also names the entry that created the token ([`Token::identity`]), so a revoked token stays
+//! revoked when a new one gets its name.
 //!
 //! A clone is O(1). Not here: changes (`access/orders.rs`), and the cache of callers' permissions
 //! (`access/callers.rs`).
 
-// `core::net` only parses addresses. `std::net` is banned in this crate because it can also open sockets.
+// `core::net` only parses addresses. `std::net` is banned in this crate because it can also open
+// sockets.
 use core::net::IpAddr;
 use std::{
     borrow::Cow,
@@ -98,7 +101,10 @@ impl Holding {
 
     fn allows(&self, permission: Permission, path: &str) -> bool {
         if self.grants.len() <= FEW_PATHS {
-            return self.grants.iter().any(|(above, found)| found.has(permission) && path::is_under(path, above));
+            return self
+                .grants
+                .iter()
+                .any(|(above, found)| found.has(permission) && path::is_under(path, above));
         }
         std::iter::successors(Some(path), |path| path::parent_of(path))
             .any(|at| self.grants.get(at).is_some_and(|found| found.has(permission)))
@@ -147,7 +153,8 @@ struct Inner {
     digest: Digest,
     // Derived from the records above.
     by_fingerprint: OrdSet<([u8; FINGERPRINT_BYTES], Arc<str>)>,
-    /// Prefix lengths of the address blocks that have grants, with their numbers; `true` stands for IPv4.
+    /// Prefix lengths of the address blocks that have grants, with their numbers; `true` stands for
+    /// IPv4.
     blocks: BTreeMap<(bool, u32), usize>,
     count: usize,
     /// `world:anyone`, whose grants every client has.
@@ -220,8 +227,11 @@ impl Access {
     /// The token whose secret has this hash.
     pub fn token_of(&self, hash: &[u8; 32]) -> Option<(&str, &Token)> {
         let fingerprint = fingerprint(hash);
-        let alike =
-            self.0.by_fingerprint.range((fingerprint, Arc::from(""))..).take_while(|(other, _)| *other == fingerprint);
+        let alike = self
+            .0
+            .by_fingerprint
+            .range((fingerprint, Arc::from(""))..)
+            .take_while(|(other, _)| *other == fingerprint);
         let mut found = alike.filter_map(|(_, name)| self.0.tokens.get_key_value(name));
         found.find(|(_, token)| is_same(&token.hash, hash)).map(|(name, token)| (&**name, &**token))
     }
@@ -234,11 +244,14 @@ impl Access {
     /// Returns the token that an identity in the log refers to.
     fn named_by(&self, logged: &Identity) -> Option<(&Arc<str>, &Arc<Token>)> {
         let (name, created) = logged.id.rsplit_once('@')?;
-        self.0.tokens.get_key_value(name).filter(|(_, token)| created.parse() == Ok(token.created.0))
+        self.0
+            .tokens
+            .get_key_value(name)
+            .filter(|(_, token)| created.parse() == Ok(token.created.0))
     }
 
-    /// Whether a client with these identities has a permission at a path. While grants are not required, only
-    /// administration needs one.
+    /// Whether a client with these identities has a permission at a path. While grants are not
+    /// required, only administration needs one.
     pub fn allows(&self, identities: &[Identity], permission: Permission, path: &str) -> bool {
         !self.0.required && permission.has_path() || self.grants(identities, permission, path)
     }
@@ -252,15 +265,22 @@ impl Access {
     /// Returns the holdings of these identities and of their roles.
     fn holdings(&self, identities: &[Identity]) -> SmallVec<[&Arc<Holding>; 4]> {
         let inner = &*self.0;
-        let mut found: SmallVec<[&Arc<Holding>; 4]> = inner.holders.get(&inner.anyone).into_iter().collect();
+        let mut found: SmallVec<[&Arc<Holding>; 4]> =
+            inner.holders.get(&inner.anyone).into_iter().collect();
         for who in identities {
             match who.scheme.as_str() {
                 "ip" => {
                     let Ok(address) = who.id.parse::<IpAddr>() else { continue };
-                    let blocks = inner.blocks.keys().filter_map(|(v4, bits)| acl::block_of(address, *v4, *bits));
-                    found.extend(blocks.filter_map(|block| inner.holders.get(&Identity::new("ip", block))));
+                    let blocks = inner
+                        .blocks
+                        .keys()
+                        .filter_map(|(v4, bits)| acl::block_of(address, *v4, *bits));
+                    found.extend(
+                        blocks.filter_map(|block| inner.holders.get(&Identity::new("ip", block))),
+                    );
                 }
-                // The grants of `world:anyone` are in the list already, and no client can be a role.
+                // The grants of `world:anyone` are in the list already, and no client can be a
+                // role.
                 "world" | ROLE => {}
                 _ => found.extend(inner.holders.get(who)),
             }
@@ -275,7 +295,8 @@ impl Access {
 
     /// Returns the first grant that a request needs and these identities don't have.
     pub fn missing(&self, identities: &[Identity], needs: &[Need<'_>]) -> Option<Grant> {
-        let need = needs.iter().find(|need| !self.allows(identities, need.permission, &need.path))?;
+        let need =
+            needs.iter().find(|need| !self.allows(identities, need.permission, &need.path))?;
         Some(Grant { permission: need.permission, path: need.path.to_string() })
     }
 
@@ -295,7 +316,9 @@ impl Access {
     fn can_manage_access(&self, holder: &Identity) -> bool {
         let can_manage_access = |holding: &Arc<Holding>| holding.allows(Permission::Access, "/");
         let Some(holding) = self.0.holders.get(holder) else { return false };
-        let role = |role: &Arc<str>| self.0.holders.get(&Identity::new(ROLE, &**role)).is_some_and(can_manage_access);
+        let role = |role: &Arc<str>| {
+            self.0.holders.get(&Identity::new(ROLE, &**role)).is_some_and(can_manage_access)
+        };
         can_manage_access(holding) || holding.roles.iter().any(role)
     }
 
@@ -311,7 +334,10 @@ impl Access {
 
     pub(crate) fn recompute_digest(&self) -> Digest {
         let mut digest = Digest::default();
-        self.0.holders.iter().for_each(|(identity, holding)| digest.add(holder_term(identity, holding)));
+        self.0
+            .holders
+            .iter()
+            .for_each(|(identity, holding)| digest.add(holder_term(identity, holding)));
         self.0.tokens.iter().for_each(|(name, token)| digest.add(token_term(name, token)));
         if self.0.required {
             digest.add(Term::new(b'M').finish());
@@ -328,8 +354,9 @@ impl Access {
         for (name, token) in self.tokens() {
             again.set_token(name, Some(token.clone()));
         }
-        let same =
-            again.0.blocks == self.0.blocks && again.0.by_fingerprint == self.0.by_fingerprint && count == self.0.count;
+        let same = again.0.blocks == self.0.blocks
+            && again.0.by_fingerprint == self.0.by_fingerprint
+            && count == self.0.count;
         if same { Ok(()) } else { Err("an index of grants is not what the grants say".into()) }
     }
 
@@ -340,12 +367,15 @@ impl Access {
     /// Replaces the grants and roles of a holder; `None` removes them.
     pub(crate) fn set_holding(&mut self, holder: &Identity, holding: Option<Holding>) {
         let inner = Arc::make_mut(&mut self.0);
-        let block = Some(holder).filter(|holder| holder.scheme == "ip").and_then(|holder| acl::length_of(&holder.id));
+        let block = Some(holder)
+            .filter(|holder| holder.scheme == "ip")
+            .and_then(|holder| acl::length_of(&holder.id));
 
         if let Some(old) = inner.holders.remove(holder) {
             inner.digest.sub(holder_term(holder, &old));
             inner.count -= old.count();
-            if let Some(Entry::Occupied(mut holders)) = block.map(|block| inner.blocks.entry(block)) {
+            if let Some(Entry::Occupied(mut holders)) = block.map(|block| inner.blocks.entry(block))
+            {
                 *holders.get_mut() -= 1;
                 if *holders.get() == 0 {
                     holders.remove();
@@ -410,17 +440,24 @@ fn need(permission: Permission, path: &str) -> Need<'_> {
 
 /// The permission to call an instance.
 fn call(instance: &str) -> Need<'static> {
-    Need { step: None, permission: Permission::Call, path: path::join(RECIPES_ROOT, instance).into() }
+    Need {
+        step: None,
+        permission: Permission::Call,
+        path: path::join(RECIPES_ROOT, instance).into(),
+    }
 }
 
-/// The path at which a create needs write permission. Of a sequential znode, only the parent is known in advance.
+/// The path at which a create needs write permission. Of a sequential znode, only the parent is
+/// known in advance.
 fn place(create: &quorate_model::Create) -> &str {
     if create.sequential { path::parent_of(&create.path).unwrap_or("/") } else { &create.path }
 }
 
 fn needs_of_step(step: &Step) -> Need<'_> {
     match step {
-        Step::Create(create) | Step::CreateIfAbsent(create) => need(Permission::Write, place(create)),
+        Step::Create(create) | Step::CreateIfAbsent(create) => {
+            need(Permission::Write, place(create))
+        }
         Step::Delete { path, .. }
         | Step::DeleteIfUnchanged { path, .. }
         | Step::Set { path, .. }
@@ -443,7 +480,8 @@ fn only_path(write: &Write) -> Option<&str> {
     }
 }
 
-/// Returns the permissions that a write needs. For a transaction, these are the needs of both branches.
+/// Returns the permissions that a write needs. For a transaction, these are the needs of both
+/// branches.
 pub fn needs_of_write(write: &Write) -> Needs<'_> {
     if let Some(path) = only_path(write) {
         return [need(Permission::Write, path)].into();
@@ -454,7 +492,8 @@ pub fn needs_of_write(write: &Write) -> Needs<'_> {
             numbered.map(|(need, number)| Need { step: Some(number), ..need }).collect()
         }
         Write::Txn { compare, then, or_else } => {
-            let compared = compare.iter().map(|comparison| need(Permission::Read, comparison.path()));
+            let compared =
+                compare.iter().map(|comparison| need(Permission::Read, comparison.path()));
             compared.chain(then.iter().chain(or_else).map(needs_of_step)).collect()
         }
         Write::Call(recipe_call) => [call(&recipe_call.instance)].into(),
@@ -463,8 +502,8 @@ pub fn needs_of_write(write: &Write) -> Needs<'_> {
     }
 }
 
-/// Returns the permissions that a read needs. A multi-read needs none itself, because each of its reads is checked
-/// separately.
+/// Returns the permissions that a read needs. A multi-read needs none itself, because each of its
+/// reads is checked separately.
 pub fn needs_of_read(read: &Read) -> Needs<'_> {
     match read {
         Read::Get(path)

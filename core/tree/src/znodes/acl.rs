@@ -1,15 +1,18 @@
 //! ACLs: which ones are valid, how they are stored, and which identities they allow.
 //!
-//! The rules are ZooKeeper's: `auth` expands to the caller's authenticated identities, duplicates are dropped, `super`
-//! has every permission, and digests are masked for clients without ADMIN. IP entries may be CIDR blocks of either
-//! family. Stored lists are interned, since a million znodes share a handful of them.
+//! The rules are ZooKeeper's: `auth` expands to the caller's authenticated identities, duplicates
+//! are dropped, `super` has every permission, and digests are masked for clients without ADMIN. IP
+//! entries may be CIDR blocks of either family. Stored lists are interned, since a million znodes
+//! share a handful of them.
 //!
-//! Not here: authentication (identities are already authenticated), and where each permission is checked (`edit.rs`,
-//! `state/query.rs`).
+//! Not here: authentication (identities are already authenticated), and where each permission is
+//! checked (`edit.rs`, `state/query.rs`).
 //!
-//! Source: ZooKeeper server/PrepRequestProcessor.java `fixupACL`, server/ZooKeeperServer.java `checkACL`.
+//! Source: ZooKeeper server/PrepRequestProcessor.java `fixupACL`, server/ZooKeeperServer.java
+//! `checkACL`.
 
-// `core::net` only parses addresses. `std::net` is banned in this crate because it can also open sockets.
+// `core::net` only parses addresses. `std::net` is banned in this crate because it can also open
+// sockets.
 use core::net::IpAddr;
 use std::sync::Arc;
 
@@ -18,7 +21,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::types::access;
 
-/// Whether `identities` (and everyone, as `world:anyone`) get at least one of the `wanted` permissions from `acl`.
+/// Whether `identities` (and everyone, as `world:anyone`) get at least one of the `wanted`
+/// permissions from `acl`.
 ///
 /// An identity of scheme `super` gets everything.
 pub fn allows(acl: &[Acl], identities: &[Identity], wanted: Permissions) -> bool {
@@ -26,7 +30,9 @@ pub fn allows(acl: &[Acl], identities: &[Identity], wanted: Permissions) -> bool
         entry.permissions.intersects(wanted)
             && match (entry.identity.scheme.as_str(), entry.identity.id.as_str()) {
                 ("world", "anyone") => true,
-                ("ip", block) => identities.iter().any(|who| who.scheme == "ip" && in_block(&who.id, block)),
+                ("ip", block) => {
+                    identities.iter().any(|who| who.scheme == "ip" && in_block(&who.id, block))
+                }
                 _ => identities.contains(&entry.identity),
             }
     };
@@ -81,10 +87,16 @@ impl Acls {
     ///
     /// `tokens`: whether entries may name tokens.
     ///
-    /// Errors: `InvalidAcl` for an empty list, an unknown scheme, a malformed id, unknown permission bits, or `auth`
-    /// from a caller without authenticated identities.
-    pub(crate) fn admit(&mut self, requested: &[Acl], caller: &[Identity], tokens: bool) -> Result<Arc<AclList>, Code> {
-        // A list in the table was admitted before and contains no `auth`, so it means the same for every caller.
+    /// Errors: `InvalidAcl` for an empty list, an unknown scheme, a malformed id, unknown
+    /// permission bits, or `auth` from a caller without authenticated identities.
+    pub(crate) fn admit(
+        &mut self,
+        requested: &[Acl],
+        caller: &[Identity],
+        tokens: bool,
+    ) -> Result<Arc<AclList>, Code> {
+        // A list in the table was admitted before and contains no `auth`, so it means the same for
+        // every caller.
         if let Some(known) = self.table.get(requested) {
             return Ok(Arc::clone(known));
         }
@@ -137,8 +149,8 @@ impl Acls {
     }
 }
 
-/// Whether `auth` expands to this identity. Addresses and the super user don't count, because they don't say who the
-/// caller is.
+/// Whether `auth` expands to this identity. Addresses and the super user don't count, because they
+/// don't say who the caller is.
 fn authenticated(who: &Identity) -> bool {
     !matches!(who.scheme.as_str(), "world" | "ip" | "auth" | "super")
 }
@@ -146,14 +158,17 @@ fn authenticated(who: &Identity) -> bool {
 fn well_formed(scheme: &str, id: &str) -> bool {
     match scheme {
         "world" => id == "anyone",
-        "digest" => matches!(id.split_once(':'), Some((_, hash)) if !hash.is_empty() && !hash.contains(':')),
+        "digest" => {
+            matches!(id.split_once(':'), Some((_, hash)) if !hash.is_empty() && !hash.contains(':'))
+        }
         "ip" => block(id).is_some(),
         "x509" => !id.is_empty(),
         _ => false,
     }
 }
 
-/// Parses an address. An IPv4-mapped IPv6 address becomes IPv4, so that a client looks the same on every listener.
+/// Parses an address. An IPv4-mapped IPv6 address becomes IPv4, so that a client looks the same on
+/// every listener.
 fn address(text: &str) -> Option<IpAddr> {
     text.parse::<IpAddr>().ok().map(|address| address.to_canonical())
 }
@@ -171,8 +186,8 @@ fn block(text: &str) -> Option<(IpAddr, u32)> {
     }
 }
 
-/// Returns the block of this prefix length that contains the address, as [`canonical_block`] writes it; `None` if the
-/// address is of the other IP version.
+/// Returns the block of this prefix length that contains the address, as [`canonical_block`] writes
+/// it; `None` if the address is of the other IP version.
 pub(crate) fn block_of(who: IpAddr, v4: bool, bits: u32) -> Option<String> {
     let who = who.to_canonical();
     (who.is_ipv4() == v4).then(|| written(who, bits))
@@ -236,7 +251,10 @@ mod tests {
     fn entry(text: &str) -> Acl {
         let (scheme, rest) = text.split_once(':').unwrap();
         let (id, permissions) = rest.rsplit_once('=').unwrap();
-        Acl { permissions: Permissions::parse(permissions).unwrap(), identity: Identity::new(scheme, id) }
+        Acl {
+            permissions: Permissions::parse(permissions).unwrap(),
+            identity: Identity::new(scheme, id),
+        }
     }
 
     fn ip(id: &str) -> Identity {
@@ -248,7 +266,10 @@ mod tests {
         let read = Permissions::READ;
         assert!(allows(&[entry("world:anyone=r")], &[], read));
         assert!(!allows(&[entry("world:anyone=w")], &[], read));
-        assert!(allows(&[entry("world:anyone=a")], &[], read | Permissions::ADMIN), "one of the wanted is enough");
+        assert!(
+            allows(&[entry("world:anyone=a")], &[], read | Permissions::ADMIN),
+            "one of the wanted is enough"
+        );
         let digest = [entry("digest:joe:h=r")];
         assert!(allows(&digest, &[Identity::new("digest", "joe:h")], read));
         assert!(!allows(&digest, &[Identity::new("digest", "joe:i")], read));
@@ -286,15 +307,28 @@ mod tests {
             assert_eq!(acls.admit(&[entry(bad)], &caller, true), Err(Code::InvalidAcl), "{bad}");
         }
         assert_eq!(acls.admit(&[], &caller, true), Err(Code::InvalidAcl));
-        assert_eq!(acls.admit(&Acl::creator(), &caller[..1], true), Err(Code::InvalidAcl), "an address is nobody");
-        let list =
-            acls.admit(&[entry("auth:=rw"), entry("world:anyone=r"), entry("world:anyone=r")], &caller, false).unwrap();
+        assert_eq!(
+            acls.admit(&Acl::creator(), &caller[..1], true),
+            Err(Code::InvalidAcl),
+            "an address is nobody"
+        );
+        let list = acls
+            .admit(
+                &[entry("auth:=rw"), entry("world:anyone=r"), entry("world:anyone=r")],
+                &caller,
+                false,
+            )
+            .unwrap();
         assert_eq!(*list.entries, [entry("digest:joe:h=rw"), entry("world:anyone=r")]);
         let again = acls.admit(&list.entries, &[], false).unwrap();
         assert!(Arc::ptr_eq(&list, &again), "equal lists are one list");
         assert_eq!(masked(&list.entries)[0].identity.id, "joe:x");
         let token = [entry("token:phone=r")];
-        assert_eq!(acls.admit(&token, &caller, false), Err(Code::InvalidAcl), "an older release takes none");
+        assert_eq!(
+            acls.admit(&token, &caller, false),
+            Err(Code::InvalidAcl),
+            "an older release takes none"
+        );
         assert!(acls.admit(&token, &caller, true).is_ok());
     }
 

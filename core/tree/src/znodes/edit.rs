@@ -1,11 +1,12 @@
 //! [`Edit`]: one entry's changes to the tree, with every check in ZooKeeper's order.
 //!
-//! Each operation checks first and changes last, so a refused one leaves no trace. A list of steps (multi, transaction)
-//! keeps what it replaced, and [`Edit::rollback`] restores it. This includes counters and indexes, because undoing uses
-//! the tree's only mutator.
+//! Each operation checks first and changes last, so a refused one leaves no trace. A list of steps
+//! (multi, transaction) keeps what it replaced, and [`Edit::rollback`] restores it. This includes
+//! counters and indexes, because undoing uses the tree's only mutator.
 //!
-//! Clients rely on the order of checks, because it decides which refusal they get. Not here: sessions and recorded
-//! answers (`session.rs`), and who gets which change (`state/apply.rs` returns the changes).
+//! Clients rely on the order of checks, because it decides which refusal they get. Not here:
+//! sessions and recorded answers (`session.rs`), and who gets which change (`state/apply.rs`
+//! returns the changes).
 //!
 //! Source: ZooKeeper server/PrepRequestProcessor.java `pRequest2Txn`.
 
@@ -13,8 +14,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_model::{
-    Acl, Code, Compare, Create, CreateMode, EventKind, Identity, Permissions, Refusal, Reply, SessionId, Stat, Step,
-    StepReply, Write, Zxid, limits, path,
+    Acl, Code, Compare, Create, CreateMode, EventKind, Identity, Permissions, Refusal, Reply,
+    SessionId, Stat, Step, StepReply, Write, Zxid, limits, path,
 };
 use smallvec::SmallVec;
 
@@ -41,8 +42,8 @@ pub(crate) struct Context<'a> {
     pub(crate) tick_ms: u64,
     pub(crate) session: SessionId,
     pub(crate) identities: &'a [Identity],
-    /// Whether the server or a recipe makes the change. Then no ACL is checked, and the subtrees of instances may
-    /// change.
+    /// Whether the server or a recipe makes the change. Then no ACL is checked, and the subtrees of
+    /// instances may change.
     pub(crate) server: bool,
     /// Whether ACLs may name tokens.
     pub(crate) tokens: bool,
@@ -89,7 +90,8 @@ fn is_special(path: &str) -> bool {
     matches!(path, "/" | "/zookeeper" | "/zookeeper/quota" | CONFIG_PATH)
 }
 
-/// Returns the parent by the last slash, before the whole path is checked. Refuses a path that has no slash, or a NUL.
+/// Returns the parent by the last slash, before the whole path is checked. Refuses a path that has
+/// no slash, or a NUL.
 fn parent_by_slash(path: &str) -> Result<&str, Code> {
     match path.rfind('/') {
         _ if path.contains('\0') => Err(Code::BadArguments),
@@ -112,7 +114,8 @@ impl<'a> Edit<'a> {
         Self { tree, context, changes: SmallVec::new(), undo: None }
     }
 
-    /// Continues with an entry's changes. `undo`: what a recipe's run has replaced so far, if that is to be kept.
+    /// Continues with an entry's changes. `undo`: what a recipe's run has replaced so far, if that
+    /// is to be kept.
     pub(crate) fn resume(
         tree: &'a mut Tree,
         context: Context<'a>,
@@ -130,8 +133,12 @@ impl<'a> Edit<'a> {
     /// Applies one write of a session, all of it or nothing.
     pub(crate) fn write(&mut self, write: &Write) -> Result<Reply, Refusal> {
         match write {
-            Write::Create(create) => Ok(self.create(create).map(|(path, stat)| Reply::Created { path, stat })?),
-            Write::Delete { path, version } => Ok(self.delete(path, *version).map(|()| Reply::Deleted)?),
+            Write::Create(create) => {
+                Ok(self.create(create).map(|(path, stat)| Reply::Created { path, stat })?)
+            }
+            Write::Delete { path, version } => {
+                Ok(self.delete(path, *version).map(|()| Reply::Deleted)?)
+            }
             Write::Set { path, data, version } => {
                 Ok(self.set(path, data.as_deref(), *version).map(|stat| Reply::Set { stat })?)
             }
@@ -152,23 +159,33 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Refuses a change in the subtree of a recipe's instance, which only the recipe may change (rules.md 20).
+    /// Refuses a change in the subtree of a recipe's instance, which only the recipe may change
+    /// (rules.md 20).
     fn check_not_recipe_subtree(&self, path: &str) -> Result<(), Code> {
-        if self.context.server || !path::is_under(path, RECIPES_ROOT) { Ok(()) } else { Err(Code::NoAuth) }
+        if self.context.server || !path::is_under(path, RECIPES_ROOT) {
+            Ok(())
+        } else {
+            Err(Code::NoAuth)
+        }
     }
 
     fn require(&self, node: &Znode, wanted: Permissions) -> Result<(), Code> {
         if self.context.server {
             return Ok(());
         }
-        if acl::allows(&node.acl.entries, self.context.identities, wanted) { Ok(()) } else { Err(Code::NoAuth) }
+        if acl::allows(&node.acl.entries, self.context.identities, wanted) {
+            Ok(())
+        } else {
+            Err(Code::NoAuth)
+        }
     }
 
     fn find(&self, path: &str) -> Result<Arc<Znode>, Code> {
         self.tree.get(path).cloned().ok_or(Code::NoNode)
     }
 
-    /// Returns a znode that the caller may read: `None` if it is missing, `NoAuth` if it is unreadable.
+    /// Returns a znode that the caller may read: `None` if it is missing, `NoAuth` if it is
+    /// unreadable.
     fn readable(&self, path: &str) -> Result<Option<&Znode>, Code> {
         let Some(node) = self.tree.get(path) else { return Ok(None) };
         self.require(node, Permissions::READ)?;
@@ -194,9 +211,15 @@ impl<'a> Edit<'a> {
         self.record_for_readers(&node.acl, kind, node, parent_acl);
     }
 
-    /// `acl` decides who may see the change. For a deletion or a change of ACL it is the old one, so that clients that
-    /// can't see the znode any more still get the event.
-    fn record_for_readers(&mut self, acl: &AclList, kind: EventKind, node: &Znode, parent_acl: Option<&AclList>) {
+    /// `acl` decides who may see the change. For a deletion or a change of ACL it is the old one,
+    /// so that clients that can't see the znode any more still get the event.
+    fn record_for_readers(
+        &mut self,
+        acl: &AclList,
+        kind: EventKind,
+        node: &Znode,
+        parent_acl: Option<&AclList>,
+    ) {
         let change = Change {
             zxid: self.context.zxid,
             index: self.changes.len() as u32,
@@ -214,7 +237,8 @@ impl<'a> Edit<'a> {
     /// Creates one znode and returns its path and stat.
     ///
     /// After:   the parent's count of children and its pzxid moved on.
-    /// Errors:  in this order: BadArguments (mode, then slash or NUL), InvalidAcl, NoNode (parent), NoAuth (CREATE on the
+    /// Errors:  in this order: BadArguments (mode, then slash or NUL), InvalidAcl, NoNode (parent),
+    /// NoAuth (CREATE on the
     ///          parent), BadArguments (whole path), NodeExists, NoChildrenForEphemerals, QuotaExceeded.
     fn create(&mut self, create: &Create) -> Result<(String, Stat), Code> {
         if let CreateMode::Ttl(ms) = create.mode
@@ -223,7 +247,8 @@ impl<'a> Edit<'a> {
             return Err(Code::BadArguments);
         }
         let parent_path = parent_by_slash(&create.path)?;
-        let acl = self.tree.acls.admit(&create.acl, self.context.identities, self.context.tokens)?;
+        let acl =
+            self.tree.acls.admit(&create.acl, self.context.identities, self.context.tokens)?;
         let parent = self.tree.get(parent_path).ok_or(Code::NoNode)?;
         self.require(parent, Permissions::CREATE)?;
         let parent_acl = Arc::clone(&parent.acl);
@@ -248,7 +273,8 @@ impl<'a> Edit<'a> {
 
     /// Creates one znode of a recipe, with the ACL of the instance's root.
     ///
-    /// Errors: in this order: NoNode (parent), BadArguments (path), NodeExists, NoChildrenForEphemerals, QuotaExceeded.
+    /// Errors: in this order: NoNode (parent), BadArguments (path), NodeExists,
+    /// NoChildrenForEphemerals, QuotaExceeded.
     pub(crate) fn create_for_recipe(
         &mut self,
         path: &str,
@@ -261,8 +287,11 @@ impl<'a> Edit<'a> {
         let parent = self.tree.get(parent_path).ok_or(Code::NoNode)?;
         let parent_acl = Arc::clone(&parent.acl);
         let parent_kind = parent.kind;
-        let full: Arc<str> =
-            if sequential { format!("{path}{:010}", parent.created as i32).into() } else { path.into() };
+        let full: Arc<str> = if sequential {
+            format!("{path}{:010}", parent.created as i32).into()
+        } else {
+            path.into()
+        };
         valid(&full)?;
         if self.tree.get(&full).is_some() {
             return Err(Code::NodeExists);
@@ -271,7 +300,8 @@ impl<'a> Edit<'a> {
             return Err(Code::NoChildrenForEphemerals);
         }
         let acl = Arc::clone(&self.find(root)?.acl);
-        let (_, stat) = self.place(Arc::clone(&full), Some(data), acl, kind, parent_path, parent_acl)?;
+        let (_, stat) =
+            self.place(Arc::clone(&full), Some(data), acl, kind, parent_path, parent_acl)?;
         Ok((full, stat))
     }
 
@@ -294,7 +324,8 @@ impl<'a> Edit<'a> {
             return Err(Code::NoChildrenForEphemerals);
         }
         let acl = self.tree.acls.intern(Acl::read_only());
-        self.place(path.into(), Some(data), acl, Kind::Persistent, parent_path, parent_acl).map(|_| ())
+        self.place(path.into(), Some(data), acl, Kind::Persistent, parent_path, parent_acl)
+            .map(|_| ())
     }
 
     /// Adds a new znode to the tree, after all checks but the quota.
@@ -340,7 +371,8 @@ impl<'a> Edit<'a> {
 
     /// Deletes one childless znode.
     ///
-    /// Errors: in this order: BadArguments (special path), NoNode (parent), NoAuth (DELETE on the parent), NoNode,
+    /// Errors: in this order: BadArguments (special path), NoNode (parent), NoAuth (DELETE on the
+    /// parent), NoNode,
     ///         BadVersion, NotEmpty.
     pub(crate) fn delete(&mut self, path: &str, version: i32) -> Result<(), Code> {
         let node = self.deletable(path)?.ok_or(Code::NoNode)?;
@@ -387,8 +419,8 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Emits an event to the watches of a recipe's instance. Its path is below the instance's root, but there is no
-    /// such znode.
+    /// Emits an event to the watches of a recipe's instance. Its path is below the instance's root,
+    /// but there is no such znode.
     ///
     /// Before: the root exists.
     pub(crate) fn emit(&mut self, root: &str, topic: &str, payload: Bytes) {
@@ -427,16 +459,27 @@ impl<'a> Edit<'a> {
 
     /// Sets data.
     ///
-    /// Errors: in this order: BadArguments (path), NoNode, NoAuth (WRITE), QuotaExceeded, BadVersion.
-    pub(crate) fn set(&mut self, path: &str, data: Option<&[u8]>, version: i32) -> Result<Stat, Code> {
+    /// Errors: in this order: BadArguments (path), NoNode, NoAuth (WRITE), QuotaExceeded,
+    /// BadVersion.
+    pub(crate) fn set(
+        &mut self,
+        path: &str,
+        data: Option<&[u8]>,
+        version: i32,
+    ) -> Result<Stat, Code> {
         let Some(node) = self.tree.get(path) else {
-            // Every path in the tree is valid, so only a missing one needs this check, which comes first.
+            // Every path in the tree is valid, so only a missing one needs this check, which comes
+            // first.
             valid(path)?;
             return Err(Code::NoNode);
         };
         self.require(node, Permissions::WRITE)?;
         self.check_not_recipe_subtree(path)?;
-        if self.tree.over_quota(path, 0, data.map_or(0, |data| data.len() as i64) - node.data_len() as i64) {
+        if self.tree.over_quota(
+            path,
+            0,
+            data.map_or(0, |data| data.len() as i64) - node.data_len() as i64,
+        ) {
             return Err(Code::QuotaExceeded);
         }
         expect(version, node.version)?;
@@ -454,14 +497,15 @@ impl<'a> Edit<'a> {
         Ok(next.stat())
     }
 
-    /// Writes the members to `/zookeeper/config`, unless they are unchanged. As in ZooKeeper, the znode has version -1
-    /// from then on.
+    /// Writes the members to `/zookeeper/config`, unless they are unchanged. As in ZooKeeper, the
+    /// znode has version -1 from then on.
     pub(crate) fn configure(&mut self, servers: &[Server]) {
         // It can't be deleted, so it exists.
         let Some(node) = self.tree.get(CONFIG_PATH) else { return };
         let Context { zxid, wall_ms, .. } = self.context;
         let before = node.data.as_deref().unwrap_or_default();
-        let same = Config { servers: servers.to_vec(), version: Config::read(before).version }.text();
+        let same =
+            Config { servers: servers.to_vec(), version: Config::read(before).version }.text();
         if before == same.as_bytes() {
             return;
         }
@@ -496,8 +540,8 @@ impl<'a> Edit<'a> {
 
     /// Removes a subtree from the bottom up, at most `limit` znodes.
     ///
-    /// Errors: BadArguments (limit, special path), NoNode, NoAuth (DELETE on the parent of each znode that would be
-    /// removed now); then nothing is removed.
+    /// Errors: BadArguments (limit, special path), NoNode, NoAuth (DELETE on the parent of each
+    /// znode that would be removed now); then nothing is removed.
     fn delete_tree(&mut self, path: &str, limit: u32) -> Result<Reply, Code> {
         if !(1..=limits::DELETE_TREE_MAX).contains(&limit) {
             return Err(Code::BadArguments);
@@ -531,8 +575,8 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Whether all comparisons hold. One unreadable znode refuses them all, so that the answer reveals nothing about
-    /// it.
+    /// Whether all comparisons hold. One unreadable znode refuses them all, so that the answer
+    /// reveals nothing about it.
     fn compare(&self, compare: &[Compare]) -> Result<bool, Code> {
         if compare.len() > limits::TXN_MAX_COMPARES {
             return Err(Code::LimitExceeded);
@@ -546,8 +590,12 @@ impl<'a> Edit<'a> {
                 Compare::Version(_, version) => node.is_some_and(|node| node.version == *version),
                 Compare::Mzxid(_, zxid) => node.is_some_and(|node| node.mzxid == *zxid),
                 Compare::Czxid(_, zxid) => node.is_some_and(|node| node.czxid == *zxid),
-                Compare::Data(_, data) => node.is_some_and(|node| node.data.as_deref() == Some(data.as_ref())),
-                Compare::NumChildren(_, count) => node.is_some_and(|node| node.num_children() == *count),
+                Compare::Data(_, data) => {
+                    node.is_some_and(|node| node.data.as_deref() == Some(data.as_ref()))
+                }
+                Compare::NumChildren(_, count) => {
+                    node.is_some_and(|node| node.num_children() == *count)
+                }
             };
         }
         Ok(all)
@@ -591,7 +639,9 @@ impl<'a> Edit<'a> {
 
     fn step(&mut self, step: &Step) -> Result<StepReply, Code> {
         match step {
-            Step::Create(create) => self.create(create).map(|(path, stat)| StepReply::Created { path, stat }),
+            Step::Create(create) => {
+                self.create(create).map(|(path, stat)| StepReply::Created { path, stat })
+            }
             Step::CreateIfAbsent(create) => {
                 if create.sequential {
                     return Err(Code::BadArguments);
@@ -605,7 +655,9 @@ impl<'a> Edit<'a> {
                     Err(code) => Err(code),
                 }
             }
-            Step::Delete { path, version } => self.delete(path, *version).map(|()| StepReply::Deleted),
+            Step::Delete { path, version } => {
+                self.delete(path, *version).map(|()| StepReply::Deleted)
+            }
             Step::DeleteIfUnchanged { path, mzxid } => match self.deletable(path) {
                 Ok(Some(node)) if node.mzxid == *mzxid => {
                     self.delete(path, -1)?;
@@ -628,7 +680,9 @@ impl<'a> Edit<'a> {
                 None => Ok(StepReply::Checked),
             },
             Step::Guard { path, token } => match self.readable(path)? {
-                Some(node) if node.czxid == *token && !self.has_lost_dependency(path, node) => Ok(StepReply::Checked),
+                Some(node) if node.czxid == *token && !self.has_lost_dependency(path, node) => {
+                    Ok(StepReply::Checked)
+                }
                 _ => Err(Code::GuardFailed),
             },
             Step::RaiseCounter { path, created } => {
@@ -637,20 +691,25 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Whether a recipe's znode depends on another one that was deleted since. This lets a recipe end any number of
-    /// guards with one write.
+    /// Whether a recipe's znode depends on another one that was deleted since. This lets a recipe
+    /// end any number of guards with one write.
     fn has_lost_dependency(&self, path: &str, node: &Znode) -> bool {
         let dependency = node.data.as_deref().and_then(|data| data.strip_prefix(DEPENDS_ON));
-        let Some(dependency) = dependency.filter(|_| self.context.dependent_guards) else { return false };
+        let Some(dependency) = dependency.filter(|_| self.context.dependent_guards) else {
+            return false;
+        };
         let below = path.strip_prefix(RECIPES_ROOT).and_then(|rest| rest.strip_prefix('/'));
-        let Some((instance, _)) = below.and_then(|below| below.split_once('/')) else { return false };
+        let Some((instance, _)) = below.and_then(|below| below.split_once('/')) else {
+            return false;
+        };
 
         let Ok(dependency) = std::str::from_utf8(dependency) else { return true };
         let found = self.tree.get(&format!("{RECIPES_ROOT}/{instance}/{dependency}"));
         found.is_none_or(|found| found.czxid > node.czxid)
     }
 
-    /// Raises a znode's counter of created children. No event is sent, since no child was added or removed.
+    /// Raises a znode's counter of created children. No event is sent, since no child was added or
+    /// removed.
     ///
     /// Errors: in this order: BadArguments (path), NoNode, NoAuth (ADMIN).
     fn raise_counter(&mut self, path: &str, created: u32) -> Result<Stat, Code> {

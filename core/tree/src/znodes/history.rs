@@ -1,11 +1,12 @@
 //! [`History`]: the last changes of the tree, as replicated state (rules.md 16).
 //!
-//! A ring of [`Change`]s bounded by count and by bytes. It is trimmed as entries are applied, so that the horizon is
-//! the same on all nodes and survives restarts and snapshot installs. A watch that resumes above the horizon gets every
-//! change once and in order. One that resumes below it needs a resync.
+//! A ring of [`Change`]s bounded by count and by bytes. It is trimmed as entries are applied, so
+//! that the horizon is the same on all nodes and survives restarts and snapshot installs. A watch
+//! that resumes above the horizon gets every change once and in order. One that resumes below it
+//! needs a resync.
 //!
-//! A clone is O(1). Not here: who watches what (`watch.rs`), and whether a reader may see a change (its ACLs decide
-//! that).
+//! A clone is O(1). Not here: who watches what (`watch.rs`), and whether a reader may see a change
+//! (its ACLs decide that).
 
 use std::sync::Arc;
 
@@ -54,7 +55,8 @@ pub(crate) fn kind_tag(kind: EventKind) -> u8 {
 #[derive(Clone)]
 struct Item {
     change: Arc<Change>,
-    /// Stored, because the hashes of the ACLs are not available any more when the change is dropped.
+    /// Stored, because the hashes of the ACLs are not available any more when the change is
+    /// dropped.
     term: Digest,
 }
 
@@ -84,18 +86,25 @@ impl History {
         self.forgotten
     }
 
-    /// All changes with a zxid above `zxid`, oldest first. Complete only if `zxid` is not below [`History::horizon`].
+    /// All changes with a zxid above `zxid`, oldest first. Complete only if `zxid` is not below
+    /// [`History::horizon`].
     pub fn after(&self, zxid: Zxid) -> impl Iterator<Item = &Arc<Change>> {
         self.rest((zxid, u32::MAX))
     }
 
-    /// All changes after the one at (`zxid`, `index`), oldest first; `None` if some of them have been dropped.
-    pub fn from_cursor(&self, zxid: Zxid, index: u32) -> Option<impl Iterator<Item = &Arc<Change>>> {
+    /// All changes after the one at (`zxid`, `index`), oldest first; `None` if some of them have
+    /// been dropped.
+    pub fn from_cursor(
+        &self,
+        zxid: Zxid,
+        index: u32,
+    ) -> Option<impl Iterator<Item = &Arc<Change>>> {
         let cursor = (zxid, index);
         (cursor >= self.forgotten).then(|| self.rest(cursor))
     }
 
-    /// Returns all changes after a cursor. Changes are in order, so a binary search finds the first.
+    /// Returns all changes after a cursor. Changes are in order, so a binary search finds the
+    /// first.
     fn rest(&self, cursor: (Zxid, u32)) -> impl Iterator<Item = &Arc<Change>> {
         let mut low = 0;
         let mut high = self.ring.len();
@@ -140,7 +149,9 @@ impl History {
         self.bytes += weight(&change);
         self.digest.add(term);
         self.ring.push_back(Item { change, term });
-        while self.ring.len() > limits::HISTORY_MAX_CHANGES || self.bytes > limits::HISTORY_MAX_BYTES {
+        while self.ring.len() > limits::HISTORY_MAX_CHANGES
+            || self.bytes > limits::HISTORY_MAX_BYTES
+        {
             let Some(Item { change, term }) = self.ring.pop_front() else { break };
             self.bytes -= weight(&change);
             self.digest.sub(term);

@@ -1,4 +1,5 @@
-//! The second layer: znodes with their ACLs, grants, quotas, history and watches, and the sessions that own them.
+//! The second layer: znodes with their ACLs, grants, quotas, history and watches, and the sessions
+//! that own them.
 
 pub mod access;
 pub mod acl;

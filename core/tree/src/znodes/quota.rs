@@ -1,13 +1,15 @@
 //! Quotas: ZooKeeper's limits nodes, and the usage they are compared with (rules.md 29).
 //!
-//! The quota of `/a/b` is the text of `/zookeeper/quota/a/b/zookeeper_limits`, written through any protocol. The tree
-//! keeps a table of the paths that have one, and `Tree::replace` updates their usage. Setting a new quota walks its
-//! subtree once. Every later change costs one look-up per ancestor, and nothing if there are no quotas.
+//! The quota of `/a/b` is the text of `/zookeeper/quota/a/b/zookeeper_limits`, written through any
+//! protocol. The tree keeps a table of the paths that have one, and `Tree::replace` updates their
+//! usage. Setting a new quota walks its subtree once. Every later change costs one look-up per
+//! ancestor, and nothing if there are no quotas.
 //!
-//! Soft limits (`count`, `bytes`) only warn; hard ones refuse growth beyond them. Nested quotas all count. Nothing at
-//! or below `/zookeeper` can have a quota, and neither can `/`.
+//! Soft limits (`count`, `bytes`) only warn; hard ones refuse growth beyond them. Nested quotas all
+//! count. Nothing at or below `/zookeeper` can have a quota, and neither can `/`.
 //!
-//! Source: ZooKeeper StatsTrack.java (text), server/ZooKeeperServer.java `checkQuota` (when it is checked).
+//! Source: ZooKeeper StatsTrack.java (text), server/ZooKeeperServer.java `checkQuota` (when it is
+//! checked).
 
 use std::sync::Arc;
 
@@ -28,12 +30,17 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// Parses `count=5,bytes=-1=;byteHardLimit=10;countHardLimit=20` in any order. Unknown keys are skipped.
+    /// Parses `count=5,bytes=-1=;byteHardLimit=10;countHardLimit=20` in any order. Unknown keys are
+    /// skipped.
     pub(crate) fn parse(text: &[u8]) -> Self {
         let mut limits = Self { count: -1, bytes: -1, count_hard: -1, bytes_hard: -1 };
         for part in String::from_utf8_lossy(text).split([',', ';']) {
             let mut fields = part.split('=').map(str::trim);
-            let (Some(key), Some(Ok(value))) = (fields.next(), fields.next().map(str::parse::<i64>)) else { continue };
+            let (Some(key), Some(Ok(value))) =
+                (fields.next(), fields.next().map(str::parse::<i64>))
+            else {
+                continue;
+            };
             match key {
                 "count" => limits.count = value,
                 "bytes" => limits.bytes = value,
@@ -57,10 +64,14 @@ pub(crate) struct Quota {
 }
 
 impl Quota {
-    /// Whether growth by this much would exceed a hard limit. A change without growth is never refused.
+    /// Whether growth by this much would exceed a hard limit. A change without growth is never
+    /// refused.
     pub(crate) fn refuses(&self, count: i64, bytes: i64) -> bool {
-        let over = |limit: i64, usage: i64, growth: i64| limit >= 0 && growth > 0 && usage + growth > limit;
-        over(self.limits.count_hard, self.count, count) || over(self.limits.bytes_hard, self.bytes, bytes)
+        let over = |limit: i64, usage: i64, growth: i64| {
+            limit >= 0 && growth > 0 && usage + growth > limit
+        };
+        over(self.limits.count_hard, self.count, count)
+            || over(self.limits.bytes_hard, self.bytes, bytes)
     }
 }
 

@@ -7,10 +7,12 @@
 //! | acked | the client's next write, which says what the client has; also what the ring had to drop |
 //! | ring | contains exactly the answers acked + 1 ..= last_seq |
 //!
-//! Unlike Raft's thesis (section 6.3), this keeps a window of answers and not only the last one, since clients
-//! pipeline. Unlike in ZooKeeper, nothing is derived from a session's id: the client chooses its secret.
+//! Unlike Raft's thesis (section 6.3), this keeps a window of answers and not only the last one,
+//! since clients pipeline. Unlike in ZooKeeper, nothing is derived from a session's id: the client
+//! chooses its secret.
 //!
-//! Not here: deadlines, which only the leader keeps and never replicates; ephemerals, which are an index of the tree.
+//! Not here: deadlines, which only the leader keeps and never replicates; ephemerals, which are an
+//! index of the tree.
 
 use std::{collections::VecDeque, fmt, sync::Arc};
 
@@ -86,7 +88,8 @@ pub struct Session {
     pub timeout_ms: u32,
     /// The node where it is attached.
     pub node: NodeId,
-    /// Ticket of the attach that made this generation, to recognise its repetition; 0 before the first attach.
+    /// Ticket of the attach that made this generation, to recognise its repetition; 0 before the
+    /// first attach.
     pub(crate) ticket: u64,
     /// Highest number of a write considered so far.
     pub last_seq: u64,
@@ -98,7 +101,8 @@ pub struct Session {
     pub(crate) ring_bytes: usize,
 }
 
-/// A session with its digest term, without the recorded answers. Each write would otherwise compute the term twice.
+/// A session with its digest term, without the recorded answers. Each write would otherwise compute
+/// the term twice.
 #[derive(Clone)]
 struct SessionRecord {
     session: Session,
@@ -217,17 +221,21 @@ impl Sessions {
         true
     }
 
-    /// Changes fields of a session and updates the digest. The recorded answers must not be changed.
+    /// Changes fields of a session and updates the digest. The recorded answers must not be
+    /// changed.
     pub(crate) fn update(&mut self, id: SessionId, change: impl FnOnce(&mut Session)) {
-        let Some(SessionRecord { session, term }) = self.table.get_mut(&id).map(Arc::make_mut) else { return };
+        let Some(SessionRecord { session, term }) = self.table.get_mut(&id).map(Arc::make_mut)
+        else {
+            return;
+        };
         change(session);
         self.digest.sub(*term);
         *term = session.term(id);
         self.digest.add(*term);
     }
 
-    /// Decides whether a write runs, in the order of rules.md 11: session open, generation current, recorded, stale,
-    /// next. Only writes that run are recorded.
+    /// Decides whether a write runs, in the order of rules.md 11: session open, generation current,
+    /// recorded, stale, next. Only writes that run are recorded.
     pub(crate) fn admit(&self, id: SessionId, generation: u32, seq: u64) -> Admission {
         let refuse = |code| Admission::Answer(Verdict::Ignored(code));
         let Some(session) = self.get(id) else { return refuse(Code::SessionExpired) };
@@ -235,7 +243,9 @@ impl Sessions {
             return refuse(Code::SessionMoved);
         }
         #[cfg(feature = "mutants")]
-        if crate::types::mutants::is_on(crate::types::mutants::Mutant::DoubleApply) && seq <= session.last_seq {
+        if crate::types::mutants::is_on(crate::types::mutants::Mutant::DoubleApply)
+            && seq <= session.last_seq
+        {
             return Admission::Run;
         }
         if let Some(recorded) = session.record(seq) {
@@ -254,9 +264,19 @@ impl Sessions {
         self.get(id)?.record(seq).map(Recorded::verdict)
     }
 
-    /// Records the answer of the session's next write, after dropping what the client has and what the ring can't hold.
-    pub(crate) fn record(&mut self, id: SessionId, acked: u64, zxid: Zxid, result: &Result<Reply, Refusal>) {
-        let Some(SessionRecord { session, term }) = self.table.get_mut(&id).map(Arc::make_mut) else { return };
+    /// Records the answer of the session's next write, after dropping what the client has and what
+    /// the ring can't hold.
+    pub(crate) fn record(
+        &mut self,
+        id: SessionId,
+        acked: u64,
+        zxid: Zxid,
+        result: &Result<Reply, Refusal>,
+    ) {
+        let Some(SessionRecord { session, term }) = self.table.get_mut(&id).map(Arc::make_mut)
+        else {
+            return;
+        };
         let acked = acked.min(session.last_seq);
         while session.acked < acked || session.ring.len() >= limits::SESSION_WINDOW {
             let Some(dropped) = session.ring.pop_front() else { break };
@@ -270,7 +290,8 @@ impl Sessions {
         let bytes: &[u8] = match postcard::to_slice(result, &mut short) {
             Ok(bytes) => bytes,
             Err(_) => {
-                long = postcard::to_stdvec(result).expect("encoding plain values into memory cannot fail");
+                long = postcard::to_stdvec(result)
+                    .expect("encoding plain values into memory cannot fail");
                 &long
             }
         };
@@ -298,20 +319,33 @@ impl Sessions {
         for (id, session) in self.iter() {
             let bytes: usize = session.ring.iter().map(Recorded::len).sum();
             if session.acked + session.ring.len() as u64 != session.last_seq {
-                return Err(format!("session {id}: {} records between {:?}", session.ring.len(), session));
+                return Err(format!(
+                    "session {id}: {} records between {:?}",
+                    session.ring.len(),
+                    session
+                ));
             }
             if session.ring.len() > limits::SESSION_WINDOW
                 || bytes != session.ring_bytes
                 || bytes > limits::SESSION_REPLIES_MAX_BYTES
             {
-                return Err(format!("session {id}: {} records of {bytes} bytes", session.ring.len()));
+                return Err(format!(
+                    "session {id}: {} records of {bytes} bytes",
+                    session.ring.len()
+                ));
             }
             if self.by_nonce.get(&session.nonce) != Some(&id) || id.0 == 0 || id.0 > last.0 {
-                return Err(format!("session {id}: not found by its nonce, or its id is after {last}"));
+                return Err(format!(
+                    "session {id}: not found by its nonce, or its id is after {last}"
+                ));
             }
         }
         if self.by_nonce.len() != self.table.len() {
-            return Err(format!("{} nonces for {} sessions", self.by_nonce.len(), self.table.len()));
+            return Err(format!(
+                "{} nonces for {} sessions",
+                self.by_nonce.len(),
+                self.table.len()
+            ));
         }
         Ok(())
     }

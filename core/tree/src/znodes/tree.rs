@@ -8,10 +8,11 @@
 //! | `due` | (tick, path) of childless container and TTL znodes | the leader's sweep |
 //! | `quotas` | path -> limits and usage | rules.md 29 |
 //!
-//! All are persistent structures: a clone is O(1) and shares everything until one side changes. [`Tree::replace`] and
-//! [`Tree::update`] are the only mutators. They keep the indexes, the counts and the digest up to date, and a change is
-//! undone by replacing the znode with its old version. A znode that no clone shares is updated in place. The code that
-//! adds or removes a child also updates the parent's list of children and its counters.
+//! All are persistent structures: a clone is O(1) and shares everything until one side changes.
+//! [`Tree::replace`] and [`Tree::update`] are the only mutators. They keep the indexes, the counts
+//! and the digest up to date, and a change is undone by replacing the znode with its old version. A
+//! znode that no clone shares is updated in place. The code that adds or removes a child also
+//! updates the parent's list of children and its counters.
 //!
 //! Not here: permissions, versions, the order of checks (`edit.rs`).
 
@@ -35,18 +36,20 @@ use crate::{
 
 static KEY_SEED: OnceLock<u64> = OnceLock::new();
 
-/// Sets the secret seed for the keys of this process. An attacker who could predict the keys could choose thousands of
-/// names with the same key, and make every look-up among them slow. Call it once, before there is any state. Without it
-/// the keys are the same in every process. Nothing replicated depends on them.
+/// Sets the secret seed for the keys of this process. An attacker who could predict the keys could
+/// choose thousands of names with the same key, and make every look-up among them slow. Call it
+/// once, before there is any state. Without it the keys are the same in every process. Nothing
+/// replicated depends on them.
 ///
 /// Panics: when it is called again.
 pub fn set_key_seed(seed: u64) {
     KEY_SEED.set(seed).expect("the keys are in use already");
 }
 
-/// Returns the key of a path. A look-up compares numbers in the map's own nodes and touches only one znode, at its end.
-/// The parent's hash comes first, so that siblings are next to each other: creating, setting or listing them stays in
-/// the same few nodes of the map. Unit tests use only a few keys, so that znodes share them all the time.
+/// Returns the key of a path. A look-up compares numbers in the map's own nodes and touches only
+/// one znode, at its end. The parent's hash comes first, so that siblings are next to each other:
+/// creating, setting or listing them stays in the same few nodes of the map. Unit tests use only a
+/// few keys, so that znodes share them all the time.
 fn key(path: &str) -> u64 {
     let seed = KEY_SEED.get().copied().unwrap_or_default();
     let bytes = path.as_bytes();
@@ -58,7 +61,8 @@ fn key(path: &str) -> u64 {
 
 /// Returns the znode with this path among those that share a key.
 fn of_path<'a>(first: &'a Arc<Znode>, path: &str) -> Option<&'a Arc<Znode>> {
-    std::iter::successors(Some(first), |node| node.next_same_key.as_ref()).find(|node| &*node.path == path)
+    std::iter::successors(Some(first), |node| node.next_same_key.as_ref())
+        .find(|node| &*node.path == path)
 }
 
 /// Does the same for a change. Znodes on the way to a twin are copied if other trees share them.
@@ -98,8 +102,8 @@ pub(crate) struct Tree {
     ephemerals: OrdMap<SessionId, Paths>,
     due: OrdSet<(u64, Arc<str>)>,
     quotas: Quotas,
-    /// During a multi: the quotas that it has removed. Their usage is still counted, so that a multi that removes and
-    /// creates a quota many times walks its subtree once.
+    /// During a multi: the quotas that it has removed. Their usage is still counted, so that a
+    /// multi that removes and creates a quota many times walks its subtree once.
     removed_quotas: Option<Quotas>,
     pub(crate) acls: Acls,
     digest: Digest,
@@ -113,8 +117,8 @@ impl Tree {
         Self::default()
     }
 
-    /// Returns ZooKeeper's fresh tree. As there, these four don't count as created children, so `/` has cversion -1,
-    /// and the ACL of `/zookeeper/config` has version -1.
+    /// Returns ZooKeeper's fresh tree. As there, these four don't count as created children, so `/`
+    /// has cversion -1, and the ACL of `/zookeeper/config` has version -1.
     pub(crate) fn fresh() -> Self {
         let mut tree = Self::empty();
         let open = tree.acls.intern(Acl::open());
@@ -158,7 +162,8 @@ impl Tree {
         self.ephemerals.get(&session)
     }
 
-    /// Container and TTL znodes that were due before `tick_ms`, ordered by the time at which they were due.
+    /// Container and TTL znodes that were due before `tick_ms`, ordered by the time at which they
+    /// were due.
     pub(crate) fn due(&self, tick_ms: u64) -> impl Iterator<Item = &Arc<str>> {
         self.due.iter().take_while(move |(after, _)| *after < tick_ms).map(|(_, path)| path)
     }
@@ -199,9 +204,11 @@ impl Tree {
 
     /// The znode at `top` and all below it, each before its children, siblings in order.
     pub(crate) fn walk<'a>(&'a self, top: &str) -> impl Iterator<Item = &'a Arc<Znode>> {
-        /// Number of siblings that are looked up at once, so that the processor fetches their memory in parallel.
+        /// Number of siblings that are looked up at once, so that the processor fetches their
+        /// memory in parallel.
         const TOGETHER: usize = 32;
-        type Siblings<'a> = (imbl::ordset::Iter<'a, Arc<str>, DefaultSharedPtr>, VecDeque<&'a Arc<Znode>>);
+        type Siblings<'a> =
+            (imbl::ordset::Iter<'a, Arc<str>, DefaultSharedPtr>, VecDeque<&'a Arc<Znode>>);
         let mut first = self.get(top);
         let mut stack: Vec<Siblings<'a>> = Vec::new();
         std::iter::from_fn(move || {
@@ -212,23 +219,29 @@ impl Tree {
                     if let Some(node) = found.pop_front() {
                         break node;
                     }
-                    // The lists of children are derived from the znodes, so each of them exists (`invariants`).
+                    // The lists of children are derived from the znodes, so each of them exists
+                    // (`invariants`).
                     found.extend(paths.by_ref().take(TOGETHER).filter_map(|path| self.get(path)));
-                    // Callers of a walk also read the data. Reading the first byte of each fetches that memory in
-                    // parallel as well.
-                    let byte = |node: &&Arc<Znode>| node.data.as_ref().and_then(|data| data.first().copied());
+                    // Callers of a walk also read the data. Reading the first byte of each fetches
+                    // that memory in parallel as well.
+                    let byte = |node: &&Arc<Znode>| {
+                        node.data.as_ref().and_then(|data| data.first().copied())
+                    };
                     std::hint::black_box(found.iter().filter_map(byte).fold(0, u8::wrapping_add));
                     if found.is_empty() {
                         stack.pop();
                     }
                 },
             };
-            stack.extend(node.children.as_deref().map(|children| (children.iter(), VecDeque::new())));
+            stack.extend(
+                node.children.as_deref().map(|children| (children.iter(), VecDeque::new())),
+            );
             Some(node)
         })
     }
 
-    /// Returns at most `limit` paths at and below `top`, each after everything below it, siblings in order.
+    /// Returns at most `limit` paths at and below `top`, each after everything below it, siblings
+    /// in order.
     pub(crate) fn deepest_first(&self, top: &Arc<str>, limit: usize) -> Vec<Arc<str>> {
         let none = Paths::new();
         let below = |path: &str| self.children(path).unwrap_or(&none).iter();
@@ -251,10 +264,15 @@ impl Tree {
 
     /// Replaces the znode at `path`, or removes it if `new` is `None`. Returns the old znode.
     ///
-    /// Before: `new` has this path; its parent exists; a removed znode has no children (`invariants` checks it).
+    /// Before: `new` has this path; its parent exists; a removed znode has no children
+    /// (`invariants` checks it).
     ///
     /// After: indexes, counts and digest match the new tree.
-    pub(crate) fn replace(&mut self, path: &Arc<str>, new: Option<Arc<Znode>>) -> Option<Arc<Znode>> {
+    pub(crate) fn replace(
+        &mut self,
+        path: &Arc<str>,
+        new: Option<Arc<Znode>>,
+    ) -> Option<Arc<Znode>> {
         let old = match &new {
             Some(new) => self.put(Arc::clone(new)),
             None => self.take(path),
@@ -271,10 +289,15 @@ impl Tree {
         old
     }
 
-    /// Changes a znode, but not its path, and returns the new version; `None` if there is no such znode.
+    /// Changes a znode, but not its path, and returns the new version; `None` if there is no such
+    /// znode.
     ///
     /// After: as after [`Tree::replace`].
-    pub(crate) fn update(&mut self, path: &str, change: impl FnOnce(&mut Znode)) -> Option<Arc<Znode>> {
+    pub(crate) fn update(
+        &mut self,
+        path: &str,
+        change: impl FnOnce(&mut Znode),
+    ) -> Option<Arc<Znode>> {
         let shared = of_path_mut(self.nodes.get_mut(&key(path))?, path)?;
         let marks = IndexKeys::of(shared);
         let term = shared.term();
@@ -317,7 +340,11 @@ impl Tree {
         let old = Arc::clone(of_path(first, path)?);
         if !Arc::ptr_eq(first, &old) {
             let mut at = self.nodes.get_mut(&key)?;
-            while at.next_same_key.as_ref().is_some_and(|next_same_key| !Arc::ptr_eq(next_same_key, &old)) {
+            while at
+                .next_same_key
+                .as_ref()
+                .is_some_and(|next_same_key| !Arc::ptr_eq(next_same_key, &old))
+            {
                 at = Arc::make_mut(at).next_same_key.as_mut()?;
             }
             Arc::make_mut(at).next_same_key = old.next_same_key.clone();
@@ -336,8 +363,8 @@ impl Tree {
         self.index_quota(path, old, marks, new);
     }
 
-    /// Counts a znode of a snapshot and adds it to `loaded`. Returns true if it is a limits node, whose quota can only
-    /// be added after everything is loaded.
+    /// Counts a znode of a snapshot and adds it to `loaded`. Returns true if it is a limits node,
+    /// whose quota can only be added after everything is loaded.
     pub(crate) fn load(&mut self, node: Znode, loaded: &mut Loaded) -> bool {
         self.digest.add(node.term());
         self.count += 1;
@@ -347,7 +374,8 @@ impl Tree {
         limits_node
     }
 
-    /// Adds the collected znodes to the tree. Inserting them in the order of their keys takes half the time.
+    /// Adds the collected znodes to the tree. Inserting them in the order of their keys takes half
+    /// the time.
     pub(crate) fn load_all(&mut self, mut loaded: Loaded) {
         loaded.0.sort_unstable_by_key(|(key, _)| *key);
         loaded.0.dedup_by(|(key, node), (before, first)| {
@@ -369,7 +397,8 @@ impl Tree {
         }
     }
 
-    /// Updates the bytes of data, and the indexes of ephemerals and due znodes if their values changed.
+    /// Updates the bytes of data, and the indexes of ephemerals and due znodes if their values
+    /// changed.
     fn index_kind(&mut self, path: &Arc<str>, old: IndexKeys, new: IndexKeys) {
         self.data_bytes = self.data_bytes + new.bytes - old.bytes;
         if old.owner != new.owner {
@@ -400,15 +429,27 @@ impl Tree {
     }
 
     /// Updates the limits and usage of quotas, if there are any.
-    fn index_quota(&mut self, path: &str, old: Option<IndexKeys>, new: Option<IndexKeys>, node: Option<&Znode>) {
+    fn index_quota(
+        &mut self,
+        path: &str,
+        old: Option<IndexKeys>,
+        new: Option<IndexKeys>,
+        node: Option<&Znode>,
+    ) {
         if let Some(limited) = quota::limited_by(path) {
             self.limit(limited, node);
-        } else if !self.quotas.is_empty() || self.removed_quotas.as_ref().is_some_and(|removed| !removed.is_empty()) {
-            let size = |marks: Option<IndexKeys>| marks.map_or((0, 0), |marks| (1, marks.bytes as i64));
+        } else if !self.quotas.is_empty()
+            || self.removed_quotas.as_ref().is_some_and(|removed| !removed.is_empty())
+        {
+            let size =
+                |marks: Option<IndexKeys>| marks.map_or((0, 0), |marks| (1, marks.bytes as i64));
             let before = size(old);
             let after = size(new);
             for above in quota::with_ancestors(path) {
-                if let Some(quota) = self.quotas.get_mut(above).or_else(|| self.removed_quotas.as_mut()?.get_mut(above))
+                if let Some(quota) = self
+                    .quotas
+                    .get_mut(above)
+                    .or_else(|| self.removed_quotas.as_mut()?.get_mut(above))
                 {
                     quota.count += after.0 - before.0;
                     quota.bytes += after.1 - before.1;
@@ -420,7 +461,9 @@ impl Tree {
     /// Updates the quota of a path after its limits node was created, set or removed.
     fn limit(&mut self, limited: &str, node: Option<&Znode>) {
         let Some(node) = node else {
-            if let (Some(quota), Some(removed)) = (self.quotas.remove(limited), &mut self.removed_quotas) {
+            if let (Some(quota), Some(removed)) =
+                (self.quotas.remove(limited), &mut self.removed_quotas)
+            {
                 removed.insert(Arc::from(limited), quota);
             }
             return;
@@ -432,14 +475,16 @@ impl Tree {
         }
 
         let removed = self.removed_quotas.as_mut().and_then(|removed| removed.remove(limited));
-        let (count, bytes) = removed.map_or_else(|| self.usage(limited), |quota| (quota.count, quota.bytes));
+        let (count, bytes) =
+            removed.map_or_else(|| self.usage(limited), |quota| (quota.count, quota.bytes));
         self.quotas.insert(Arc::from(limited), Quota { limits, count, bytes });
     }
 
     fn usage(&self, path: &str) -> (i64, i64) {
         #[cfg(test)]
         crate::types::work_test::step();
-        self.walk(path).fold((0, 0), |(count, bytes), node| (count + 1, bytes + node.data_len() as i64))
+        self.walk(path)
+            .fold((0, 0), |(count, bytes), node| (count + 1, bytes + node.data_len() as i64))
     }
 
     /// The digest of the znodes from scratch, by a walk from the root.
@@ -462,8 +507,11 @@ impl Tree {
             if node.children.is_some() && children == 0 {
                 return Err(format!("{path}: an empty list of children"));
             }
-            if let Some(stray) =
-                node.children.iter().flat_map(|list| list.iter()).find(|c| path::parent_of(c) != Some(path))
+            if let Some(stray) = node
+                .children
+                .iter()
+                .flat_map(|list| list.iter())
+                .find(|c| path::parent_of(c) != Some(path))
             {
                 return Err(format!("{path}: {stray} is no child of it"));
             }
@@ -473,17 +521,23 @@ impl Tree {
             if node.data_hash != data_hash(node.data.as_deref()) {
                 return Err(format!("{path}: data hash is not that of the data"));
             }
-            if node.acl.hash != AclList::new(Arc::clone(&node.acl.entries)).hash || node.acl.entries.is_empty() {
+            if node.acl.hash != AclList::new(Arc::clone(&node.acl.entries)).hash
+                || node.acl.entries.is_empty()
+            {
                 return Err(format!("{path}: bad ACL list"));
             }
             if node.czxid > node.mzxid || node.czxid > node.pzxid {
-                return Err(format!("{path}: czxid {} after mzxid {} or pzxid {}", node.czxid, node.mzxid, node.pzxid));
+                return Err(format!(
+                    "{path}: czxid {} after mzxid {} or pzxid {}",
+                    node.czxid, node.mzxid, node.pzxid
+                ));
             }
             seen.index_kind(path, IndexKeys::default(), IndexKeys::of(node));
             limited += usize::from(quota::limited_by(path).is_some());
         }
-        let chain_length =
-            |first: &Arc<Znode>| std::iter::successors(Some(first), |node| node.next_same_key.as_ref()).count();
+        let chain_length = |first: &Arc<Znode>| {
+            std::iter::successors(Some(first), |node| node.next_same_key.as_ref()).count()
+        };
         equal("znodes kept", self.nodes.values().map(chain_length).sum::<usize>(), self.len())?;
         equal("znodes reached from the root", nodes, self.len())?;
         equal("indexed children and the root", indexed_children + 1, self.len())?;
@@ -493,7 +547,9 @@ impl Tree {
             return Err("the index of ephemerals or of due znodes is not that of the znodes".into());
         }
         for (limited, quota) in &self.quotas {
-            let node = self.get(&quota::limits_node(limited)).ok_or(format!("{limited}: a quota without its node"))?;
+            let node = self
+                .get(&quota::limits_node(limited))
+                .ok_or(format!("{limited}: a quota without its node"))?;
             let limits = Limits::parse(node.data.as_deref().unwrap_or_default());
             let (count, bytes) = self.usage(limited);
             equal("a quota", Quota { limits, count, bytes }, *quota)?;
@@ -508,7 +564,11 @@ impl Tree {
 }
 
 fn equal<T: PartialEq + std::fmt::Debug>(what: &str, counted: T, stored: T) -> Result<(), String> {
-    if counted == stored { Ok(()) } else { Err(format!("{what}: counted {counted:?}, kept {stored:?}")) }
+    if counted == stored {
+        Ok(())
+    } else {
+        Err(format!("{what}: counted {counted:?}, kept {stored:?}"))
+    }
 }
 
 fn built_in(path: &str, acl: &Arc<AclList>, children: &[&str], aversion: i32) -> Znode {

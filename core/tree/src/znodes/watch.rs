@@ -1,10 +1,10 @@
 //! [`WatchTable`]: which client watches what. Local to a node, never replicated, never in a snapshot.
 //!
-//! Two kinds of watchers share one table. A native watch stream has a [`WatcherId`] of its own (`watch` from 1, chosen
-//! by the connection) and watches one path. The ZooKeeper listener uses `watch` 0 for everything that a connection
-//! registers, on any number of paths, because ZooKeeper keys its watches by connection: N registrations on one path
-//! give one event. One rule serves both: **one id gets one change at most once as itself and once as
-//! `ChildrenChanged`**.
+//! Two kinds of watchers share one table. A native watch stream has a [`WatcherId`] of its own
+//! (`watch` from 1, chosen by the connection) and watches one path. The ZooKeeper listener uses
+//! `watch` 0 for everything that a connection registers, on any number of paths, because ZooKeeper
+//! keys its watches by connection: N registrations on one path give one event. One rule serves
+//! both: **one id gets one change at most once as itself and once as `ChildrenChanged`**.
 //!
 //! | change | goes to |
 //! |---|---|
@@ -13,20 +13,21 @@
 //! | DataChanged | data watches of the path |
 //! | AclChanged | persistent watches that asked for it |
 //!
-//! A persistent watch is in both tables and stays. A recursive one also gets everything below its path, and never
-//! `ChildrenChanged`. Events are filtered by the ACL in force at the change (rules.md 16), and by the grants at the
-//! time of delivery. A one-shot watch is consumed even if its event is filtered out, as in ZooKeeper since
-//! CVE-2024-23944.
+//! A persistent watch is in both tables and stays. A recursive one also gets everything below its
+//! path, and never `ChildrenChanged`. Events are filtered by the ACL in force at the change
+//! (rules.md 16), and by the grants at the time of delivery. A one-shot watch is consumed even if
+//! its event is filtered out, as in ZooKeeper since CVE-2024-23944.
 //!
-//! Costs: nothing while the table is empty, else one look-up for the path, one for its parent, and one for each further
-//! ancestor only while there are recursive watches.
+//! Costs: nothing while the table is empty, else one look-up for the path, one for its parent, and
+//! one for each further ancestor only while there are recursive watches.
 //!
-//! Not here: queues, values, resumption from the history (the server does these), and any order that a hash map gives.
+//! Not here: queues, values, resumption from the history (the server does these), and any order
+//! that a hash map gives.
 //!
 //! Source: ZooKeeper server/watch/WatchManager.java `triggerWatch`.
 
-// Hash maps are banned in this crate, because their order could change replicated state. This table is not replicated,
-// is accessed by key, and sorts the one list that it makes of all keys.
+// Hash maps are banned in this crate, because their order could change replicated state. This table
+// is not replicated, is accessed by key, and sorts the one list that it makes of all keys.
 #![allow(clippy::disallowed_types)]
 
 use std::{
@@ -34,7 +35,9 @@ use std::{
     sync::Arc,
 };
 
-use quorate_model::{Acl, EventKind, Identity, Permissions, WatchKind, WatchMode, Zxid, access::Permission, path};
+use quorate_model::{
+    Acl, EventKind, Identity, Permissions, WatchKind, WatchMode, Zxid, access::Permission, path,
+};
 
 use crate::{
     types::applied::{Change, Subject},
@@ -46,7 +49,8 @@ use crate::{
 pub struct WatcherId {
     /// The connection, numbered by the server. Its watches are removed when it ends.
     pub connection: u64,
-    /// From 1: one native watch stream of the connection. 0: all registrations of a ZooKeeper connection together.
+    /// From 1: one native watch stream of the connection. 0: all registrations of a ZooKeeper
+    /// connection together.
     pub watch: u64,
 }
 
@@ -138,16 +142,20 @@ impl Listener {
     /// Whether it gets the change itself, `depth` levels below its path.
     fn matches_own_change(&self, depth: usize, kind: EventKind) -> bool {
         match (self.list, kind) {
-            (List::Data | List::Persistent, EventKind::Created | EventKind::Deleted | EventKind::DataChanged) => {
-                depth == 0
-            }
+            (
+                List::Data | List::Persistent,
+                EventKind::Created | EventKind::Deleted | EventKind::DataChanged,
+            ) => depth == 0,
             (List::Children, EventKind::Deleted) => depth == 0,
             (List::Persistent, EventKind::AclChanged) => depth == 0 && self.terms.acl_events,
             (List::Recursive, EventKind::AclChanged) => self.terms.acl_events,
-            (List::Recursive, EventKind::Created | EventKind::Deleted | EventKind::DataChanged) => true,
+            (List::Recursive, EventKind::Created | EventKind::Deleted | EventKind::DataChanged) => {
+                true
+            }
             (List::Data | List::Children, EventKind::AclChanged) => false,
             (List::Children, EventKind::Created | EventKind::DataChanged) => false,
-            // An emitted event changes no znode. Persistent watches of its path and recursive ones above it get it.
+            // An emitted event changes no znode. Persistent watches of its path and recursive ones
+            // above it get it.
             (List::Recursive, EventKind::Emitted) => true,
             (List::Persistent, EventKind::Emitted) => depth == 0,
             (List::Data | List::Children, EventKind::Emitted) => false,
@@ -176,7 +184,8 @@ impl Listeners {
             Self::One(listener) => (Some(*listener), None),
             Self::Many(many) => (None, Some(many)),
         };
-        let many = many.into_iter().flatten().map(|(&(id, list), &terms)| Listener { id, list, terms });
+        let many =
+            many.into_iter().flatten().map(|(&(id, list), &terms)| Listener { id, list, terms });
         single.into_iter().chain(many)
     }
 
@@ -187,8 +196,8 @@ impl Listeners {
         }
     }
 
-    /// Adds a registration and returns true if it is new. A repeated one keeps the earlier `since`, and gets ACL events
-    /// if either asked for them.
+    /// Adds a registration and returns true if it is new. A repeated one keeps the earlier `since`,
+    /// and gets ACL events if either asked for them.
     fn insert(&mut self, new: Listener) -> bool {
         if let Self::One(old) = self {
             let old = *old;
@@ -237,8 +246,8 @@ impl WatchTable {
 
     /// Adds a watch. If it exists already, it keeps the earlier `since`.
     ///
-    /// `subject`: the connection's current identities. They apply to all its watches from now on, as after ZooKeeper's
-    /// `addauth`.
+    /// `subject`: the connection's current identities. They apply to all its watches from now on,
+    /// as after ZooKeeper's `addauth`.
     pub fn add(&mut self, watcher: WatcherId, request: WatchRequest, subject: &Subject) {
         let WatchRequest { path, mode, kind, acl_events, since } = request;
         let list = List::of(mode, kind);
@@ -264,8 +273,16 @@ impl WatchTable {
     }
 
     /// Whether this registration exists.
-    pub fn contains(&self, watcher: WatcherId, path: &str, mode: WatchMode, kind: WatchKind) -> bool {
-        self.paths.get(path).is_some_and(|listeners| listeners.contains(watcher, List::of(mode, kind)))
+    pub fn contains(
+        &self,
+        watcher: WatcherId,
+        path: &str,
+        mode: WatchMode,
+        kind: WatchKind,
+    ) -> bool {
+        self.paths
+            .get(path)
+            .is_some_and(|listeners| listeners.contains(watcher, List::of(mode, kind)))
     }
 
     /// Number of paths that a connection watches; each watch stream counts separately.
@@ -274,7 +291,13 @@ impl WatchTable {
     }
 
     /// Removes one registration, and returns whether it existed.
-    pub fn cancel(&mut self, watcher: WatcherId, path: &str, mode: WatchMode, kind: WatchKind) -> bool {
+    pub fn cancel(
+        &mut self,
+        watcher: WatcherId,
+        path: &str,
+        mode: WatchMode,
+        kind: WatchKind,
+    ) -> bool {
         self.forget(watcher, path, List::of(mode, kind))
     }
 
@@ -299,17 +322,25 @@ impl WatchTable {
         }
     }
 
-    /// Finds the watchers that get this change, and as which event, in the order in which they must get it. Consumes
-    /// one-shot watches.
+    /// Finds the watchers that get this change, and as which event, in the order in which they must
+    /// get it. Consumes one-shot watches.
     ///
-    /// [`event_path`] returns the path of each event. Within a group the order is that of [`WatcherId`].
-    pub fn matches(&mut self, change: &Change, access: &Access, out: &mut Vec<(WatcherId, EventKind)>) {
+    /// [`event_path`] returns the path of each event. Within a group the order is that of
+    /// [`WatcherId`].
+    pub fn matches(
+        &mut self,
+        change: &Change,
+        access: &Access,
+        out: &mut Vec<(WatcherId, EventKind)>,
+    ) {
         if self.paths.is_empty() {
             return;
         }
         let mut own = Vec::new();
         let mut children = Vec::new();
-        for (depth, at) in std::iter::successors(Some(&*change.path), |path| path::parent_of(path)).enumerate() {
+        for (depth, at) in
+            std::iter::successors(Some(&*change.path), |path| path::parent_of(path)).enumerate()
+        {
             if depth > 1 && self.counts.recursive == 0 {
                 break;
             }
@@ -328,7 +359,8 @@ impl WatchTable {
         }
     }
 
-    /// Adds each watcher that may read `path` to `out` once. Consumes all one-shot watches, also of those that may not.
+    /// Adds each watcher that may read `path` to `out` once. Consumes all one-shot watches, also of
+    /// those that may not.
     fn deliver(
         &mut self,
         mut listeners: Vec<Listener>,
@@ -369,7 +401,8 @@ impl WatchTable {
         if !listeners.contains(id, list) {
             return false;
         }
-        let others = List::ALL.into_iter().any(|other| other != list && listeners.contains(id, other));
+        let others =
+            List::ALL.into_iter().any(|other| other != list && listeners.contains(id, other));
         let key = Arc::clone(key);
         if listeners.len() == 1 {
             self.paths.remove(path);
@@ -406,19 +439,21 @@ impl WatchTable {
         self.connections.len()
     }
 
-    /// Calls `show` with the path and connection of every registration, in no order. For operators, because it visits
-    /// all of them.
+    /// Calls `show` with the path and connection of every registration, in no order. For operators,
+    /// because it visits all of them.
     pub fn each(&self, show: &mut dyn FnMut(&str, u64)) {
-        self.paths
-            .iter()
-            .for_each(|(path, listeners)| listeners.iter().for_each(|listener| show(path, listener.id.connection)));
+        self.paths.iter().for_each(|(path, listeners)| {
+            listeners.iter().for_each(|listener| show(path, listener.id.connection))
+        });
     }
 
-    /// Returns the `limit` most watched paths with their numbers of watches, most first, equals by path.
+    /// Returns the `limit` most watched paths with their numbers of watches, most first, equals by
+    /// path.
     ///
     /// Visits every path, so it is for operators and not for use during a write.
     pub fn hottest(&self, limit: usize) -> Vec<(Arc<str>, usize)> {
-        let mut all: Vec<_> = self.paths.iter().map(|(path, listeners)| (listeners.len(), path)).collect();
+        let mut all: Vec<_> =
+            self.paths.iter().map(|(path, listeners)| (listeners.len(), path)).collect();
         all.sort_unstable_by(|a, b| b.0.cmp(&a.0).then_with(|| a.1.cmp(b.1)));
         all.truncate(limit);
         all.into_iter().map(|(count, path)| (Arc::clone(path), count)).collect()
@@ -427,11 +462,17 @@ impl WatchTable {
 
 /// Whether a client may see events of a path, by the ACL and by its grants.
 fn may_see(acl: &[Acl], access: &Access, identities: &[Identity], path: &str) -> bool {
-    acl::allows(acl, identities, Permissions::READ) && access.allows(identities, Permission::Read, path)
+    acl::allows(acl, identities, Permissions::READ)
+        && access.allows(identities, Permission::Read, path)
 }
 
 /// Whether a client may get a change as an event of this kind.
-pub fn may_receive_event(change: &Change, kind: EventKind, access: &Access, identities: &[Identity]) -> bool {
+pub fn may_receive_event(
+    change: &Change,
+    kind: EventKind,
+    access: &Access,
+    identities: &[Identity],
+) -> bool {
     let acl = match kind {
         EventKind::ChildrenChanged => change.parent_acl.as_deref().unwrap_or(&change.acl),
         _ => &change.acl,
@@ -439,8 +480,8 @@ pub fn may_receive_event(change: &Change, kind: EventKind, access: &Access, iden
     may_see(acl, access, identities, event_path(change, kind))
 }
 
-/// Returns the path of the znode that an event of this change is about: the parent for `ChildrenChanged`, else the
-/// changed znode.
+/// Returns the path of the znode that an event of this change is about: the parent for
+/// `ChildrenChanged`, else the changed znode.
 pub fn event_path(change: &Change, kind: EventKind) -> &str {
     match kind {
         EventKind::ChildrenChanged => path::parent_of(&change.path).unwrap_or(&change.path),
@@ -488,16 +529,26 @@ mod tests {
             'r' | 'R' => (WatchMode::PersistentRecursive, WatchKind::Data),
             other => panic!("{other}"),
         };
-        WatchRequest { path: path.into(), mode, kind, acl_events: letter.is_uppercase(), since: Zxid(9) }
+        WatchRequest {
+            path: path.into(),
+            mode,
+            kind,
+            acl_events: letter.is_uppercase(),
+            since: Zxid(9),
+        }
     }
 
-    /// `"1.0 d/a"`: connection 1, watch 0, one-shot data (c: children, p: persistent, r: recursive, P and R: with ACL
-    /// events) on `/a`.
+    /// `"1.0 d/a"`: connection 1, watch 0, one-shot data (c: children, p: persistent, r: recursive,
+    /// P and R: with ACL events) on `/a`.
     fn table(watches: &[&str]) -> WatchTable {
         let mut table = WatchTable::new();
         for watch in watches {
             let (id, what) = watch.split_once(' ').unwrap();
-            table.add(id_of(id), request(&what[1..], what.chars().next().unwrap()), &Subject::default());
+            table.add(
+                id_of(id),
+                request(&what[1..], what.chars().next().unwrap()),
+                &Subject::default(),
+            );
         }
         table
     }
@@ -519,13 +570,42 @@ mod tests {
     /// One row per rule: watches, change, expected events, number of watches left.
     #[test]
     fn watch_rules() {
-        type Row = (&'static str, &'static [&'static str], EventKind, &'static str, &'static str, usize);
+        type Row =
+            (&'static str, &'static [&'static str], EventKind, &'static str, &'static str, usize);
         let rows: &[Row] = &[
             ("nobody", &[], Created, "/a/b", "", 0),
-            ("created: data watches of the path", &["1.0 d/a/b"], Created, "/a/b", "1.0 Created /a/b", 0),
-            ("created: child watches of the path hear nothing", &["1.0 c/a/b"], Created, "/a/b", "", 1),
-            ("created: child watches of the parent", &["1.0 c/a"], Created, "/a/b", "1.0 ChildrenChanged /a", 0),
-            ("created: data watches of the parent hear nothing", &["1.0 d/a"], Created, "/a/b", "", 1),
+            (
+                "created: data watches of the path",
+                &["1.0 d/a/b"],
+                Created,
+                "/a/b",
+                "1.0 Created /a/b",
+                0,
+            ),
+            (
+                "created: child watches of the path hear nothing",
+                &["1.0 c/a/b"],
+                Created,
+                "/a/b",
+                "",
+                1,
+            ),
+            (
+                "created: child watches of the parent",
+                &["1.0 c/a"],
+                Created,
+                "/a/b",
+                "1.0 ChildrenChanged /a",
+                0,
+            ),
+            (
+                "created: data watches of the parent hear nothing",
+                &["1.0 d/a"],
+                Created,
+                "/a/b",
+                "",
+                1,
+            ),
             (
                 "created: the path first, then the parent, though the ids are the other way round",
                 &["1.0 c/a", "2.0 d/a/b"],
@@ -534,7 +614,14 @@ mod tests {
                 "2.0 Created /a/b, 1.0 ChildrenChanged /a",
                 0,
             ),
-            ("created: the root is a parent", &["1.0 c/"], Created, "/a", "1.0 ChildrenChanged /", 0),
+            (
+                "created: the root is a parent",
+                &["1.0 c/"],
+                Created,
+                "/a",
+                "1.0 ChildrenChanged /",
+                0,
+            ),
             (
                 "created: both events to one connection",
                 &["1.0 c/a", "1.0 d/a/b"],
@@ -543,7 +630,14 @@ mod tests {
                 "1.0 Created /a/b, 1.0 ChildrenChanged /a",
                 0,
             ),
-            ("deleted: child watches of the path too", &["1.0 c/a/b"], Deleted, "/a/b", "1.0 Deleted /a/b", 0),
+            (
+                "deleted: child watches of the path too",
+                &["1.0 c/a/b"],
+                Deleted,
+                "/a/b",
+                "1.0 Deleted /a/b",
+                0,
+            ),
             (
                 "deleted: one event for data and child watch of one connection, both consumed",
                 &["1.0 c/a/b", "1.0 d/a/b", "2.0 c/a/b"],
@@ -560,9 +654,30 @@ mod tests {
                 "2.0 Deleted /a/b, 1.0 ChildrenChanged /a",
                 0,
             ),
-            ("data changed: data watches only", &["1.0 d/a", "2.0 c/a"], DataChanged, "/a", "1.0 DataChanged /a", 1),
-            ("data changed: the parent hears nothing", &["1.0 c/a", "1.0 d/a"], DataChanged, "/a/b", "", 2),
-            ("acl changed: one-shot watches hear nothing", &["1.0 d/a", "1.0 c/a"], AclChanged, "/a", "", 2),
+            (
+                "data changed: data watches only",
+                &["1.0 d/a", "2.0 c/a"],
+                DataChanged,
+                "/a",
+                "1.0 DataChanged /a",
+                1,
+            ),
+            (
+                "data changed: the parent hears nothing",
+                &["1.0 c/a", "1.0 d/a"],
+                DataChanged,
+                "/a/b",
+                "",
+                2,
+            ),
+            (
+                "acl changed: one-shot watches hear nothing",
+                &["1.0 d/a", "1.0 c/a"],
+                AclChanged,
+                "/a",
+                "",
+                2,
+            ),
             (
                 "acl changed: lasting watches that did not ask",
                 &["1.1 p/a", "1.2 r/a", "1.3 r/"],
@@ -579,12 +694,40 @@ mod tests {
                 "1.1 AclChanged /a, 1.2 AclChanged /a, 1.3 AclChanged /a",
                 4,
             ),
-            ("persistent: data, and stays", &["1.1 p/a"], DataChanged, "/a", "1.1 DataChanged /a", 1),
-            ("persistent: children, and stays", &["1.1 p/a"], Created, "/a/b", "1.1 ChildrenChanged /a", 1),
+            (
+                "persistent: data, and stays",
+                &["1.1 p/a"],
+                DataChanged,
+                "/a",
+                "1.1 DataChanged /a",
+                1,
+            ),
+            (
+                "persistent: children, and stays",
+                &["1.1 p/a"],
+                Created,
+                "/a/b",
+                "1.1 ChildrenChanged /a",
+                1,
+            ),
             ("persistent: one Deleted", &["1.1 p/a"], Deleted, "/a", "1.1 Deleted /a", 1),
             ("persistent: not deep", &["1.1 p/a"], Created, "/a/b/c", "", 1),
-            ("recursive: the path itself", &["1.1 r/a"], DataChanged, "/a", "1.1 DataChanged /a", 1),
-            ("recursive: below, never ChildrenChanged", &["1.1 r/a"], Created, "/a/b", "1.1 Created /a/b", 1),
+            (
+                "recursive: the path itself",
+                &["1.1 r/a"],
+                DataChanged,
+                "/a",
+                "1.1 DataChanged /a",
+                1,
+            ),
+            (
+                "recursive: below, never ChildrenChanged",
+                &["1.1 r/a"],
+                Created,
+                "/a/b",
+                "1.1 Created /a/b",
+                1,
+            ),
             ("recursive: far below", &["1.1 r/"], Deleted, "/a/b/c/d", "1.1 Deleted /a/b/c/d", 1),
             ("recursive: by elements, not by letters", &["1.1 r/a"], Created, "/ab", "", 1),
             (
@@ -619,18 +762,30 @@ mod tests {
                 "1.5 DataChanged /a, 2.0 DataChanged /a, 3.0 DataChanged /a, 10.0 DataChanged /a",
                 2,
             ),
-            ("registered twice: told once", &["1.0 d/a", "1.0 d/a"], DataChanged, "/a", "1.0 DataChanged /a", 0),
+            (
+                "registered twice: told once",
+                &["1.0 d/a", "1.0 d/a"],
+                DataChanged,
+                "/a",
+                "1.0 DataChanged /a",
+                0,
+            ),
         ];
         for (rule, watches, kind, path, expected, left) in rows {
             let mut table = table(watches);
-            assert_eq!(delivered(&mut table, &change(*kind, path, OPEN, OPEN)), *expected, "{rule}");
+            assert_eq!(
+                delivered(&mut table, &change(*kind, path, OPEN, OPEN)),
+                *expected,
+                "{rule}"
+            );
             assert_eq!(table.counts().total(), *left, "{rule}");
         }
     }
 
     #[test]
     fn watch_filtered_by_acl_in_force() {
-        let joe = Subject { session: None, identities: Arc::from([Identity::new("digest", "joe:h")]) };
+        let joe =
+            Subject { session: None, identities: Arc::from([Identity::new("digest", "joe:h")]) };
         for kind in [Created, Deleted, DataChanged] {
             let mut table = table(&["1.0 d/a/b", "2.0 r/a"]);
             table.add(id_of("3.0"), request("/a/b", 'd'), &joe);
@@ -652,9 +807,13 @@ mod tests {
     fn watch_identity_is_that_of_the_connection_now() {
         let mut table = table(&["1.0 p/a"]);
         assert_eq!(delivered(&mut table, &change(DataChanged, "/a", JOE, OPEN)), "");
-        let joe = Subject { session: None, identities: Arc::from([Identity::new("digest", "joe:h")]) };
+        let joe =
+            Subject { session: None, identities: Arc::from([Identity::new("digest", "joe:h")]) };
         table.authenticate(1, &joe);
-        assert_eq!(delivered(&mut table, &change(DataChanged, "/a", JOE, OPEN)), "1.0 DataChanged /a");
+        assert_eq!(
+            delivered(&mut table, &change(DataChanged, "/a", JOE, OPEN)),
+            "1.0 DataChanged /a"
+        );
         table.authenticate(7, &joe);
         assert_eq!(table.connections(), 1, "a connection without watches leaves no trace");
     }
@@ -679,7 +838,10 @@ mod tests {
     fn watch_removal_leaves_nothing() {
         let all = ["1.0 d/a", "1.0 c/a", "1.0 p/a", "1.0 r/b", "1.3 r/a", "2.0 d/a", "2.0 d/b"];
         let mut table = table(&all);
-        assert_eq!(table.counts(), WatchCounts { data: 3, children: 1, persistent: 1, recursive: 2 });
+        assert_eq!(
+            table.counts(),
+            WatchCounts { data: 3, children: 1, persistent: 1, recursive: 2 }
+        );
         assert_eq!((table.paths(), table.connections()), (2, 2));
         assert_eq!(table.hottest(9), [(Arc::from("/a"), 5), (Arc::from("/b"), 2)]);
         assert_eq!(table.hottest(1).len(), 1);

@@ -1,7 +1,7 @@
 //! [`Znode`]: one element of the tree as it is stored.
 //!
-//! Other holders of a znode (a view, a snapshot, an undo list) never see it change: `Tree::update` copies it if it is
-//! shared, and changes it in place otherwise.
+//! Other holders of a znode (a view, a snapshot, an undo list) never see it change: `Tree::update`
+//! copies it if it is shared, and changes it in place otherwise.
 //!
 //! Not here: any rule of who may change what (`edit.rs`).
 
@@ -32,7 +32,8 @@ pub(crate) enum Kind {
     },
 }
 
-/// A TTL in ms, at most 2^40 - 1, in five bytes. So a [`Kind`] takes 16 bytes, which saves 16 MB for a million znodes.
+/// A TTL in ms, at most 2^40 - 1, in five bytes. So a [`Kind`] takes 16 bytes, which saves 16 MB
+/// for a million znodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TtlMs([u8; 5]);
 
@@ -63,7 +64,8 @@ pub(crate) fn list_of(children: Vec<Arc<str>>) -> Option<Box<Paths>> {
 #[derive(Clone, Debug)]
 pub(crate) struct Znode {
     pub(crate) path: Arc<str>,
-    /// `None` is ZooKeeper's null. Copied from the command, so that it doesn't keep a log buffer in memory.
+    /// `None` is ZooKeeper's null. Copied from the command, so that it doesn't keep a log buffer in
+    /// memory.
     pub(crate) data: Option<Arc<[u8]>>,
     pub(crate) data_hash: u64,
     pub(crate) acl: Arc<AclList>,
@@ -79,12 +81,13 @@ pub(crate) struct Znode {
     pub(crate) kind: Kind,
     /// Full paths of the children. Never an empty list.
     pub(crate) children: Option<Box<Paths>>,
-    /// The next znode whose path has the same key in the tree; very few znodes have one. Not part of the replicated
-    /// state.
+    /// The next znode whose path has the same key in the tree; very few znodes have one. Not part
+    /// of the replicated state.
     pub(crate) next_same_key: Option<Arc<Znode>>,
 }
 
-const _: () = assert!(size_of::<Znode>() <= 144, "with its counts it fits an allocator's class of 160 bytes");
+const _: () =
+    assert!(size_of::<Znode>() <= 144, "with its counts it fits an allocator's class of 160 bytes");
 
 impl Znode {
     /// The stat that clients see.
@@ -142,7 +145,11 @@ impl Znode {
         /// Below this, a copy costs less than the shared owner's bookkeeping.
         const COPY_BYTES: usize = 2048;
         self.data.as_ref().map(|data| {
-            if data.len() <= COPY_BYTES { Bytes::copy_from_slice(data) } else { Bytes::from_owner(Arc::clone(data)) }
+            if data.len() <= COPY_BYTES {
+                Bytes::copy_from_slice(data)
+            } else {
+                Bytes::from_owner(Arc::clone(data))
+            }
         })
     }
 
@@ -158,9 +165,11 @@ impl Znode {
         }
     }
 
-    /// After which tick (ms) a container or TTL znode is due for removal; `None` while it has children and for others.
+    /// After which tick (ms) a container or TTL znode is due for removal; `None` while it has
+    /// children and for others.
     ///
-    /// Source: ZooKeeper server/ContainerManager.java `getCandidates`, with its default of `maxNeverUsedIntervalMs`: never.
+    /// Source: ZooKeeper server/ContainerManager.java `getCandidates`, with its default of
+    /// `maxNeverUsedIntervalMs`: never.
     pub(crate) fn due(&self) -> Option<u64> {
         match self.kind {
             _ if self.children.is_some() => None,

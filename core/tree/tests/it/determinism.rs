@@ -1,7 +1,7 @@
 //! The same entries give the same bytes: twice, and across a snapshot in the middle.
 //!
-//! Compared: what each entry did, the digest, the digest from scratch, and the bytes of a snapshot. The seed is in every
-//! message; `SEED=n` runs that one alone.
+//! Compared: what each entry did, the digest, the digest from scratch, and the bytes of a snapshot.
+//! The seed is in every message; `SEED=n` runs that one alone.
 
 use quorate_tree::{
     Applied, State,
@@ -70,16 +70,29 @@ fn across_a_snapshot_same_replies_digest_and_snapshot() {
             entry.apply(&mut before);
         }
         let saved = bytes(&before, b"m");
-        let (mut restored, meta, info) = snapshot::read(&mut saved.as_slice()).expect("just written");
+        let (mut restored, meta, info) =
+            snapshot::read(&mut saved.as_slice()).expect("just written");
         assert_eq!((meta.as_slice(), info.digest), (&b"m"[..], before.digest()), "seed {seed}");
-        restored.invariants().unwrap_or_else(|wrong| panic!("seed {seed}, after entry {cut}: {wrong}"));
+        restored
+            .invariants()
+            .unwrap_or_else(|wrong| panic!("seed {seed}, after entry {cut}: {wrong}"));
         assert_same(seed, cut, &before, &restored);
         for (at, (entry, result)) in entries.iter().zip(&results).enumerate().skip(cut) {
-            assert_eq!(entry.apply(&mut restored), *result, "seed {seed}, entry {at}, snapshot after {cut}");
+            assert_eq!(
+                entry.apply(&mut restored),
+                *result,
+                "seed {seed}, entry {at}, snapshot after {cut}"
+            );
         }
         assert_same(seed, ENTRIES, &first, &restored);
-        let after = |state: &State| state.history().after(state.history().horizon()).cloned().collect::<Vec<_>>();
-        assert_eq!(after(&first), after(&restored), "seed {seed}: the history survives the snapshot");
+        let after = |state: &State| {
+            state.history().after(state.history().horizon()).cloned().collect::<Vec<_>>()
+        };
+        assert_eq!(
+            after(&first),
+            after(&restored),
+            "seed {seed}: the history survives the snapshot"
+        );
         restored.invariants().unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}"));
     }
 }
@@ -115,8 +128,12 @@ fn generator_reaches_every_kind_of_result() {
             }
             seen.insert(match &applied.reply {
                 Some((_, _, Verdict::Ignored(code))) => format!("ignored {}", code.name()),
-                Some((_, _, Verdict::Answered { zxid, .. })) if *zxid != applied.zxid => "repeated".into(),
-                Some((_, _, Verdict::Answered { result: Err(refusal), .. })) => refusal.code.name().into(),
+                Some((_, _, Verdict::Answered { zxid, .. })) if *zxid != applied.zxid => {
+                    "repeated".into()
+                }
+                Some((_, _, Verdict::Answered { result: Err(refusal), .. })) => {
+                    refusal.code.name().into()
+                }
                 Some((_, _, Verdict::Answered { result: Ok(reply), .. })) => match reply {
                     Reply::Created { .. } => "Created".into(),
                     Reply::Deleted => "Deleted".into(),
@@ -125,7 +142,10 @@ fn generator_reaches_every_kind_of_result() {
                     Reply::Txn { succeeded, .. } => format!("Txn {succeeded}"),
                     Reply::DeletedTree { more, .. } => format!("DeletedTree {more}"),
                     Reply::Closed => "Closed".into(),
-                    Reply::Called(_) | Reply::Parked | Reply::Cancelled { .. } | Reply::Acknowledged => "recipe".into(),
+                    Reply::Called(_)
+                    | Reply::Parked
+                    | Reply::Cancelled { .. }
+                    | Reply::Acknowledged => "recipe".into(),
                 },
                 None => continue,
             });
@@ -144,8 +164,8 @@ fn generator_reaches_every_kind_of_result() {
         Code::GuardFailed,
         Code::LimitExceeded,
     ];
-    let ignored =
-        ["OutOfOrder", "ResultTooOld", "SessionExpired", "SessionMoved", "Stale"].map(|code| format!("ignored {code}"));
+    let ignored = ["OutOfOrder", "ResultTooOld", "SessionExpired", "SessionMoved", "Stale"]
+        .map(|code| format!("ignored {code}"));
     let rest = [
         "Opened",
         "Attached",
@@ -165,7 +185,11 @@ fn generator_reaches_every_kind_of_result() {
         "DeletedTree true",
         "Closed",
     ];
-    let wanted = codes.iter().map(|code| code.name().to_owned()).chain(ignored).chain(rest.map(str::to_owned));
+    let wanted = codes
+        .iter()
+        .map(|code| code.name().to_owned())
+        .chain(ignored)
+        .chain(rest.map(str::to_owned));
     let missing: Vec<String> = wanted.filter(|kind| !seen.contains(kind)).collect();
     assert!(missing.is_empty(), "never happened: {missing:?}");
 }

@@ -1,9 +1,9 @@
-//! No client sees data that it may not read, whatever grants, ACLs, watches and calls of recipes come before; and every
-//! client sees the data that it may read.
+//! No client sees data that it may not read, whatever grants, ACLs, watches and calls of recipes
+//! come before; and every client sees the data that it may read.
 //!
-//! The data of each znode contain its path, so that any answer shows which znodes it was made from. The test keeps its
-//! own simple record of who may do what, and compares it with every answer and every event. The seed is in every
-//! message; `SEED=n` runs that one alone.
+//! The data of each znode contain its path, so that any answer shows which znodes it was made from.
+//! The test keeps its own simple record of who may do what, and compares it with every answer and
+//! every event. The seed is in every message; `SEED=n` runs that one alone.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,18 +13,20 @@ use std::{
 
 use bytes::Bytes;
 use quorate_model::{
-    Acl, Call, Code, Create, EventKind, Identity, ListChildren, PluginId, Query, Read, SessionId, WatchKind, WatchMode,
-    Write,
+    Acl, Call, Code, Create, EventKind, Identity, ListChildren, PluginId, Query, Read, SessionId,
+    WatchKind, WatchMode, Write,
     access::{Grant, Permission},
     path::{is_under, parent_of},
 };
 use quorate_tree::{
-    AccessOrder, Applied, Body, Caller, Command, FEATURE_LEVEL_LATEST, Origin, OriginReply, RecipeCommand, Stamp,
-    State, Subject, Verdict, WatchRequest, WatchTable, WatcherId,
+    AccessOrder, Applied, Body, Caller, Command, FEATURE_LEVEL_LATEST, Origin, OriginReply,
+    RecipeCommand, Stamp, State, Subject, Verdict, WatchRequest, WatchTable, WatcherId,
     access::{ROLE, TOKEN},
     command::OpenSession,
     generate::Rng,
-    recipe::{Descriptor, Done, EPOCH_FIRST, Export, Method, NodeFault, Park, Ran, Recipes, Scope, Stop},
+    recipe::{
+        Descriptor, Done, EPOCH_FIRST, Export, Method, NodeFault, Park, Ran, Recipes, Scope, Stop,
+    },
     watch::event_path,
 };
 use sha2::{Digest, Sha256};
@@ -47,7 +49,13 @@ impl Recipes for Keeper {
 
     fn forget(&self, _: PluginId) {}
 
-    fn run(&self, _: PluginId, _: &Arc<[u8]>, export: &Export, mut scope: Scope) -> (Scope, Result<Ran, NodeFault>) {
+    fn run(
+        &self,
+        _: PluginId,
+        _: &Arc<[u8]>,
+        export: &Export,
+        mut scope: Scope,
+    ) -> (Scope, Result<Ran, NodeFault>) {
         let reply_with_marker = || Ok(Done::Reply(marked(INSTANCE)));
         let result = match export {
             Export::Call { method, .. } if method == "park" => {
@@ -58,7 +66,10 @@ impl Recipes for Keeper {
                 for call in waiting {
                     let _ = scope.complete(call.id, Ok(marked(INSTANCE)));
                 }
-                scope.emit("kept", marked(INSTANCE)).map_err(|_| Stop::Limit).and_then(|_| reply_with_marker())
+                scope
+                    .emit("kept", marked(INSTANCE))
+                    .map_err(|_| Stop::Limit)
+                    .and_then(|_| reply_with_marker())
             }
             Export::Query { .. } => reply_with_marker(),
             _ => Ok(Done::Through),
@@ -126,8 +137,20 @@ impl World {
         let bytes = Bytes::from_static(COMPONENT);
         let total = COMPONENT.len() as u64;
         let orders = [
-            RecipeCommand::PutPlugin { plugin, author: [0; 32], descriptor, offset: 0, total, bytes },
-            RecipeCommand::Activate { instance: "it".into(), plugin, config: Bytes::new(), new: true },
+            RecipeCommand::PutPlugin {
+                plugin,
+                author: [0; 32],
+                descriptor,
+                offset: 0,
+                total,
+                bytes,
+            },
+            RecipeCommand::Activate {
+                instance: "it".into(),
+                plugin,
+                config: Bytes::new(),
+                new: true,
+            },
         ];
         for order in orders {
             let applied = world.apply(Body::Recipe { order, origin: Origin::default() });
@@ -138,7 +161,10 @@ impl World {
         }
         world.acls.insert("/".into(), Acl::open());
         for role in ["r1", "r2"] {
-            let order = AccessOrder::CreateRole { role: role.into(), grants: vec![grant(Permission::Call, "/ab")] };
+            let order = AccessOrder::CreateRole {
+                role: role.into(),
+                grants: vec![grant(Permission::Call, "/ab")],
+            };
             assert!(world.order(&order));
             world.grants.insert((Identity::new(ROLE, role), Permission::Call, "/ab".into()));
         }
@@ -152,7 +178,9 @@ impl World {
         assert!(world.order(&token));
         let logged = world.state.access().token("t").expect("made").identity("t");
         world.connect(logged, Identity::new(TOKEN, "t"));
-        for (scheme, id) in [("x509", "CN=a"), ("ip", "10.0.0.1"), ("digest", "joe:0123456789012345678901234567")] {
+        for (scheme, id) in
+            [("x509", "CN=a"), ("ip", "10.0.0.1"), ("digest", "joe:0123456789012345678901234567")]
+        {
             world.connect(Identity::new(scheme, id), Identity::new(scheme, id));
         }
         world
@@ -160,8 +188,12 @@ impl World {
 
     fn connect(&mut self, logged: Identity, name: Identity) {
         let number = self.clients.len() as u64;
-        let open =
-            OpenSession { nonce: number.into(), secret_hash: [0; 32], timeout_ms: 10_000, origin: Origin::default() };
+        let open = OpenSession {
+            nonce: number.into(),
+            secret_hash: [0; 32],
+            timeout_ms: 10_000,
+            origin: Origin::default(),
+        };
         self.apply(Body::Open(open));
         let session = self.state.last_zxid().0;
         self.clients.push(Client { logged, name, session: SessionId(session) });
@@ -189,7 +221,8 @@ impl World {
     }
 
     fn order(&mut self, order: &AccessOrder) -> bool {
-        let body = Body::Access { order: order.clone(), by: [admin()].into(), origin: Origin::default() };
+        let body =
+            Body::Access { order: order.clone(), by: [admin()].into(), origin: Origin::default() };
         self.apply(body).origins[0].1 == OriginReply::Done
     }
 
@@ -200,24 +233,33 @@ impl World {
             return true;
         }
         let own = [who.clone(), Identity::new("world", "anyone")];
-        let roles = self.roles.iter().filter(|(_, has)| own.contains(has)).map(|(role, _)| Identity::new(ROLE, role));
+        let roles = self
+            .roles
+            .iter()
+            .filter(|(_, has)| own.contains(has))
+            .map(|(role, _)| Identity::new(ROLE, role));
         let holders: Vec<Identity> = roles.chain(own.clone()).collect();
         self.grants.iter().any(|(holder, allowed, above)| {
-            holders.contains(holder) && [permission, Permission::Admin].contains(allowed) && is_under(path, above)
+            holders.contains(holder)
+                && [permission, Permission::Admin].contains(allowed)
+                && is_under(path, above)
         })
     }
 
     fn acl_allows(acl: Option<&Vec<Acl>>, who: &Identity) -> bool {
         acl.is_some_and(|acl| {
             acl.iter().any(|entry| {
-                entry.permissions.0 & 1 != 0 && (entry.identity == *who || entry.identity.scheme == "world")
+                entry.permissions.0 & 1 != 0
+                    && (entry.identity == *who || entry.identity.scheme == "world")
             })
         })
     }
 
-    /// Whether a client may know the data at a path: by reading it, or by calling the recipe that stores it.
+    /// Whether a client may know the data at a path: by reading it, or by calling the recipe that
+    /// stores it.
     fn may_know(&self, who: &Identity, path: &str) -> bool {
-        let reads = self.has(who, Permission::Read, path) && Self::acl_allows(self.acls.get(path), who);
+        let reads =
+            self.has(who, Permission::Read, path) && Self::acl_allows(self.acls.get(path), who);
         reads || path == INSTANCE && self.has(who, Permission::Call, path)
     }
 
@@ -231,17 +273,28 @@ impl World {
         let holders = ["x509:CN=a", "token:t", "ip:10.0.0.1", "role:r1", "role:r2", "world:anyone"];
         let (scheme, id) = self.rng.pick(&holders).split_once(':').expect("scheme:id");
         let holder = Identity::new(scheme, id);
-        let permission = self.rng.pick(&[Permission::Read, Permission::Write, Permission::Call, Permission::Admin]);
+        let permission = self.rng.pick(&[
+            Permission::Read,
+            Permission::Write,
+            Permission::Call,
+            Permission::Admin,
+        ]);
         let path = if permission.has_path() { self.path() } else { "/".into() };
         let role = self.rng.pick(&["r1", "r2"]).to_owned();
         match self.rng.below(12) {
             0..=4 => {
-                let order = AccessOrder::Grant { to: holder.clone(), grants: vec![grant(permission, &path)] };
+                let order = AccessOrder::Grant {
+                    to: holder.clone(),
+                    grants: vec![grant(permission, &path)],
+                };
                 assert!(self.order(&order));
                 self.grants.insert((holder, permission, path));
             }
             5..=8 => {
-                let order = AccessOrder::Revoke { from: holder.clone(), grants: vec![grant(permission, &path)] };
+                let order = AccessOrder::Revoke {
+                    from: holder.clone(),
+                    grants: vec![grant(permission, &path)],
+                };
                 assert_eq!(self.order(&order), self.grants.remove(&(holder, permission, path)));
             }
             9 => {
@@ -264,8 +317,14 @@ impl World {
 
     fn acl(&mut self) -> Vec<Acl> {
         match self.rng.below(4) {
-            0 => vec![Acl { permissions: quorate_model::Permissions::ALL, identity: Identity::new("x509", "CN=a") }],
-            1 => vec![Acl { permissions: quorate_model::Permissions::READ, identity: Identity::new(TOKEN, "t") }],
+            0 => vec![Acl {
+                permissions: quorate_model::Permissions::ALL,
+                identity: Identity::new("x509", "CN=a"),
+            }],
+            1 => vec![Acl {
+                permissions: quorate_model::Permissions::READ,
+                identity: Identity::new(TOKEN, "t"),
+            }],
             _ => Acl::open(),
         }
     }
@@ -274,7 +333,12 @@ impl World {
         let path = self.rng.pick(&["/a", "/a/b", "/a/b/c", "/ab"]).to_owned();
         let data = Some(marked(&path));
         let write = match self.rng.below(10) {
-            0..=3 => Write::Create(Create { path: path.clone(), data, acl: self.acl(), ..Create::default() }),
+            0..=3 => Write::Create(Create {
+                path: path.clone(),
+                data,
+                acl: self.acl(),
+                ..Create::default()
+            }),
             4..=5 => Write::Set { path: path.clone(), data, version: -1 },
             6 => Write::SetAcl { path: path.clone(), acl: self.acl(), version: -1 },
             7 => Write::Delete { path: path.clone(), version: -1 },
@@ -290,9 +354,12 @@ impl World {
         let name = name.clone();
         let session = *session;
         let seq = self.state.session(session).expect("open").last_seq + 1;
-        let caller = Caller { session, generation: 1, seq, acked: seq - 1, identities: [identity].into() };
+        let caller =
+            Caller { session, generation: 1, seq, acked: seq - 1, identities: [identity].into() };
         let applied = self.apply(Body::Write { caller, write: write.clone() });
-        let Some((_, _, Verdict::Answered { result, .. })) = &applied.reply else { panic!("seed {seed}: {applied:?}") };
+        let Some((_, _, Verdict::Answered { result, .. })) = &applied.reply else {
+            panic!("seed {seed}: {applied:?}")
+        };
         let needed = match &write {
             Write::Call(_) => (Permission::Call, INSTANCE),
             _ => (Permission::Write, path.as_str()),
@@ -324,14 +391,20 @@ impl World {
                 let at = event_path(change, kind);
                 // An emitted event has a path below its instance, and the instance's ACL.
                 let node = if kind == EventKind::Emitted { INSTANCE } else { at };
-                let by_acl = Self::acl_allows(self.acls.get(node), who) || Self::acl_allows(before.get(node), who);
-                assert!(by_acl && self.has(who, Permission::Read, at), "seed {seed}: {who} hears of {at}");
+                let by_acl = Self::acl_allows(self.acls.get(node), who)
+                    || Self::acl_allows(before.get(node), who);
+                assert!(
+                    by_acl && self.has(who, Permission::Read, at),
+                    "seed {seed}: {who} hears of {at}"
+                );
                 assert!(kind != EventKind::ChildrenChanged || parent_of(&change.path) == Some(at));
             }
         }
         for (session, seq, _, answer) in &applied.completions {
-            let client = self.clients.iter().find(|client| client.session == *session).expect("known");
-            let receives = self.state.may_receive_answer(std::slice::from_ref(&client.name), *session, *seq);
+            let client =
+                self.clients.iter().find(|client| client.session == *session).expect("known");
+            let receives =
+                self.state.may_receive_answer(std::slice::from_ref(&client.name), *session, *seq);
             let may = self.has(&client.name, Permission::Call, INSTANCE);
             assert_eq!(receives, may, "seed {seed}: {} hears {answer:?}", client.name);
         }
@@ -345,7 +418,12 @@ impl World {
         let random_read = |rng: &mut Rng, path: String| match rng.below(7) {
             0 | 1 => Read::Get(path),
             2 => Read::Exists(path),
-            3 | 4 => Read::Children(ListChildren { path, with_data: true, with_stat: true, ..ListChildren::default() }),
+            3 | 4 => Read::Children(ListChildren {
+                path,
+                with_data: true,
+                with_stat: true,
+                ..ListChildren::default()
+            }),
             5 => Read::GetAcl(path),
             _ => Read::Ephemerals(path),
         };

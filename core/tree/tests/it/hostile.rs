@@ -1,9 +1,9 @@
-//! Hostile bytes in stored data: commands of the log and snapshots. They are refused, or applied with all invariants
-//! intact.
+//! Hostile bytes in stored data: commands of the log and snapshots. They are refused, or applied
+//! with all invariants intact.
 //!
-//! Commands come from the generator of the other tests and are damaged by seed. A log's checksums would have detected
-//! that, so this is the last line of defence. Snapshots carry checksums, so no damage at all may pass. Not here: the
-//! log itself (server/wal).
+//! Commands come from the generator of the other tests and are damaged by seed. A log's checksums
+//! would have detected that, so this is the last line of defence. Snapshots carry checksums, so no
+//! damage at all may pass. Not here: the log itself (server/wal).
 
 use quorate_seam::sim::{SimRandom, mutated};
 use quorate_tree::{Command, State, generate::Generator, recipe::NoRecipes, snapshot};
@@ -41,9 +41,13 @@ fn damaged_snapshots_are_refused() {
         generator.learn(&entry.apply(&mut state));
     }
     let mut good = Vec::new();
-    snapshot::write(&state, b"meta", &mut good, &mut |_| {}).expect("writing into memory cannot fail");
+    snapshot::write(&state, b"meta", &mut good, &mut |_| {})
+        .expect("writing into memory cannot fail");
     for _ in 0..3_000 {
         let bytes = mutated(&good, &random);
-        assert!(bytes == good || snapshot::read(&mut bytes.as_slice()).is_err(), "damage was not found");
+        assert!(
+            bytes == good || snapshot::read(&mut bytes.as_slice()).is_err(),
+            "damage was not found"
+        );
     }
 }

@@ -1,15 +1,16 @@
-//! Golden scripts: `tests/scripts/<topic>/<subject_condition>`. Each has a comment with its goal, one command per line,
-//! `---`, and the expected output.
+//! Golden scripts: `tests/scripts/<topic>/<subject_condition>`. Each has a comment with its goal,
+//! one command per line, `---`, and the expected output.
 //!
-//! `REWRITE=1 cargo test -p quorate-tree --test it scripts` regenerates the expected parts; read the difference before
-//! committing it. `SCRIPT=part-of-a-name` runs only some.
+//! `REWRITE=1 cargo test -p quorate-tree --test it scripts` regenerates the expected parts; read
+//! the difference before committing it. `SCRIPT=part-of-a-name` runs only some.
 //!
-//! Output: each command, numbered by its zxid if it made an entry; below it the answer; `!` a change with its stat, `>`
-//! an event for a watcher, `~` a change of a session. Stats are `[c m p: zxids; v cv av: versions; owner, len, kids,
-//! times]` without what is zero. In commands and output, `{x*9}` stands for nine x in any word, and `\0` and `\u{1}`
-//! for characters.
+//! Output: each command, numbered by its zxid if it made an entry; below it the answer; `!` a
+//! change with its stat, `>` an event for a watcher, `~` a change of a session. Stats are
+//! `[c m p: zxids; v cv av: versions; owner, len, kids, times]` without what is zero. In commands
+//! and output, `{x*9}` stands for nine x in any word, and `\0` and `\u{1}` for characters.
 //!
-//! `invariants()` holds after every entry. The commands are described where they are parsed, in `Runner::line`.
+//! `invariants()` holds after every entry. The commands are described where they are parsed, in
+//! `Runner::line`.
 
 use std::{
     collections::BTreeMap,
@@ -20,12 +21,12 @@ use std::{
 
 use bytes::Bytes;
 use quorate_model::{
-    Acl, Answer, Compare, Create, CreateMode, Identity, ListChildren, NodeId, Permissions, Read, Refusal, Reply,
-    SessionId, Stat, Step, StepReply, WatchKind, WatchMode, Write, Zxid,
+    Acl, Answer, Compare, Create, CreateMode, Identity, ListChildren, NodeId, Permissions, Read,
+    Refusal, Reply, SessionId, Stat, Step, StepReply, WatchKind, WatchMode, Write, Zxid,
 };
 use quorate_tree::{
-    Applied, Body, Caller, Change, Command, Origin, OriginReply, SessionNews, Stamp, State, Subject, Verdict,
-    WatchRequest, WatchTable, WatcherId,
+    Applied, Body, Caller, Change, Command, Origin, OriginReply, SessionNews, Stamp, State,
+    Subject, Verdict, WatchRequest, WatchTable, WatcherId,
     command::{Attach, OpenSession},
     recipe::NoRecipes,
     snapshot, watch,
@@ -46,8 +47,8 @@ impl<'a> Args<'a> {
     /// Keys are those of this list; any other word with `=` in it is plain (a path may have one).
     fn parse(text: &'a str) -> Self {
         const KEYS: &[&str] = &[
-            "version", "acl", "ttl", "timeout", "nonce", "secret", "seq", "gen", "acked", "after", "limit", "prefix",
-            "since", "created", "term", "node",
+            "version", "acl", "ttl", "timeout", "nonce", "secret", "seq", "gen", "acked", "after",
+            "limit", "prefix", "since", "created", "term", "node",
         ];
         let mut plain = Vec::new();
         let mut keyed = BTreeMap::new();
@@ -123,7 +124,8 @@ fn data(arg: &str) -> Option<Bytes> {
 }
 
 fn show_data(data: &Option<Bytes>) -> String {
-    data.as_ref().map_or("null".into(), |data| format!("\"{}\"", show(&String::from_utf8_lossy(data))))
+    data.as_ref()
+        .map_or("null".into(), |data| format!("\"{}\"", show(&String::from_utf8_lossy(data))))
 }
 
 fn identity(arg: &str) -> Identity {
@@ -138,7 +140,11 @@ fn acl(text: &str) -> Vec<Acl> {
     }
     let entry = |text: &str| {
         let (who, letters) = text.rsplit_once(':').expect("an ACL is scheme:id:permissions");
-        let permissions = if letters == "?" { Permissions(32) } else { Permissions::parse(letters).expect("cdrwa") };
+        let permissions = if letters == "?" {
+            Permissions(32)
+        } else {
+            Permissions::parse(letters).expect("cdrwa")
+        };
         Acl { permissions, identity: identity(who) }
     };
     text.split(',').map(entry).collect()
@@ -162,7 +168,10 @@ fn show_stat(stat: &Stat) -> String {
         ("ctime", stat.ctime as i64),
         ("mtime", stat.mtime as i64),
     ];
-    let set_fields = fields.iter().filter(|(_, value)| *value != 0).map(|(name, value)| format!("{name}={value}"));
+    let set_fields = fields
+        .iter()
+        .filter(|(_, value)| *value != 0)
+        .map(|(name, value)| format!("{name}={value}"));
     format!("[{}]", set_fields.collect::<Vec<_>>().join(" "))
 }
 
@@ -198,14 +207,20 @@ fn show_result(result: &Result<Reply, Refusal>) -> Vec<String> {
         lines
     };
     match reply {
-        Reply::Created { path, stat } => vec![format!("created {} {}", show(path), show_stat(stat))],
+        Reply::Created { path, stat } => {
+            vec![format!("created {} {}", show(path), show_stat(stat))]
+        }
         Reply::Deleted => vec!["deleted".into()],
         Reply::Set { stat } => vec![format!("set {}", show_stat(stat))],
         Reply::Multi(steps) => with(format!("multi of {}", steps.len()), steps),
-        Reply::Txn { succeeded, steps } => with(format!("txn {}", if *succeeded { "then" } else { "else" }), steps),
+        Reply::Txn { succeeded, steps } => {
+            with(format!("txn {}", if *succeeded { "then" } else { "else" }), steps)
+        }
         Reply::DeletedTree { deleted, more } => vec![format!("deleted {deleted}, more {more}")],
         Reply::Closed => vec!["closed".into()],
-        Reply::Called(_) | Reply::Parked | Reply::Cancelled { .. } | Reply::Acknowledged => vec![format!("{reply:?}")],
+        Reply::Called(_) | Reply::Parked | Reply::Cancelled { .. } | Reply::Acknowledged => {
+            vec![format!("{reply:?}")]
+        }
     }
 }
 
@@ -255,7 +270,8 @@ impl Runner {
         let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
         let args = Args::parse(rest);
         match verb {
-            // open                       opens the client's session; timeout= (ms), nonce=, secret=, node= may be set
+            // open                       opens the client's session; timeout= (ms), nonce=,
+            // secret=, node= may be set
             "open" => {
                 let secret = args.number("secret").unwrap_or(name.as_bytes()[0]);
                 let body = Body::Open(OpenSession {
@@ -265,19 +281,33 @@ impl Runner {
                     origin: Origin { node: NodeId(args.number("node").unwrap_or(1)), ticket: 0 },
                 });
                 let applied = self.apply(body);
-                if let [(_, OriginReply::Opened { session, generation, last_seq, .. })] = applied.origins[..] {
-                    let client = Client { session, generation, seq: last_seq, secret, identities: Vec::new() };
+                if let [(_, OriginReply::Opened { session, generation, last_seq, .. })] =
+                    applied.origins[..]
+                {
+                    let client = Client {
+                        session,
+                        generation,
+                        seq: last_seq,
+                        secret,
+                        identities: Vec::new(),
+                    };
                     self.clients.insert(name.into(), client);
                 }
                 self.print_effects(&applied);
             }
-            // attach                     attaches the session; secret= another one; `late`: the answer is ignored
+            // attach                     attaches the session; secret= another one; `late`: the
+            // answer is ignored
             "attach" => {
                 let Client { session, secret, .. } = self.clients[name];
                 let secret = args.number("secret").unwrap_or(secret);
                 let origin = Origin { node: NodeId(args.number("node").unwrap_or(1)), ticket: 0 };
-                let applied = self.apply(Body::Attach(vec![Attach { session, secret_hash: [secret; 32], origin }]));
-                if let [(_, OriginReply::Attached { generation, last_seq, .. })] = applied.origins[..]
+                let applied = self.apply(Body::Attach(vec![Attach {
+                    session,
+                    secret_hash: [secret; 32],
+                    origin,
+                }]));
+                if let [(_, OriginReply::Attached { generation, last_seq, .. })] =
+                    applied.origins[..]
                     && !args.flag("late")
                 {
                     let client = self.clients.get_mut(name).expect("looked up above");
@@ -287,46 +317,59 @@ impl Runner {
             }
             // auth digest:joe:h x509:CN=q    sets the client's identities; none makes it anonymous
             "auth" => {
-                let identities: Vec<Identity> = args.plain.iter().map(|arg| identity(arg)).collect();
+                let identities: Vec<Identity> =
+                    args.plain.iter().map(|arg| identity(arg)).collect();
                 self.client(name).identities = identities;
             }
-            // create /a hello            mode: ephemeral, container, ttl=100; sequential; acl=world:anyone:r; data `null`
-            // delete /a                  version=3
-            // set /a hello               version=3
-            // setacl /a world:anyone:r   version=3
-            // deltree /a                 limit=10
-            // multi check /a ; create /b x ; delete /c      steps: the above, and createifabsent, deleteif /a 7 (mzxid),
+            // create /a hello            mode: ephemeral, container, ttl=100; sequential;
+            // acl=world:anyone:r; data `null` delete /a                  version=3 set /a hello
+            // version=3 setacl /a world:anyone:r   version=3 deltree /a                 limit=10
+            // multi check /a ; create /b x ; delete /c      steps: the above, and createifabsent,
+            // deleteif /a 7 (mzxid),
             //                            check /a, checkabsent /a, guard /a 7 (czxid), raise /a 7 (counter)
-            // txn version /a 3 ; absent /b ? create /b x : set /a y     comparisons: exists, absent, version, mzxid,
+            // txn version /a 3 ; absent /b ? create /b x : set /a y     comparisons: exists,
+            // absent, version, mzxid,
             //                            czxid, data, kids; a branch may be empty
-            // close                      ends the session
-            // before any of them: seq=3 gen=1 acked=2 (`write seq=3 create /a`) where they are not the next and current
+            // close                      ends the session before any of them: seq=3 gen=1 acked=2
+            // (`write seq=3 create /a`) where they are not the next and current
             "create" | "delete" | "set" | "setacl" | "deltree" | "multi" | "txn" | "close" => {
                 self.write(name, &Args::parse(""), line);
             }
             "write" => {
-                let known = |arg: &&str| ["seq=", "gen=", "acked="].iter().any(|key| arg.starts_with(key));
+                let known =
+                    |arg: &&str| ["seq=", "gen=", "acked="].iter().any(|key| arg.starts_with(key));
                 let count = rest.split(' ').take_while(known).count();
                 let at = rest.split_inclusive(' ').take(count).map(str::len).sum();
                 let (numbers, line) = rest.split_at(at);
                 self.write(name, &Args::parse(numbers), line);
             }
-            // repeat 500 set /a x        the same write this many times, with the output of the last one only
+            // repeat 500 set /a x        the same write this many times, with the output of the
+            // last one only
             "repeat" => {
                 let (count, line) = rest.split_once(' ').expect("repeat COUNT WRITE");
                 for _ in 1..number::<u64>(count) {
                     let caller = self.caller(name, &Args::parse(""));
-                    let command = Command { stamp: self.stamp, body: Body::Write { caller, write: write(line) } };
-                    self.state.apply(self.state.last_zxid().next(), self.term, &command, &NoRecipes);
+                    let command = Command {
+                        stamp: self.stamp,
+                        body: Body::Write { caller, write: write(line) },
+                    };
+                    self.state.apply(
+                        self.state.last_zxid().next(),
+                        self.term,
+                        &command,
+                        &NoRecipes,
+                    );
                 }
                 self.write(name, &Args::parse(""), line);
             }
-            // expire                     ends the session, as the leader does after a timeout; term=, gen= wrong ones
+            // expire                     ends the session, as the leader does after a timeout;
+            // term=, gen= wrong ones
             "expire" => {
                 let Client { session, generation, .. } = self.clients[name];
                 let generation = args.number("gen").unwrap_or(generation);
                 let term = args.number("term").unwrap_or(self.term);
-                let applied = self.apply(Body::Expire { term, sessions: vec![(session, generation)] });
+                let applied =
+                    self.apply(Body::Expire { term, sessions: vec![(session, generation)] });
                 self.print_effects(&applied);
             }
             // kill                       ends the session as an operator does
@@ -345,7 +388,8 @@ impl Runner {
             "wall" => self.stamp.wall_ms = number(&args.arg(0)),
             // term 2                     the term of the next entries
             "term" => self.term = number(&args.arg(0)),
-            // reap /a /b                 removes these if they are due, as the sweep does; by default what `due` lists
+            // reap /a /b                 removes these if they are due, as the sweep does; by
+            // default what `due` lists
             "reap" => {
                 let paths = match args.plain[..] {
                     [] => self.state.due(usize::MAX),
@@ -361,7 +405,10 @@ impl Runner {
             }
             // feature 2                  raises the feature level
             "feature" => {
-                let applied = self.apply(Body::SetFeature { level: number(&args.arg(0)), origin: Origin::default() });
+                let applied = self.apply(Body::SetFeature {
+                    level: number(&args.arg(0)),
+                    origin: Origin::default(),
+                });
                 self.print_effects(&applied);
             }
             // skip 5                     this many entries without a command
@@ -372,11 +419,13 @@ impl Runner {
             // get /a, exists /a, getacl /a, ephemerals /, count /a, quota /a, whoami, sync
             // ls /a                      after=x limit=2 prefix=y, with `stat` and `data`
             // multiread get /a ; ls /b
-            "get" | "exists" | "getacl" | "ephemerals" | "count" | "quota" | "whoami" | "sync" | "ls" | "multiread" => {
+            "get" | "exists" | "getacl" | "ephemerals" | "count" | "quota" | "whoami" | "sync"
+            | "ls" | "multiread" => {
                 let client = self.clients.get(name);
                 let subject = Subject {
                     session: client.map(|client| client.session),
-                    identities: client.map_or(Arc::default(), |client| client.identities.clone().into()),
+                    identities: client
+                        .map_or(Arc::default(), |client| client.identities.clone().into()),
                 };
                 let lines = match self.state.view().query(&subject, &read(line)) {
                     Ok(answer) => show_answer(&answer),
@@ -384,7 +433,8 @@ impl Runner {
                 };
                 lines.iter().for_each(|line| self.print(line));
             }
-            // watch 1.0 data /a          connection 1, watch 0; data, children, persistent, recursive; `acls` for
+            // watch 1.0 data /a          connection 1, watch 0; data, children, persistent,
+            // recursive; `acls` for
             //                            AclChanged; since= a zxid, else now; as whom: the identities of the client
             "watch" => {
                 let (mode, kind) = match args.arg(1).as_str() {
@@ -396,10 +446,17 @@ impl Runner {
                 };
                 let since = args.number("since").map_or(self.state.last_zxid(), Zxid);
                 let path = args.arg(2).into();
-                let request = WatchRequest { path, mode, kind, acl_events: args.flag("acls"), since };
-                let identities =
-                    self.clients.get(name).map_or(Arc::default(), |client| client.identities.clone().into());
-                self.watches.add(watcher(&args.arg(0)), request, &Subject { session: None, identities });
+                let request =
+                    WatchRequest { path, mode, kind, acl_events: args.flag("acls"), since };
+                let identities = self
+                    .clients
+                    .get(name)
+                    .map_or(Arc::default(), |client| client.identities.clone().into());
+                self.watches.add(
+                    watcher(&args.arg(0)),
+                    request,
+                    &Subject { session: None, identities },
+                );
             }
             // unwatch 1.0 | unwatch 1    removes a watcher, or all of a connection
             "unwatch" => match args.arg(0).as_str() {
@@ -412,8 +469,12 @@ impl Runner {
             // watches                    how many there are, and the hottest paths
             "watches" => {
                 let counts = format!("{:?}", self.watches.counts());
-                let hottest: Vec<_> =
-                    self.watches.hottest(3).iter().map(|(path, count)| format!("{path} {count}")).collect();
+                let hottest: Vec<_> = self
+                    .watches
+                    .hottest(3)
+                    .iter()
+                    .map(|(path, count)| format!("{path} {count}"))
+                    .collect();
                 self.print(counts);
                 self.print(format!("hottest: {}", hottest.join(", ")));
             }
@@ -422,10 +483,19 @@ impl Runner {
                 let history = self.state.history().clone();
                 let after = Zxid(args.number("after").unwrap_or(0));
                 let complete = after >= history.horizon();
-                self.print(format!("horizon {}, {}", history.horizon(), if complete { "complete" } else { "Resync" }));
+                self.print(format!(
+                    "horizon {}, {}",
+                    history.horizon(),
+                    if complete { "complete" } else { "Resync" }
+                ));
                 if complete {
                     for change in history.after(after).take(SHOWN_CHANGES) {
-                        self.print(format!("{}.{} {}", change.zxid, change.index, show_change(change)));
+                        self.print(format!(
+                            "{}.{} {}",
+                            change.zxid,
+                            change.index,
+                            show_change(change)
+                        ));
                     }
                     let left = history.after(after).skip(SHOWN_CHANGES).count();
                     if left > 0 {
@@ -460,7 +530,8 @@ impl Runner {
                 let done = self.state.force(&args.arg(0), created, version);
                 assert!(done, "no such znode");
             }
-            // snapshot                   writes a snapshot and continues with the state read from it
+            // snapshot                   writes a snapshot and continues with the state read from
+            // it
             "snapshot" => {
                 let mut bytes = Vec::new();
                 snapshot::write(&self.state, b"", &mut bytes, &mut |_| {}).expect("memory");
@@ -513,7 +584,8 @@ impl Runner {
             Verdict::Answered { zxid, result } => {
                 let again = *zxid != self.state.last_zxid();
                 let lines = show_result(result);
-                let first = if again { format!("as of {zxid}: {}", lines[0]) } else { lines[0].clone() };
+                let first =
+                    if again { format!("as of {zxid}: {}", lines[0]) } else { lines[0].clone() };
                 self.print(first);
                 lines[1..].iter().for_each(|line| self.print(format!("  {line}")));
             }
@@ -551,8 +623,12 @@ impl Runner {
                 SessionNews::Attached { session, generation, node, .. } => {
                     format!("~ session {session} attached to node {node}, generation {generation}")
                 }
-                SessionNews::Ended { session, expired: true } => format!("~ session {session} expired"),
-                SessionNews::Ended { session, expired: false } => format!("~ session {session} closed"),
+                SessionNews::Ended { session, expired: true } => {
+                    format!("~ session {session} expired")
+                }
+                SessionNews::Ended { session, expired: false } => {
+                    format!("~ session {session} closed")
+                }
             });
         }
     }
@@ -570,7 +646,8 @@ fn create(args: &Args<'_>) -> Create {
         None if args.flag("container") => CreateMode::Container,
         None => CreateMode::Persistent,
     };
-    let value = args.plain.get(1).filter(|arg| !["ephemeral", "container", "sequential"].contains(arg));
+    let value =
+        args.plain.get(1).filter(|arg| !["ephemeral", "container", "sequential"].contains(arg));
     Create {
         path: args.arg(0),
         data: data(value.unwrap_or(&"x")),
@@ -592,7 +669,9 @@ fn step(text: &str) -> Step {
         "create" => Step::Create(create(&args)),
         "createifabsent" => Step::CreateIfAbsent(create(&args)),
         "delete" => Step::Delete { path: args.arg(0), version },
-        "deleteif" => Step::DeleteIfUnchanged { path: args.arg(0), mzxid: Zxid(number(&args.arg(1))) },
+        "deleteif" => {
+            Step::DeleteIfUnchanged { path: args.arg(0), mzxid: Zxid(number(&args.arg(1))) }
+        }
         "set" => Step::Set { path: args.arg(0), data: data(args.plain[1]), version },
         "check" => Step::Check { path: args.arg(0), version },
         "checkabsent" => Step::CheckAbsent { path: args.arg(0) },
@@ -626,17 +705,25 @@ fn write(line: &str) -> Write {
         "delete" => Write::Delete { path: args.arg(0), version },
         "set" => Write::Set { path: args.arg(0), data: data(args.plain[1]), version },
         "setacl" => Write::SetAcl { path: args.arg(0), acl: acl(args.plain[1]), version },
-        "deltree" => Write::DeleteTree { path: args.arg(0), limit: args.number("limit").unwrap_or(10_000) },
+        "deltree" => {
+            Write::DeleteTree { path: args.arg(0), limit: args.number("limit").unwrap_or(10_000) }
+        }
         // `multi 3 check /` repeats one step
-        "multi" => match rest.split_once(' ').and_then(|(count, text)| Some((count.parse().ok()?, text))) {
-            Some((count, text)) => Write::Multi(vec![step(text); count]),
-            None => Write::Multi(steps(rest)),
-        },
+        "multi" => {
+            match rest.split_once(' ').and_then(|(count, text)| Some((count.parse().ok()?, text))) {
+                Some((count, text)) => Write::Multi(vec![step(text); count]),
+                None => Write::Multi(steps(rest)),
+            }
+        }
         "txn" => {
             let (compares, branches) = rest.split_once('?').expect("txn COMPARE ? STEPS : STEPS");
             let (then, or_else) = branches.split_once(" :").unwrap_or((branches, ""));
             let compares = compares.split(" ; ").map(str::trim).filter(|text| !text.is_empty());
-            Write::Txn { compare: compares.map(compare).collect(), then: steps(then), or_else: steps(or_else) }
+            Write::Txn {
+                compare: compares.map(compare).collect(),
+                then: steps(then),
+                or_else: steps(or_else),
+            }
         }
         "close" => Write::CloseSession,
         other => panic!("no such write: {other:?}"),
@@ -655,7 +742,9 @@ fn read(line: &str) -> Read {
         "quota" => Read::Quota(args.arg(0)),
         "whoami" => Read::WhoAmI,
         "sync" => Read::Sync,
-        "multiread" => Read::Multi(rest.split(" ; ").filter(|text| !text.is_empty()).map(read).collect()),
+        "multiread" => {
+            Read::Multi(rest.split(" ; ").filter(|text| !text.is_empty()).map(read).collect())
+        }
         "ls" => Read::Children(ListChildren {
             path: args.arg(0),
             after: args.keyed.get("after").map(|text| expand(text)),
@@ -674,12 +763,23 @@ fn show_answer(answer: &Answer) -> Vec<String> {
         Answer::Exists(Some(stat)) => vec![show_stat(stat)],
         Answer::Exists(None) => vec!["absent".into()],
         Answer::Children { entries, stat, more } => {
-            let mut lines =
-                vec![format!("{} children{} {}", entries.len(), if *more { ", more" } else { "" }, show_stat(stat))];
+            let mut lines = vec![format!(
+                "{} children{} {}",
+                entries.len(),
+                if *more { ", more" } else { "" },
+                show_stat(stat)
+            )];
             for entry in entries {
-                let stat = entry.stat.as_ref().map(|stat| format!(" {}", show_stat(stat))).unwrap_or_default();
-                let data =
-                    entry.data.as_ref().map(|data| format!(" {}", show_data(&Some(data.clone())))).unwrap_or_default();
+                let stat = entry
+                    .stat
+                    .as_ref()
+                    .map(|stat| format!(" {}", show_stat(stat)))
+                    .unwrap_or_default();
+                let data = entry
+                    .data
+                    .as_ref()
+                    .map(|data| format!(" {}", show_data(&Some(data.clone()))))
+                    .unwrap_or_default();
                 lines.push(format!("- {}{data}{stat}", show(&entry.name)));
             }
             lines
@@ -687,7 +787,14 @@ fn show_answer(answer: &Answer) -> Vec<String> {
         Answer::Acl { acl, stat } => vec![format!("{} {}", show_acl(acl), show_stat(stat))],
         Answer::Ephemerals(paths) => vec![format!("ephemerals: {}", paths.join(" "))],
         Answer::Count(count) => vec![format!("{count} below")],
-        Answer::Quota { count, bytes, count_limit, bytes_limit, count_hard_limit, bytes_hard_limit } => vec![format!(
+        Answer::Quota {
+            count,
+            bytes,
+            count_limit,
+            bytes_limit,
+            count_hard_limit,
+            bytes_hard_limit,
+        } => vec![format!(
             "count {count} of {count_limit} (hard {count_hard_limit}), bytes {bytes} of {bytes_limit} (hard {bytes_hard_limit})"
         )],
         Answer::Multi(all) => all
@@ -698,7 +805,10 @@ fn show_answer(answer: &Answer) -> Vec<String> {
             })
             .collect(),
         Answer::WhoAmI(identities) => {
-            vec![format!("I am: {}", identities.iter().map(Identity::to_string).collect::<Vec<_>>().join(" "))]
+            vec![format!(
+                "I am: {}",
+                identities.iter().map(Identity::to_string).collect::<Vec<_>>().join(" ")
+            )]
         }
         Answer::Synced => vec!["synced".into()],
         Answer::Queried(answer) => vec![format!("{answer:?}")],
@@ -709,7 +819,9 @@ fn show_answer(answer: &Answer) -> Vec<String> {
 fn run(script: &str) -> String {
     let mut runner = Runner::new();
     let commands = script.split("\n---\n").next().unwrap_or_default();
-    for line in commands.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+    for line in
+        commands.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
+    {
         let before = runner.state.last_zxid();
         let at = runner.out.len();
         runner.line(line);
@@ -721,8 +833,10 @@ fn run(script: &str) -> String {
 }
 
 fn files(under: &Path, found: &mut Vec<PathBuf>) {
-    let mut entries: Vec<PathBuf> =
-        std::fs::read_dir(under).expect("the scripts' folder").map(|entry| entry.expect("an entry").path()).collect();
+    let mut entries: Vec<PathBuf> = std::fs::read_dir(under)
+        .expect("the scripts' folder")
+        .map(|entry| entry.expect("an entry").path())
+        .collect();
     entries.sort();
     for path in entries {
         if path.is_dir() { files(&path, found) } else { found.push(path) }
@@ -753,12 +867,18 @@ fn scripts_give_what_they_say() {
             std::fs::write(path, now).expect("a writable script");
         } else {
             let lines = now.lines().zip(script.lines().chain(std::iter::repeat("")));
-            let first =
-                lines.filter(|(now, then)| now != then).map(|(now, then)| format!("now:      {now}\nexpected: {then}"));
+            let first = lines
+                .filter(|(now, then)| now != then)
+                .map(|(now, then)| format!("now:      {now}\nexpected: {then}"));
             wrong.push(format!("== {name}\n{}", first.take(3).collect::<Vec<_>>().join("\n")));
         }
     }
-    assert!(wrong.is_empty(), "{} scripts differ (REWRITE=1 to accept)\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{} scripts differ (REWRITE=1 to accept)\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
 }
 
 #[test]

@@ -21,12 +21,18 @@ impl Model {
                 applied.reply = Some((caller.session, caller.seq, verdict));
             }
             Body::Open(open) => {
-                let known = self.clients.iter().find(|(_, client)| client.nonce == open.nonce).map(|(id, _)| *id);
+                let known = self
+                    .clients
+                    .iter()
+                    .find(|(_, client)| client.nonce == open.nonce)
+                    .map(|(id, _)| *id);
                 let reply = match known {
                     Some(id) if self.clients[&id].secret_hash != open.secret_hash => {
                         OriginReply::Refused(Code::AuthFailed)
                     }
-                    None if !(1_000..=300_000).contains(&open.timeout_ms) => OriginReply::Refused(Code::BadArguments),
+                    None if !(1_000..=300_000).contains(&open.timeout_ms) => {
+                        OriginReply::Refused(Code::BadArguments)
+                    }
                     _ => {
                         let id = known.unwrap_or(SessionId(entry.zxid.0));
                         if known.is_none() {
@@ -58,14 +64,21 @@ impl Model {
                         }
                         Some(client) => {
                             let repeated = client.ticket != 0
-                                && (client.node, client.ticket) == (attach.origin.node, attach.origin.ticket);
+                                && (client.node, client.ticket)
+                                    == (attach.origin.node, attach.origin.ticket);
                             if !repeated {
                                 client.generation += 1;
-                                (client.node, client.ticket) = (attach.origin.node, attach.origin.ticket);
+                                (client.node, client.ticket) =
+                                    (attach.origin.node, attach.origin.ticket);
                                 applied.sessions.push(attached(attach.session, client));
                             }
                             let Client { generation, timeout_ms, last_seq, .. } = *client;
-                            OriginReply::Attached { session: attach.session, generation, timeout_ms, last_seq }
+                            OriginReply::Attached {
+                                session: attach.session,
+                                generation,
+                                timeout_ms,
+                                last_seq,
+                            }
                         }
                     };
                     applied.origins.push((attach.origin, reply));
@@ -75,7 +88,8 @@ impl Model {
                 let current = |(id, generation): &&(SessionId, u32)| {
                     self.clients.get(id).is_some_and(|client| client.generation == *generation)
                 };
-                let ending: Vec<SessionId> = sessions.iter().filter(current).map(|(id, _)| *id).collect();
+                let ending: Vec<SessionId> =
+                    sessions.iter().filter(current).map(|(id, _)| *id).collect();
                 for id in ending {
                     self.end(id, true, &mut applied);
                     self.remove_ephemerals(id);
@@ -86,7 +100,11 @@ impl Model {
                 let known = self.clients.contains_key(session);
                 self.end(*session, true, &mut applied);
                 self.remove_ephemerals(*session);
-                let reply = if known { OriginReply::Done } else { OriginReply::Refused(Code::SessionExpired) };
+                let reply = if known {
+                    OriginReply::Done
+                } else {
+                    OriginReply::Refused(Code::SessionExpired)
+                };
                 applied.origins.push((*origin, reply));
             }
             Body::Reap(paths) => {
@@ -100,7 +118,11 @@ impl Model {
             Body::SetFeature { level, origin } => {
                 let raised = *level > self.feature;
                 self.feature = self.feature.max(*level);
-                let reply = if raised { OriginReply::Done } else { OriginReply::Refused(Code::BadArguments) };
+                let reply = if raised {
+                    OriginReply::Done
+                } else {
+                    OriginReply::Refused(Code::BadArguments)
+                };
                 applied.origins.push((*origin, reply));
             }
             Body::Init { cluster, .. } => self.cluster = self.cluster.or(Some(*cluster)),
@@ -113,7 +135,11 @@ impl Model {
                 if known {
                     self.configure(servers);
                 }
-                let reply = if known { OriginReply::Done } else { OriginReply::Refused(Code::Unimplemented) };
+                let reply = if known {
+                    OriginReply::Done
+                } else {
+                    OriginReply::Refused(Code::Unimplemented)
+                };
                 applied.origins.push((*origin, reply));
             }
         }
@@ -126,7 +152,9 @@ impl Model {
     /// Data and stat as readers see them: a `zookeeper_stats` node shows the current usage.
     pub(super) fn data_and_stat(&self, path: &str) -> (Option<Bytes>, Stat) {
         let mut stat = self.stat(path);
-        let counted = path.strip_prefix("/zookeeper/quota").and_then(|rest| rest.strip_suffix("/zookeeper_stats"));
+        let counted = path
+            .strip_prefix("/zookeeper/quota")
+            .and_then(|rest| rest.strip_suffix("/zookeeper_stats"));
         match counted.filter(|counted| self.limits(counted).is_some()) {
             Some(counted) => {
                 let (count, bytes) = self.usage(counted);
@@ -169,7 +197,9 @@ impl Model {
                 }
                 entries.sort_by(|a, b| a.name.as_bytes().cmp(b.name.as_bytes()));
                 entries.retain(|entry| list.after.as_ref().is_none_or(|after| entry.name > *after));
-                entries.retain(|entry| list.prefix.as_ref().is_none_or(|prefix| entry.name.starts_with(prefix)));
+                entries.retain(|entry| {
+                    list.prefix.as_ref().is_none_or(|prefix| entry.name.starts_with(prefix))
+                });
                 let limit = if list.limit == 0 { 10_000 } else { list.limit as usize };
                 let more = entries.len() > limit;
                 entries.truncate(limit);
@@ -179,7 +209,8 @@ impl Model {
                 let mut acl = find(path, READ | ADMIN)?.acl.clone();
                 if !may(&acl, &subject.identities, ADMIN) {
                     for entry in acl.iter_mut().filter(|entry| entry.identity.scheme == "digest") {
-                        let user = entry.identity.id.split(':').next().unwrap_or_default().to_owned();
+                        let user =
+                            entry.identity.id.split(':').next().unwrap_or_default().to_owned();
                         entry.identity.id = user + ":x";
                     }
                 }
@@ -234,7 +265,10 @@ impl Model {
         for path in self.nodes.keys() {
             same(Read::Get(path.clone()))?;
             same(Read::GetAcl(path.clone()))?;
-            same(Read::Children(quorate_model::ListChildren { path: path.clone(), ..Default::default() }))?;
+            same(Read::Children(quorate_model::ListChildren {
+                path: path.clone(),
+                ..Default::default()
+            }))?;
         }
         let theirs: Vec<SessionId> = state.sessions().map(|(id, _)| id).collect();
         if theirs != self.clients.keys().copied().collect::<Vec<_>>() {
@@ -254,7 +288,9 @@ impl Model {
                 });
                 if state.recorded(id, seq) != ours {
                     let theirs = state.recorded(id, seq);
-                    return Err(format!("session {id}, answer {seq}: state {theirs:?}, model {ours:?}"));
+                    return Err(format!(
+                        "session {id}, answer {seq}: state {theirs:?}, model {ours:?}"
+                    ));
                 }
             }
         }

@@ -3,7 +3,8 @@
 //! State: a node for each key, with its count. Who waits is a parked call under the tag of its key.
 
 use quorate_guest::{
-    calls, context, export, object, timers, tree, Args, Descriptor, Failure, Json, Lifetime, Method, Outcome, Park, Recipe,
+    Args, Descriptor, Failure, Json, Lifetime, Method, Outcome, Park, Recipe, calls, context,
+    export, object, timers, tree,
 };
 
 /// The recipe.
@@ -15,7 +16,10 @@ const METHODS: &[Method] = &[
     Method::call("hit", "key -> count, this hit included"),
     Method::parks("wait-for", "key, count, wait-ms? -> count; parks until there are so many"),
     Method::query("count", "key -> count"),
-    Method::query("invariant", "fails if a call waits for hits that are there; `quorate recipe sim` checks it"),
+    Method::query(
+        "invariant",
+        "fails if a call waits for hits that are there; `quorate recipe sim` checks it",
+    ),
 ];
 
 /// Waiting calls that are answered in one entry; a timer answers the rest.
@@ -69,11 +73,18 @@ impl Recipe for MyRecipe {
             "invariant" => {
                 // The simulator's clients are so few that no answer is left to a timer.
                 for call in calls::list(None, None, PORTION) {
-                    let wanted = call.tag.rsplit_once(' ').and_then(|(key, wanted)| Some((key, wanted.parse().ok()?)));
-                    let Some((key, wanted)) = wanted else { return Err(Failure::internal("a tag is malformed")) };
+                    let wanted = call
+                        .tag
+                        .rsplit_once(' ')
+                        .and_then(|(key, wanted)| Some((key, wanted.parse().ok()?)));
+                    let Some((key, wanted)) = wanted else {
+                        return Err(Failure::internal("a tag is malformed"));
+                    };
                     let count = count(key)?;
                     if count >= wanted {
-                        return Err(Failure::internal(&format!("a call waits for {wanted} hits of {key}, which has {count}")));
+                        return Err(Failure::internal(&format!(
+                            "a call waits for {wanted} hits of {key}, which has {count}"
+                        )));
                     }
                 }
                 Ok(object([]))
@@ -125,7 +136,10 @@ mod tests {
         bench.call(session, "hit", r#"{"key":"a"}"#).reply();
         let reply = bench.call(session, "hit", r#"{"key":"a"}"#).reply();
         assert_eq!(reply.encode(), br#"{"count":2}"#);
-        assert_eq!(bench.query("count", r#"{"key":"b"}"#).expect("a count").get("count").as_u64(), Some(0));
+        assert_eq!(
+            bench.query("count", r#"{"key":"b"}"#).expect("a count").get("count").as_u64(),
+            Some(0)
+        );
     }
 
     #[test]
@@ -133,8 +147,9 @@ mod tests {
         let mut bench = Bench::<MyRecipe>::default();
         let hitter = bench.session();
         let waiter = bench.session();
-        let waiting: Vec<_> =
-            (0..120).map(|_| bench.call(waiter, "wait-for", r#"{"key":"a","count":2}"#).parked()).collect();
+        let waiting: Vec<_> = (0..120)
+            .map(|_| bench.call(waiter, "wait-for", r#"{"key":"a","count":2}"#).parked())
+            .collect();
         bench.call(hitter, "hit", r#"{"key":"a"}"#).reply();
         assert!(bench.waits(waiting[0]));
         bench.call(hitter, "hit", r#"{"key":"a"}"#).reply();
@@ -157,7 +172,8 @@ mod tests {
     fn a_wait_ends_at_its_deadline() {
         let mut bench = Bench::<MyRecipe>::default();
         let session = bench.session();
-        let waiting = bench.call(session, "wait-for", r#"{"key":"a","count":2,"wait-ms":500}"#).parked();
+        let waiting =
+            bench.call(session, "wait-for", r#"{"key":"a","count":2,"wait-ms":500}"#).parked();
         bench.advance(500);
         assert!(bench.answer(waiting).expect("an answer").is_err());
     }

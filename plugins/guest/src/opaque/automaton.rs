@@ -1,7 +1,7 @@
 //! The syntax of JSON as a table, which is computed when the crate is compiled.
 //!
-//! A state is what may come next, and in which context. A table can't count brackets, so it returns an action for them.
-//! Not here: carrying out the actions.
+//! A state is what may come next, and in which context. A table can't count brackets, so it returns
+//! an action for them. Not here: carrying out the actions.
 
 /// Where a value is.
 #[derive(Clone, Copy)]
@@ -61,7 +61,8 @@ pub(super) fn next(state: u8, byte: u8) -> u8 {
     TABLE.get(at).copied().unwrap_or(INVALID)
 }
 
-/// One byte of each class of bytes that the syntax doesn't tell apart. The table has a column for each.
+/// One byte of each class of bytes that the syntax doesn't tell apart. The table has a column for
+/// each.
 const CLASSES: &[u8] = b"x\0\n \"\\/[]{},:-+.018aAbcdeEflnrstu";
 
 static CLASS_OF: [u8; 256] = {
@@ -121,10 +122,13 @@ const fn after(expect: Expect, context: Context, byte: u8) -> u8 {
         (Text, Context::Top, b'"') => return TEXT_ENDS,
         (Text, _, b'"') => AfterValue,
         (Text, _, b'\\') => Escape,
-        (Text, _, b' '..) | (Escape, _, b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't') => Text,
+        (Text, _, b' '..) | (Escape, _, b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't') => {
+            Text
+        }
         (Escape, _, b'u') => Hex1,
 
-        // A character from \ud800 to \udbff must be followed by one from \udc00 to \udfff, which can't stand alone.
+        // A character from \ud800 to \udbff must be followed by one from \udc00 to \udfff, which
+        // can't stand alone.
         (Hex1, _, b'd') => Hex2AfterD,
         (Hex2AfterD, _, b'0' | b'1') | (LowHex2, _, b'c'..=b'f' | b'E') => Hex3,
         (Hex2AfterD, _, b'8' | b'a' | b'b' | b'A') => HighHex3,
@@ -146,7 +150,9 @@ const fn after(expect: Expect, context: Context, byte: u8) -> u8 {
         (AfterZero | Integer | Decimals, _, b'e' | b'E') => ExponentSign,
         (ExponentSign, _, b'+' | b'-') => FirstExponentDigit,
         (ExponentSign | FirstExponentDigit | Exponent, _, b'0'..=b'9') => Exponent,
-        (AfterZero | Integer | Decimals | Exponent, _, _) => return after(AfterValue, context, byte),
+        (AfterZero | Integer | Decimals | Exponent, _, _) => {
+            return after(AfterValue, context, byte)
+        }
 
         (Value | ValueOrClose, _, b't') => TrueR,
         (Value | ValueOrClose, _, b'f') => FalseA,

@@ -1,8 +1,8 @@
 //! The state of a bench: the znodes, sessions, parked calls and timers of one instance.
 //!
-//! Everything that a host replicates is kept in memory. Every change of a run is recorded, so that a failed run can be
-//! undone. Limits of the contract are assertions, because a test that exceeds them is wrong. Not here: the order of
-//! events in time, which the bench decides.
+//! Everything that a host replicates is kept in memory. Every change of a run is recorded, so that
+//! a failed run can be undone. Limits of the contract are assertions, because a test that exceeds
+//! them is wrong. Not here: the order of events in time, which the bench decides.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,8 +10,8 @@ use std::{
 };
 
 use crate::{
-    CallId, Caller, Child, Failure, Json, Lifetime, LostCall, LostReason, Node, Park, Parked, Remaining, SessionId,
-    Stat, TimerError, TreeError, Zxid,
+    CallId, Caller, Child, Failure, Json, Lifetime, LostCall, LostReason, Node, Park, Parked,
+    Remaining, SessionId, Stat, TimerError, TreeError, Zxid,
 };
 
 /// How much one run has used the host.
@@ -32,8 +32,8 @@ pub struct Cost {
 }
 
 impl Cost {
-    /// Returns what a run with this cost may still do. The bench can't count instructions, so the fuel is an estimate
-    /// from the use of the host.
+    /// Returns what a run with this cost may still do. The bench can't count instructions, so the
+    /// fuel is an estimate from the use of the host.
     pub(crate) fn remaining(&self) -> Remaining {
         let used = 3_000 * u64::from(self.host_calls) + 2 * self.bytes_written as u64;
         Remaining {
@@ -113,8 +113,12 @@ fn check(path: &str) -> Result<(), TreeError> {
     if path.starts_with('@') {
         return Err(TreeError::OutOfScope);
     }
-    let bad =
-        |segment: &str| segment.is_empty() || segment == "." || segment == ".." || segment.contains(char::is_control);
+    let bad = |segment: &str| {
+        segment.is_empty()
+            || segment == "."
+            || segment == ".."
+            || segment.contains(char::is_control)
+    };
     if path.len() > 4096 || (!path.is_empty() && path.split('/').any(bad)) {
         return Err(TreeError::BadPath);
     }
@@ -197,7 +201,11 @@ impl World {
 
     fn asked(&mut self) {
         self.cost.host_calls += 1;
-        assert!(self.cost.host_calls <= 10_000, "`{}` asked the host more than 10000 times", self.what);
+        assert!(
+            self.cost.host_calls <= 10_000,
+            "`{}` asked the host more than 10000 times",
+            self.what
+        );
     }
 
     fn wrote(&mut self, bytes: usize) -> Result<(), TreeError> {
@@ -223,7 +231,12 @@ impl World {
         Some(Node { data: node.data.clone(), stat: node.stat })
     }
 
-    pub(crate) fn create(&mut self, path: &str, data: &[u8], life: Lifetime) -> Result<Stat, TreeError> {
+    pub(crate) fn create(
+        &mut self,
+        path: &str,
+        data: &[u8],
+        life: Lifetime,
+    ) -> Result<Stat, TreeError> {
         self.asked();
         check(path)?;
         self.wrote(data.len())?;
@@ -233,7 +246,9 @@ impl World {
             return Err(TreeError::NodeExists);
         }
         let owner = match life {
-            Lifetime::Ephemeral(session) if !self.sessions.contains(&session) => return Err(TreeError::NoSession),
+            Lifetime::Ephemeral(session) if !self.sessions.contains(&session) => {
+                return Err(TreeError::NoSession)
+            }
             Lifetime::Ephemeral(session) => Some(session),
             _ => None,
         };
@@ -247,14 +262,32 @@ impl World {
         above.stat.cversion += 1;
         above.stat.num_children += 1;
         let data_length = u32::try_from(data.len()).map_err(|_| TreeError::TooLarge)?;
-        let stat =
-            Stat { czxid: zxid, mzxid: zxid, pzxid: zxid, data_length, ephemeral_owner: owner, ..Stat::default() };
-        let node = Znode { data: data.into(), stat, life, written_ms: now_ms, sequence: 0, children: BTreeSet::new() };
+        let stat = Stat {
+            czxid: zxid,
+            mzxid: zxid,
+            pzxid: zxid,
+            data_length,
+            ephemeral_owner: owner,
+            ..Stat::default()
+        };
+        let node = Znode {
+            data: data.into(),
+            stat,
+            life,
+            written_ms: now_ms,
+            sequence: 0,
+            children: BTreeSet::new(),
+        };
         self.nodes.insert(path.into(), node);
         Ok(stat)
     }
 
-    pub(crate) fn create_seq(&mut self, prefix: &str, data: &[u8], life: Lifetime) -> Result<String, TreeError> {
+    pub(crate) fn create_seq(
+        &mut self,
+        prefix: &str,
+        data: &[u8],
+        life: Lifetime,
+    ) -> Result<String, TreeError> {
         check(prefix)?;
         let above = self.nodes.get_mut(parent(prefix)).ok_or(TreeError::NoNode)?;
         let sequence = above.sequence;
@@ -265,7 +298,12 @@ impl World {
         Ok(name(&path).into())
     }
 
-    pub(crate) fn set(&mut self, path: &str, data: &[u8], version: Option<u32>) -> Result<Stat, TreeError> {
+    pub(crate) fn set(
+        &mut self,
+        path: &str,
+        data: &[u8],
+        version: Option<u32>,
+    ) -> Result<Stat, TreeError> {
         self.asked();
         check(path)?;
         self.wrote(data.len())?;
@@ -303,7 +341,8 @@ impl World {
         let node = self.nodes.remove(path).expect("a node that is there");
         let zxid = self.zxid;
         let above = self.nodes.get_mut(parent(path)).expect("a parent");
-        let told = Child { name: path.into(), node: Node { data: node.data.clone(), stat: node.stat } };
+        let told =
+            Child { name: path.into(), node: Node { data: node.data.clone(), stat: node.stat } };
         self.undo.push(Undo::Gone(path.into(), Box::new(node), above.stat));
         above.children.remove(name(path));
         above.stat.pzxid = zxid;
@@ -314,7 +353,8 @@ impl World {
 
     pub(crate) fn delete_tree(&mut self, path: &str) -> Result<u32, TreeError> {
         check(path)?;
-        let below: Vec<String> = self.nodes.get(path).ok_or(TreeError::NoNode)?.children.iter().cloned().collect();
+        let below: Vec<String> =
+            self.nodes.get(path).ok_or(TreeError::NoNode)?.children.iter().cloned().collect();
         let mut gone = 1;
         for child in below {
             gone += self.delete_tree(&format!("{path}/{child}"))?;
@@ -323,16 +363,27 @@ impl World {
         Ok(gone)
     }
 
-    pub(crate) fn children(&mut self, path: &str, after: Option<&str>, limit: u32) -> Result<Vec<String>, TreeError> {
+    pub(crate) fn children(
+        &mut self,
+        path: &str,
+        after: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<String>, TreeError> {
         self.asked();
         check(path)?;
         let node = self.nodes.get(path).ok_or(TreeError::NoNode)?;
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let found = node.children.range::<str, _>((from, Bound::Unbounded)).take(limit.min(1000) as usize);
+        let found =
+            node.children.range::<str, _>((from, Bound::Unbounded)).take(limit.min(1000) as usize);
         Ok(found.cloned().collect())
     }
 
-    pub(crate) fn scan(&mut self, path: &str, after: Option<&str>, limit: u32) -> Result<Vec<Child>, TreeError> {
+    pub(crate) fn scan(
+        &mut self,
+        path: &str,
+        after: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<Child>, TreeError> {
         let names = self.children(path, after, limit)?;
         self.cost.nodes_read += names.len() as u32;
         let slash = if path.is_empty() { "" } else { "/" };
@@ -351,7 +402,8 @@ impl World {
         self.undo.push(Undo::Completed(parked));
         self.cost.completed += 1;
         assert!(self.cost.completed <= 64, "`{}` answered more than 64 parked calls", self.what);
-        self.answered.push((id, answer.map(|reply| Json::decode(&reply).expect("a reply is JSON"))));
+        self.answered
+            .push((id, answer.map(|reply| Json::decode(&reply).expect("a reply is JSON"))));
         true
     }
 
@@ -361,17 +413,40 @@ impl World {
     }
 
     pub(crate) fn park(&mut self, id: CallId, session: SessionId, park: Park) {
-        assert!(park.tag.len() <= 512, "`{}` parks under a tag of {} bytes, limit 512", self.what, park.tag.len());
-        assert!(park.note.len() <= 4096, "`{}` parks a note of {} bytes, limit 4096", self.what, park.note.len());
-        self.put_parked(Parked { id, session, tag: park.tag, deadline_ms: park.deadline_ms, note: park.note });
+        assert!(
+            park.tag.len() <= 512,
+            "`{}` parks under a tag of {} bytes, limit 512",
+            self.what,
+            park.tag.len()
+        );
+        assert!(
+            park.note.len() <= 4096,
+            "`{}` parks a note of {} bytes, limit 4096",
+            self.what,
+            park.note.len()
+        );
+        self.put_parked(Parked {
+            id,
+            session,
+            tag: park.tag,
+            deadline_ms: park.deadline_ms,
+            note: park.note,
+        });
     }
 
-    pub(crate) fn list_parked(&mut self, tag: Option<&str>, after: Option<CallId>, limit: u32) -> Vec<Parked> {
+    pub(crate) fn list_parked(
+        &mut self,
+        tag: Option<&str>,
+        after: Option<CallId>,
+        limit: u32,
+    ) -> Vec<Parked> {
         self.asked();
         let from = after.map_or(0, |after| after.saturating_add(1));
         let limit = limit.min(1000) as usize;
         match tag {
-            None => self.parked.range(from..).take(limit).map(|(_, parked)| parked.clone()).collect(),
+            None => {
+                self.parked.range(from..).take(limit).map(|(_, parked)| parked.clone()).collect()
+            }
             Some(tag) => {
                 let range = (tag.to_owned(), from)..=(tag.to_owned(), u64::MAX);
                 self.tags.range(range).take(limit).map(|(_, id)| self.parked[id].clone()).collect()
@@ -387,21 +462,34 @@ impl World {
     }
 
     pub(crate) fn lose_all(&mut self, session: SessionId) -> Vec<LostCall> {
-        let ids: Vec<CallId> =
-            self.parked.values().filter(|call| call.session == session).map(|call| call.id).collect();
+        let ids: Vec<CallId> = self
+            .parked
+            .values()
+            .filter(|call| call.session == session)
+            .map(|call| call.id)
+            .collect();
         ids.into_iter().filter_map(|id| self.lose(id, LostReason::SessionClosed)).collect()
     }
 
     pub(crate) fn remove_owned(&mut self, session: SessionId) -> Vec<Child> {
         let owned = |node: &Znode| node.stat.ephemeral_owner == Some(session);
-        let paths: Vec<String> =
-            self.nodes.iter().filter(|(_, node)| owned(node)).map(|(path, _)| path.clone()).collect();
+        let paths: Vec<String> = self
+            .nodes
+            .iter()
+            .filter(|(_, node)| owned(node))
+            .map(|(path, _)| path.clone())
+            .collect();
         let removed = paths.iter().map(|path| self.remove(path)).collect();
         self.undo.clear();
         removed
     }
 
-    pub(crate) fn timer_set(&mut self, name: &str, at_ms: u64, payload: &[u8]) -> Result<(), TimerError> {
+    pub(crate) fn timer_set(
+        &mut self,
+        name: &str,
+        at_ms: u64,
+        payload: &[u8],
+    ) -> Result<(), TimerError> {
         self.asked();
         assert!(!self.read_only, "the query `{}` sets a timer", self.what);
         if at_ms < self.now_ms {
@@ -430,7 +518,11 @@ impl World {
     fn tell(&mut self, session: Option<SessionId>, topic: &str, payload: &[u8]) {
         self.asked();
         assert!(!self.read_only, "the query `{}` tells events", self.what);
-        assert!(topic.len() <= 512 && payload.len() <= 64 * 1024, "`{}` tells too large an event", self.what);
+        assert!(
+            topic.len() <= 512 && payload.len() <= 64 * 1024,
+            "`{}` tells too large an event",
+            self.what
+        );
         self.cost.told += 1;
         assert!(self.cost.told <= 64, "`{}` told more than 64 events", self.what);
         // Large events are encoded as bytes instead of JSON.
@@ -469,8 +561,13 @@ impl World {
     }
 
     pub(crate) fn due_timer(&mut self) -> Option<(String, Vec<u8>)> {
-        let name =
-            self.timers.iter().filter(|(_, (at, _))| *at <= self.now_ms).min_by_key(|(_, (at, _))| *at)?.0.clone();
+        let name = self
+            .timers
+            .iter()
+            .filter(|(_, (at, _))| *at <= self.now_ms)
+            .min_by_key(|(_, (at, _))| *at)?
+            .0
+            .clone();
         let (_, payload) = self.timers.remove(&name)?;
         Some((name, payload))
     }

@@ -1,5 +1,5 @@
-//! Work that doesn't fit into one run: it is fair among groups, fences former owners at once, and takes over what
-//! version 1.0.0 of the recipe has left undone.
+//! Work that doesn't fit into one run: it is fair among groups, fences former owners at once, and
+//! takes over what version 1.0.0 of the recipe has left undone.
 
 use quorate_model::{Code, Reply, SessionId, Step, Write, Zxid};
 use quorate_tree::Body;
@@ -39,7 +39,10 @@ fn a_session_ends_that_is_a_member_of_many_groups() {
     assert!(stage.run_timers() < 10);
 
     for group in &groups {
-        assert_eq!((stage.unowned(group), stage.list("members", json!({"group": group})).len()), (12, 0));
+        assert_eq!(
+            (stage.unowned(group), stage.list("members", json!({"group": group})).len()),
+            (12, 0)
+        );
     }
 }
 
@@ -71,8 +74,9 @@ fn a_large_group_does_not_keep_a_small_one_waiting() {
 
     // The deadlines of more than a hundred pieces pass just before that of the small group.
     stage.bench.tick_ms += 1_001;
-    let revoked =
-        |stage: &Stage, group: &str| stage.all_entries(group).iter().filter(|entry| entry.is_revoked()).count();
+    let revoked = |stage: &Stage, group: &str| {
+        stage.all_entries(group).iter().filter(|entry| entry.is_revoked()).count()
+    };
     for _ in 0..4 {
         stage.bench.apply(Body::Wake);
     }
@@ -90,29 +94,46 @@ fn the_entry_of_a_takeover_fences_all_partitions_of_the_old_process() {
     let old = stage.join("g", "w", json!({}));
     stage.plan("g");
     let before = stage.entries("g", "r");
-    let place = |partition: usize| args(json!({"id": "w", "partition": partition, "epoch": before[partition].epoch}));
+    let place = |partition: usize| {
+        args(json!({"id": "w", "partition": partition, "epoch": before[partition].epoch}))
+    };
 
     let guarded_write = |partition: usize| {
         let guard = stage.call(old, "guard", &place(partition));
         let path = format!("{ROOT}/{}", guard["path"].as_str().expect("a path"));
-        Write::Multi(vec![Step::Guard { path, token: Zxid(guard["token"].as_u64().expect("a token")) }])
+        Write::Multi(vec![Step::Guard {
+            path,
+            token: Zxid(guard["token"].as_u64().expect("a token")),
+        }])
     };
     let writes: Vec<Write> = (5_000..8_000).map(guarded_write).collect();
     assert!(matches!(reply(&stage.bench.write(old, writes[0].clone())), Ok(Reply::Multi(_))));
 
     let new = stage.join("g", "w", json!({"takeover": true}));
-    assert_eq!(stage.entries("g", "r")[5_000].epoch, before[5_000].epoch, "the sweep has not come that far");
+    assert_eq!(
+        stage.entries("g", "r")[5_000].epoch,
+        before[5_000].epoch,
+        "the sweep has not come that far"
+    );
     for write in writes {
         assert_eq!(reply(&stage.bench.write(old, write)), Err(Code::GuardFailed));
     }
     let commit = args(json!({"offsets": [[7_999, 1, before[7_999].epoch]]}));
-    let refused = [(old, "commit", &commit), (new, "guard", &place(7_999)), (old, "guard", &place(7_999))];
-    let codes = refused.map(|(session, method, args)| stage.try_call(session, method, args).expect_err(method).code);
+    let refused =
+        [(old, "commit", &commit), (new, "guard", &place(7_999)), (old, "guard", &place(7_999))];
+    let codes = refused.map(|(session, method, args)| {
+        stage.try_call(session, method, args).expect_err(method).code
+    });
     assert_eq!(codes, [Code::StaleFence, Code::StaleFence, Code::NotOwner]);
 
     stage.run_timers();
     let after = stage.entries("g", "r");
-    assert!(before.iter().zip(&after).all(|(before, after)| after.leader().is_some() && after.epoch > before.epoch));
+    assert!(
+        before
+            .iter()
+            .zip(&after)
+            .all(|(before, after)| after.leader().is_some() && after.epoch > before.epoch)
+    );
     stage.call(new, "commit", &args(json!({"offsets": [[7_999, 1, after[7_999].epoch]]})));
 }
 
@@ -123,9 +144,13 @@ fn the_entry_in_which_a_member_leaves_ends_all_its_guards() {
     let session = stage.join("g", "w", json!({}));
     stage.plan("g");
     let epoch = stage.entries("g", "r")[7_999].epoch;
-    let guard = stage.call(session, "guard", &args(json!({"id": "w", "partition": 7_999, "epoch": epoch})));
+    let guard =
+        stage.call(session, "guard", &args(json!({"id": "w", "partition": 7_999, "epoch": epoch})));
     let path = format!("{ROOT}/{}", guard["path"].as_str().expect("a path"));
-    let write = Write::Multi(vec![Step::Guard { path, token: Zxid(guard["token"].as_u64().expect("a token")) }]);
+    let write = Write::Multi(vec![Step::Guard {
+        path,
+        token: Zxid(guard["token"].as_u64().expect("a token")),
+    }]);
     assert!(matches!(reply(&stage.bench.write(session, write.clone())), Ok(Reply::Multi(_))));
 
     stage.call(session, "leave", &json!({"group": "g", "id": "w"}));
@@ -167,7 +192,10 @@ fn a_name_can_be_used_again_when_its_znodes_are_removed() {
         stage.call(member, "leave", &json!({"group": "g", "id": "w"}));
 
         stage.operate("delete", &delete);
-        assert_eq!(stage.try_call(stage.operator, "create", &create).expect_err("too early").code, Code::WouldBlock);
+        assert_eq!(
+            stage.try_call(stage.operator, "create", &create).expect_err("too early").code,
+            Code::WouldBlock
+        );
         stage.run_timers();
         stage.operate("create", &create);
         assert!(stage.all_entries("g").iter().all(|entry| entry.epoch == 0));
@@ -177,9 +205,12 @@ fn a_name_can_be_used_again_when_its_znodes_are_removed() {
 #[test]
 fn groups_that_the_released_version_cannot_plan_get_owners_after_the_upgrade() {
     let mut stage = Stage::released();
-    (0..4).for_each(|at| stage.create("partitions", &format!("r{at}"), json!({"partitions": 25_000})));
+    (0..4).for_each(|at| {
+        stage.create("partitions", &format!("r{at}"), json!({"partitions": 25_000}))
+    });
     // These names are longer together than the limit for new ones.
-    (0..500).for_each(|at| stage.create("resources", &format!("{at:x<200}"), json!({"partitions": 3})));
+    (0..500)
+        .for_each(|at| stage.create("resources", &format!("{at:x<200}"), json!({"partitions": 3})));
     let members = ["partitions", "resources"].map(|group| stage.join(group, "w", json!({})));
     assert!(stage.try_plan("partitions").is_err());
 
@@ -194,7 +225,10 @@ fn groups_that_the_released_version_cannot_plan_get_owners_after_the_upgrade() {
     stage.join("resources", "next", json!({}));
     for group in ["partitions", "resources"] {
         stage.plan(group);
-        assert_eq!((stage.unowned(group), stage.list("members", json!({"group": group})).len()), (0, 1));
+        assert_eq!(
+            (stage.unowned(group), stage.list("members", json!({"group": group})).len()),
+            (0, 1)
+        );
     }
     stage.check_invariant();
 }
@@ -218,7 +252,12 @@ fn sweeps_and_deadlines_of_the_released_version_are_completed_after_the_upgrade(
     stage.wait(1_000);
     stage.check_invariant();
     let entries = stage.entries("g", "r");
-    assert!(entries.iter().all(|entry| !entry.is_revoked() && (entry.leader().is_none() || entry.epoch >= takeover)));
+    assert!(
+        entries
+            .iter()
+            .all(|entry| !entry.is_revoked()
+                && (entry.leader().is_none() || entry.epoch >= takeover))
+    );
     stage.plan("g");
     assert_eq!(stage.unowned("g"), 0);
 }

@@ -1,4 +1,5 @@
-//! Groups of many shapes go through their whole life: they are created, planned, used, handed over, lost and deleted.
+//! Groups of many shapes go through their whole life: they are created, planned, used, handed over,
+//! lost and deleted.
 //!
 //! `QUORATE_SEEDS=100..200` draws other shapes than the usual ones.
 
@@ -16,7 +17,8 @@ const WAIT_MS: u64 = 5_000;
 /// The sizes of a group.
 #[derive(Clone, Debug)]
 struct Shape {
-    /// Length of the group's name. The ids of members and the names of resources are as long as their limits allow.
+    /// Length of the group's name. The ids of members and the names of resources are as long as
+    /// their limits allow.
     name_bytes: usize,
     resources: usize,
     /// Partitions of the first resource, and of each other one.
@@ -103,7 +105,8 @@ impl Shape {
             resources,
             first_partitions: random.size(1, partitions_max),
             // The sum over all resources has no limit. This one keeps the test short.
-            other_partitions: random.size(1, partitions_max.min(60_000 / resources / usize::from(replicas))),
+            other_partitions: random
+                .size(1, partitions_max.min(60_000 / resources / usize::from(replicas))),
             replicas,
             strategy: ["sticky", "weighted", "range", "round-robin"][random.below(4)],
             members: random.size(SMALLEST.members, LARGEST.members),
@@ -116,8 +119,8 @@ impl Shape {
         }
     }
 
-    /// Returns one of `count` names that may have `bytes` together. They differ only in the middle, which makes
-    /// them slow to compare.
+    /// Returns one of `count` names that may have `bytes` together. They differ only in the middle,
+    /// which makes them slow to compare.
     fn name(&self, at: usize, count: usize, bytes: usize) -> String {
         format!("{at:x^width$}", width = self.name_bytes.min(bytes / count.max(1)))
     }
@@ -150,8 +153,12 @@ impl Shape {
     fn settings(&self, at: usize) -> Value {
         // Resources that are apart need members of their own, also after half of them are lost.
         let is_apart = at + 1 == self.resources && self.members >= 60;
-        let apart: Vec<String> =
-            (1..at).rev().take(self.apart).filter(|_| is_apart).map(|at| self.resource(at)).collect();
+        let apart: Vec<String> = (1..at)
+            .rev()
+            .take(self.apart)
+            .filter(|_| is_apart)
+            .map(|at| self.resource(at))
+            .collect();
         json!({
             "partitions": if at == 0 { self.first_partitions } else { self.other_partitions },
             "replicas": self.replicas, "strategy": self.strategy, "handover-ms": WAIT_MS,
@@ -161,9 +168,12 @@ impl Shape {
     }
 
     fn description(&self, at: usize) -> Value {
-        let zone =
-            |level: usize| (self.zones > 0).then(|| self.name((3 * at + level) % self.zones, self.zones, 32 * 1024));
-        let limits: BTreeMap<String, u64> = (0..self.dimensions).map(|at| (self.dimension(at), 1 << 60)).collect();
+        let zone = |level: usize| {
+            (self.zones > 0)
+                .then(|| self.name((3 * at + level) % self.zones, self.zones, 32 * 1024))
+        };
+        let limits: BTreeMap<String, u64> =
+            (0..self.dimensions).map(|at| (self.dimension(at), 1 << 60)).collect();
         json!({
             "region": zone(0), "zone": zone(1), "rack": zone(2), "tags": self.tags(), "limits": limits,
             "meta": self.data(), "grace-ms": (at % 3 == 1).then_some(WAIT_MS),
@@ -195,10 +205,13 @@ impl Life {
             self.stage.create(&self.group, &self.shape.resource(at), self.shape.settings(at));
         }
 
-        let weights: Vec<u32> = (0..self.shape.first_partitions as u32).map(|at| u32::MAX - at * 99_991).collect();
+        let weights: Vec<u32> =
+            (0..self.shape.first_partitions as u32).map(|at| u32::MAX - at * 99_991).collect();
         for dimension in (0..self.shape.dimensions).map(|at| self.shape.dimension(at)) {
             for (piece, weights) in weights.chunks(4_096).enumerate() {
-                let args = self.args(json!({"dimension": dimension, "first": piece * 4_096, "weights": weights}));
+                let args = self.args(
+                    json!({"dimension": dimension, "first": piece * 4_096, "weights": weights}),
+                );
                 self.stage.operate("weigh", &args);
             }
         }
@@ -206,13 +219,18 @@ impl Life {
 
     fn join_up_to(&mut self, members: usize) {
         for at in self.sessions.len()..members {
-            self.sessions.push(self.stage.join(&self.group, &self.shape.id(at), self.shape.description(at)));
+            self.sessions.push(self.stage.join(
+                &self.group,
+                &self.shape.id(at),
+                self.shape.description(at),
+            ));
         }
     }
 
     fn pin(&mut self) {
         for partition in 0..self.shape.pins.min(self.shape.first_partitions) {
-            let args = self.args(json!({"partition": partition, "id": self.shape.id(partition % 2)}));
+            let args =
+                self.args(json!({"partition": partition, "id": self.shape.id(partition % 2)}));
             self.stage.operate("pin", &args);
         }
     }
@@ -229,7 +247,8 @@ impl Life {
         let step = entries.len().min(16 * PAGE_PARTITIONS as usize).div_ceil(500);
         let chosen = || entries.iter().step_by(step).take(500).rev();
 
-        let offsets: Vec<Value> = chosen().map(|(at, entry)| json!([at, u64::MAX - 2, entry.epoch])).collect();
+        let offsets: Vec<Value> =
+            chosen().map(|(at, entry)| json!([at, u64::MAX - 2, entry.epoch])).collect();
         let ends: Vec<Value> = chosen().map(|(at, _)| json!([at, u64::MAX - 1])).collect();
         for (method, offsets) in [("commit", &offsets), ("ends", &ends), ("commit", &offsets)] {
             self.stage.operate(method, &self.args(json!({"offsets": offsets})));
@@ -246,31 +265,49 @@ impl Life {
         assert_eq!(self.stage.list("members", group.clone()).len(), self.sessions.len());
 
         let names = |page: &Value| page["resources"].as_array().expect("names").len();
-        assert_eq!(self.stage.pages("group", group).iter().map(names).sum::<usize>(), self.shape.resources);
+        assert_eq!(
+            self.stage.pages("group", group).iter().map(names).sum::<usize>(),
+            self.shape.resources
+        );
 
         let resource = self.stage.query("resource", &self.args(json!({})));
         let pins = resource["pins"].as_object().map_or(0, |pins| pins.len());
-        assert_eq!((pins, &resource["config"]), (self.shape.pins.min(self.shape.first_partitions), &self.shape.data()));
+        assert_eq!(
+            (pins, &resource["config"]),
+            (self.shape.pins.min(self.shape.first_partitions), &self.shape.data())
+        );
 
         let partitions = self.stage.query("partitions", &self.args(json!({"limit": 1_000})));
         assert!(partitions["partitions"][0]["leader"].is_string(), "{partitions}");
     }
 
-    /// Lets some members confirm what they are asked for, in calls that are as large as they may be.
+    /// Lets some members confirm what they are asked for, in calls that are as large as they may
+    /// be.
     fn confirm(&mut self) {
         let most = if self.shape.replicas == 1 { 150 } else { 50 };
         for member in (0..self.sessions.len()).step_by(self.sessions.len().div_ceil(8)) {
             let number = member as u16 + 1;
             let is_asked = |entry: &Entry| {
-                (entry.is_revoked() && entry.leader() == Some(number)) || entry.joining().any(|one| one == number)
+                (entry.is_revoked() && entry.leader() == Some(number))
+                    || entry.joining().any(|one| one == number)
             };
-            let asked: Vec<(usize, Entry)> = self.entries().into_iter().filter(|(_, entry)| is_asked(entry)).collect();
+            let asked: Vec<(usize, Entry)> =
+                self.entries().into_iter().filter(|(_, entry)| is_asked(entry)).collect();
 
             let stretch = |(at, _): &(usize, Entry)| at / (16 * PAGE_PARTITIONS as usize);
-            for piece in asked.chunk_by(|a, b| stretch(a) == stretch(b)).flat_map(|pages| pages.chunks(most)).take(4) {
-                let partitions: Vec<Value> = piece.iter().map(|(at, entry)| json!([at, entry.epoch])).collect();
-                let args = self.args(json!({"id": self.shape.id(member), "partitions": partitions}));
-                assert_eq!(self.stage.call(self.sessions[member], "confirm", &args)["confirmed"], piece.len());
+            for piece in asked
+                .chunk_by(|a, b| stretch(a) == stretch(b))
+                .flat_map(|pages| pages.chunks(most))
+                .take(4)
+            {
+                let partitions: Vec<Value> =
+                    piece.iter().map(|(at, entry)| json!([at, entry.epoch])).collect();
+                let args =
+                    self.args(json!({"id": self.shape.id(member), "partitions": partitions}));
+                assert_eq!(
+                    self.stage.call(self.sessions[member], "confirm", &args)["confirmed"],
+                    piece.len()
+                );
             }
         }
     }
@@ -281,7 +318,9 @@ impl Life {
         let (last, entry) = entries[entries.len() - 1];
         let member = usize::from(entry.leader().expect("a leader")) - 1;
         let id = self.shape.id(member);
-        for (at, led) in entries.iter().filter(|(_, other)| other.leader() == entry.leader()).take(300) {
+        for (at, led) in
+            entries.iter().filter(|(_, other)| other.leader() == entry.leader()).take(300)
+        {
             let args = self.args(json!({"id": id, "partition": at, "epoch": led.epoch}));
             self.stage.call(self.sessions[member], "guard", &args);
         }
@@ -289,7 +328,11 @@ impl Life {
         let description = merged(self.shape.description(member), json!({"takeover": true}));
         let replaced = self.sessions[member];
         self.sessions[member] = self.stage.join(&self.group, &id, description);
-        let late = self.stage.try_call(replaced, "commit", &self.args(json!({"offsets": [[last, 1, entry.epoch]]})));
+        let late = self.stage.try_call(
+            replaced,
+            "commit",
+            &self.args(json!({"offsets": [[last, 1, entry.epoch]]})),
+        );
         assert_eq!(late.expect_err("it was replaced").code, Code::StaleFence);
 
         self.stage.expire(&[replaced]);
@@ -317,7 +360,8 @@ impl Life {
 fn live(shape: Shape) {
     println!("{shape:?}");
     let members = shape.members;
-    let mut life = Life { stage: Stage::new(), group: shape.name(0, 1, 200), shape, sessions: Vec::new() };
+    let mut life =
+        Life { stage: Stage::new(), group: shape.name(0, 1, 200), shape, sessions: Vec::new() };
 
     life.create();
     life.join_up_to(members.div_ceil(2).max(2));
@@ -366,10 +410,22 @@ fn two_members_share_the_largest_resource() {
 
 #[test]
 fn a_few_members_share_a_thousand_resources() {
-    live(Shape { resources: 1_000, first_partitions: 3, other_partitions: 3, members: 3, ..SMALLEST });
+    live(Shape {
+        resources: 1_000,
+        first_partitions: 3,
+        other_partitions: 3,
+        members: 3,
+        ..SMALLEST
+    });
 }
 
 #[test]
 fn a_group_that_is_too_large_for_one_plan_is_planned_in_parts() {
-    live(Shape { resources: 5, first_partitions: 25_000, other_partitions: 25_000, members: 3, ..SMALLEST });
+    live(Shape {
+        resources: 5,
+        first_partitions: 25_000,
+        other_partitions: 25_000,
+        members: 3,
+        ..SMALLEST
+    });
 }

@@ -63,7 +63,8 @@ impl Recipes for Metered {
         scope: Scope,
     ) -> (Scope, Result<Ran, NodeFault>) {
         let (scope, ran) = common::host().run(plugin, component, export, scope);
-        let Some(Ran { result, fuel }) = ran.as_ref().ok().filter(|_| plugin == self.checked) else {
+        let Some(Ran { result, fuel }) = ran.as_ref().ok().filter(|_| plugin == self.checked)
+        else {
             return (scope, ran);
         };
 
@@ -115,7 +116,12 @@ impl Stage {
         let plugin = other.map_or(current, |component| bench.install(component).plugin);
 
         bench.recipes = Arc::new(Metered { checked: current, runs: Mutex::default() });
-        bench.done(RecipeCommand::Activate { instance: "assignment".into(), plugin, config: Bytes::new(), new: true });
+        bench.done(RecipeCommand::Activate {
+            instance: "assignment".into(),
+            plugin,
+            config: Bytes::new(),
+            new: true,
+        });
         let operator = bench.open();
         Stage { bench, operator, current }
     }
@@ -131,15 +137,32 @@ impl Stage {
         });
     }
 
-    pub(crate) fn call_bytes(&mut self, session: SessionId, method: &str, args: Vec<u8>) -> Result<Value, Failure> {
-        let call = Call { instance: "assignment".into(), method: method.into(), args: args.into(), ..Call::default() };
+    pub(crate) fn call_bytes(
+        &mut self,
+        session: SessionId,
+        method: &str,
+        args: Vec<u8>,
+    ) -> Result<Value, Failure> {
+        let call = Call {
+            instance: "assignment".into(),
+            method: method.into(),
+            args: args.into(),
+            ..Call::default()
+        };
         match reply(&self.bench.write(session, Write::Call(call))) {
-            Ok(Reply::Called(answer)) => answer.map(|bytes| serde_json::from_slice(&bytes).expect("JSON")),
+            Ok(Reply::Called(answer)) => {
+                answer.map(|bytes| serde_json::from_slice(&bytes).expect("JSON"))
+            }
             other => panic!("{method}: {other:?}"),
         }
     }
 
-    pub(crate) fn try_call(&mut self, session: SessionId, method: &str, args: &Value) -> Result<Value, Failure> {
+    pub(crate) fn try_call(
+        &mut self,
+        session: SessionId,
+        method: &str,
+        args: &Value,
+    ) -> Result<Value, Failure> {
         self.call_bytes(session, method, args.to_string().into_bytes())
     }
 
@@ -172,13 +195,22 @@ impl Stage {
 
     /// Ends sessions in one entry.
     pub(crate) fn expire(&mut self, sessions: &[SessionId]) {
-        self.bench.apply(Body::Expire { term: 1, sessions: sessions.iter().map(|session| (*session, 1)).collect() });
+        self.bench.apply(Body::Expire {
+            term: 1,
+            sessions: sessions.iter().map(|session| (*session, 1)).collect(),
+        });
     }
 
     pub(crate) fn query(&self, method: &str, args: &Value) -> Value {
-        let query = Query { instance: "assignment".into(), method: method.into(), args: args.to_string().into() };
-        let result = self.bench.state.view().run_query(&*self.bench.recipes, &Subject::default(), &query);
-        let answer = result.expect("this node is healthy").expect("the query is known").expect(method);
+        let query = Query {
+            instance: "assignment".into(),
+            method: method.into(),
+            args: args.to_string().into(),
+        };
+        let result =
+            self.bench.state.view().run_query(&*self.bench.recipes, &Subject::default(), &query);
+        let answer =
+            result.expect("this node is healthy").expect("the query is known").expect(method);
         serde_json::from_slice(&answer).expect("JSON")
     }
 
@@ -197,7 +229,8 @@ impl Stage {
         }
     }
 
-    /// Returns all items of a query whose list has the query's name, in pages as large as they may be.
+    /// Returns all items of a query whose list has the query's name, in pages as large as they may
+    /// be.
     pub(crate) fn list(&self, method: &str, args: Value) -> Vec<Value> {
         let pages = self.pages(method, merged(args, json!({"limit": 1_000})));
         pages.iter().flat_map(|page| page[method].as_array().expect("a list").clone()).collect()
@@ -230,7 +263,11 @@ impl Stage {
 
     pub(crate) fn try_plan(&self, group: &str) -> Result<Bytes, Failure> {
         let args = json!({"group": group}).to_string().into();
-        self.bench.state.view().plan(&*self.bench.recipes, "assignment", args).expect("this node is healthy")
+        self.bench
+            .state
+            .view()
+            .plan(&*self.bench.recipes, "assignment", args)
+            .expect("this node is healthy")
     }
 
     /// Makes one plan like the leader does. Returns how many calls it needed.
@@ -257,7 +294,10 @@ impl Stage {
             }
             self.plan_once(group);
         }
-        panic!("it plans without end: {}", self.query("group", &json!({"group": group}))["plans"][0]);
+        panic!(
+            "it plans without end: {}",
+            self.query("group", &json!({"group": group}))["plans"][0]
+        );
     }
 
     /// Returns the partitions of a resource as they are stored.
@@ -278,8 +318,14 @@ impl Stage {
     /// Returns the partitions of all resources of a group.
     pub(crate) fn all_entries(&self, group: &str) -> Vec<Entry> {
         let view = self.bench.state.view();
-        let record = Group::decode(view.peek_data(&format!("{ROOT}/g/{group}")).expect("a group")).expect("a record");
-        record.resources.iter().filter(|name| !name.is_empty()).flat_map(|name| self.entries(group, name)).collect()
+        let record = Group::decode(view.peek_data(&format!("{ROOT}/g/{group}")).expect("a group"))
+            .expect("a record");
+        record
+            .resources
+            .iter()
+            .filter(|name| !name.is_empty())
+            .flat_map(|name| self.entries(group, name))
+            .collect()
     }
 
     /// Returns the number of a group's partitions that have no leader.
@@ -297,7 +343,11 @@ impl Stage {
     pub(crate) fn assert_empty(&self) {
         let view = self.bench.state.view();
         for folder in ["g", "planning", "t", "w"] {
-            assert_eq!(view.peek_names(&format!("{ROOT}/{folder}")).next(), None, "left in {folder}");
+            assert_eq!(
+                view.peek_names(&format!("{ROOT}/{folder}")).next(),
+                None,
+                "left in {folder}"
+            );
         }
     }
 }

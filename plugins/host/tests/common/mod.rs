@@ -20,12 +20,14 @@ pub(crate) const BASIC: &str = include_str!("../guests/basic.wat");
 /// Number of steps in the migration of [`moving`], which are too many for one entry.
 pub(crate) const MOVING_STEPS: u8 = 200;
 
-/// Returns `basic` with another layout of its state. Each of [`MOVING_STEPS`] migration steps moves one znode, and
-/// needs more than half of a run's fuel. With `traps`, the last step traps.
+/// Returns `basic` with another layout of its state. Each of [`MOVING_STEPS`] migration steps moves
+/// one znode, and needs more than half of a run's fuel. With `traps`, the last step traps.
 pub(crate) fn moving(traps: bool) -> String {
     let migrate = include_str!("../guests/moving.wat").replace("STEPS", &MOVING_STEPS.to_string());
     let migrate = migrate.replace("LAST", if traps { "unreachable" } else { "nop" });
-    let (text, _) = BASIC.split_once("  (func (export \"quorate:recipe/handler@1.0.0#migrate\")").expect("it migrates");
+    let (text, _) = BASIC
+        .split_once("  (func (export \"quorate:recipe/handler@1.0.0#migrate\")")
+        .expect("it migrates");
     let versions = |state: u8| format!(r#""\{state:02}\00\00\00" "\01\00\00\00""#);
     let newer = text.replacen(&versions(1), &versions(2), 1);
     assert_ne!(newer, text, "its descriptor says the versions");
@@ -48,8 +50,14 @@ pub(crate) fn looping() -> String {
 pub(crate) fn with_call(body: &str, more: &str) -> String {
     let call = "(func (export \"quorate:recipe/handler@1.0.0#call\")";
     let at = BASIC.find(call).expect("it has one");
-    let end = BASIC[at..].find("    unreachable)\n").expect("it ends so") + at + "    unreachable)\n".len();
-    format!("{}{more}\n{call} (param i32 i32 i32 i32) (result i32) {body})\n{}", &BASIC[..at], &BASIC[end..])
+    let end = BASIC[at..].find("    unreachable)\n").expect("it ends so")
+        + at
+        + "    unreachable)\n".len();
+    format!(
+        "{}{more}\n{call} (param i32 i32 i32 i32) (result i32) {body})\n{}",
+        &BASIC[..at],
+        &BASIC[end..]
+    )
 }
 
 /// Builds a component from a core module in the text format.
@@ -59,15 +67,18 @@ pub(crate) fn component(wat: &str) -> Vec<u8> {
     let wit = Path::new(env!("CARGO_MANIFEST_DIR")).join("../wit");
     let (package, _) = resolve.push_path(wit).expect("the WIT parses");
     let world = resolve.select_world(&[package], Some("recipe")).expect("its world is there");
-    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8).expect("it takes metadata");
+    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)
+        .expect("it takes metadata");
     let encoder = ComponentEncoder::default().module(&module).expect("a module");
     encoder.validate(true).encode().expect("a component")
 }
 
-/// Returns the engine of this process. All tests share it, so that components are compiled only once.
+/// Returns the engine of this process. All tests share it, so that components are compiled only
+/// once.
 pub(crate) fn host() -> Host {
     static HOST: std::sync::OnceLock<Host> = std::sync::OnceLock::new();
-    HOST.get_or_init(|| Host::new(Arc::new(|_, _, _| {})).expect("this machine runs components")).clone()
+    HOST.get_or_init(|| Host::new(Arc::new(|_, _, _| {})).expect("this machine runs components"))
+        .clone()
 }
 
 /// A state with its engine. The test plays the role of the log.
@@ -94,7 +105,8 @@ impl Bench {
         let recipes = Arc::new(host());
         let state = State::new();
         let decoder = Decoder::default();
-        let mut bench = Self { state, host: host(), recipes, decoder, checks: false, index: 0, tick_ms: 1_000 };
+        let mut bench =
+            Self { state, host: host(), recipes, decoder, checks: false, index: 0, tick_ms: 1_000 };
         bench.apply(Body::Init { cluster: 7, zxid_base: 0 });
         bench
     }
@@ -128,12 +140,15 @@ impl Bench {
     /// Checks that the state can be restored from its snapshot.
     fn check_snapshot(&self) {
         let mut bytes = Vec::new();
-        quorate_tree::snapshot::write(&self.state, b"", &mut bytes, &mut |_| {}).expect("memory takes it");
-        let (read, _, _) = quorate_tree::snapshot::read(&mut bytes.as_slice()).expect("it reads back");
+        quorate_tree::snapshot::write(&self.state, b"", &mut bytes, &mut |_| {})
+            .expect("memory takes it");
+        let (read, _, _) =
+            quorate_tree::snapshot::read(&mut bytes.as_slice()).expect("it reads back");
         assert_eq!(read.digest(), self.state.digest());
         read.invariants().expect("they hold after a snapshot");
         let mut again = Vec::new();
-        quorate_tree::snapshot::write(&read, b"", &mut again, &mut |_| {}).expect("memory takes it");
+        quorate_tree::snapshot::write(&read, b"", &mut again, &mut |_| {})
+            .expect("memory takes it");
         assert_eq!(bytes, again, "a snapshot of what was read is the same");
     }
 
@@ -141,7 +156,9 @@ impl Bench {
         let admitted = self.host.admit(bytes).expect("it is admitted");
         let component = Bytes::copy_from_slice(&admitted.component);
         let half = component.len() / 2;
-        for (offset, piece) in [(0, component.slice(..half)), (half as u64, component.slice(half..))] {
+        for (offset, piece) in
+            [(0, component.slice(..half)), (half as u64, component.slice(half..))]
+        {
             self.done(RecipeCommand::PutPlugin {
                 plugin: admitted.plugin,
                 author: admitted.author,
@@ -183,7 +200,8 @@ impl Bench {
     }
 
     pub(crate) fn write_as(&mut self, session: SessionId, seq: u64, write: Write) -> Applied {
-        let identities: Arc<[Identity]> = [Identity::new("ip", "127.0.0.1"), Identity::new("digest", "ann:x")].into();
+        let identities: Arc<[Identity]> =
+            [Identity::new("ip", "127.0.0.1"), Identity::new("digest", "ann:x")].into();
         let caller = Caller { session, generation: 1, seq, acked: seq - 1, identities };
         self.apply(Body::Write { caller, write })
     }

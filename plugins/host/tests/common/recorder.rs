@@ -46,7 +46,14 @@ impl Recipes for Recorder {
             Export::Timer { name, .. } => format!("timer {name}"),
             Export::Init | Export::Migrate { .. } => format!("{export:?}"),
         };
-        writeln!(lines, "{what}: {:?}, fuel {}, {:?}", outcome.result, outcome.fuel, scope.effects()).expect("memory");
+        writeln!(
+            lines,
+            "{what}: {:?}, fuel {}, {:?}",
+            outcome.result,
+            outcome.fuel,
+            scope.effects()
+        )
+        .expect("memory");
         drop(lines);
         (scope, ran)
     }

@@ -1,5 +1,6 @@
-//! Tests of the cache for compiled components: the next engine uses them, damaged files are ignored, and files of
-//! removed components are deleted. Then the same for the cache that the processes of a user share.
+//! Tests of the cache for compiled components: the next engine uses them, damaged files are
+//! ignored, and files of removed components are deleted. Then the same for the cache that the
+//! processes of a user share.
 
 use std::{
     collections::BTreeMap,
@@ -54,7 +55,8 @@ impl Cache for Memory {
 }
 
 fn host(memory: &Arc<Memory>) -> Host {
-    let host = Host::with_user_cache(Arc::new(|_, _, _| {}), None).expect("this machine runs components");
+    let host =
+        Host::with_user_cache(Arc::new(|_, _, _| {}), None).expect("this machine runs components");
     host.keep_compiled(memory.clone());
     host
 }
@@ -62,7 +64,11 @@ fn host(memory: &Arc<Memory>) -> Host {
 #[test]
 fn what_was_compiled_is_found_by_the_next_engine() {
     let memory = Arc::new(Memory::default());
-    memory.files.lock().expect("no one panics with it").insert("of-another-build.compiled".into(), vec![1]);
+    memory
+        .files
+        .lock()
+        .expect("no one panics with it")
+        .insert("of-another-build.compiled".into(), vec![1]);
     let component = common::component(common::BASIC);
     let first = host(&memory).admit(&component).expect("it is admitted");
     assert_eq!(memory.stored(), 1);
@@ -89,8 +95,13 @@ fn a_damaged_file_is_compiled_anew() {
         bytes[at] ^= 1;
         bytes
     };
-    let damaged =
-        [Vec::new(), whole[..31].to_vec(), whole[..whole.len() / 2].to_vec(), flipped(3), flipped(whole.len() / 2)];
+    let damaged = [
+        Vec::new(),
+        whole[..31].to_vec(),
+        whole[..whole.len() / 2].to_vec(),
+        flipped(3),
+        flipped(whole.len() / 2),
+    ];
     for (round, bytes) in (2..).zip(damaged) {
         memory.files.lock().expect("no one panics with it").insert(name.clone(), bytes);
         assert_eq!(host(&memory).admit(&component).expect("it is admitted"), first);
@@ -100,11 +111,13 @@ fn a_damaged_file_is_compiled_anew() {
 }
 
 /// A component other than the basic one.
-const COUNTER: &[u8] = include_bytes!(concat!(env!("CARGO_MANIFEST_DIR"), "/../recipes/counter/counter.wasm"));
+const COUNTER: &[u8] =
+    include_bytes!(concat!(env!("CARGO_MANIFEST_DIR"), "/../recipes/counter/counter.wasm"));
 
 fn host_with_user_cache(folder: &Path) -> Host {
     let cache = UserCache::open(folder).expect("the folder is private");
-    Host::with_user_cache(Arc::new(|_, _, _| {}), Some(cache)).expect("this machine runs components")
+    Host::with_user_cache(Arc::new(|_, _, _| {}), Some(cache))
+        .expect("this machine runs components")
 }
 
 /// Admits a component in a new engine, and returns the number of its compilations.
@@ -115,7 +128,10 @@ fn compilations(folder: &Path, component: &[u8]) -> u64 {
 }
 
 fn files(folder: &Path) -> Vec<PathBuf> {
-    fs::read_dir(folder).expect("the folder exists").map(|entry| entry.expect("an entry").path()).collect()
+    fs::read_dir(folder)
+        .expect("the folder exists")
+        .map(|entry| entry.expect("an entry").path())
+        .collect()
 }
 
 #[test]
@@ -131,7 +147,9 @@ fn engines_that_start_together_compile_a_component_once() -> io::Result<()> {
         host.admit(&component).expect("it is admitted");
         host.compilations()
     };
-    let counts = thread::scope(|scope| [(); 3].map(|()| scope.spawn(admit)).map(|engine| engine.join().expect("ends")));
+    let counts = thread::scope(|scope| {
+        [(); 3].map(|()| scope.spawn(admit)).map(|engine| engine.join().expect("ends"))
+    });
 
     assert_eq!(counts.iter().sum::<u64>(), 1);
     assert_eq!(files(&folder).len(), 1, "neither a lock nor a temporary file is left");

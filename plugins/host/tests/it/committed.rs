@@ -1,5 +1,6 @@
-//! Checks that the committed components for the tests of other crates match their sources. If this fails after an
-//! intended change of the sources, run it with QUORATE_REBUILD=1 to write the components again.
+//! Checks that the committed components for the tests of other crates match their sources. If this
+//! fails after an intended change of the sources, run it with QUORATE_REBUILD=1 to write the
+//! components again.
 
 use std::{fs, path::Path};
 
@@ -13,7 +14,8 @@ fn committed_guests_are_what_their_text_builds() {
         ("looping", common::looping()),
         ("capped", common::capped(common::BASIC)),
     ] {
-        let committed = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/guests/{name}.wasm"));
+        let committed =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/guests/{name}.wasm"));
         let built = common::component(&text);
         if std::env::var_os("QUORATE_REBUILD").is_some() {
             fs::write(&committed, &built).expect("it can be written");

@@ -1,6 +1,7 @@
-//! Compares the effects and the fuel of some hundred runs with stored results. These must be the same on every machine
-//! and with every engine of one epoch. If a line changes, nodes with different builds would get different results from
-//! the same log, so a new epoch is needed (rules.md 25). QUORATE_REBUILD=1 writes the results again.
+//! Compares the effects and the fuel of some hundred runs with stored results. These must be the
+//! same on every machine and with every engine of one epoch. If a line changes, nodes with
+//! different builds would get different results from the same log, so a new epoch is needed
+//! (rules.md 25). QUORATE_REBUILD=1 writes the results again.
 
 use std::{fs, path::Path, sync::Arc, sync::Mutex};
 
@@ -18,10 +19,12 @@ fn effects_and_fuel_are_frozen() {
     bench.recipes = recorder.clone();
     let sessions: Vec<_> = (0..4).map(|_| bench.open()).collect();
     for round in 0..12_usize {
-        for (at, method) in
-            ["echo", "park", "make", "own", "later", "tell", "fail", "park", "free", "bad", "deep", "grow", "huge"]
-                .into_iter()
-                .enumerate()
+        for (at, method) in [
+            "echo", "park", "make", "own", "later", "tell", "fail", "park", "free", "bad", "deep",
+            "grow", "huge",
+        ]
+        .into_iter()
+        .enumerate()
         {
             let session = sessions[(round + at) % 3];
             bench.call(session, method, &"x".repeat(at * round * 7));
@@ -50,7 +53,8 @@ fn effects_and_fuel_are_frozen() {
         bench.write(session, Write::CloseSession);
     }
     bench.done(RecipeCommand::Deactivate { instance: "basic".into() });
-    let lines = format!("{}state {}\n", recorder.lines.lock().expect("one thread"), bench.state.digest());
+    let lines =
+        format!("{}state {}\n", recorder.lines.lock().expect("one thread"), bench.state.digest());
     let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden.txt");
     if std::env::var_os("QUORATE_REBUILD").is_some() {
         fs::write(&frozen, &lines).expect("it can be written");
@@ -67,7 +71,15 @@ fn effects_and_fuel_are_frozen() {
 fn effects_and_fuel_are_the_same_with_little_address_space() {
     let test = std::env::current_exe().expect("this test is a program");
     let limited = "ulimit -v 6000000 && exec \"$0\" --exact golden::effects_and_fuel_are_frozen";
-    let ran = std::process::Command::new("sh").args(["-c", limited]).arg(test).output().expect("there is a shell");
+    let ran = std::process::Command::new("sh")
+        .args(["-c", limited])
+        .arg(test)
+        .output()
+        .expect("there is a shell");
     let stdout = String::from_utf8_lossy(&ran.stdout);
-    assert!(ran.status.success() && stdout.contains("1 passed"), "{stdout}{}", String::from_utf8_lossy(&ran.stderr));
+    assert!(
+        ran.status.success() && stdout.contains("1 passed"),
+        "{stdout}{}",
+        String::from_utf8_lossy(&ran.stderr)
+    );
 }

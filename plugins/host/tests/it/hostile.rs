@@ -1,5 +1,5 @@
-//! Tests with malicious components and guests: they are refused on installation, or stopped by fuel and limits in the
-//! same way on every node, and none of their effects remain.
+//! Tests with malicious components and guests: they are refused on installation, or stopped by fuel
+//! and limits in the same way on every node, and none of their effects remain.
 
 use std::{ops::RangeInclusive, sync::Arc};
 
@@ -29,10 +29,17 @@ fn code_of(body: &str, more: &str) -> Code {
 fn code_of_component(component: &[u8]) -> Code {
     let mut bench = Bench::new();
     let plugin = bench.install(component).plugin;
-    bench.done(RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
+    bench.done(RecipeCommand::Activate {
+        instance: "basic".into(),
+        plugin,
+        config: Bytes::new(),
+        new: true,
+    });
     let ann = bench.open();
     let applied = bench.call(ann, "echo", "");
-    assert!(applied.changes.is_empty() && applied.notices.is_empty() && applied.completions.is_empty());
+    assert!(
+        applied.changes.is_empty() && applied.notices.is_empty() && applied.completions.is_empty()
+    );
     match reply(&applied) {
         Ok(Reply::Called(Err(failure))) => failure.code,
         other => panic!("{other:?}"),
@@ -51,9 +58,11 @@ fn what_is_no_recipe_is_refused_with_the_reason() {
     }
     let empty = wat::parse_str("(component)").expect("good text");
     assert!(refusal(&empty).contains("does not export"));
-    let wasi = wat::parse_str("(component (import \"wasi:clocks/wall-clock@0.2.0\" (instance)))").expect("good text");
+    let wasi = wat::parse_str("(component (import \"wasi:clocks/wall-clock@0.2.0\" (instance)))")
+        .expect("good text");
     assert!(refusal(&wasi).contains("wasi:clocks/wall-clock@0.2.0"));
-    let newer = wat::parse_str("(component (import \"quorate:recipe/tree@2.0.0\" (instance)))").expect("good text");
+    let newer = wat::parse_str("(component (import \"quorate:recipe/tree@2.0.0\" (instance)))")
+        .expect("good text");
     assert!(refusal(&newer).contains("quorate:recipe/tree@2.0.0"));
 }
 
@@ -61,7 +70,10 @@ fn what_is_no_recipe_is_refused_with_the_reason() {
 fn what_differs_between_machines_is_refused() {
     for (feature, module) in [
         ("vectors", "(func (drop (v128.const i32x4 0 0 0 0)))"),
-        ("relaxed vectors", "(func (drop (i8x16.relaxed_swizzle (v128.const i64x2 0 0) (v128.const i64x2 0 0))))"),
+        (
+            "relaxed vectors",
+            "(func (drop (i8x16.relaxed_swizzle (v128.const i64x2 0 0) (v128.const i64x2 0 0))))",
+        ),
         ("threads", "(memory 1 1 shared)"),
         ("atomics", "(memory 1) (func (drop (i32.atomic.load (i32.const 0))))"),
         ("64-bit memory", "(memory i64 1)"),
@@ -84,16 +96,20 @@ fn what_differs_between_machines_is_refused() {
 
 #[test]
 fn what_would_outgrow_a_stack_or_a_compiler_is_refused() {
-    let module = |content: &str| wat::parse_str(format!("(component (core module {content}))")).expect("good text");
+    let module = |content: &str| {
+        wat::parse_str(format!("(component (core module {content}))")).expect("good text")
+    };
     assert!(refusal(&module(&format!("(func (local {}))", "i64 ".repeat(101)))).contains("locals"));
     let deep = format!("(func {} {})", "(i32.const 1) ".repeat(400), "drop ".repeat(400));
     assert!(refusal(&module(&deep)).contains("values at once"));
     assert!(refusal(&module(&"(func)".repeat(20_001))).contains("functions"));
     let long = format!("(func {})", "nop ".repeat(300_000));
     assert!(refusal(&module(&long)).contains("limit"));
-    let many = wat::parse_str(format!("(component {})", "(core module)".repeat(5))).expect("good text");
+    let many =
+        wat::parse_str(format!("(component {})", "(core module)".repeat(5))).expect("good text");
     assert!(refusal(&many).contains("core modules"));
-    let nested = wat::parse_str(format!("{}{}", "(component ".repeat(6), ")".repeat(6))).expect("good text");
+    let nested =
+        wat::parse_str(format!("{}{}", "(component ".repeat(6), ")".repeat(6))).expect("good text");
     assert!(refusal(&nested).contains("nested"));
 }
 
@@ -107,14 +123,20 @@ fn guests_that_run_away_are_ended() {
         ),
         Code::OutOfFuel
     );
-    assert_eq!(drain("(loop $l (drop (memory.grow (i32.const 1))) (br $l)) unreachable"), Code::Trapped);
+    assert_eq!(
+        drain("(loop $l (drop (memory.grow (i32.const 1))) (br $l)) unreachable"),
+        Code::Trapped
+    );
     // Requesting pages costs fuel before it fails.
     assert_eq!(drain("(drop (memory.grow (i32.const 65535))) unreachable"), Code::OutOfFuel);
     assert_eq!(drain("(i32.div_s (i32.const 1) (i32.const 0))"), Code::Trapped);
     assert_eq!(drain("(i32.load (i32.const -1))"), Code::Trapped);
     // The guest returns an address outside of its memory, or an invalid value.
     assert_eq!(drain("(i32.const -8)"), Code::Trapped);
-    assert_eq!(drain("(i32.store8 (i32.const 2048) (i32.const 7)) (i32.const 2048)"), Code::Trapped);
+    assert_eq!(
+        drain("(i32.store8 (i32.const 2048) (i32.const 7)) (i32.const 2048)"),
+        Code::Trapped
+    );
     assert_eq!(drain("(loop $l (drop (call $now)) (br $l)) unreachable"), Code::OutOfFuel);
     let mutual = "(func $a (result i32) (call $b)) (func $b (result i32) (call $a))";
     assert_eq!(code_of("(call $a)", mutual), Code::Trapped);
@@ -130,7 +152,10 @@ fn guests_that_run_away_are_ended() {
 
 #[test]
 fn growth_beyond_the_maximum_that_a_module_declares_is_a_trap() {
-    let memory = common::with_call("(drop (memory.grow (i32.const 3))) (call $reply (i32.const 0) (i32.const 0))", "");
+    let memory = common::with_call(
+        "(drop (memory.grow (i32.const 3))) (call $reply (i32.const 0) (i32.const 0))",
+        "",
+    );
     let memory = common::capped(&memory);
     assert_eq!(code_of_component(&component(&memory)), Code::Trapped);
 
@@ -140,7 +165,12 @@ fn growth_beyond_the_maximum_that_a_module_declares_is_a_trap() {
     // The host allocates the arguments with the guest's own allocator.
     let mut bench = Bench::new();
     let plugin = bench.install(&component(&memory)).plugin;
-    bench.done(RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
+    bench.done(RecipeCommand::Activate {
+        instance: "basic".into(),
+        plugin,
+        config: Bytes::new(),
+        new: true,
+    });
     let ann = bench.open();
     let answer = bench.answer(ann, "echo", &"x".repeat(500_000));
     assert_eq!(answer.expect_err("the arguments don't fit").code, Code::Trapped);
@@ -148,8 +178,8 @@ fn growth_beyond_the_maximum_that_a_module_declares_is_a_trap() {
 
 #[test]
 fn frames_that_overflow_the_native_stack_are_a_trap() {
-    // Each value is computed before and after the recursive call. The compiler computes it once and keeps it in the
-    // frame, although the function never has more than three values at once.
+    // Each value is computed before and after the recursive call. The compiler computes it once and
+    // keeps it in the frame, although the function never has more than three values at once.
     let store_products = |from: u64| -> String {
         let store = |number: u64| {
             let product = format!("(i64.mul (local.get 0) (i64.const {}))", 2 * number + 1_001);
@@ -168,7 +198,9 @@ fn frames_that_overflow_the_native_stack_are_a_trap() {
     );
 
     let apply = std::thread::Builder::new().stack_size(quorate_plugin_host::STACK_BYTES);
-    let apply = apply.spawn(move || code_of("(call $wide (i64.const 1)) unreachable", &wide)).expect("a thread");
+    let apply = apply
+        .spawn(move || code_of("(call $wide (i64.const 1)) unreachable", &wide))
+        .expect("a thread");
     assert_eq!(apply.join().expect("the node doesn't stop"), Code::Trapped);
 }
 
@@ -176,7 +208,9 @@ fn frames_that_overflow_the_native_stack_are_a_trap() {
 fn guests_that_ask_too_much_are_ended() {
     // An event can have 64 KiB; one more byte ends the run.
     let emit = |bytes: u32| {
-        format!("(call $emit (i32.const 112) (i32.const 4) (i32.const 0) (i32.const {bytes})) unreachable")
+        format!(
+            "(call $emit (i32.const 112) (i32.const 4) (i32.const 0) (i32.const {bytes})) unreachable"
+        )
     };
     assert_eq!(code_of(&emit(65_536), ""), Code::Trapped);
     assert_eq!(code_of(&emit(65_537), ""), Code::LimitExceeded);
@@ -196,8 +230,8 @@ fn guests_that_ask_too_much_are_ended() {
 
 #[test]
 fn paths_do_not_leave_the_instance() {
-    // Calls create("<path>") and ignores the result, then replies. Whatever the path is, nothing outside of the
-    // instance changes.
+    // Calls create("<path>") and ignores the result, then replies. Whatever the path is, nothing
+    // outside of the instance changes.
     for path in ["..", "../x", "/x", "a/../../x", "@up/x", "status", "events/x", "a//b", ".", ""] {
         let mut bench = Bench::new();
         let stores: String = path
@@ -211,11 +245,20 @@ fn paths_do_not_leave_the_instance() {
             path.len()
         );
         let plugin = bench.install(&calling(&body, "")).plugin;
-        bench.done(RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
+        bench.done(RecipeCommand::Activate {
+            instance: "basic".into(),
+            plugin,
+            config: Bytes::new(),
+            new: true,
+        });
         let ann = bench.open();
         let before = bench.state.stats().znodes;
         let applied = bench.call(ann, "echo", "");
-        assert_eq!(reply(&applied), Ok(Reply::Called(Ok(Bytes::from_static(&[1])))), "{path:?} must be refused");
+        assert_eq!(
+            reply(&applied),
+            Ok(Reply::Called(Ok(Bytes::from_static(&[1])))),
+            "{path:?} must be refused"
+        );
         assert!(applied.changes.is_empty(), "{path:?}");
         assert_eq!(bench.state.stats().znodes, before, "{path:?}");
     }
@@ -229,9 +272,17 @@ fn a_nan_has_the_same_bits_everywhere() {
         (call $reply (i32.const 600) (i32.const 8))";
     let mut bench = Bench::new();
     let plugin = bench.install(&calling(body, "")).plugin;
-    bench.done(RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
+    bench.done(RecipeCommand::Activate {
+        instance: "basic".into(),
+        plugin,
+        config: Bytes::new(),
+        new: true,
+    });
     let ann = bench.open();
-    assert_eq!(bench.answer(ann, "echo", ""), Ok(Bytes::from_static(&[0, 0, 0xc0, 0x7f, 0, 0, 0xc0, 0x7f])));
+    assert_eq!(
+        bench.answer(ann, "echo", ""),
+        Ok(Bytes::from_static(&[0, 0, 0xc0, 0x7f, 0, 0, 0xc0, 0x7f]))
+    );
 }
 
 #[test]
@@ -239,13 +290,25 @@ fn a_thousand_instances_cost_what_they_hold() {
     let mut bench = Bench::quick();
     let plugin = bench.install(&component(BASIC)).plugin;
     for at in 0..1_000 {
-        bench.done(RecipeCommand::Activate { instance: format!("i{at}"), plugin, config: Bytes::new(), new: true });
+        bench.done(RecipeCommand::Activate {
+            instance: format!("i{at}"),
+            plugin,
+            config: Bytes::new(),
+            new: true,
+        });
     }
     let ann = bench.open();
-    let call = quorate_model::Call { instance: "i999".into(), method: "echo".into(), ..Default::default() };
-    assert_eq!(reply(&bench.write(ann, quorate_model::Write::Call(call))), Ok(Reply::Called(Ok(Bytes::new()))));
-    // When a session ends that no instance has used, the hooks of all instances run that want to know about every
-    // session, as many at once as the fuel allows.
+    let call = quorate_model::Call {
+        instance: "i999".into(),
+        method: "echo".into(),
+        ..Default::default()
+    };
+    assert_eq!(
+        reply(&bench.write(ann, quorate_model::Write::Call(call))),
+        Ok(Reply::Called(Ok(Bytes::new())))
+    );
+    // When a session ends that no instance has used, the hooks of all instances run that want to
+    // know about every session, as many at once as the fuel allows.
     bench.write(ann, quorate_model::Write::CloseSession);
     bench.state.invariants().expect("they hold");
 }
@@ -259,7 +322,13 @@ impl Recipes for Broken {
     }
     fn prepare(&self, _: PluginId, _: &Arc<[u8]>) {}
     fn forget(&self, _: PluginId) {}
-    fn run(&self, _: PluginId, _: &Arc<[u8]>, _: &Export, scope: Scope) -> (Scope, Result<Ran, NodeFault>) {
+    fn run(
+        &self,
+        _: PluginId,
+        _: &Arc<[u8]>,
+        _: &Export,
+        scope: Scope,
+    ) -> (Scope, Result<Ran, NodeFault>) {
         (scope, Err(NodeFault("no memory".into())))
     }
 }
@@ -269,8 +338,10 @@ fn rule_25_a_fault_of_the_node_is_never_recorded() {
     let mut bench = Bench::with_basic();
     let ann = bench.open();
     bench.recipes = Arc::new(Broken);
-    let stopped = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| bench.call(ann, "echo", "")));
-    let sentence = stopped.expect_err("the node stops").downcast_ref::<String>().cloned().expect("a sentence");
+    let stopped =
+        std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| bench.call(ann, "echo", "")));
+    let sentence =
+        stopped.expect_err("the node stops").downcast_ref::<String>().cloned().expect("a sentence");
     assert!(sentence.contains("no memory") && sentence.contains("basic"), "{sentence}");
 }
 

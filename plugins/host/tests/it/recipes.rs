@@ -1,11 +1,14 @@
-//! Tests of the state machine with the real engine: calls, parked calls, hooks, timers, events, and changes of
-//! instances. After every entry the invariants are checked, and the state is restored from a snapshot (`Bench::apply`).
+//! Tests of the state machine with the real engine: calls, parked calls, hooks, timers, events, and
+//! changes of instances. After every entry the invariants are checked, and the state is restored
+//! from a snapshot (`Bench::apply`).
 
 use bytes::Bytes;
-use quorate_model::{Acks, CallAnswer, Code, EventKind, Failure, Query, Reply, SessionId, Write, Zxid};
+use quorate_model::{
+    Acks, CallAnswer, Code, EventKind, Failure, Query, Reply, SessionId, Write, Zxid,
+};
 use quorate_tree::{
-    Body, FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_SIGNED_RECIPES, Origin, OriginReply, RecipeCommand, Subject,
-    recipe::SET_ASIDE_MAX,
+    Body, FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_SIGNED_RECIPES, Origin, OriginReply,
+    RecipeCommand, Subject, recipe::SET_ASIDE_MAX,
 };
 
 use crate::common;
@@ -20,7 +23,10 @@ fn a_call_answers_and_writes_only_if_it_succeeds() {
     let mut bench = Bench::with_basic();
     let ann = bench.open();
     assert_eq!(bench.answer(ann, "echo", "hello"), Ok(text("hello")));
-    assert_eq!(bench.answer(ann, "fail", "no luck"), Err(Failure { code: Code::Conflict, detail: "no luck".into() }));
+    assert_eq!(
+        bench.answer(ann, "fail", "no luck"),
+        Err(Failure { code: Code::Conflict, detail: "no luck".into() })
+    );
     let before = bench.state.digest();
     for (method, code) in [
         ("bad", Code::Trapped),
@@ -39,7 +45,10 @@ fn a_call_answers_and_writes_only_if_it_succeeds() {
     assert_eq!(reply(&bench.call(ann, "nothing", "")), Err(Code::UnknownMethod));
     let applied = bench.call(ann, "make", "x");
     assert_eq!(applied.changes.len(), 1);
-    assert_eq!(bench.state.stat("/quorate/recipes/basic/made").map(|stat| stat.czxid), Some(applied.zxid));
+    assert_eq!(
+        bench.state.stat("/quorate/recipes/basic/made").map(|stat| stat.czxid),
+        Some(applied.zxid)
+    );
 }
 
 #[test]
@@ -48,11 +57,16 @@ fn a_parked_call_is_answered_alone_and_kept_until_acknowledged() {
     let ann = bench.open();
     let bob = bench.open();
     assert_eq!(reply(&bench.call(ann, "park", "")), Ok(Reply::Parked));
-    assert_eq!(reply(&bench.write_as(ann, 1, call("park", ""))), Ok(Reply::Parked), "it never runs twice");
+    assert_eq!(
+        reply(&bench.write_as(ann, 1, call("park", ""))),
+        Ok(Reply::Parked),
+        "it never runs twice"
+    );
     let applied = bench.call(bob, "free", "yours");
     assert_eq!(reply(&applied), Ok(Reply::Called(Ok(text("1")))));
     assert_eq!(applied.completions, [(ann, 1, applied.zxid, Ok(text("yours")))]);
-    let answers: Vec<_> = bench.state.answered(ann).map(|(seq, zxid, answer)| (seq, zxid, answer.clone())).collect();
+    let answers: Vec<_> =
+        bench.state.answered(ann).map(|(seq, zxid, answer)| (seq, zxid, answer.clone())).collect();
     assert_eq!(answers, [(1, applied.zxid, Ok(text("yours")))]);
     let acks = Acks { calls: vec![1], ..Acks::default() };
     assert_eq!(reply(&bench.write(ann, Write::Acknowledge(acks))), Ok(Reply::Acknowledged));
@@ -108,10 +122,17 @@ fn a_session_takes_its_calls_along_and_its_hook_comes_before_newcomers() {
     bench.call(ann, "park", "");
     bench.call(bob, "park", "");
     assert_eq!(reply(&bench.call(ann, "own", "")), Ok(Reply::Called(Ok(text("0")))));
-    assert_eq!(bench.state.stat("/quorate/recipes/basic/own").map(|stat| stat.ephemeral_owner), Some(ann));
+    assert_eq!(
+        bench.state.stat("/quorate/recipes/basic/own").map(|stat| stat.ephemeral_owner),
+        Some(ann)
+    );
     let closed = bench.write(ann, Write::CloseSession);
     assert_eq!(bench.state.stat("/quorate/recipes/basic/own"), None);
-    assert_eq!(closed.completions, [(bob, 1, closed.zxid, Ok(text("gone")))], "the hook finds no call of ann's");
+    assert_eq!(
+        closed.completions,
+        [(bob, 1, closed.zxid, Ok(text("gone")))],
+        "the hook finds no call of ann's"
+    );
 }
 
 #[test]
@@ -128,7 +149,9 @@ fn hooks_that_trap_are_tried_again_and_suspend_at_last() {
     assert_eq!(bench.state.next_wake(), Some(0));
     // A call that arrives in the meantime waits until the hook has run.
     assert_eq!(reply(&bench.call(bob, "echo", "later")), Ok(Reply::Parked));
-    let status = |bench: &Bench| bench.state.view().instances().next().map(|instance| instance.facts.status_name());
+    let status = |bench: &Bench| {
+        bench.state.view().instances().next().map(|instance| instance.facts.status_name())
+    };
     assert_eq!(status(&bench), Some("degraded"));
     let mut answers = Vec::new();
     while bench.state.next_wake() == Some(0) {
@@ -145,7 +168,12 @@ fn hooks_that_trap_are_tried_again_and_suspend_at_last() {
 /// Activates a guest as the instance `basic`.
 fn activate(bench: &mut Bench, guest: &str) {
     let plugin = bench.install(&common::component(guest)).plugin;
-    bench.done(RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: false });
+    bench.done(RecipeCommand::Activate {
+        instance: "basic".into(),
+        plugin,
+        config: Bytes::new(),
+        new: false,
+    });
 }
 
 /// Returns an instance at a feature level, after the call that makes the guest's hooks fail.
@@ -158,9 +186,11 @@ fn with_failing_hooks(level: u32, guest: &str) -> Bench {
     bench
 }
 
-/// Returns `basic` with hooks that return the error `limit` at once, which is much faster than using up all fuel.
+/// Returns `basic` with hooks that return the error `limit` at once, which is much faster than
+/// using up all fuel.
 fn over_a_limit() -> String {
-    let failure = "(i32.store8 (i32.const 2048) (i32.const 1)) (i32.store8 (i32.const 2052) (i32.const 7))
+    let failure =
+        "(i32.store8 (i32.const 2048) (i32.const 1)) (i32.store8 (i32.const 2052) (i32.const 7))
         (i64.store (i32.const 2056) (i64.const 0)) (return (i32.const 2048))";
     common::BASIC.replace("(call $check)", failure)
 }
@@ -194,17 +224,28 @@ fn a_hook_that_exceeds_its_largest_budget_is_set_aside_until_an_upgrade() {
     bench.call(bob, "park", "");
     let ann = end_an_owner(&mut bench);
 
-    assert_eq!(reply(&bench.call(bob, "echo", "waits")), Ok(Reply::Parked), "the hook comes first while it is tried");
+    assert_eq!(
+        reply(&bench.call(bob, "echo", "waits")),
+        Ok(Reply::Parked),
+        "the hook comes first while it is tried"
+    );
     assert_eq!(run_pending(&mut bench), [Ok(text("waits"))]);
     assert_eq!(bench.answer(bob, "echo", "runs"), Ok(text("runs")));
     let problem = bench.state.instance_problems().pop().expect("it is reported");
-    assert_eq!((problem.status, problem.fault, problem.runs_calls), ("degraded", Some(Code::OutOfFuel), true));
+    assert_eq!(
+        (problem.status, problem.fault, problem.runs_calls),
+        ("degraded", Some(Code::OutOfFuel), true)
+    );
     assert_eq!(problem.hook, Some(format!("the end of session {ann}")));
 
     bench.done(RecipeCommand::Resume { instance: "basic".into() });
     assert_eq!(status_and_set_aside(&bench), ("active", 0));
     assert_eq!(run_pending(&mut bench), []);
-    assert_eq!(status_and_set_aside(&bench), ("degraded", 1), "it has failed again, and is still kept");
+    assert_eq!(
+        status_and_set_aside(&bench),
+        ("degraded", 1),
+        "it has failed again, and is still kept"
+    );
 
     // The hook of the corrected version answers the call that has waited all the time.
     activate(&mut bench, &common::BASIC.replace("(call $check)", ""));
@@ -243,7 +284,10 @@ fn an_instance_without_room_for_another_failed_hook_is_suspended_and_loses_none(
     run_pending(&mut bench);
     assert_eq!(status_and_set_aside(&bench), ("suspended", SET_ASIDE_MAX));
     bench.done(RecipeCommand::Resume { instance: "basic".into() });
-    assert_eq!(bench.state.instance("basic").map(|instance| instance.pending), Some(SET_ASIDE_MAX + 1));
+    assert_eq!(
+        bench.state.instance("basic").map(|instance| instance.pending),
+        Some(SET_ASIDE_MAX + 1)
+    );
 }
 
 #[test]
@@ -260,15 +304,19 @@ fn a_hook_without_fuel_suspends_its_instance_in_logs_of_older_releases() {
 
 #[test]
 fn a_guard_ends_with_the_znode_that_it_depends_on() {
-    for (level, after_its_end) in [(FEATURE_LEVEL_BOUNDED_HOOKS, false), (FEATURE_LEVEL_BOUNDED_HOOKS - 1, true)] {
+    for (level, after_its_end) in
+        [(FEATURE_LEVEL_BOUNDED_HOOKS, false), (FEATURE_LEVEL_BOUNDED_HOOKS - 1, true)]
+    {
         let mut bench = Bench::with_basic();
         bench.apply(Body::SetFeature { level, origin: Origin::default() });
         let ann = bench.open();
         let bob = bench.open();
         bench.call(ann, "own", "");
         let token = bench.call(bob, "make", "quorate:depends-on:own").zxid;
-        let guard =
-            Write::Multi(vec![quorate_model::Step::Guard { path: "/quorate/recipes/basic/made".into(), token }]);
+        let guard = Write::Multi(vec![quorate_model::Step::Guard {
+            path: "/quorate/recipes/basic/made".into(),
+            token,
+        }]);
         let holds = |bench: &mut Bench| reply(&bench.write(bob, guard.clone())).is_ok();
         assert!(holds(&mut bench));
 
@@ -285,10 +333,16 @@ fn events_and_notices_are_told_and_dropped_with_a_trap() {
     let ann = bench.open();
     let applied = bench.call(ann, "tell", "hear");
     let event = &applied.changes[0];
-    assert_eq!((event.kind, &*event.path), (EventKind::Emitted, "/quorate/recipes/basic/events/news"));
+    assert_eq!(
+        (event.kind, &*event.path),
+        (EventKind::Emitted, "/quorate/recipes/basic/events/news")
+    );
     assert_eq!(event.payload, Some(text("hear")));
     assert_eq!(applied.notices.len(), 1);
-    assert_eq!(bench.state.notices(ann).map(|notice| notice.payload).collect::<Vec<_>>(), [Some(text("hear"))]);
+    assert_eq!(
+        bench.state.notices(ann).map(|notice| notice.payload).collect::<Vec<_>>(),
+        [Some(text("hear"))]
+    );
     let acks = Acks { calls: Vec::new(), notices: (applied.zxid, 0) };
     bench.write(ann, Write::Acknowledge(acks));
     assert_eq!(bench.state.notices(ann).count(), 0);
@@ -306,7 +360,11 @@ fn ordinary_writes_do_not_reach_into_instances() {
     bench.call(ann, "make", "x");
     let path = |rest: &str| format!("/quorate/recipes{rest}");
     let create = |path: String| {
-        Write::Create(quorate_model::Create { path, acl: quorate_model::Acl::open(), ..Default::default() })
+        Write::Create(quorate_model::Create {
+            path,
+            acl: quorate_model::Acl::open(),
+            ..Default::default()
+        })
     };
     for write in [
         create(path("/basic/y")),
@@ -320,7 +378,8 @@ fn ordinary_writes_do_not_reach_into_instances() {
     ] {
         assert_eq!(reply(&bench.write(ann, write.clone())), Err(Code::NoAuth), "{write:?}");
     }
-    let guard = |token| Write::Multi(vec![quorate_model::Step::Guard { path: path("/basic/made"), token }]);
+    let guard =
+        |token| Write::Multi(vec![quorate_model::Step::Guard { path: path("/basic/made"), token }]);
     let token = bench.state.stat(&path("/basic/made")).expect("made above").czxid;
     assert!(reply(&bench.write(ann, guard(token))).is_ok());
     assert_eq!(reply(&bench.write(ann, guard(Zxid(token.0 + 1)))), Err(Code::GuardFailed));
@@ -333,7 +392,11 @@ fn queries_see_and_change_nothing() {
     bench.call(ann, "make", "there");
     let query_result = |bench: &Bench, method: &str| {
         let query = Query { instance: "basic".into(), method: method.into(), args: Bytes::new() };
-        bench.state.view().run_query(&bench.host, &Subject::default(), &query).expect("this node is well")
+        bench
+            .state
+            .view()
+            .run_query(&bench.host, &Subject::default(), &query)
+            .expect("this node is well")
     };
     assert_eq!(query_result(&bench, "look"), Ok(Ok(text("there"))));
     assert_eq!(query_result(&bench, "echo"), Err(Code::Unsupported.into()));
@@ -345,16 +408,25 @@ fn an_instance_is_deactivated_rolled_back_and_removed() {
     let mut bench = Bench::with_basic();
     let ann = bench.open();
     let bob = bench.open();
-    let first = bench.state.view().instances().next().and_then(|one| one.facts.plugin).expect("active");
-    let other = bench.install(&common::component(&common::BASIC.replace("\"basic1.0.0\"", "\"basic2.0.0\"")));
+    let first =
+        bench.state.view().instances().next().and_then(|one| one.facts.plugin).expect("active");
+    let other = bench
+        .install(&common::component(&common::BASIC.replace("\"basic1.0.0\"", "\"basic2.0.0\"")));
     assert_ne!(other.plugin, first);
-    let activate =
-        |plugin| RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: false };
+    let activate = |plugin| RecipeCommand::Activate {
+        instance: "basic".into(),
+        plugin,
+        config: Bytes::new(),
+        new: false,
+    };
     bench.call(ann, "park", "");
     bench.done(activate(other.plugin));
     bench.done(activate(first));
     let now = bench.state.view().instances().next().expect("one");
-    assert_eq!((now.facts.plugin, now.facts.previous, now.parked), (Some(first), Some(other.plugin), 1));
+    assert_eq!(
+        (now.facts.plugin, now.facts.previous, now.parked),
+        (Some(first), Some(other.plugin), 1)
+    );
     assert!(matches!(
         bench.order(RecipeCommand::RemovePlugin { plugin: first }),
         OriginReply::Failed(Failure { code: Code::Conflict, .. })
@@ -364,8 +436,10 @@ fn an_instance_is_deactivated_rolled_back_and_removed() {
     bench.done(activate(first));
     assert_eq!(bench.answer(bob, "free", "back"), Ok(text("1")));
     bench.call(ann, "park", "");
-    let removed = bench
-        .apply(Body::Recipe { order: RecipeCommand::Remove { instance: "basic".into() }, origin: Default::default() });
+    let removed = bench.apply(Body::Recipe {
+        order: RecipeCommand::Remove { instance: "basic".into() },
+        origin: Default::default(),
+    });
     assert_eq!(removed.completions, [(ann, 2, removed.zxid, Err(Code::UnknownInstance.into()))]);
     assert_eq!(bench.state.stat("/quorate/recipes/basic"), None);
     bench.done(RecipeCommand::RemovePlugin { plugin: first });
@@ -389,16 +463,26 @@ fn a_restored_state_tells_its_recipes_that_all_sessions_are_gone() {
 #[test]
 fn a_migration_of_many_steps_takes_many_entries() {
     let mut bench = Bench::with_basic();
-    bench.apply(Body::SetFeature { level: FEATURE_LEVEL_SIGNED_RECIPES, origin: Origin::default() });
+    bench
+        .apply(Body::SetFeature { level: FEATURE_LEVEL_SIGNED_RECIPES, origin: Origin::default() });
     let ann = bench.open();
     bench.call(ann, "make", "there");
-    let activate =
-        |plugin| RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: false };
+    let activate = |plugin| RecipeCommand::Activate {
+        instance: "basic".into(),
+        plugin,
+        config: Bytes::new(),
+        new: false,
+    };
     let query_result = |bench: &Bench| {
         let query = Query { instance: "basic".into(), method: "look".into(), args: Bytes::new() };
-        bench.state.view().run_query(&bench.host, &Subject::default(), &query).expect("this node is well")
+        bench
+            .state
+            .view()
+            .run_query(&bench.host, &Subject::default(), &query)
+            .expect("this node is well")
     };
-    let status = |bench: &Bench| bench.state.view().instances().next().expect("one").facts.status_name();
+    let status =
+        |bench: &Bench| bench.state.view().instances().next().expect("one").facts.status_name();
     for traps in [true, false] {
         let moving = bench.install(&common::component(&common::moving(traps)));
         bench.done(activate(moving.plugin));
@@ -424,6 +508,10 @@ fn a_migration_of_many_steps_takes_many_entries() {
         assert_eq!((status(&bench), found.facts.plugin == Some(moving.plugin)), ("active", !traps));
         assert_eq!(found.facts.last_fault, traps.then_some(Code::Trapped));
         assert_eq!(bench.state.stat("/quorate/recipes/basic/mAA").is_some(), !traps);
-        assert_eq!(bench.state.stat("/quorate/recipes/basic/mMH").is_some(), !traps, "the last of them");
+        assert_eq!(
+            bench.state.stat("/quorate/recipes/basic/mMH").is_some(),
+            !traps,
+            "the last of them"
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Tests that a run can't tell a reset instance from a new one: the same calls give the same results, fuel and state on
-//! an engine that reuses instances and on one that doesn't.
+//! Tests that a run can't tell a reset instance from a new one: the same calls give the same
+//! results, fuel and state on an engine that reuses instances and on one that doesn't.
 
 use std::{
     fs,
@@ -24,12 +24,18 @@ fn record(host: &Host, component: &[u8], script: &impl Fn(&mut Bench)) -> String
     let mut bench = Bench::quick();
     (bench.host, bench.recipes) = (host.clone(), recorder.clone());
     let plugin = bench.install(component).plugin;
-    bench.done(RecipeCommand::Activate { instance: "basic".into(), plugin, config: Bytes::new(), new: true });
+    bench.done(RecipeCommand::Activate {
+        instance: "basic".into(),
+        plugin,
+        config: Bytes::new(),
+        new: true,
+    });
     script(&mut bench);
     format!("{}{}", recorder.lines.lock().expect("one thread"), bench.state.digest())
 }
 
-/// Runs a script on `host`, and with a new instance for each run. Returns the number of instances that `host` has kept.
+/// Runs a script on `host`, and with a new instance for each run. Returns the number of instances
+/// that `host` has kept.
 fn compare(host: &Host, component: &[u8], script: impl Fn(&mut Bench)) -> usize {
     let plain = Host::without_reuse(Arc::new(|_, _, _| {})).expect("this machine runs components");
     assert_eq!(record(host, component, &script), record(&plain, component, &script));
@@ -47,7 +53,10 @@ fn repeat(bench: &mut Bench) {
 /// Returns a guest that replies with the number that `read` gives, and then runs `change`.
 fn guest(items: &str, read: &str, change: &str) -> String {
     let reply = "(i32.store (i32.const 4096) (local.get $seen)) (call $reply (i32.const 4096) (i32.const 4))";
-    with_call(&format!("(local $seen i32) (local $at i32) (local.set $seen {read}) {change} {reply}"), items)
+    with_call(
+        &format!("(local $seen i32) (local $at i32) (local.set $seen {read}) {change} {reply}"),
+        items,
+    )
 }
 
 #[test]
@@ -65,7 +74,11 @@ fn nothing_stays_in_memory_or_globals() {
         guest(r#"(data (i32.const 131069) "end") (data (i32.const 131070) "\00")"#, checksum, fill),
         guest(globals, sum, "(global.set $a (i64.const 9)) (global.set $b (f64.const 7))"),
     ] {
-        assert_eq!(compare(&new_host(), &component(&text), repeat), 1, "the instance is used again");
+        assert_eq!(
+            compare(&new_host(), &component(&text), repeat),
+            1,
+            "the instance is used again"
+        );
     }
 }
 
@@ -133,8 +146,8 @@ impl Cache for Program {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "precompiled code is for Linux")]
 fn the_precompiled_lock_is_reused_with_the_same_results_and_fuel() {
-    let lock =
-        fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../recipes/lock/lock.wasm")).expect("it is committed");
+    let lock = fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../recipes/lock/lock.wasm"))
+        .expect("it is committed");
     let host = new_host();
     let (plugin, code) = precompile(&lock).expect("it compiles");
     host.keep_compiled(Arc::new(Program(plugin, code)));

@@ -1,6 +1,6 @@
-//! Tests the committed components of the standard recipes and examples on the real engine: each is admitted, becomes an
-//! instance and does its job. Their logic is tested with their sources. This tests the bytes, the contract, and whether
-//! the host does what they expect.
+//! Tests the committed components of the standard recipes and examples on the real engine: each is
+//! admitted, becomes an instance and does its job. Their logic is tested with their sources. This
+//! tests the bytes, the contract, and whether the host does what they expect.
 
 use std::{fs, path::Path};
 
@@ -39,7 +39,12 @@ impl Tried {
 
     fn call(&mut self, session: SessionId, method: &str, args: &str) -> Applied {
         let args = Bytes::copy_from_slice(args.as_bytes());
-        let call = Call { instance: self.instance.clone(), method: method.into(), args, ..Call::default() };
+        let call = Call {
+            instance: self.instance.clone(),
+            method: method.into(),
+            args,
+            ..Call::default()
+        };
         self.bench.write(session, Write::Call(call))
     }
 
@@ -65,8 +70,12 @@ impl Tried {
     fn query(&self, method: &str, args: &str) -> String {
         let args = Bytes::copy_from_slice(args.as_bytes());
         let query = Query { instance: self.instance.clone(), method: method.into(), args };
-        let result = self.bench.state.view().run_query(&self.bench.host, &Subject::default(), &query);
-        let answer = result.expect("this node is well").expect("the query is known").expect("it is answered");
+        let result =
+            self.bench.state.view().run_query(&self.bench.host, &Subject::default(), &query);
+        let answer = result
+            .expect("this node is well")
+            .expect("the query is known")
+            .expect("it is answered");
         String::from_utf8(answer.to_vec()).expect("text")
     }
 
@@ -79,7 +88,9 @@ impl Tried {
 
 /// Returns the answers to parked calls in an entry.
 fn answered(applied: &Applied) -> Vec<(SessionId, String)> {
-    let text = |answer: &CallAnswer| String::from_utf8(answer.clone().expect("answered well").to_vec()).expect("text");
+    let text = |answer: &CallAnswer| {
+        String::from_utf8(answer.clone().expect("answered well").to_vec()).expect("text")
+    };
     applied.completions.iter().map(|(session, _, _, answer)| (*session, text(answer))).collect()
 }
 
@@ -90,14 +101,21 @@ fn the_lock_hands_over_in_the_entry_of_the_release_and_of_the_death() {
     let mine = r#"{"key":"a","holder":"h"}"#;
     let first = t.reply(ann, "acquire", mine);
     let path = format!("k/a/h{}.h", ann.0);
-    let stat = t.bench.state.stat(&format!("/quorate/recipes/lock/{path}")).expect("the grant is a znode");
-    assert_eq!(first, format!(r#"{{"mode":"exclusive","paths":["{path}"],"token":{}}}"#, stat.czxid.0));
+    let stat =
+        t.bench.state.stat(&format!("/quorate/recipes/lock/{path}")).expect("the grant is a znode");
+    assert_eq!(
+        first,
+        format!(r#"{{"mode":"exclusive","paths":["{path}"],"token":{}}}"#, stat.czxid.0)
+    );
     assert_eq!(stat.czxid.0, t.bench.index, "the token is the zxid of the grant");
     t.parks(bob, "acquire", mine);
     t.parks(eve, "acquire", r#"{"key":"a","holder":"h","wait-ms":60000}"#);
     let freed = t.call(ann, "release", mine);
     let granted = answered(&freed);
-    assert!(granted[0].0 == bob && granted[0].1.contains(&format!(r#""token":{}"#, freed.zxid.0)), "{granted:?}");
+    assert!(
+        granted[0].0 == bob && granted[0].1.contains(&format!(r#""token":{}"#, freed.zxid.0)),
+        "{granted:?}"
+    );
     assert_eq!(t.refused(ann, "release", mine), Code::NotOwner);
     let closed = t.bench.write(bob, Write::CloseSession);
     let granted = answered(&closed);
@@ -141,7 +159,9 @@ fn the_election_elects_the_highest_priority_and_tells_it() {
     let mut t = Tried::standard("election");
     let [ann, bob, eve] = [(); 3].map(|()| t.bench.open());
     let first = t.call(ann, "campaign", r#"{"key":"web","holder":"h","data":"host-1"}"#);
-    let emitted = |applied: &Applied| applied.changes.iter().any(|change| change.path.contains("/events/web"));
+    let emitted = |applied: &Applied| {
+        applied.changes.iter().any(|change| change.path.contains("/events/web"))
+    };
     assert!(emitted(&first), "{:?}", first.changes);
     t.parks(bob, "campaign", r#"{"key":"web","holder":"h"}"#);
     t.parks(eve, "campaign", r#"{"key":"web","holder":"h","priority":7}"#);
@@ -201,7 +221,11 @@ fn the_largest_items_fit_the_fuel_of_a_call() {
         t.reply(ann, "put", &format!(r#"{{"key":"jobs","data":"{large}"}}"#));
         assert!(t.reply(ann, "take", r#"{"key":"jobs","max":24}"#).contains(&large));
         assert_eq!(
-            t.refused(ann, "put", &format!(r#"{{"key":"jobs","data":"{large}{}"}}"#, "y".repeat(2_000))),
+            t.refused(
+                ann,
+                "put",
+                &format!(r#"{{"key":"jobs","data":"{large}{}"}}"#, "y".repeat(2_000))
+            ),
             Code::BadArguments
         );
     }
@@ -233,7 +257,11 @@ fn the_group_keeps_a_stable_member() {
     );
     t.bench.write(bob, Write::CloseSession);
     let expired = t.wake(1000);
-    assert!(expired.changes.iter().any(|change| change.path.contains("/events/w")), "{:?}", expired.changes);
+    assert!(
+        expired.changes.iter().any(|change| change.path.contains("/events/w")),
+        "{:?}",
+        expired.changes
+    );
     assert_eq!(t.query("members", r#"{"group":"w"}"#), r#"{"members":[]}"#);
 }
 

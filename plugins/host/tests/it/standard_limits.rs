@@ -1,8 +1,9 @@
 //! Whatever a standard recipe accepts, it can also hand over, list and clean up.
 //!
-//! Each test draws sizes up to all documented limits together, lets sessions end, and fails if any run of the committed
-//! component exceeds its budget. The same scenarios run with the components of 0.1.0, whose hooks the host has to split.
-//! Not here: the recipe `assignment`, and the logic of the recipes, which is tested with their sources.
+//! Each test draws sizes up to all documented limits together, lets sessions end, and fails if any
+//! run of the committed component exceeds its budget. The same scenarios run with the components of
+//! 0.1.0, whose hooks the host has to split. Not here: the recipe `assignment`, and the logic of
+//! the recipes, which is tested with their sources.
 
 mod draw;
 mod instance;
@@ -19,7 +20,8 @@ const SEEDS: u64 = 16;
 const ITEM_MAX_BYTES: usize = 32 * 1024;
 const BATCH_MAX_BYTES: usize = 16 * 1024;
 
-/// Runs a scenario with each seed on a new instance. Afterwards all sessions end, and only `left` znodes may remain.
+/// Runs a scenario with each seed on a new instance. Afterwards all sessions end, and only `left`
+/// znodes may remain.
 fn for_each_seed(recipe: &str, left: usize, scenario: impl Fn(&mut Instance, &mut Draw)) {
     for seed in 0..SEEDS {
         let mut instance = Instance::standard(recipe, seed);
@@ -35,7 +37,11 @@ fn a_lock_is_handed_over_and_cleaned_up_at_all_its_limits() {
         let keys = draw.keys(40);
         let owner = lock.open();
         for key in &keys {
-            lock.call(owner, "acquire", json!({"key": key, "holder": draw.holder(), "meta": draw.meta()}));
+            lock.call(
+                owner,
+                "acquire",
+                json!({"key": key, "holder": draw.holder(), "meta": draw.meta()}),
+            );
         }
 
         // Readers of one key, a waiter for each key, and waiters for many keys.
@@ -88,7 +94,11 @@ fn a_release_serves_a_long_line_of_large_readers() {
         lock.call(writer, "acquire", json!({"keys": keys, "holder": "w", "meta": draw.meta()}));
         for key in keys.iter().cycle().take(draw.size(100)) {
             let meta = draw.meta();
-            lock.park(readers, "acquire", json!({"key": key, "holder": draw.holder(), "mode": "shared", "meta": meta}));
+            lock.park(
+                readers,
+                "acquire",
+                json!({"key": key, "holder": draw.holder(), "mode": "shared", "meta": meta}),
+            );
         }
 
         lock.call(writer, "release", json!({"keys": keys, "holder": "w"}));
@@ -132,14 +142,29 @@ fn an_election_is_handed_over_and_cleaned_up_at_all_its_limits() {
         let keys = draw.keys(40);
         let [leader, second, others] = [(); 3].map(|()| election.open());
         for key in &keys {
-            election.call(leader, "campaign", json!({"key": key, "holder": "first", "data": draw.meta()}));
-            election.park(second, "campaign", json!({"key": key, "holder": "second", "data": draw.meta()}));
+            election.call(
+                leader,
+                "campaign",
+                json!({"key": key, "holder": "first", "data": draw.meta()}),
+            );
+            election.park(
+                second,
+                "campaign",
+                json!({"key": key, "holder": "second", "data": draw.meta()}),
+            );
         }
         let candidates: Vec<String> = (0..draw.size(60)).map(|_| draw.holder()).collect();
         for holder in &candidates {
-            election.park(others, "campaign", json!({"key": keys[0], "holder": holder, "data": draw.meta()}));
+            election.park(
+                others,
+                "campaign",
+                json!({"key": keys[0], "holder": holder, "data": draw.meta()}),
+            );
         }
-        assert_eq!(election.list("candidates", json!({"key": keys[0]})).len(), candidates.len() + 1);
+        assert_eq!(
+            election.list("candidates", json!({"key": keys[0]})).len(),
+            candidates.len() + 1
+        );
 
         election.close(leader);
         for key in &keys {
@@ -147,8 +172,16 @@ fn an_election_is_handed_over_and_cleaned_up_at_all_its_limits() {
         }
 
         let last = candidates.last().expect("there are candidates");
-        election.call(second, "proclaim", json!({"key": keys[0], "holder": "second", "data": draw.meta()}));
-        let reply = election.call(second, "hand-over", json!({"key": keys[0], "holder": "second", "to": last}));
+        election.call(
+            second,
+            "proclaim",
+            json!({"key": keys[0], "holder": "second", "data": draw.meta()}),
+        );
+        let reply = election.call(
+            second,
+            "hand-over",
+            json!({"key": keys[0], "holder": "second", "to": last}),
+        );
         assert_eq!(reply["leader"]["holder"], *last);
         election.call(second, "depose", json!({"key": keys[0], "reason": draw.meta()}));
     });
@@ -160,7 +193,11 @@ fn an_election_passes_over_hundreds_of_candidates_that_have_given_up() {
     let [leader, impatient, patient] = [(); 3].map(|()| election.open());
     election.call(leader, "campaign", json!({"key": "e", "holder": "first"}));
     for number in 0..600 {
-        election.park(impatient, "campaign", json!({"key": "e", "holder": number.to_string(), "wait-ms": 1000}));
+        election.park(
+            impatient,
+            "campaign",
+            json!({"key": "e", "holder": number.to_string(), "wait-ms": 1000}),
+        );
     }
     election.park(patient, "campaign", json!({"key": "e", "holder": "last"}));
 
@@ -188,13 +225,23 @@ fn a_group_is_listed_and_cleaned_up_at_all_its_limits() {
         }
         group.call(first, "join", member(draw, &names[0], &ids[0], Some(60_000)));
         group.call(first, "update", member(draw, &names[0], &ids[0], None));
-        assert_eq!(group.list("members", json!({"group": names[0], "tag": tags.last()})).len(), ids.len());
-        assert_eq!(group.list("members", json!({"group": names[0], "tag": "nobody has it"})).len(), 0);
+        assert_eq!(
+            group.list("members", json!({"group": names[0], "tag": tags.last()})).len(),
+            ids.len()
+        );
+        assert_eq!(
+            group.list("members", json!({"group": names[0], "tag": "nobody has it"})).len(),
+            0
+        );
         assert_eq!(group.list("groups", json!({})).len(), names.len());
 
         group.close(first);
         group.call(second, "join", member(draw, &names[0], &ids[0], Some(60_000)));
-        group.call(second, "expel", json!({"group": names[0], "id": ids[0], "reason": draw.meta()}));
+        group.call(
+            second,
+            "expel",
+            json!({"group": names[0], "id": ids[0], "reason": draw.meta()}),
+        );
         group.advance(60_000);
     });
 }
@@ -231,16 +278,22 @@ fn a_queue_returns_the_items_of_a_session_at_all_its_limits() {
             queue.call(producer, "put", json!({"key": key, "items": items}));
             for _ in 0..draw.size(34) {
                 items.push(json!({"data": draw.value(ITEM_MAX_BYTES)}));
-                queue.call(producer, "put", json!({"key": key, "data": items.last().map(|item| &item["data"])}));
+                queue.call(
+                    producer,
+                    "put",
+                    json!({"key": key, "data": items.last().map(|item| &item["data"])}),
+                );
             }
 
             let taken = take_all(queue, first, key);
-            let data = |items: &[Value]| items.iter().map(|item| item["data"].clone()).collect::<Vec<_>>();
+            let data =
+                |items: &[Value]| items.iter().map(|item| item["data"].clone()).collect::<Vec<_>>();
             assert!(data(&taken) == data(&items), "the items come back as they were put");
             sent.push(items.len());
         }
 
-        // The items return three times: with their session, by their timeout, and as dead letters with a session.
+        // The items return three times: with their session, by their timeout, and as dead letters
+        // with a session.
         queue.close(first);
         for (key, count) in keys.iter().zip(&sent) {
             assert_eq!(take_all(queue, second, key).len(), *count);
@@ -260,7 +313,8 @@ fn a_queue_returns_the_items_of_a_session_at_all_its_limits() {
 
             let taken = take_all(queue, producer, key);
             for items in taken.chunks(24) {
-                let items: Vec<Value> = items.iter().map(|it| json!({"id": it["id"], "token": it["token"]})).collect();
+                let items: Vec<Value> =
+                    items.iter().map(|it| json!({"id": it["id"], "token": it["token"]})).collect();
                 queue.call(producer, "ack", json!({"key": key, "items": items}));
             }
             queue.call(producer, "delete", json!({"key": key}));
@@ -273,20 +327,36 @@ fn a_full_queue_serves_waiting_putters_and_takers_at_all_its_limits() {
     for_each_seed("queue", 1, |queue, draw| {
         let key = draw.keys(1).remove(0);
         let [producer, worker] = [(); 2].map(|()| queue.open());
-        queue.call(producer, "configure", json!({"key": key, "max": 1, "attempts": 1, "dead-max": 1}));
+        queue.call(
+            producer,
+            "configure",
+            json!({"key": key, "max": 1, "attempts": 1, "dead-max": 1}),
+        );
         queue.call(producer, "put", json!({"key": key, "data": draw.value(ITEM_MAX_BYTES)}));
         let first = take_all(queue, worker, &key).remove(0);
         queue.call(producer, "configure", json!({"key": key, "max": 24}));
-        queue.call(producer, "put", json!({"key": key, "items": vec![json!({"data": 0, "delay-ms": 10}); 23]}));
+        queue.call(
+            producer,
+            "put",
+            json!({"key": key, "items": vec![json!({"data": 0, "delay-ms": 10}); 23]}),
+        );
 
         let mut count = 23;
         for _ in 0..draw.size(5) {
             let items = batch(draw);
             count += items.len();
-            queue.park(producer, "put", json!({"key": key, "items": items, "holder": draw.holder()}));
+            queue.park(
+                producer,
+                "put",
+                json!({"key": key, "items": items, "holder": draw.holder()}),
+            );
         }
         for _ in 0..count {
-            queue.park(worker, "take", json!({"key": key, "max": draw.size(24), "holder": draw.holder()}));
+            queue.park(
+                worker,
+                "take",
+                json!({"key": key, "max": draw.size(24), "holder": draw.holder()}),
+            );
         }
 
         queue.call(
@@ -311,7 +381,11 @@ fn a_session_with_items_of_many_queues_ends() {
         let [producer, worker] = [(); 2].map(|()| queue.open());
         for key in &keys {
             queue.call(producer, "configure", json!({"key": key, "attempts": 1, "dead-max": 0}));
-            queue.call(producer, "put", json!({"key": key, "data": draw.value(ITEM_MAX_BYTES), "dedup": key}));
+            queue.call(
+                producer,
+                "put",
+                json!({"key": key, "data": draw.value(ITEM_MAX_BYTES), "dedup": key}),
+            );
             take_all(queue, worker, key);
         }
 
@@ -328,8 +402,16 @@ fn barriers_are_answered_and_cleaned_up_at_all_their_limits() {
         let keys = draw.keys(40);
         let [early, crowd] = [(); 2].map(|()| barrier.open());
         for key in &keys {
-            barrier.park(early, "wait", json!({"key": key, "holder": draw.holder(), "parties": 10_000}));
-            barrier.park(early, "enter", json!({"key": key, "holder": draw.holder(), "parties": 10_000}));
+            barrier.park(
+                early,
+                "wait",
+                json!({"key": key, "holder": draw.holder(), "parties": 10_000}),
+            );
+            barrier.park(
+                early,
+                "enter",
+                json!({"key": key, "holder": draw.holder(), "parties": 10_000}),
+            );
             barrier.call(early, "close", json!({"key": key, "ephemeral": true}));
             barrier.park(crowd, "pass", json!({"key": key}));
         }
@@ -341,9 +423,17 @@ fn barriers_are_answered_and_cleaned_up_at_all_their_limits() {
         for method in ["wait", "enter", "leave"] {
             let parties = (method != "leave").then_some(holders.len());
             for holder in others {
-                barrier.park(crowd, method, json!({"key": keys[0], "holder": holder, "parties": parties}));
+                barrier.park(
+                    crowd,
+                    method,
+                    json!({"key": keys[0], "holder": holder, "parties": parties}),
+                );
             }
-            barrier.call(crowd, method, json!({"key": keys[0], "holder": last, "parties": parties}));
+            barrier.call(
+                crowd,
+                method,
+                json!({"key": keys[0], "holder": last, "parties": parties}),
+            );
             assert_eq!(barrier.parked(), 0, "{method}");
         }
     });
@@ -375,7 +465,11 @@ fn a_large_item_in_another_encoding_is_stored_as_it_was_written() {
 #[test]
 fn a_put_with_more_than_the_documented_size_succeeds_or_names_the_limit() {
     for seed in 0..SEEDS {
-        let mut queue = Instance::new("queue", "../recipes/queue/queue.wasm", quorate_tree::FEATURE_LEVEL_LATEST);
+        let mut queue = Instance::new(
+            "queue",
+            "../recipes/queue/queue.wasm",
+            quorate_tree::FEATURE_LEVEL_LATEST,
+        );
         let mut draw = Draw::new(seed);
         let session = queue.open();
         let item = |_| json!({"data": draw.value(ITEM_MAX_BYTES / 24), "dedup": draw.keys(1)[0]});
@@ -384,7 +478,9 @@ fn a_put_with_more_than_the_documented_size_succeeds_or_names_the_limit() {
         match queue.send(session, "put", &put.to_string()) {
             Ok(Reply::Called(Ok(_))) => {}
             // Plain text always fits.
-            Ok(Reply::Called(Err(why))) if seed > 0 => assert!(why.detail.contains("limit 16384"), "{seed}: {why}"),
+            Ok(Reply::Called(Err(why))) if seed > 0 => {
+                assert!(why.detail.contains("limit 16384"), "{seed}: {why}")
+            }
             other => panic!("seed {seed}: {other:?}"),
         }
     }

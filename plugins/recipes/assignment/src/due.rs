@@ -14,7 +14,8 @@ pub(crate) enum Due {
     Grace { group: String, id: String },
     /// The time for these leaders to release their partitions is over: resource, partition, epoch.
     Release { group: String, partitions: Vec<(u16, u32, u64)> },
-    /// The partitions of a member that has returned or left must still be updated. Only version 1.0.0 adds these.
+    /// The partitions of a member that has returned or left must still be updated. Only version
+    /// 1.0.0 adds these.
     Sweep { group: String, number: u16, renewed: bool, resource: u16, partition: u32 },
     /// Znodes of a deleted resource are left.
     Removal { group: String, resource: String },
@@ -47,7 +48,9 @@ impl Due {
         let mut out = vec![kind, group.len() as u8];
         out.extend_from_slice(group.as_bytes());
         match self {
-            Due::Grace { id: name, .. } | Due::Removal { resource: name, .. } => out.extend_from_slice(name.as_bytes()),
+            Due::Grace { id: name, .. } | Due::Removal { resource: name, .. } => {
+                out.extend_from_slice(name.as_bytes())
+            }
             Due::Release { partitions, .. } => {
                 for (resource, partition, epoch) in partitions {
                     out.extend_from_slice(&resource.to_le_bytes());
@@ -75,8 +78,12 @@ impl Due {
         match head[0] {
             0 => Some(Due::Grace { group, id: String::from_utf8(rest.to_vec()).ok()? }),
             1 => {
-                let one = |bytes: &[u8]| Some((short(bytes)?, word(&bytes[2..])?, long(&bytes[6..])?));
-                Some(Due::Release { group, partitions: rest.chunks_exact(14).filter_map(one).collect() })
+                let one =
+                    |bytes: &[u8]| Some((short(bytes)?, word(&bytes[2..])?, long(&bytes[6..])?));
+                Some(Due::Release {
+                    group,
+                    partitions: rest.chunks_exact(14).filter_map(one).collect(),
+                })
             }
             2 if rest.len() == 9 => Some(Due::Sweep {
                 group,

@@ -1,8 +1,9 @@
 //! Guards: the znodes with which a transaction checks that a member still leads a partition.
 //!
-//! `r/<resource>/k/<partition>` is the guard. It is deleted in the entry that ends its epoch, or with its session. It
-//! depends on the znode of its member, so all guards of a process fail from the entry in which it leaves or is replaced,
-//! long before the sweep has deleted them. Not here: when epochs end (`store.rs`).
+//! `r/<resource>/k/<partition>` is the guard. It is deleted in the entry that ends its epoch, or
+//! with its session. It depends on the znode of its member, so all guards of a process fail from
+//! the entry in which it leaves or is replaced, long before the sweep has deleted them. Not here:
+//! when epochs end (`store.rs`).
 
 use quorate_guest::{Args, Failure, Json, Lifetime, context, object, tree};
 use quorate_planner::layout::PAGE_PARTITIONS;

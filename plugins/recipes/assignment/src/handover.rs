@@ -1,7 +1,7 @@
 //! Hand-over: `confirm`, overdue releases, and the check of epochs.
 //!
-//! Not here: which members should have a partition (`propose.rs`), and the steps of a single partition
-//! (`quorate_planner::layout`).
+//! Not here: which members should have a partition (`propose.rs`), and the steps of a single
+//! partition (`quorate_planner::layout`).
 
 use quorate_guest::{Args, Failure, Json, object};
 use quorate_planner::layout::{Entry, Presence, presence, token};
@@ -20,7 +20,8 @@ pub(crate) const CONFIRMED: List =
 /// Fuel for sorting, or for storing again, one overdue partition.
 const OVERDUE_FUEL: usize = 300;
 
-/// Handles a member's confirmation: it has released partitions that it leads, or is ready to follow.
+/// Handles a member's confirmation: it has released partitions that it leads, or is ready to
+/// follow.
 pub(crate) fn confirm(mut store: Store, args: &mut Args, rows: &[u64]) -> Result<Json, Failure> {
     let id = args.key("id")?;
     let resource = args.key("resource")?;
@@ -33,7 +34,8 @@ pub(crate) fn confirm(mut store: Store, args: &mut Args, rows: &[u64]) -> Result
     let number = own(&store, &id)?;
     let held = store.resource(&resource)?;
     let partitions = confirmed.iter().map(|(partition, _)| *partition);
-    let partitions: Vec<u32> = partitions.filter(|partition| *partition < held.settings().partitions).collect();
+    let partitions: Vec<u32> =
+        partitions.filter(|partition| *partition < held.settings().partitions).collect();
 
     let mut done = 0_u64;
     let mut stale = Vec::new();
@@ -75,18 +77,26 @@ pub(crate) fn confirm(mut store: Store, args: &mut Args, rows: &[u64]) -> Result
         store.plan_remaining_moves()?;
     }
     store.save()?;
-    Ok(object([("confirmed", done.into()), ("stale", if stale.is_empty() { Json::Null } else { stale.into() })]))
+    Ok(object([
+        ("confirmed", done.into()),
+        ("stale", if stale.is_empty() { Json::Null } else { stale.into() }),
+    ]))
 }
 
-/// Returns whether a new follower confirms before the sweep for its takeover has reached the partition. The sweep would
-/// take it for its predecessor and remove it, so it has to confirm again in a new epoch.
+/// Returns whether a new follower confirms before the sweep for its takeover has reached the
+/// partition. The sweep would take it for its predecessor and remove it, so it has to confirm again
+/// in a new epoch.
 fn is_early(store: &Store, position: sweep::Position, entry: &Entry, member: u16) -> bool {
-    sweep::may_name_predecessor(store, position, entry.epoch, member) && entry.joining().any(|one| one == member)
+    sweep::may_name_predecessor(store, position, entry.epoch, member)
+        && entry.joining().any(|one| one == member)
 }
 
-/// Replaces leaders that haven't released their partitions (resource, partition, epoch) in time. The new epoch fences
-/// their late writes. Returns the partitions that the run couldn't afford.
-pub(crate) fn overdue(store: &mut Store, mut late: Vec<(u16, u32, u64)>) -> Result<Vec<(u16, u32, u64)>, Failure> {
+/// Replaces leaders that haven't released their partitions (resource, partition, epoch) in time.
+/// The new epoch fences their late writes. Returns the partitions that the run couldn't afford.
+pub(crate) fn overdue(
+    store: &mut Store,
+    mut late: Vec<(u16, u32, u64)>,
+) -> Result<Vec<(u16, u32, u64)>, Failure> {
     late.sort_unstable();
     let reserved = store.reserved;
     store.reserved = reserved + Cost::fuel(OVERDUE_FUEL * late.len());
@@ -98,9 +108,11 @@ pub(crate) fn overdue(store: &mut Store, mut late: Vec<(u16, u32, u64)>) -> Resu
             Lookup::Later => 0,
             Lookup::Missing => of_resource.len(),
             Lookup::Found(held) => {
-                let partitions: Vec<u32> = of_resource.iter().map(|(_, partition, _)| *partition).collect();
+                let partitions: Vec<u32> =
+                    of_resource.iter().map(|(_, partition, _)| *partition).collect();
                 store.edit(&held, &partitions, |store, at, entry| {
-                    is_any_taken |= entry.epoch == of_resource[at].2 && entry.released(&store.presence(), store.zxid);
+                    is_any_taken |= entry.epoch == of_resource[at].2
+                        && entry.released(&store.presence(), store.zxid);
                 })?
             }
         };
@@ -118,17 +130,31 @@ pub(crate) fn overdue(store: &mut Store, mut late: Vec<(u16, u32, u64)>) -> Resu
     Ok(late.split_off(done))
 }
 
-/// Checks that a partition, given as its stored bytes, is led in this epoch: by a certain member, or by any.
-pub(crate) fn check_epoch(store: &Store, raw: &[u8], member: Option<u16>, epoch: u64) -> Result<(), Failure> {
+/// Checks that a partition, given as its stored bytes, is led in this epoch: by a certain member,
+/// or by any.
+pub(crate) fn check_epoch(
+    store: &Store,
+    raw: &[u8],
+    member: Option<u16>,
+    epoch: u64,
+) -> Result<(), Failure> {
     let (current, leader) = Entry::epoch_and_leader(raw);
-    let leader = leader.filter(|leader| current == epoch && member.is_none_or(|member| member == *leader));
+    let leader =
+        leader.filter(|leader| current == epoch && member.is_none_or(|member| member == *leader));
     let Some(leader) = leader else {
-        return Err(Failure::stale_fence(format!("epoch {epoch} is over: the partition is in epoch {current}")));
+        return Err(Failure::stale_fence(format!(
+            "epoch {epoch} is over: the partition is in epoch {current}"
+        )));
     };
 
-    // The seat shows a loss or a takeover at once, and the partition only when the sweep has reached it.
-    if presence(store.roster(), leader) != Presence::Present || epoch < token(store.roster(), leader) {
-        return Err(Failure::stale_fence(format!("epoch {epoch} is over: its owner was lost or taken over")));
+    // The seat shows a loss or a takeover at once, and the partition only when the sweep has
+    // reached it.
+    if presence(store.roster(), leader) != Presence::Present
+        || epoch < token(store.roster(), leader)
+    {
+        return Err(Failure::stale_fence(format!(
+            "epoch {epoch} is over: its owner was lost or taken over"
+        )));
     }
     Ok(())
 }

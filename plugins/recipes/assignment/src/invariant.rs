@@ -1,8 +1,10 @@
-//! The query `invariant`: searches for states that must never exist, for the simulator and for operators.
+//! The query `invariant`: searches for states that must never exist, for the simulator and for
+//! operators.
 //!
-//! It checks as much as its fuel allows, and returns `next` if something is left. That is `<group>/m/<id>` or
-//! `<group>/a/<id>` among the members, and `<group>/p/<resource>-<partition>` among the partitions. Not here: rules
-//! about who may own what. A member that joins or leaves can break them for a while.
+//! It checks as much as its fuel allows, and returns `next` if something is left. That is
+//! `<group>/m/<id>` or `<group>/a/<id>` among the members, and `<group>/p/<resource>-<partition>`
+//! among the partitions. Not here: rules about who may own what. A member that joins or leaves can
+//! break them for a while.
 
 use quorate_guest::{Args, Child, Failure, Json, context, object, tree};
 use quorate_planner::{
@@ -24,7 +26,8 @@ const CHECKING: Cost = Cost { fuel: 80_000, writes: 0 };
 pub(crate) fn check(args: &mut Args) -> Result<Json, Failure> {
     let after = args.text("after")?.unwrap_or_default();
     let (first, mut place) = after.split_once('/').unwrap_or_default();
-    let next_group = |after: Option<&str>| tree::children("g", after, 1).map(|mut names| names.pop());
+    let next_group =
+        |after: Option<&str>| tree::children("g", after, 1).map(|mut names| names.pop());
 
     let mut group = if first.is_empty() { next_group(None)? } else { Some(first.to_owned()) };
     while let Some(name) = group {
@@ -43,7 +46,8 @@ pub(crate) fn check(args: &mut Args) -> Result<Json, Failure> {
     Ok(object([]))
 }
 
-/// Checks a group from a place on. Returns the place at which to continue, if the fuel isn't enough.
+/// Checks a group from a place on. Returns the place at which to continue, if the fuel isn't
+/// enough.
 fn check_group(store: &Store, place: &str) -> Result<Option<String>, Failure> {
     let (first_folder, mut after) = place.split_once('/').unwrap_or(("m", ""));
 
@@ -57,13 +61,16 @@ fn check_group(store: &Store, place: &str) -> Result<Option<String>, Failure> {
     check_partitions(store, resource.parse().unwrap_or(0), partition.parse().unwrap_or(0))
 }
 
-/// Checks the members in a folder that follow an id. Returns the last one that was checked, if the fuel isn't enough.
+/// Checks the members in a folder that follow an id. Returns the last one that was checked, if the
+/// fuel isn't enough.
 fn check_members(store: &Store, folder: &str, after: &str) -> Result<Option<String>, Failure> {
     let path = format!("{}/{folder}", store.path);
     let mut after = after.to_owned();
 
     while CHECKING.is_affordable() {
-        let Some(member) = tree::scan(&path, Some(after.as_str()).filter(|id| !id.is_empty()), 1)?.pop() else {
+        let Some(member) =
+            tree::scan(&path, Some(after.as_str()).filter(|id| !id.is_empty()), 1)?.pop()
+        else {
             return Ok(None);
         };
         check_member(store, folder, &member)?;
@@ -75,20 +82,31 @@ fn check_members(store: &Store, folder: &str, after: &str) -> Result<Option<Stri
 fn check_member(store: &Store, folder: &str, member: &Child) -> Result<(), Failure> {
     let number = number_in(&member.node.data);
     let Some(shown) = tree::find(&shown_path(store, number))? else {
-        return Err(Failure::internal(format!("{} has the number {number}, and nobody is shown", member.name)));
+        return Err(Failure::internal(format!(
+            "{} has the number {number}, and nobody is shown",
+            member.name
+        )));
     };
 
     // A member without a session isn't away yet while its loss waits for a timer.
     let seat = Seat::read(store.roster(), number);
     let has_its_id = id_in(&shown.data) == Some(&Json::from(member.name.as_str()).encode());
     if seat.standing.is_none() || (seat.away && folder == "m") || !has_its_id {
-        return Err(Failure::internal(format!("{} is {folder} with the seat {number}: {seat:?}", member.name)));
+        return Err(Failure::internal(format!(
+            "{} is {folder} with the seat {number}: {seat:?}",
+            member.name
+        )));
     }
     Ok(())
 }
 
-/// Checks the partitions from this one of this resource on. Returns where to continue, if the fuel isn't enough.
-fn check_partitions(store: &Store, first_resource: u16, first_partition: u32) -> Result<Option<String>, Failure> {
+/// Checks the partitions from this one of this resource on. Returns where to continue, if the fuel
+/// isn't enough.
+fn check_partitions(
+    store: &Store,
+    first_resource: u16,
+    first_partition: u32,
+) -> Result<Option<String>, Failure> {
     for id in first_resource..store.resource_ids() {
         let first = if id == first_resource { first_partition } else { 0 };
         let held = match store.look_up(id, CHECKING)? {
@@ -106,7 +124,10 @@ fn check_partitions(store: &Store, first_resource: u16, first_partition: u32) ->
                 }
                 let entry = page.entry(partition);
                 if let Err(what) = check_partition(store, &entry) {
-                    return Err(Failure::internal(format!("{}, partition {partition}: {what}: {entry:?}", held.path)));
+                    return Err(Failure::internal(format!(
+                        "{}, partition {partition}: {what}: {entry:?}",
+                        held.path
+                    )));
                 }
             }
         }
@@ -137,7 +158,9 @@ fn check_partition(store: &Store, entry: &Entry) -> Result<(), &'static str> {
     if entry.leader().is_some_and(|leader| entry.epoch < token(store.roster(), leader)) {
         return Err("its leader has the epoch of an earlier process");
     }
-    if entry.leader().is_none() && holders.iter().any(|holder| presence(*holder) == Presence::Present) {
+    if entry.leader().is_none()
+        && holders.iter().any(|holder| presence(*holder) == Presence::Present)
+    {
         return Err("who has it does not lead it");
     }
     if named().any(|member| presence(*member) == Presence::Gone) {

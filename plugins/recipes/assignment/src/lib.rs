@@ -1,4 +1,5 @@
-//! The assignment: shares partitions, with their replicas and leaders, among the members of a group.
+//! The assignment: shares partitions, with their replicas and leaders, among the members of a
+//! group.
 //!
 //! | to | read |
 //! |---|---|
@@ -9,9 +10,10 @@
 //! | see resources, offsets and queries | `resources.rs`, `removal.rs`, `offsets.rs`, `views.rs` |
 //! | know how work is bounded and continued | `store.rs`, `work.rs` |
 //!
-//! Recovery needs no plan: it begins in the entry that ends a session, and other replicas lead what the member led.
-//! Balance needs a plan: the cluster's leader runs the planner outside apply and calls `propose` with the result, just
-//! like a planner of a user. Promises and limits: docs/recipes/assignment.md.
+//! Recovery needs no plan: it begins in the entry that ends a session, and other replicas lead what
+//! the member led. Balance needs a plan: the cluster's leader runs the planner outside apply and
+//! calls `propose` with the result, just like a planner of a user. Promises and limits:
+//! docs/recipes/assignment.md.
 
 mod due;
 mod guards;
@@ -37,7 +39,9 @@ mod sweep;
 mod views;
 mod work;
 
-use quorate_guest::{Args, Closed, Descriptor, Failure, Interest, Json, Method, Outcome, Recipe, export, tree};
+use quorate_guest::{
+    Args, Closed, Descriptor, Failure, Interest, Json, Method, Outcome, Recipe, export, tree,
+};
 
 use crate::store::Store;
 
@@ -57,7 +61,10 @@ const METHODS: &[Method] = &[
     ),
     Method::call("leave", "group, id -> {}"),
     Method::call("drain", "group, id, undo? -> {}"),
-    Method::call("confirm", "group, id, resource, partitions: [[partition, epoch]] -> confirmed, stale?"),
+    Method::call(
+        "confirm",
+        "group, id, resource, partitions: [[partition, epoch]] -> confirmed, stale?",
+    ),
     Method::call("guard", "group, id, resource, partition, epoch -> path, token"),
     Method::call("pin", "group, resource, partition, id? -> {}; without an id the pin is removed"),
     Method::call("freeze", "group, resource?, undo? -> {}"),
@@ -72,7 +79,10 @@ const METHODS: &[Method] = &[
     Method::query("resource", "group, resource -> its settings"),
     Method::query("partitions", "group, resource, after?, limit? -> partitions, next?"),
     Method::query("offsets", "group, resource, after?, limit? -> offsets, next?"),
-    Method::query("plan", "group -> arguments for `propose`, each after its length; the leader asks it"),
+    Method::query(
+        "plan",
+        "group -> arguments for `propose`, each after its length; the leader asks it",
+    ),
 ];
 
 impl Recipe for Assignment {
@@ -99,7 +109,9 @@ impl Recipe for Assignment {
             "configure" => with_data(args, "config", |group, args, config| {
                 resources::configure(Store::open_without_roster(group)?, args, config)
             }),
-            "join" => with_data(args, "meta", |group, args, meta| members::join(Store::open(group)?, args, meta)),
+            "join" => with_data(args, "meta", |group, args, meta| {
+                members::join(Store::open(group)?, args, meta)
+            }),
             "weigh" => with_list(args, &resources::WEIGHTS, |group, args, weights| {
                 resources::weigh(Store::open_without_roster(group)?, args, weights)
             }),

@@ -1,6 +1,7 @@
 //! [`Listing`]: one page of a query's answer, which ends early if the fuel or the size of an answer requires it.
 //!
-//! Items are encoded when they are added, so finishing the answer costs only its bytes. Not here: the items.
+//! Items are encoded when they are added, so finishing the answer costs only its bytes. Not here:
+//! the items.
 
 use quorate_guest::{Json, context};
 
@@ -20,7 +21,8 @@ pub(crate) struct Listing {
     bytes: Vec<u8>,
 }
 
-/// Appends a name without control characters as JSON text, for little fuel even if it consists of quotes.
+/// Appends a name without control characters as JSON text, for little fuel even if it consists of
+/// quotes.
 pub(crate) fn write_name(name: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
     let plain = name.chunks_exact(8).take_while(|eight| is_plain(eight)).count() * 8;
@@ -64,7 +66,8 @@ impl Listing {
     /// Returns whether an item that needs this much fuel can be added. The first one always can.
     pub(crate) fn has_room_for(&self, fuel: usize) -> bool {
         let needed = fuel + FINISHING_FUEL + 4 * self.bytes.len();
-        self.is_empty() || (self.bytes.len() < LISTING_MAX_BYTES && context::fuel_left() >= needed as u64)
+        self.is_empty()
+            || (self.bytes.len() < LISTING_MAX_BYTES && context::fuel_left() >= needed as u64)
     }
 
     /// Returns the bytes to which the next item is appended.

@@ -1,6 +1,7 @@
 //! [`Loads`]: what each member should have in all, for the rules `max`, `capacity` and `apart`.
 //!
-//! No call can add up all partitions, so groups with such rules store the sums, and `propose` keeps them up to date:
+//! No call can add up all partitions, so groups with such rules store the sums, and `propose` keeps
+//! them up to date:
 //!
 //! | znode | content |
 //! |---|---|
@@ -8,15 +9,19 @@
 //! | `loads/members` | for each member number its replicas (4 bytes) and its load in each dimension (8 bytes each) |
 //! | `r/<resource>/c` | for each member number its replicas of this resource (2 bytes) |
 //!
-//! Other weights or fewer replicas discard the sums. The next proposal counts again, in timers if the group is large,
-//! and is outdated until that is done. Not here: rules about single partitions (`rules.rs`).
+//! Other weights or fewer replicas discard the sums. The next proposal counts again, in timers if
+//! the group is large, and is outdated until that is done. Not here: rules about single partitions
+//! (`rules.rs`).
 
 use std::collections::{BTreeMap, btree_map};
 
 use quorate_guest::{Failure, tree};
 use quorate_planner::{
     NOBODY, Rule,
-    layout::{DIMENSIONS_MAX, Entry, PAGE_PARTITIONS, PLACES, Presence, Retarget, SEAT_BYTES, Seat, presence},
+    layout::{
+        DIMENSIONS_MAX, Entry, PAGE_PARTITIONS, PLACES, Presence, Retarget, SEAT_BYTES, Seat,
+        presence,
+    },
 };
 
 use crate::{
@@ -55,11 +60,17 @@ impl Progress {
         }
 
         let data = tree::find(&progress_path(store))?.map(|node| node.data);
-        Ok(data.map(|data| Progress { next: decode_position(&data), dimensions: data.last().copied().unwrap_or(0) }))
+        Ok(data.map(|data| Progress {
+            next: decode_position(&data),
+            dimensions: data.last().copied().unwrap_or(0),
+        }))
     }
 
     fn write(self, store: &Store) -> Result<(), Failure> {
-        store::put(&progress_path(store), &[&encode_position(self.next)[..], &[self.dimensions]].concat())
+        store::put(
+            &progress_path(store),
+            &[&encode_position(self.next)[..], &[self.dimensions]].concat(),
+        )
     }
 }
 
@@ -91,7 +102,11 @@ fn each_dimension(bits: u8) -> impl Iterator<Item = usize> {
 
 /// Returns the dimensions in which a member has a capacity, as bits.
 fn limited_dimensions(seat: &Seat) -> u8 {
-    let limited = seat.capacity.iter().enumerate().filter(|(_, room)| seat.standing.is_some() && **room != u64::MAX);
+    let limited = seat
+        .capacity
+        .iter()
+        .enumerate()
+        .filter(|(_, room)| seat.standing.is_some() && **room != u64::MAX);
     limited.fold(0, |bits, (dimension, _)| bits | 1 << dimension)
 }
 
@@ -116,14 +131,16 @@ impl Weights {
     }
 
     fn reading_cost(held: &Held, dimensions: u8) -> Result<Cost, Failure> {
-        let sizes = each_dimension(dimensions).map(|dimension| store::size_of(&weights_path(held, dimension)));
+        let sizes = each_dimension(dimensions)
+            .map(|dimension| store::size_of(&weights_path(held, dimension)));
         sizes.map(|size| Ok(ZNODE_FUEL + size?)).sum::<Result<usize, Failure>>().map(Cost::fuel)
     }
 
     /// Returns what a replica of a partition needs of each dimension.
     pub(crate) fn of(&self, partition: u32) -> [u32; DIMENSIONS_MAX] {
         std::array::from_fn(|dimension| {
-            let given = self.0[dimension].get(4 * partition as usize..).and_then(<[u8]>::first_chunk);
+            let given =
+                self.0[dimension].get(4 * partition as usize..).and_then(<[u8]>::first_chunk);
             given.map_or(u32::from(dimension == 0), |four| u32::from_le_bytes(*four))
         })
     }
@@ -140,10 +157,17 @@ pub(crate) struct Move {
 }
 
 impl Move {
-    pub(crate) fn new(roster: &[u8], change: &Retarget, entry: &Entry, weights: [u32; DIMENSIONS_MAX]) -> Move {
+    pub(crate) fn new(
+        roster: &[u8],
+        change: &Retarget,
+        entry: &Entry,
+        weights: [u32; DIMENSIONS_MAX],
+    ) -> Move {
         let gets = |member: &u16| *member != NOBODY && !entry.is_wanted_by(*member);
         // The sweep clears the sums of members that have left.
-        let loses = |member: &u16| presence(roster, *member) != Presence::Gone && !change.targets.contains(member);
+        let loses = |member: &u16| {
+            presence(roster, *member) != Presence::Gone && !change.targets.contains(member)
+        };
 
         let to = change.targets.iter().copied().filter(gets).collect();
         let from = entry.targets().iter().copied().filter(loses).collect();
@@ -175,7 +199,8 @@ impl Sums {
         load.and_then(<[u8]>::first_chunk).map_or(0, |eight| u64::from_le_bytes(*eight))
     }
 
-    /// Adds a replica to a member's sums and to its count of the resource (`sign` 1), or subtracts one (-1).
+    /// Adds a replica to a member's sums and to its count of the resource (`sign` 1), or subtracts
+    /// one (-1).
     #[inline]
     fn add(&mut self, counts: &mut [u8], member: u16, weights: &[u32; DIMENSIONS_MAX], sign: i16) {
         let member = usize::from(member);
@@ -218,14 +243,17 @@ pub(crate) fn stored_sums(store: &Store) -> Result<Option<Sums>, Failure> {
     progress.map(|progress| Sums::read(store, progress.dimensions)).transpose()
 }
 
-/// Returns the loads of a group, and counts them if necessary. Returns `None` if timers have to finish that.
+/// Returns the loads of a group, and counts them if necessary. Returns `None` if timers have to
+/// finish that.
 pub(crate) fn counted(store: &Store) -> Result<Option<Loads>, Failure> {
     if Progress::read(store)?.is_none() {
         if !store.affords(Cost { fuel: SEAT_FUEL * seats(store), writes: 1 }) {
             return Ok(None);
         }
-        let of_members = (1..seats(store) as u16).map(|number| limited_dimensions(&Seat::read(store.roster(), number)));
-        Progress { next: (0, 0), dimensions: of_members.fold(0, |all, one| all | one) }.write(store)?;
+        let of_members = (1..seats(store) as u16)
+            .map(|number| limited_dimensions(&Seat::read(store.roster(), number)));
+        Progress { next: (0, 0), dimensions: of_members.fold(0, |all, one| all | one) }
+            .write(store)?;
     }
 
     if !continue_count(store)? {
@@ -235,12 +263,18 @@ pub(crate) fn counted(store: &Store) -> Result<Option<Loads>, Failure> {
     if !store.affords(rows_cost(store) + rows_cost(store)) {
         return Ok(None);
     }
-    Ok(stored_sums(store)?.map(|sums| Loads { sums, counts: BTreeMap::new(), changing: BTreeMap::new() }))
+    Ok(stored_sums(store)?.map(|sums| Loads {
+        sums,
+        counts: BTreeMap::new(),
+        changing: BTreeMap::new(),
+    }))
 }
 
-/// Continues to count the loads as far as the run can afford it. Returns whether nothing is left to count.
+/// Continues to count the loads as far as the run can afford it. Returns whether nothing is left to
+/// count.
 pub(crate) fn continue_count(store: &Store) -> Result<bool, Failure> {
-    let Some(mut progress) = Progress::read(store)?.filter(|progress| progress.next != COUNTED) else {
+    let Some(mut progress) = Progress::read(store)?.filter(|progress| progress.next != COUNTED)
+    else {
         return Ok(true);
     };
     if !store.affords(rows_cost(store) + rows_cost(store)) {
@@ -254,7 +288,8 @@ pub(crate) fn continue_count(store: &Store) -> Result<bool, Failure> {
     Ok(progress.next == COUNTED)
 }
 
-/// Adds the partitions from a position on to the sums. Returns the position at which the run has stopped.
+/// Adds the partitions from a position on to the sums. Returns the position at which the run has
+/// stopped.
 fn count_from(store: &Store, sums: &mut Sums, from: Position) -> Result<Position, Failure> {
     let saving = rows_cost(store) + counts_cost(store);
     let replica_fuel = REPLICA_FUEL + DIMENSION_FUEL * sums.dimensions.count_ones() as usize;
@@ -266,13 +301,19 @@ fn count_from(store: &Store, sums: &mut Sums, from: Position) -> Result<Position
             Lookup::Missing => continue,
             Lookup::Later => return Ok((id, first)),
         };
-        if !store.affords(saving + counts_cost(store) + Weights::reading_cost(&held, sums.dimensions)?) {
+        if !store
+            .affords(saving + counts_cost(store) + Weights::reading_cost(&held, sums.dimensions)?)
+        {
             return Ok((id, first));
         }
 
         let weights = Weights::read(&held, sums.dimensions)?;
         let path = counts_path(&held.path);
-        let mut counts = if first == 0 { vec![0; 2 * seats(store)] } else { read_padded(&path, 2 * seats(store))? };
+        let mut counts = if first == 0 {
+            vec![0; 2 * seats(store)]
+        } else {
+            read_padded(&path, 2 * seats(store))?
+        };
         let replicas = usize::from(held.settings().replicas);
 
         let mut next = first;
@@ -285,10 +326,14 @@ fn count_from(store: &Store, sums: &mut Sums, from: Position) -> Result<Position
             }
             let page = Page::read(&held, next / PAGE_PARTITIONS)?;
             for partition in next..end {
-                let targets = page.raw(partition).get(PLACES..PLACES + 2 * replicas).unwrap_or_default();
-                let members = targets.chunks_exact(2).map(|two| u16::from_le_bytes([two[0], two[1]]));
+                let targets =
+                    page.raw(partition).get(PLACES..PLACES + 2 * replicas).unwrap_or_default();
+                let members =
+                    targets.chunks_exact(2).map(|two| u16::from_le_bytes([two[0], two[1]]));
                 let weights = weights.of(partition);
-                for member in members.filter(|member| presence(store.roster(), *member) != Presence::Gone) {
+                for member in
+                    members.filter(|member| presence(store.roster(), *member) != Presence::Gone)
+                {
                     sums.add(&mut counts, member, &weights, 1);
                 }
             }
@@ -331,19 +376,23 @@ impl Loads {
         apart.retain(|other| *other != held.id);
 
         for id in apart.iter().chain([&held.id]) {
-            if let (btree_map::Entry::Vacant(place), Some(path)) = (self.counts.entry(*id), store.resource_path(*id)) {
+            if let (btree_map::Entry::Vacant(place), Some(path)) =
+                (self.counts.entry(*id), store.resource_path(*id))
+            {
                 place.insert(read_padded(&counts_path(&path), 2 * seats(store))?);
             }
         }
 
-        let demands = Demands { path: held.path.clone(), member_max: held.settings().member_max, apart };
+        let demands =
+            Demands { path: held.path.clone(), member_max: held.settings().member_max, apart };
         self.changing.insert(held.id, demands);
         Weights::read(held, self.sums.dimensions)
     }
 
     /// Adds the moves that keep the limits. Returns for each move the rule that it would break.
     pub(crate) fn admit(&mut self, roster: &[u8], moves: &[Move]) -> Vec<Option<Rule>> {
-        // The moves are tried together first, so that members without room for another replica can still exchange some.
+        // The moves are tried together first, so that members without room for another replica can
+        // still exchange some.
         moves.iter().for_each(|one| self.apply(one, 1));
         if moves.iter().all(|one| self.broken_rule(roster, one).is_none()) {
             return vec![None; moves.len()];
@@ -370,7 +419,10 @@ impl Loads {
         let exceeds = |resource: &u16, most: u32| {
             let counts = self.counts.get(resource).map_or(&[][..], Vec::as_slice);
             let count = |member: u16| counts.get(2 * usize::from(member)..)?.first_chunk().copied();
-            one.to.iter().filter_map(|member| count(*member)).any(|two| u32::from(u16::from_le_bytes(two)) > most)
+            one.to
+                .iter()
+                .filter_map(|member| count(*member))
+                .any(|two| u32::from(u16::from_le_bytes(two)) > most)
         };
         if demands.member_max > 0 && exceeds(&one.resource, demands.member_max) {
             return Some(Rule::Max);
@@ -384,14 +436,18 @@ impl Loads {
             if seat.max > 0 && self.sums.replicas(*member) > seat.max {
                 return Some(Rule::Max);
             }
-            let is_overloaded = |dimension: usize| self.sums.load(*member, dimension) > seat.capacity[dimension];
+            let is_overloaded =
+                |dimension: usize| self.sums.load(*member, dimension) > seat.capacity[dimension];
             each_dimension(self.sums.dimensions).any(is_overloaded).then_some(Rule::Capacity)
         })
     }
 
     pub(crate) fn save(self, store: &Store) -> Result<(), Failure> {
         for (id, demands) in &self.changing {
-            store::put(&counts_path(&demands.path), self.counts.get(id).map_or(&[], Vec::as_slice))?;
+            store::put(
+                &counts_path(&demands.path),
+                self.counts.get(id).map_or(&[], Vec::as_slice),
+            )?;
         }
         store::put(&rows_path(store), &self.sums.rows)
     }
@@ -405,13 +461,15 @@ pub(crate) fn discard(store: &Store) -> Result<(), Failure> {
 
 /// Discards the sums if they depend on the weights in this dimension.
 pub(crate) fn discard_dimension(store: &Store, dimension: usize) -> Result<(), Failure> {
-    let is_counted = Progress::read(store)?.is_some_and(|progress| progress.dimensions >> dimension & 1 == 1);
+    let is_counted =
+        Progress::read(store)?.is_some_and(|progress| progress.dimensions >> dimension & 1 == 1);
     if is_counted { discard(store) } else { Ok(()) }
 }
 
 /// Discards the sums if a member has a capacity in a dimension that they leave out.
 pub(crate) fn include_capacities_of(store: &Store, seat: &Seat) -> Result<(), Failure> {
-    let lacks = Progress::read(store)?.is_some_and(|progress| limited_dimensions(seat) & !progress.dimensions != 0);
+    let lacks = Progress::read(store)?
+        .is_some_and(|progress| limited_dimensions(seat) & !progress.dimensions != 0);
     if lacks { discard(store) } else { Ok(()) }
 }
 
@@ -435,7 +493,11 @@ pub(crate) fn forgetting_cost(store: &Store) -> Cost {
 
 /// Clears the sums of members whose numbers have become free.
 pub(crate) fn forget_members(store: &Store, members: &[u16]) -> Result<(), Failure> {
-    if store.record.head.limited { clear_rows(&rows_path(store), ROW_BYTES, members) } else { Ok(()) }
+    if store.record.head.limited {
+        clear_rows(&rows_path(store), ROW_BYTES, members)
+    } else {
+        Ok(())
+    }
 }
 
 /// Sets the rows of these members to 0 in a znode that may be missing.

@@ -1,8 +1,9 @@
 //! Lost members: the end of a session, and the end of a grace period.
 //!
-//! A member without a session has the znode `a/<id>`, with its number and the name of its item in the agenda. If the
-//! hook can't afford to open the member's group, it only creates this znode, with an item that is due at once. The
-//! seat then shows that the loss is still to be handled: it isn't away. Not here: the member's partitions (`sweep.rs`).
+//! A member without a session has the znode `a/<id>`, with its number and the name of its item in
+//! the agenda. If the hook can't afford to open the member's group, it only creates this znode,
+//! with an item that is due at once. The seat then shows that the loss is still to be handled: it
+//! isn't away. Not here: the member's partitions (`sweep.rs`).
 
 use quorate_guest::{Child, Closed, Failure, Lifetime, agenda, context, object, tree};
 use quorate_planner::{
@@ -22,7 +23,8 @@ const POSTPONING: Cost = Cost { fuel: 22_000, writes: 2 };
 
 /// Handles the end of a session, which ends its memberships.
 pub(crate) fn session_closed(closed: &Closed) -> Result<(), Failure> {
-    let memberships: Vec<(&str, &str, u16)> = closed.removed.iter().filter_map(membership).collect();
+    let memberships: Vec<(&str, &str, u16)> =
+        closed.removed.iter().filter_map(membership).collect();
 
     for (at, (group, id, number)) in memberships.iter().enumerate() {
         if !store::group_exists(group)? {
@@ -44,7 +46,8 @@ pub(crate) fn session_closed(closed: &Closed) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns group, id and number if a removed znode is that of a member, `g/<group>/m/<id>`. Guards need no handling.
+/// Returns group, id and number if a removed znode is that of a member, `g/<group>/m/<id>`. Guards
+/// need no handling.
 fn membership(removed: &Child) -> Option<(&str, &str, u16)> {
     let (group, rest) = removed.name.strip_prefix("g/")?.split_once('/')?;
     Some((group, rest.strip_prefix("m/")?, number_in(&removed.node.data)))
@@ -52,7 +55,8 @@ fn membership(removed: &Child) -> Option<(&str, &str, u16)> {
 
 /// Records that a member has no session, and when that has to be handled.
 fn wait_for_return(group: &str, id: &str, number: u16, wait_ms: u64) -> Result<(), Failure> {
-    let item = due::add(context::now_ms() + wait_ms, &Due::Grace { group: group.into(), id: id.into() })?;
+    let item =
+        due::add(context::now_ms() + wait_ms, &Due::Grace { group: group.into(), id: id.into() })?;
     let data = [&number.to_le_bytes(), item.as_bytes()].concat();
     tree::create(&format!("g/{group}/a/{id}"), &data, Lifetime::Persistent)?;
     Ok(())
@@ -66,8 +70,8 @@ pub(crate) fn stop_waiting(store: &Store, id: &str) -> Result<(), Failure> {
     agenda::strike(due::FOLDER, &String::from_utf8_lossy(node.data.get(2..).unwrap_or_default()))
 }
 
-/// Returns the grace period in a member's JSON without decoding the rest. Keys are sorted, so at most the capacity
-/// precedes it.
+/// Returns the grace period in a member's JSON without decoding the rest. Keys are sorted, so at
+/// most the capacity precedes it.
 fn grace_ms(member: &[u8]) -> Option<u64> {
     let mut fields = member.get(1..)?.split(|byte| *byte == b',');
     let field = fields.find(|field| !field.starts_with(b"\"capacity\":"))?;
@@ -97,11 +101,16 @@ fn lose(store: &mut Store, id: &str, number: u16) -> Result<(), Failure> {
     seat.write(store.roster_mut(), number);
     sweep::request(store, number, Cause::Presence);
 
-    store.emit(&object([("event", "away".into()), ("id", id.into()), ("number", u64::from(number).into())]));
+    store.emit(&object([
+        ("event", "away".into()),
+        ("id", id.into()),
+        ("number", u64::from(number).into()),
+    ]));
     Ok(())
 }
 
-/// Handles the loss of a member without a session, if the hook has left that to a timer. Returns whether it had.
+/// Handles the loss of a member without a session, if the hook has left that to a timer. Returns
+/// whether it had.
 pub(crate) fn handle_postponed(store: &mut Store, id: &str, number: u16) -> Result<bool, Failure> {
     if presence(store.roster(), number) != Presence::Present {
         return Ok(false);
@@ -116,7 +125,8 @@ pub(crate) fn handle_postponed(store: &mut Store, id: &str, number: u16) -> Resu
 pub(crate) fn time_is_over(store: &mut Store, id: &str, item: &str) -> Result<(), Failure> {
     let path = format!("{}/a/{id}", store.path);
     // The member may have returned since the item became due.
-    let Some(node) = tree::find(&path)?.filter(|node| node.data.get(2..) == Some(item.as_bytes())) else {
+    let Some(node) = tree::find(&path)?.filter(|node| node.data.get(2..) == Some(item.as_bytes()))
+    else {
         return Ok(());
     };
 
@@ -132,7 +142,8 @@ pub(crate) fn time_is_over(store: &mut Store, id: &str, item: &str) -> Result<()
 pub(crate) fn adopt_sweep(store: &mut Store, number: u16, renewed: bool) {
     let is_present = presence(store.roster(), number) == Presence::Present;
     if is_present && renewed && token(store.roster(), number) == 0 {
-        // That version stored no token. With this one, all partitions of the member get a new epoch.
+        // That version stored no token. With this one, all partitions of the member get a new
+        // epoch.
         let zxid = store.zxid;
         set_token(store.roster_mut(), number, zxid);
     }

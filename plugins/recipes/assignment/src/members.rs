@@ -1,13 +1,16 @@
 //! Members: joining, taking over, leaving and draining.
 //!
-//! State of a member: `n/<number>`, its description as JSON for clients; its seat in the roster, for planning;
-//! `m/<id>`, an ephemeral znode whose czxid is its token, or `a/<id>` without a session. Not here: lost members
-//! (`loss.rs`), and what these changes mean for partitions (`sweep.rs`).
+//! State of a member: `n/<number>`, its description as JSON for clients; its seat in the roster,
+//! for planning; `m/<id>`, an ephemeral znode whose czxid is its token, or `a/<id>` without a
+//! session. Not here: lost members (`loss.rs`), and what these changes mean for partitions
+//! (`sweep.rs`).
 
 use quorate_guest::{Args, Failure, Json, Lifetime, SessionId, context, events, object, tree};
 use quorate_planner::{
     Standing,
-    layout::{DIMENSIONS_MAX, MEMBERS_MAX, Maintenance, Seat, backlog, free_number, retire, set_token},
+    layout::{
+        DIMENSIONS_MAX, MEMBERS_MAX, Maintenance, Seat, backlog, free_number, retire, set_token,
+    },
 };
 
 use crate::{
@@ -40,7 +43,8 @@ fn joining(store: &mut Store, args: &mut Args) -> Result<Joining, Failure> {
         capacity: [u64::MAX; DIMENSIONS_MAX],
         ..Seat::default()
     };
-    let mut shown = object([("capacity", share.into()), ("max", max.into()), ("grace-ms", grace.into())]);
+    let mut shown =
+        object([("capacity", share.into()), ("max", max.into()), ("grace-ms", grace.into())]);
 
     let zones = [args.text(ZONES[0])?, args.text(ZONES[1])?, args.text(ZONES[2])?];
     seat.zones = names::zones(store, &zones)?;
@@ -52,7 +56,11 @@ fn joining(store: &mut Store, args: &mut Args) -> Result<Joining, Failure> {
         shown.set("tags", tags);
     }
     if let Some(limits) = args.json("limits") {
-        let wrong = || Failure::bad_arguments("`limits` has an integer for each dimension, such as {\"disk\":500}");
+        let wrong = || {
+            Failure::bad_arguments(
+                "`limits` has an integer for each dimension, such as {\"disk\":500}",
+            )
+        };
         let Json::Object(fields) = &limits else { return Err(wrong()) };
         for (name, room) in fields {
             seat.capacity[names::dimension(store, name)?] = room.as_u64().ok_or_else(wrong)?;
@@ -85,14 +93,18 @@ pub(crate) fn own(store: &Store, id: &str) -> Result<u16, Failure> {
     let session = context::session()?;
     match find(store, id)? {
         Some((number, Some(owner))) if owner == session => Ok(number),
-        _ => Err(Failure::not_owner(format!("this session is not the member `{id}`: it left, or was taken over"))),
+        _ => Err(Failure::not_owner(format!(
+            "this session is not the member `{id}`: it left, or was taken over"
+        ))),
     }
 }
 
 /// Returns the number of a member, also during its grace period.
 pub(crate) fn member(store: &Store, id: &str) -> Result<u16, Failure> {
     let found = find(store, id)?.map(|(number, _)| number);
-    found.ok_or_else(|| Failure::not_found(format!("the group `{}` has no member `{id}`", store.name)))
+    found.ok_or_else(|| {
+        Failure::not_found(format!("the group `{}` has no member `{id}`", store.name))
+    })
 }
 
 /// Returns the path of a member's description.
@@ -100,7 +112,8 @@ pub(crate) fn shown_path(store: &Store, number: u16) -> String {
     format!("{}/n/{number:05}", store.path)
 }
 
-/// Returns an encoded object that has at least one field, with more fields at its beginning. These end with a comma.
+/// Returns an encoded object that has at least one field, with more fields at its beginning. These
+/// end with a comma.
 pub(crate) fn with_fields(fields: &str, object: &[u8]) -> Json {
     Json::Raw([b"{", fields.as_bytes(), object.get(1..).unwrap_or_default()].concat())
 }
@@ -118,7 +131,11 @@ enum Predecessor {
 }
 
 /// Returns the number for a joining member, and who has it now.
-fn number_for(store: &mut Store, id: &str, session: SessionId) -> Result<(u16, Predecessor), Failure> {
+fn number_for(
+    store: &mut Store,
+    id: &str,
+    session: SessionId,
+) -> Result<(u16, Predecessor), Failure> {
     let mut known = find(store, id)?;
     if let Some((number, None)) = known {
         if loss::handle_postponed(store, id, number)? {
@@ -148,7 +165,9 @@ pub(crate) fn join(mut store: Store, args: &mut Args, meta: Option<Json>) -> Res
 
     let (number, predecessor) = number_for(&mut store, &id, session)?;
     if matches!(predecessor, Predecessor::OtherSession(_)) && !takeover && grace.is_none() {
-        return Err(Failure::conflict(format!("`{id}` is a member by another session; `takeover` ends that one")));
+        return Err(Failure::conflict(format!(
+            "`{id}` is a member by another session; `takeover` ends that one"
+        )));
     }
 
     let before = Seat::read(store.roster(), number);
@@ -194,7 +213,12 @@ pub(crate) fn join(mut store: Store, args: &mut Args, meta: Option<Json>) -> Res
 }
 
 /// Ends the membership or the grace period of the process that had an id before.
-fn end_predecessor(store: &mut Store, id: &str, number: u16, predecessor: Predecessor) -> Result<(), Failure> {
+fn end_predecessor(
+    store: &mut Store,
+    id: &str,
+    number: u16,
+    predecessor: Predecessor,
+) -> Result<(), Failure> {
     match predecessor {
         Predecessor::OtherSession(session) => {
             let path = format!("{}/m/{id}", store.path);
@@ -219,8 +243,8 @@ fn end_predecessor(store: &mut Store, id: &str, number: u16, predecessor: Predec
     Ok(())
 }
 
-/// Ends automatic maintenance when as many members have joined as were lost. Then the cause was a network problem or a
-/// restart.
+/// Ends automatic maintenance when as many members have joined as were lost. Then the cause was a
+/// network problem or a restart.
 fn count_arrival(store: &mut Store) {
     let group = &mut store.record.head;
     group.lost = group.lost.saturating_sub(1);

@@ -1,7 +1,7 @@
 //! The names in a group's record, and their limits: resources, zones, tags and dimensions.
 //!
-//! Every run reads the record, at one unit of fuel for each byte. So each list is limited in bytes too. The limits apply
-//! only to new names. Not here: what the names mean.
+//! Every run reads the record, at one unit of fuel for each byte. So each list is limited in bytes
+//! too. The limits apply only to new names. Not here: what the names mean.
 
 use quorate_guest::{Failure, Json, KEY_MAX_BYTES};
 use quorate_planner::layout::{DIMENSIONS_MAX, Names, TAGS_MAX};
@@ -18,17 +18,24 @@ struct Limits {
     bytes: usize,
 }
 
-const RESOURCES: Limits = Limits { list: Names::Resources, what: "resources", count: 1_000, bytes: 96 * 1024 };
+const RESOURCES: Limits =
+    Limits { list: Names::Resources, what: "resources", count: 1_000, bytes: 96 * 1024 };
 const ZONES: Limits = Limits { list: Names::Zones, what: "zones", count: 2_048, bytes: 32 * 1024 };
 const TAGS: Limits = Limits { list: Names::Tags, what: "tags", count: TAGS_MAX, bytes: 4 * 1024 };
-const DIMENSIONS: Limits =
-    Limits { list: Names::Dimensions, what: "dimensions of capacity", count: DIMENSIONS_MAX, bytes: 1024 };
+const DIMENSIONS: Limits = Limits {
+    list: Names::Dimensions,
+    what: "dimensions of capacity",
+    count: DIMENSIONS_MAX,
+    bytes: 1024,
+};
 
 /// Checks the length of a name that isn't part of a path.
 pub(crate) fn check_length(what: &str, name: &str) -> Result<(), Failure> {
     if name.len() > KEY_MAX_BYTES {
         let length = name.len();
-        return Err(Failure::limit(format!("a name of {what} is too long: {length} bytes, limit {KEY_MAX_BYTES}")));
+        return Err(Failure::limit(format!(
+            "a name of {what} is too long: {length} bytes, limit {KEY_MAX_BYTES}"
+        )));
     }
     Ok(())
 }
@@ -38,7 +45,9 @@ fn add(store: &mut Store, limits: &Limits, position: usize, name: &str) -> Resul
     let Limits { list, what, count, bytes } = *limits;
     check_length(what, name)?;
     if position >= count {
-        return Err(Failure::limit(format!("too many {what} in this group: limit {count}, `{name}` is one more")));
+        return Err(Failure::limit(format!(
+            "too many {what} in this group: limit {count}, `{name}` is one more"
+        )));
     }
     if store.record.name_bytes(list) + name.len() > bytes {
         return Err(Failure::limit(format!(
@@ -71,14 +80,16 @@ fn positions_of(store: &mut Store, limits: &Limits, names: &[&str]) -> Result<Ve
 
 /// Gives a new resource the lowest free id.
 pub(crate) fn add_resource(store: &mut Store, name: &str) -> Result<(), Failure> {
-    let free = store.record.position(Names::Resources, "").unwrap_or(usize::from(store.resource_ids()));
+    let free =
+        store.record.position(Names::Resources, "").unwrap_or(usize::from(store.resource_ids()));
     add(store, &RESOURCES, free, name).map(drop)
 }
 
 /// Returns the numbers of a region, a zone and a rack, from 1. Those that aren't given are 0.
 pub(crate) fn zones(store: &mut Store, names: &[Option<String>; 3]) -> Result<[u16; 3], Failure> {
     let given: Vec<&str> = names.iter().flatten().map(String::as_str).collect();
-    let mut numbers = positions_of(store, &ZONES, &given)?.into_iter().map(|position| position as u16 + 1);
+    let mut numbers =
+        positions_of(store, &ZONES, &given)?.into_iter().map(|position| position as u16 + 1);
     Ok(names.each_ref().map(|name| name.as_ref().and_then(|_| numbers.next()).unwrap_or(0)))
 }
 
@@ -92,10 +103,15 @@ pub(crate) fn tag_bits(store: &mut Store, field: &str, tags: &Json) -> Result<u6
     let wrong = || Failure::bad_arguments(format!("`{field}` is a list of names"));
     let tags = tags.as_list().ok_or_else(wrong)?;
     if tags.len() > TAGS_MAX {
-        return Err(Failure::limit(format!("too many tags in `{field}`: {}, limit {TAGS_MAX}", tags.len())));
+        return Err(Failure::limit(format!(
+            "too many tags in `{field}`: {}, limit {TAGS_MAX}",
+            tags.len()
+        )));
     }
 
     let names = tags.iter().map(|tag| tag.as_text().filter(|tag| !tag.is_empty()));
     let names: Vec<&str> = names.collect::<Option<_>>().ok_or_else(wrong)?;
-    Ok(positions_of(store, &TAGS, &names)?.into_iter().fold(0, |bits, position| bits | (1 << position)))
+    Ok(positions_of(store, &TAGS, &names)?
+        .into_iter()
+        .fold(0, |bits, position| bits | (1 << position)))
 }

@@ -1,7 +1,8 @@
-//! Offsets: how far members have processed each partition, fenced by its epoch, and where the partition ends.
+//! Offsets: how far members have processed each partition, fenced by its epoch, and where the
+//! partition ends.
 //!
-//! State: `o/<page>` below a resource, with 16 bytes for each partition: the offset and the end. Both are stored plus
-//! one, so that 0 means none. Not here: what an offset counts.
+//! State: `o/<page>` below a resource, with 16 bytes for each partition: the offset and the end.
+//! Both are stored plus one, so that 0 means none. Not here: what an offset counts.
 
 use quorate_guest::{Args, Failure, Json, Lifetime, object, tree};
 use quorate_planner::layout::PAGE_PARTITIONS;
@@ -19,9 +20,14 @@ use crate::{
 const OFFSETS_MAX: usize = 500;
 
 /// The offsets in one `commit`, and in one `ends`.
-pub(crate) const COMMITTED: List =
-    List { field: "offsets", row: Some(3), limit: OFFSETS_MAX, content: "[partition, offset, epoch]" };
-pub(crate) const ENDS: List = List { field: "offsets", row: Some(2), limit: OFFSETS_MAX, content: "[partition, end]" };
+pub(crate) const COMMITTED: List = List {
+    field: "offsets",
+    row: Some(3),
+    limit: OFFSETS_MAX,
+    content: "[partition, offset, epoch]",
+};
+pub(crate) const ENDS: List =
+    List { field: "offsets", row: Some(2), limit: OFFSETS_MAX, content: "[partition, end]" };
 
 /// Size of the data of one partition, in bytes.
 const LENGTH: usize = 16;
@@ -48,7 +54,11 @@ impl OffsetPage {
     fn read(held: &Held, number: u32) -> Result<OffsetPage, Failure> {
         let path = page_path(held, 'o', number);
         let node = tree::find(&path)?;
-        Ok(OffsetPage { path, is_stored: node.is_some(), bytes: node.map(|node| node.data).unwrap_or_default() })
+        Ok(OffsetPage {
+            path,
+            is_stored: node.is_some(),
+            bytes: node.map(|node| node.data).unwrap_or_default(),
+        })
     }
 
     fn get(&self, partition: u32, field: Field) -> Option<u64> {
@@ -74,8 +84,8 @@ impl OffsetPage {
     }
 }
 
-/// Calls `update` for each page that rows refer to, with its number and its rows, and stores the page. A row begins with
-/// its partition. Of several rows for one partition, the last one counts.
+/// Calls `update` for each page that rows refer to, with its number and its rows, and stores the
+/// page. A row begins with its partition. Of several rows for one partition, the last one counts.
 fn update_pages(
     held: &Held,
     list: &List,
@@ -90,11 +100,14 @@ fn update_pages(
         check_partition(held, u32::try_from(row[0]).unwrap_or(u32::MAX))?;
     }
 
-    // Single integers are sorted with the least fuel. Each has the partition, then the row's distance from the end.
-    let mut order: Vec<u64> = rows.iter().rev().zip(0..).map(|(row, from_end)| row[0] << 32 | from_end).collect();
+    // Single integers are sorted with the least fuel. Each has the partition, then the row's
+    // distance from the end.
+    let mut order: Vec<u64> =
+        rows.iter().rev().zip(0..).map(|(row, from_end)| row[0] << 32 | from_end).collect();
     order.sort_unstable();
     order.dedup_by_key(|key| *key >> 32);
-    let rows: Vec<&[u64]> = order.iter().map(|key| rows[rows.len() - 1 - *key as u32 as usize]).collect();
+    let rows: Vec<&[u64]> =
+        order.iter().map(|key| rows[rows.len() - 1 - *key as u32 as usize]).collect();
 
     tree::ensure(&format!("{}/o", held.path))?;
     let page_of = |row: &[u64]| row[0] as u32 / PAGE_PARTITIONS;
@@ -116,7 +129,8 @@ pub(crate) fn commit(store: &Store, args: &mut Args, numbers: &[u64]) -> Result<
     let held = store.resource(&args.key("resource")?)?;
     let rewind = args.flag("rewind")?;
 
-    // A former owner must learn that it is one, so a low offset is reported only if all epochs are right.
+    // A former owner must learn that it is one, so a low offset is reported only if all epochs are
+    // right.
     let mut first_low = None;
     update_pages(&held, &COMMITTED, numbers, |number, offsets, rows| {
         let partitions = Page::read(&held, number)?;
@@ -124,7 +138,8 @@ pub(crate) fn commit(store: &Store, args: &mut Args, numbers: &[u64]) -> Result<
             let partition = row[0] as u32;
             check_epoch(store, partitions.raw(partition), None, row[2])?;
 
-            let higher = offsets.get(partition, Field::Offset).filter(|known| *known > row[1] && !rewind);
+            let higher =
+                offsets.get(partition, Field::Offset).filter(|known| *known > row[1] && !rewind);
             first_low = first_low.or(higher.map(|known| (partition, known, row[1])));
             offsets.set(partition, Field::Offset, row[1]);
         }
@@ -170,9 +185,15 @@ pub(crate) fn list(store: &Store, args: &mut Args) -> Result<Json, Failure> {
         let end = page.get(partition, Field::End);
         let lag = end.map(|end| end.saturating_sub(offset.unwrap_or_default()));
 
-        listing.push_numbers([("end", end), ("lag", lag), ("offset", offset), ("partition", Some(partition.into()))]);
+        listing.push_numbers([
+            ("end", end),
+            ("lag", lag),
+            ("offset", offset),
+            ("partition", Some(partition.into())),
+        ]);
         partition += 1;
     }
 
-    Ok(listing.finish((partition < held.settings().partitions).then(|| (partition - 1).to_string())))
+    Ok(listing
+        .finish((partition < held.settings().partitions).then(|| (partition - 1).to_string())))
 }

@@ -1,6 +1,7 @@
 //! [`Page`]: 256 partitions of a resource, while a run reads or changes them.
 //!
-//! Not here: the bytes of a partition (`quorate_planner::layout`), and the effects of a change (`store.rs`).
+//! Not here: the bytes of a partition (`quorate_planner::layout`), and the effects of a change
+//! (`store.rs`).
 
 use quorate_guest::{Failure, Lifetime, tree};
 use quorate_planner::layout::{Entry, PAGE_PARTITIONS, entry_bytes};

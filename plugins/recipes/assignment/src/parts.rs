@@ -1,8 +1,9 @@
 //! [`Part`]: the resources that one plan covers, if a group is too large to be planned at once.
 //!
-//! A plan reads as many resources as fit into its memory. If its fuel isn't enough for them, the next plans take fewer
-//! at a time. The last piece of each plan names the next part, which `g/<group>/part` stores until the round
-//! over all resources is complete. Not here: making the plan (`plan.rs`).
+//! A plan reads as many resources as fit into its memory. If its fuel isn't enough for them, the
+//! next plans take fewer at a time. The last piece of each plan names the next part, which
+//! `g/<group>/part` stores until the round over all resources is complete. Not here: making the
+//! plan (`plan.rs`).
 
 use quorate_guest::{Failure, tree};
 
@@ -74,17 +75,23 @@ fn path(store: &Store) -> String {
     format!("{}/part", store.path)
 }
 
-/// Returns the next part of a round that has begun, and the inputs for which all its earlier parts are complete.
+/// Returns the next part of a round that has begun, and the inputs for which all its earlier parts
+/// are complete.
 fn read(store: &Store) -> Result<Option<(Part, Option<u64>)>, Failure> {
     let data = tree::find(&path(store))?.map(|node| node.data).unwrap_or_default();
     let Some((part, inputs)) = data.split_first_chunk() else { return Ok(None) };
     Ok(Some((Part::decode(part), inputs.first_chunk().map(|eight| u64::from_le_bytes(*eight)))))
 }
 
-/// Records the end of a plan. `inputs` are those that it was made from, or `None` if it has left something out.
+/// Records the end of a plan. `inputs` are those that it was made from, or `None` if it has left
+/// something out.
 ///
 /// If the plan ends a round, this returns the inputs for which all parts are complete.
-pub(crate) fn advance(store: &Store, next: Option<Part>, inputs: Option<u64>) -> Result<Option<u64>, Failure> {
+pub(crate) fn advance(
+    store: &Store,
+    next: Option<Part>,
+    inputs: Option<u64>,
+) -> Result<Option<u64>, Failure> {
     let earlier = read(store)?.map_or(inputs, |(_, earlier)| earlier);
     let inputs = inputs.filter(|_| earlier == inputs);
 

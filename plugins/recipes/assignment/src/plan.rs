@@ -1,8 +1,9 @@
 //! The query `plan`: what the built-in planner proposes for a group, as arguments for `propose`.
 //!
-//! The cluster's leader runs it, with more fuel than other queries, when `planning/<group>` was written. Its memory,
-//! fuel and result are limited, so a large group needs several plans (`parts.rs`). Not here: the planner itself
-//! (`core/planner`), and carrying out a plan (`propose.rs`).
+//! The cluster's leader runs it, with more fuel than other queries, when `planning/<group>` was
+//! written. Its memory, fuel and result are limited, so a large group needs several plans
+//! (`parts.rs`). Not here: the planner itself (`core/planner`), and carrying out a plan
+//! (`propose.rs`).
 
 use std::{
     cell::Cell,
@@ -24,7 +25,8 @@ use crate::{
     store::{self, Held, Store, damaged},
 };
 
-/// Memory for the resources of one plan, by estimate, in bytes. A run has 16 MiB, and doesn't reuse what it frees.
+/// Memory for the resources of one plan, by estimate, in bytes. A run has 16 MiB, and doesn't reuse
+/// what it frees.
 const RESOURCES_MAX_BYTES: usize = 8 * 1024 * 1024;
 
 /// Number of znodes that one plan reads for its resources. A run can call the host 10,000 times.
@@ -33,7 +35,8 @@ const READS_MAX: usize = 7_000;
 /// Number of times that the planner may ask whether it must stop. Each is a call of the host.
 const QUESTIONS_MAX: u32 = 2_500;
 
-/// The planner stops when it has less fuel left. It needs some to reach its next question, and to finish the plan.
+/// The planner stops when it has less fuel left. It needs some to reach its next question, and to
+/// finish the plan.
 const FINISHING_FUEL: u64 = 800_000_000;
 
 /// If a plan leaves this much fuel, the next one has enough for four times as many resources.
@@ -46,7 +49,8 @@ const PLAN_MAX_BYTES: usize = 512 * 1024;
 pub(crate) fn plan(args: &mut Args) -> Result<Json, Failure> {
     let name = args.key("group")?;
     let cause = tree::find(&format!("planning/{name}"))?;
-    let cause = cause.map(|node| String::from_utf8_lossy(&node.data).into_owned()).unwrap_or_default();
+    let cause =
+        cause.map(|node| String::from_utf8_lossy(&node.data).into_owned()).unwrap_or_default();
     let store = Store::open(&name)?;
     let part = Part::next_of(&store)?;
 
@@ -92,8 +96,14 @@ fn plan_within_fuel(problem: &Problem, resources: Range<usize>) -> (Plan, bool) 
 }
 
 /// Encodes as many pieces of a plan as fit into the result, and what the group has to plan next.
-fn encode(snapshot: &Snapshot, (name, cause): (&str, &str), plan: &Plan, mut end: PartEnd) -> Vec<u8> {
-    let mut out = Vec::with_capacity(PLAN_MAX_BYTES.min(1024 + 32 * plan.changes.len()) + 16 * 1024);
+fn encode(
+    snapshot: &Snapshot,
+    (name, cause): (&str, &str),
+    plan: &Plan,
+    mut end: PartEnd,
+) -> Vec<u8> {
+    let mut out =
+        Vec::with_capacity(PLAN_MAX_BYTES.min(1024 + 32 * plan.changes.len()) + 16 * 1024);
     let append = |out: &mut Vec<u8>, piece: &[u8]| {
         out.extend_from_slice(&(piece.len() as u32).to_le_bytes());
         out.extend_from_slice(piece);
@@ -113,7 +123,13 @@ fn encode(snapshot: &Snapshot, (name, cause): (&str, &str), plan: &Plan, mut end
     }
 
     let inputs = snapshot.group.inputs;
-    let last = Proposal { group: name.into(), inputs, last: true, cause: cause.into(), ..Proposal::default() };
+    let last = Proposal {
+        group: name.into(),
+        inputs,
+        last: true,
+        cause: cause.into(),
+        ..Proposal::default()
+    };
     append(&mut out, &[end.encode(), last.encode()].concat());
     out
 }
@@ -139,12 +155,13 @@ impl Usage {
         if settings.member_max > 0 || !settings.apart.is_empty() {
             self.counted.extend(settings.apart.iter().chain([&held.id]));
         }
-        self.bytes + 6 * seats * self.counted.len() <= RESOURCES_MAX_BYTES && self.reads <= READS_MAX
+        self.bytes + 6 * seats * self.counted.len() <= RESOURCES_MAX_BYTES
+            && self.reads <= READS_MAX
     }
 }
 
-/// Reads a group with as many resources as one plan can have, from an id on. Also returns the id of the first resource
-/// that is left out.
+/// Reads a group with as many resources as one plan can have, from an id on. Also returns the id of
+/// the first resource that is left out.
 fn read_snapshot(store: &Store, first: u16) -> Result<(Snapshot, Option<u16>), Failure> {
     let group = Group::decode(&tree::get(&store.path)?.data).map_err(damaged)?;
     let seats = store.roster().len() / SEAT_BYTES;
@@ -158,7 +175,8 @@ fn read_snapshot(store: &Store, first: u16) -> Result<(Snapshot, Option<u16>), F
 
         // Weights matter only for capacities, and for the balance of the first dimension.
         let is_weighted = held.settings().strategy == Strategy::Weighted;
-        let dimensions = if group.limited { group.dimensions.len() } else { usize::from(is_weighted) };
+        let dimensions =
+            if group.limited { group.dimensions.len() } else { usize::from(is_weighted) };
         if !usage.add(&held, dimensions, seats) && !resources.is_empty() {
             first_unread = Some(id);
             break;
@@ -174,9 +192,14 @@ fn read_snapshot(store: &Store, first: u16) -> Result<(Snapshot, Option<u16>), F
 /// Reads a resource with its partitions, and with its weights in the first dimensions.
 fn read_stored(held: &Held, dimensions: usize) -> Result<Stored, Failure> {
     let mut settings = held.record.without_pins().map_err(damaged)?;
-    settings.pins = held.record.pins().map(|(partition, id)| (partition, String::from_utf8_lossy(id).into())).collect();
+    settings.pins = held
+        .record
+        .pins()
+        .map(|(partition, id)| (partition, String::from_utf8_lossy(id).into()))
+        .collect();
 
-    let mut entries = Vec::with_capacity(settings.partitions as usize * entry_bytes(settings.replicas));
+    let mut entries =
+        Vec::with_capacity(settings.partitions as usize * entry_bytes(settings.replicas));
     for number in 0..held.pages() {
         let end = entries.len() + held.page_bytes(number);
         entries.extend_from_slice(Page::read(held, number)?.bytes());
@@ -186,8 +209,12 @@ fn read_stored(held: &Held, dimensions: usize) -> Result<Stored, Failure> {
 
     let mut weights = Vec::with_capacity(dimensions);
     for dimension in 0..dimensions {
-        let data = tree::find(&loads::weights_path(held, dimension))?.map(|node| node.data).unwrap_or_default();
-        let given = data.chunks_exact(4).map(|four| u32::from_le_bytes([four[0], four[1], four[2], four[3]]));
+        let data = tree::find(&loads::weights_path(held, dimension))?
+            .map(|node| node.data)
+            .unwrap_or_default();
+        let given = data
+            .chunks_exact(4)
+            .map(|four| u32::from_le_bytes([four[0], four[1], four[2], four[3]]));
         weights.push(given.collect());
     }
     Ok(Stored { id: held.id, settings, entries, weights })
@@ -216,11 +243,14 @@ fn read_ids(store: &Store) -> Result<Vec<(String, u16)>, Failure> {
 fn leave_room_for_unread(problem: &mut Problem, sums: &Sums) {
     let mut read: BTreeMap<u16, (u32, [u64; DIMENSIONS_MAX])> = BTreeMap::new();
     for resource in &problem.resources {
-        for (place, member) in resource.owners.iter().enumerate().filter(|(_, member)| **member != NOBODY) {
+        for (place, member) in
+            resource.owners.iter().enumerate().filter(|(_, member)| **member != NOBODY)
+        {
             let (replicas, loads) = read.entry(*member).or_default();
             *replicas += 1;
             for (dimension, load) in loads.iter_mut().enumerate() {
-                *load += u64::from(resource.weight(dimension, place / usize::from(resource.replicas)));
+                *load +=
+                    u64::from(resource.weight(dimension, place / usize::from(resource.replicas)));
             }
         }
     }
@@ -228,9 +258,12 @@ fn leave_room_for_unread(problem: &mut Problem, sums: &Sums) {
     for member in &mut problem.members {
         let number = member.number;
         let (replicas, loads) = read.get(&number).copied().unwrap_or_default();
-        member.max = member.max.map(|max| max.saturating_sub(sums.replicas(number).saturating_sub(replicas)));
+        member.max = member
+            .max
+            .map(|max| max.saturating_sub(sums.replicas(number).saturating_sub(replicas)));
         for (dimension, (room, load)) in member.capacity.iter_mut().zip(loads).enumerate() {
-            *room = room.map(|room| room.saturating_sub(sums.load(number, dimension).saturating_sub(load)));
+            *room = room
+                .map(|room| room.saturating_sub(sums.load(number, dimension).saturating_sub(load)));
         }
     }
 }

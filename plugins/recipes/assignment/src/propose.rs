@@ -1,8 +1,9 @@
 //! `propose`: applies a piece of a plan, and completes the plan after its last piece.
 //!
-//! A proposal is checked partition by partition. Partitions that have changed since, or would break a hard rule, stay
-//! as they are. So a wrong, old or foreign plan can be poor, but never unsafe. What one call can't afford counts as
-//! outdated, and is planned again. Not here: making plans (`plan.rs`), and the rules (`rules.rs`, `loads.rs`).
+//! A proposal is checked partition by partition. Partitions that have changed since, or would break
+//! a hard rule, stay as they are. So a wrong, old or foreign plan can be poor, but never unsafe.
+//! What one call can't afford counts as outdated, and is planned again. Not here: making plans
+//! (`plan.rs`), and the rules (`rules.rs`, `loads.rs`).
 
 use quorate_guest::{Failure, Json, context, object, tree};
 use quorate_planner::{
@@ -41,7 +42,8 @@ const PIN_FUEL: usize = 80;
 /// Length of [`Group::tally`](quorate_planner::layout::Group).
 pub(crate) const TALLY_LENGTH: usize = 2 + Rule::ALL.len();
 
-/// The result of a proposal: partitions that were changed, that had changed before, and that were refused, by rule.
+/// The result of a proposal: partitions that were changed, that had changed before, and that were
+/// refused, by rule.
 #[derive(Debug, Default)]
 struct Outcome {
     applied: u32,
@@ -75,7 +77,11 @@ pub(crate) fn propose(bytes: &[u8]) -> Result<Json, Failure> {
         )));
     }
     let (part_end, bytes) = PartEnd::split_off(bytes);
-    let wrong = |_| Failure::bad_arguments("no proposal of this version; docs/recipes/assignment.md has the layout");
+    let wrong = |_| {
+        Failure::bad_arguments(
+            "no proposal of this version; docs/recipes/assignment.md has the layout",
+        )
+    };
     let mut proposal = Proposal::decode(bytes).map_err(wrong)?;
     proposal.changes.sort_unstable_by_key(|change| (change.resource, change.partition));
     proposal.changes.dedup_by_key(|change| (change.resource, change.partition));
@@ -105,8 +111,14 @@ fn apply(store: &mut Store, changes: &[Retarget]) -> Result<Outcome, Failure> {
     }
 
     let owed = loads.as_ref().map(Loads::saving_cost).unwrap_or_default();
-    let mut checking =
-        Checking { store, loads, moves: Vec::new(), accepted: Vec::new(), refused: outcome.refused, owed };
+    let mut checking = Checking {
+        store,
+        loads,
+        moves: Vec::new(),
+        accepted: Vec::new(),
+        refused: outcome.refused,
+        owed,
+    };
     for changes in changes.chunk_by(|a, b| a.resource == b.resource) {
         if !checking.check_resource(changes)? {
             break;
@@ -124,8 +136,8 @@ fn apply(store: &mut Store, changes: &[Retarget]) -> Result<Outcome, Failure> {
     Ok(outcome)
 }
 
-/// Applies the accepted changes, except those whose verdict is a broken rule. Returns whether the run could afford all.
-/// It can unless they need much more than usual.
+/// Applies the accepted changes, except those whose verdict is a broken rule. Returns whether the
+/// run could afford all. It can unless they need much more than usual.
 fn carry_out(
     store: &mut Store,
     accepted: Vec<Accepted<'_>>,
@@ -197,7 +209,9 @@ impl<'a> Checking<'_, 'a> {
                 continue;
             }
             let pin = rules::pinned_member(self.store, &pins, change.partition)?;
-            if let Err(rule) = rules::check(self.store.roster(), settings, pin, &change.targets, &entry) {
+            if let Err(rule) =
+                rules::check(self.store.roster(), settings, pin, &change.targets, &entry)
+            {
                 self.refused[rule as usize] += 1;
                 continue;
             }
@@ -206,7 +220,12 @@ impl<'a> Checking<'_, 'a> {
             let guards = usize::from(entry.is_guarded());
             self.owed = self.owed + Cost { fuel: applying + guards * GUARD_FUEL, writes: guards };
             if self.loads.is_some() {
-                self.moves.push(Move::new(self.store.roster(), change, &entry, weights.of(change.partition)));
+                self.moves.push(Move::new(
+                    self.store.roster(),
+                    change,
+                    &entry,
+                    weights.of(change.partition),
+                ));
             }
         }
 
@@ -214,7 +233,8 @@ impl<'a> Checking<'_, 'a> {
         Ok(is_complete)
     }
 
-    /// Reads what the limits on members need for changes of a resource. Returns `None` if the run can't afford it.
+    /// Reads what the limits on members need for changes of a resource. Returns `None` if the run
+    /// can't afford it.
     fn prepare_loads(&mut self, held: &Held) -> Result<Option<loads::Weights>, Failure> {
         let Some(loads) = &self.loads else { return Ok(Some(loads::Weights::default())) };
         let writing = loads::counts_cost(self.store);
@@ -226,7 +246,8 @@ impl<'a> Checking<'_, 'a> {
         self.loads.as_mut().map(|loads| loads.prepare(self.store, held)).transpose()
     }
 
-    /// Returns for each accepted change the limit on members that it would break, and stores the loads with the others.
+    /// Returns for each accepted change the limit on members that it would break, and stores the
+    /// loads with the others.
     fn check_loads(&mut self) -> Result<Vec<Option<Rule>>, Failure> {
         let Some(mut loads) = self.loads.take() else { return Ok(Vec::new()) };
         let verdicts = loads.admit(self.store.roster(), &self.moves);
@@ -235,8 +256,8 @@ impl<'a> Checking<'_, 'a> {
     }
 }
 
-/// Completes a plan. No further plan is necessary, unless something has changed since this one was made, it has left
-/// out partitions, or it was only for a part of the group.
+/// Completes a plan. No further plan is necessary, unless something has changed since this one was
+/// made, it has left out partitions, or it was only for a part of the group.
 fn complete(store: &mut Store, proposal: &Proposal, end: PartEnd) -> Result<(), Failure> {
     // The tally keeps its length, because otherwise all names in the record would have to move.
     let whole = Outcome::of(&store.record.head.tally);
@@ -247,7 +268,8 @@ fn complete(store: &mut Store, proposal: &Proposal, end: PartEnd) -> Result<(), 
 
     // An unfinished plan that has changed nothing would be the same the next time.
     let has_left_out = whole.outdated > 0 || (end.is_unfinished && whole.applied > 0);
-    let planned_inputs = parts::advance(store, end.next, (!has_left_out).then_some(proposal.inputs))?;
+    let planned_inputs =
+        parts::advance(store, end.next, (!has_left_out).then_some(proposal.inputs))?;
     if planned_inputs != Some(store.record.head.inputs) {
         return Ok(());
     }
@@ -261,20 +283,27 @@ fn complete(store: &mut Store, proposal: &Proposal, end: PartEnd) -> Result<(), 
 impl Outcome {
     fn of(tally: &[u32]) -> Outcome {
         let count = |at: usize| tally.get(at).copied().unwrap_or_default();
-        Outcome { applied: count(0), outdated: count(1), refused: std::array::from_fn(|at| count(2 + at)) }
+        Outcome {
+            applied: count(0),
+            outdated: count(1),
+            refused: std::array::from_fn(|at| count(2 + at)),
+        }
     }
 
     fn add_to(&self, tally: &mut Vec<u32>) {
         tally.resize(TALLY_LENGTH, 0);
-        for (sum, count) in tally.iter_mut().zip([self.applied, self.outdated].iter().chain(&self.refused)) {
+        for (sum, count) in
+            tally.iter_mut().zip([self.applied, self.outdated].iter().chain(&self.refused))
+        {
             *sum = sum.saturating_add(*count);
         }
     }
 
     fn shown(&self) -> Json {
         let refused = Rule::ALL.iter().zip(self.refused).filter(|(_, count)| *count > 0);
-        let mut refused: Vec<(String, Json)> =
-            refused.map(|(rule, count)| (rule.name().to_owned(), u64::from(count).into())).collect();
+        let mut refused: Vec<(String, Json)> = refused
+            .map(|(rule, count)| (rule.name().to_owned(), u64::from(count).into()))
+            .collect();
         refused.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         object([
             ("applied", u64::from(self.applied).into()),
@@ -302,21 +331,34 @@ fn remember(store: &Store, cause: &str, outcome: &Json) -> Result<(), Failure> {
 fn shortened(cause: &str) -> &str {
     let mut bytes = 0;
     let is_beyond = |(_, character): &(usize, char)| {
-        bytes += if matches!(character, '"' | '\\' | '\0'..='\u{1f}') { 6 } else { character.len_utf8() };
+        bytes += if matches!(character, '"' | '\\' | '\0'..='\u{1f}') {
+            6
+        } else {
+            character.len_utf8()
+        };
         bytes > CAUSE_MAX_BYTES
     };
     cause.char_indices().find(is_beyond).map_or(cause, |(end, _)| &cause[..end])
 }
 
-/// Returns the plans of a stored list that stay when one is added, without the brackets and without decoding them.
+/// Returns the plans of a stored list that stay when one is added, without the brackets and without
+/// decoding them.
 fn newest_plans(list: &[u8]) -> &[u8] {
     /// Every plan begins with this. No text can contain it, because quotes are escaped there.
     const START: &[u8] = b"{\"applied\":";
 
     let plans = list.get(1..list.len().saturating_sub(1)).unwrap_or_default();
     let searched = &plans[..plans.len().min(PLANS_MAX * (CAUSE_MAX_BYTES + 128))];
-    let starts = searched.iter().enumerate().filter(|(at, byte)| **byte == b'{' && plans[*at..].starts_with(START));
-    let (count, last_start) = starts.take(PLANS_MAX).fold((0, 0), |(count, _), (at, _)| (count + 1, at));
+    let starts = searched
+        .iter()
+        .enumerate()
+        .filter(|(at, byte)| **byte == b'{' && plans[*at..].starts_with(START));
+    let (count, last_start) =
+        starts.take(PLANS_MAX).fold((0, 0), |(count, _), (at, _)| (count + 1, at));
 
-    if count < PLANS_MAX && searched.len() == plans.len() { plans } else { &plans[..last_start.saturating_sub(1)] }
+    if count < PLANS_MAX && searched.len() == plans.len() {
+        plans
+    } else {
+        &plans[..last_start.saturating_sub(1)]
+    }
 }

@@ -1,7 +1,9 @@
-//! `delete`: a resource or a group is gone at once, and its znodes are removed over as many runs as needed.
+//! `delete`: a resource or a group is gone at once, and its znodes are removed over as many runs as
+//! needed.
 //!
-//! Meanwhile a group has an empty record, and a resource has no name in its group's record. Its name can be used again
-//! when the last znode is removed. Not here: when the removal gets fuel (`work.rs`).
+//! Meanwhile a group has an empty record, and a resource has no name in its group's record. Its
+//! name can be used again when the last znode is removed. Not here: when the removal gets fuel
+//! (`work.rs`).
 
 use quorate_guest::{Args, Failure, Json, object, tree};
 use quorate_planner::layout::Names;
@@ -33,7 +35,10 @@ pub(crate) fn delete(store: Store, args: &mut Args) -> Result<Json, Failure> {
 
 fn delete_group(store: &Store) -> Result<(), Failure> {
     if !tree::children(&format!("{}/m", store.path), None, 1)?.is_empty() {
-        return Err(Failure::conflict(format!("the group `{}` has members; they leave first", store.name)));
+        return Err(Failure::conflict(format!(
+            "the group `{}` has members; they leave first",
+            store.name
+        )));
     }
 
     store.emit(&object([("event", "deleted".into())]));
@@ -60,12 +65,14 @@ fn delete_resource(mut store: Store, name: &str) -> Result<(), Failure> {
     store.save()
 }
 
-/// Removes znodes of a deleted group, and leaves `reserved` of the run. Returns whether all are gone.
+/// Removes znodes of a deleted group, and leaves `reserved` of the run. Returns whether all are
+/// gone.
 pub(crate) fn continue_group(name: &str, reserved: Cost) -> Result<bool, Failure> {
     remove_tree(&format!("g/{name}"), &|| (REMOVING + reserved).is_affordable())
 }
 
-/// Removes znodes of a deleted resource as far as the run can afford it. Returns whether all are gone.
+/// Removes znodes of a deleted resource as far as the run can afford it. Returns whether all are
+/// gone.
 pub(crate) fn continue_resource(store: &Store, name: &str) -> Result<bool, Failure> {
     // The name may belong to a new resource by now.
     if store.record.position(Names::Resources, name).is_some() {
@@ -74,7 +81,8 @@ pub(crate) fn continue_resource(store: &Store, name: &str) -> Result<bool, Failu
     remove_tree(&format!("{}/r/{name}", store.path), &|| store.affords(REMOVING))
 }
 
-/// Removes a znode with everything below it, for as long as `may_continue` allows. Returns whether all is gone.
+/// Removes a znode with everything below it, for as long as `may_continue` allows. Returns whether
+/// all is gone.
 fn remove_tree(path: &str, may_continue: &dyn Fn() -> bool) -> Result<bool, Failure> {
     let Some(stat) = tree::exists(path)? else { return Ok(true) };
 
@@ -100,5 +108,7 @@ fn remove_tree(path: &str, may_continue: &dyn Fn() -> bool) -> Result<bool, Fail
 
 /// Returns the error for a name that can't be used again yet.
 pub(crate) fn still_deleting(what: &str, name: &str) -> Failure {
-    Failure::would_block(format!("the {what} `{name}` is still being deleted; try again in a moment"))
+    Failure::would_block(format!(
+        "the {what} `{name}` is still being deleted; try again in a moment"
+    ))
 }

@@ -1,16 +1,20 @@
-//! Decodes the arguments of calls that have one large field: a long list of integers, or data of the application.
+//! Decodes the arguments of calls that have one large field: a long list of integers, or data of
+//! the application.
 //!
-//! Building a JSON value for such a field would use up the call's fuel. So integers are read directly, and the
-//! application's data is only checked and then stored as it is. Not here: the other fields, which [`Args`] decodes.
+//! Building a JSON value for such a field would use up the call's fuel. So integers are read
+//! directly, and the application's data is only checked and then stored as it is. Not here: the
+//! other fields, which [`Args`] decodes.
 
 use quorate_guest::{Args, Failure, Json, META_MAX_BYTES};
 
 use crate::scanner::Scanner;
 
-/// Maximum size of the other fields together, and of the application's data with its spaces, in bytes.
+/// Maximum size of the other fields together, and of the application's data with its spaces, in
+/// bytes.
 const PLAIN_MAX_BYTES: usize = 16 * 1024;
 
-/// Maximum number of values and escaped characters in the other fields. Each of them costs fuel in [`Args`].
+/// Maximum number of values and escaped characters in the other fields. Each of them costs fuel in
+/// [`Args`].
 const PLAIN_MAX_ITEMS: usize = 1_000;
 
 /// A list of integers, or of rows of integers.
@@ -40,11 +44,15 @@ pub(crate) fn with_list(bytes: &[u8], list: &List) -> Result<(Args, Vec<u64>), F
     Ok((args, numbers))
 }
 
-/// Returns an optional field with any JSON of at most 4 KiB as [`Json::Raw`], and the other arguments.
+/// Returns an optional field with any JSON of at most 4 KiB as [`Json::Raw`], and the other
+/// arguments.
 pub(crate) fn with_data(bytes: &[u8], field: &str) -> Result<(Args, Option<Json>), Failure> {
     split(bytes, field, |scanner| {
-        let too_large =
-            |size: usize| Failure::bad_arguments(format!("`{field}` too large: {size} bytes, limit {META_MAX_BYTES}"));
+        let too_large = |size: usize| {
+            Failure::bad_arguments(format!(
+                "`{field}` too large: {size} bytes, limit {META_MAX_BYTES}"
+            ))
+        };
         if bytes.len() > 2 * PLAIN_MAX_BYTES {
             return Err(too_large(bytes.len()));
         }
@@ -61,12 +69,14 @@ pub(crate) fn with_data(bytes: &[u8], field: &str) -> Result<(Args, Option<Json>
         if data.len() > PLAIN_MAX_BYTES {
             return Err(too_large(data.len()));
         }
-        std::str::from_utf8(data).map_err(|_| Failure::bad_arguments(format!("`{field}` is not UTF-8")))?;
+        std::str::from_utf8(data)
+            .map_err(|_| Failure::bad_arguments(format!("`{field}` is not UTF-8")))?;
         Ok(Json::Raw(data.to_vec()))
     })
 }
 
-/// Reads one field of an object with `read`, unless it is missing or null. Returns it with the other fields.
+/// Reads one field of an object with `read`, unless it is missing or null. Returns it with the
+/// other fields.
 fn split<T>(
     bytes: &[u8],
     field: &str,
@@ -122,15 +132,29 @@ mod tests {
         let text = br#" { "a" : "pairs" , "pairs" : [ [ 0 , 18446744073709551615 ] , [7,8] ] , "z" : 1 } "#;
         let (mut args, numbers) = with_list(text, &PAIRS).expect("valid");
         assert_eq!(numbers, [0, u64::MAX, 7, 8]);
-        assert_eq!((args.text("a"), args.number("z", 0..=1)), (Ok(Some("pairs".into())), Ok(Some(1))));
+        assert_eq!(
+            (args.text("a"), args.number("z", 0..=1)),
+            (Ok(Some("pairs".into())), Ok(Some(1)))
+        );
         assert_eq!(args.finish(), Ok(()));
 
-        let code =
-            |list: &str| with_list(format!(r#"{{"pairs":{list}}}"#).as_bytes(), &PAIRS).err().map(|why| why.code);
+        let code = |list: &str| {
+            with_list(format!(r#"{{"pairs":{list}}}"#).as_bytes(), &PAIRS).err().map(|why| why.code)
+        };
         assert_eq!(code("[]"), None);
         assert_eq!(code("[[1,2],[1,2],[1,2],[1,2]]"), Some(FailureCode::Limit));
         let too_large = ["[[1,18446744073709551616]]", "[[1,100000000000000000000]]"];
-        let malformed = ["null", "1", "[1]", "[[1]]", "[[1,2,3]]", "[[1,-2]]", "[[1,2.0]]", "[[01,2]]", "[[1,2],]"];
+        let malformed = [
+            "null",
+            "1",
+            "[1]",
+            "[[1]]",
+            "[[1,2,3]]",
+            "[[1,-2]]",
+            "[[1,2.0]]",
+            "[[01,2]]",
+            "[[1,2],]",
+        ];
         for list in too_large.into_iter().chain(malformed).chain([r#"[],"pairs":[]"#, "[]}"]) {
             assert_eq!(code(list), Some(FailureCode::BadArguments), "{list}");
         }
@@ -142,7 +166,8 @@ mod tests {
         let mut random = Rng::new(2);
         for _ in 0..5_000 {
             let number = random.bits() >> random.below(64);
-            let read = with_list(format!(r#"{{"n":[{number}]}}"#).as_bytes(), &list).map(|(_, numbers)| numbers);
+            let read = with_list(format!(r#"{{"n":[{number}]}}"#).as_bytes(), &list)
+                .map(|(_, numbers)| numbers);
             assert_eq!(read, Ok(vec![number]));
         }
     }
@@ -160,7 +185,8 @@ mod tests {
             }
 
             let text = [br#"{"meta":"#, &data[..], b"}"].concat();
-            let read = with_data(&text, "meta").map(|(_, data)| Json::decode(&data.unwrap_or_default().encode()));
+            let read = with_data(&text, "meta")
+                .map(|(_, data)| Json::decode(&data.unwrap_or_default().encode()));
             let expected = Json::decode(&text).map(|all| Ok(all.get("meta").clone()));
             assert_eq!(read.ok(), expected.ok(), "{}", String::from_utf8_lossy(&data));
         }
@@ -169,16 +195,25 @@ mod tests {
     #[test]
     fn data_can_be_as_deep_as_other_arguments() {
         for (levels, inside) in [(31, "0"), (32, "0"), (32, ""), (33, "")] {
-            let text = format!(r#"{{"meta":{}{inside}{}}}"#, "[".repeat(levels), "]".repeat(levels));
-            assert_eq!(with_data(text.as_bytes(), "meta").is_ok(), Json::decode(text.as_bytes()).is_ok(), "{text}");
+            let text =
+                format!(r#"{{"meta":{}{inside}{}}}"#, "[".repeat(levels), "]".repeat(levels));
+            assert_eq!(
+                with_data(text.as_bytes(), "meta").is_ok(),
+                Json::decode(text.as_bytes()).is_ok(),
+                "{text}"
+            );
         }
     }
 
     #[test]
     fn the_size_of_data_is_that_of_its_shortest_encoding() {
-        let with =
-            |count: usize| with_data(format!(r#"{{"meta":[ "{}" ]}}"#, r"\u00e4".repeat(count)).as_bytes(), "meta");
+        let with = |count: usize| {
+            with_data(format!(r#"{{"meta":[ "{}" ]}}"#, r"\u00e4".repeat(count)).as_bytes(), "meta")
+        };
         assert!(with(2046).is_ok());
-        assert_eq!(with(2047).expect_err("too large").detail, "`meta` too large: 4098 bytes, limit 4096");
+        assert_eq!(
+            with(2047).expect_err("too large").detail,
+            "`meta` too large: 4098 bytes, limit 4096"
+        );
     }
 }

@@ -25,13 +25,15 @@ const PARTITIONS_MAX: u64 = 32_768;
 /// Maximum size of all pages of one resource, in bytes. One plan must have room for them.
 const PAGES_MAX_BYTES: usize = 900_000;
 
-/// Maximum number of partitions for a change of the number of replicas, because one call writes all of them.
+/// Maximum number of partitions for a change of the number of replicas, because one call writes all
+/// of them.
 const RESIZED_MAX: u32 = 4_096;
 
 /// What changing the number of replicas needs for one page.
 const RESIZING_PAGE: Cost = Cost { fuel: 90_000, writes: 1 };
 
-/// Maximum number of resources in the `apart` of one resource. Each is read for each piece of a plan.
+/// Maximum number of resources in the `apart` of one resource. Each is read for each piece of a
+/// plan.
 const APART_MAX: usize = 16;
 
 /// Maximum number of pins of one resource, and the length of their ids together, in bytes.
@@ -39,8 +41,12 @@ const PINS_MAX: usize = 1_024;
 const PINS_MAX_BYTES: usize = 24 * 1024;
 
 /// The weights in one `weigh`.
-pub(crate) const WEIGHTS: List =
-    List { field: "weights", row: None, limit: 4_096, content: "integers up to 4294967295, one for each partition" };
+pub(crate) const WEIGHTS: List = List {
+    field: "weights",
+    row: None,
+    limit: 4_096,
+    content: "integers up to 4294967295, one for each partition",
+};
 
 /// Default time for a leader to release a partition, in ms.
 const HANDOVER_MS: u64 = 30_000;
@@ -71,11 +77,19 @@ pub(crate) fn check_partition(held: &Held, partition: u32) -> Result<(), Failure
     if partition < count {
         return Ok(());
     }
-    Err(Failure::not_found(format!("no partition {partition}: there are {count}, from 0 to {}", count - 1)))
+    Err(Failure::not_found(format!(
+        "no partition {partition}: there are {count}, from 0 to {}",
+        count - 1
+    )))
 }
 
 /// Applies the settings that are given, and leaves the others as they are.
-fn take(store: &mut Store, args: &mut Args, config: Option<Json>, settings: &mut Settings) -> Result<(), Failure> {
+fn take(
+    store: &mut Store,
+    args: &mut Args,
+    config: Option<Json>,
+    settings: &mut Settings,
+) -> Result<(), Failure> {
     if let Some(partitions) = args.number("partitions", 1..=PARTITIONS_MAX)? {
         if (partitions as u32) < settings.partitions {
             let have = settings.partitions;
@@ -99,7 +113,9 @@ fn take(store: &mut Store, args: &mut Args, config: Option<Json>, settings: &mut
     if let Some(level) = args.text("spread")? {
         let found = ZONES.iter().position(|known| *known == level).map(|at| at as u8 + 1);
         let none = if level == "none" { Some(0) } else { None };
-        let unknown = || Failure::bad_arguments(format!("`spread` is region, zone, rack or none, not `{level}`"));
+        let unknown = || {
+            Failure::bad_arguments(format!("`spread` is region, zone, rack or none, not `{level}`"))
+        };
         settings.spread = found.or(none).ok_or_else(unknown)?;
     }
     if let Some(soft) = args.json("spread-soft") {
@@ -141,7 +157,8 @@ fn apart(store: &Store, names: &Json) -> Result<Vec<u16>, Failure> {
         )));
     }
 
-    let names: Vec<&str> = names.iter().map(Json::as_text).collect::<Option<_>>().ok_or_else(wrong)?;
+    let names: Vec<&str> =
+        names.iter().map(Json::as_text).collect::<Option<_>>().ok_or_else(wrong)?;
     let positions = store.record.positions(Names::Resources, &names);
     let id = |(name, position): (&&str, Option<usize>)| match position {
         Some(position) if !name.is_empty() => Ok(position as u16),
@@ -157,16 +174,23 @@ fn states(states: &Json) -> Result<Vec<(String, u8)>, Failure> {
     };
     let one = |state: &Json| match state.as_list() {
         Some([name, count]) => {
-            let count = count.as_u64().filter(|count| (1..=u64::from(REPLICAS_MAX)).contains(count))?;
+            let count =
+                count.as_u64().filter(|count| (1..=u64::from(REPLICAS_MAX)).contains(count))?;
             Some((name.as_text()?.to_owned(), count as u8))
         }
         _ => None,
     };
-    let states: Option<Vec<(String, u8)>> = states.as_list().ok_or_else(wrong)?.iter().map(one).collect();
-    let states = states.filter(|states| states.first().is_some_and(|(_, count)| *count == 1)).ok_or_else(wrong)?;
+    let states: Option<Vec<(String, u8)>> =
+        states.as_list().ok_or_else(wrong)?.iter().map(one).collect();
+    let states = states
+        .filter(|states| states.first().is_some_and(|(_, count)| *count == 1))
+        .ok_or_else(wrong)?;
 
     if states.len() > usize::from(REPLICAS_MAX) {
-        return Err(Failure::limit(format!("{} states: limit {REPLICAS_MAX}, one for each replica", states.len())));
+        return Err(Failure::limit(format!(
+            "{} states: limit {REPLICAS_MAX}, one for each replica",
+            states.len()
+        )));
     }
     states.iter().try_for_each(|(name, _)| names::check_length("states", name))?;
     Ok(states)
@@ -195,7 +219,12 @@ fn ensure_group(name: &str) -> Result<(), Failure> {
     }
 
     let dimensions = vec!["load".into()];
-    let group = Group { handover_ms: HANDOVER_MS, tally: vec![0; TALLY_LENGTH], dimensions, ..Group::default() };
+    let group = Group {
+        handover_ms: HANDOVER_MS,
+        tally: vec![0; TALLY_LENGTH],
+        dimensions,
+        ..Group::default()
+    };
     tree::create(&path, &group.encode(), Lifetime::Persistent)?;
     for folder in ["roster", "m", "a", "n", "r"] {
         tree::create(&format!("{path}/{folder}"), b"", Lifetime::Persistent)?;
@@ -218,7 +247,8 @@ pub(crate) fn create(name: &str, args: &mut Args, config: Option<Json>) -> Resul
     }
 
     let states = vec![("leader".into(), 1), ("follower".into(), REPLICAS_MAX)];
-    let mut settings = Settings { replicas: 1, strategy: Strategy::Sticky, states, ..Settings::default() };
+    let mut settings =
+        Settings { replicas: 1, strategy: Strategy::Sticky, states, ..Settings::default() };
     take(&mut store, args, config, &mut settings)?;
     take_group(args, &mut store.record.head)?;
     args.need("partitions", Some(settings.partitions).filter(|count| *count > 0))?;
@@ -249,7 +279,11 @@ fn changed(store: Store, resource: &str) -> Result<Json, Failure> {
     Ok(object([]))
 }
 
-pub(crate) fn configure(mut store: Store, args: &mut Args, config: Option<Json>) -> Result<Json, Failure> {
+pub(crate) fn configure(
+    mut store: Store,
+    args: &mut Args,
+    config: Option<Json>,
+) -> Result<Json, Failure> {
     take_group(args, &mut store.record.head)?;
     let Some(name) = args.text("resource")? else {
         if config.is_some() {
@@ -273,21 +307,29 @@ pub(crate) fn configure(mut store: Store, args: &mut Args, config: Option<Json>)
     changed(store, &name)
 }
 
-/// Writes the pages again for another number of replicas. Members without a place lose the partition in the same way as
-/// by a plan, the leader last.
+/// Writes the pages again for another number of replicas. Members without a place lose the
+/// partition in the same way as by a plan, the leader last.
 fn resize(store: &Store, held: &Held, settings: &Settings) -> Result<(), Failure> {
     let count = settings.partitions;
     if count > RESIZED_MAX {
-        let what = format!("the number of replicas of {count} partitions cannot be changed: limit {RESIZED_MAX}");
+        let what = format!(
+            "the number of replicas of {count} partitions cannot be changed: limit {RESIZED_MAX}"
+        );
         return Err(Failure::limit(format!("{what}; create another resource")));
     }
 
     for path in (0..held.pages()).map(|number| page_path(held, 'p', number)) {
         if !store.affords(RESIZING_PAGE) {
-            return Err(Failure::limit("too much for one call: change `replicas` without the other settings"));
+            return Err(Failure::limit(
+                "too much for one call: change `replicas` without the other settings",
+            ));
         }
         if let Some(page) = tree::find(&path)? {
-            tree::set(&path, &resize_page(&page.data, held.settings().replicas, settings.replicas), None)?;
+            tree::set(
+                &path,
+                &resize_page(&page.data, held.settings().replicas, settings.replicas),
+                None,
+            )?;
         }
     }
     Ok(())
@@ -345,7 +387,8 @@ pub(crate) fn pin(mut store: Store, args: &mut Args) -> Result<Json, Failure> {
     changed(store, &name)
 }
 
-/// Checks the limits on the pins of a resource. Above them, a pin can still go to an id that isn't longer.
+/// Checks the limits on the pins of a resource. Above them, a pin can still go to an id that isn't
+/// longer.
 fn check_room_for_pin(held: &Held, partition: u32, id: &str) -> Result<(), Failure> {
     let mut count = 1;
     let mut bytes = id.len();
@@ -372,7 +415,8 @@ pub(crate) fn freeze(mut store: Store, args: &mut Args) -> Result<Json, Failure>
     match args.text("resource")? {
         Some(name) => {
             let held = store.resource(&name)?;
-            let settings = Settings { frozen: !undo, ..held.record.without_pins().map_err(damaged)? };
+            let settings =
+                Settings { frozen: !undo, ..held.record.without_pins().map_err(damaged)? };
             tree::set(&held.path, &held.record.encode_with(&settings), None)?;
             store.want_plan(&format!("{name} was {}", if undo { "thawed" } else { "frozen" }))?;
             changed(store, &name)

@@ -21,8 +21,8 @@ enum Expected {
     CommaOrEnd,
 }
 
-/// A position in JSON text. Its functions return `None` where the text is invalid. The small ones are always inlined,
-/// because a call costs more fuel than they do.
+/// A position in JSON text. Its functions return `None` where the text is invalid. The small ones
+/// are always inlined, because a call costs more fuel than they do.
 pub(crate) struct Scanner<'a> {
     pub(crate) bytes: &'a [u8],
     pub(crate) at: usize,
@@ -34,7 +34,10 @@ pub(crate) struct Scanner<'a> {
 
 impl<'a> Scanner<'a> {
     pub(crate) fn invalid(&self) -> Failure {
-        Failure::bad_arguments(format!("not JSON, or deeper than {JSON_DEPTH_MAX} levels, at byte {}", self.at))
+        Failure::bad_arguments(format!(
+            "not JSON, or deeper than {JSON_DEPTH_MAX} levels, at byte {}",
+            self.at
+        ))
     }
 
     #[inline(always)]
@@ -76,7 +79,8 @@ impl<'a> Scanner<'a> {
         Some(name)
     }
 
-    /// Skips the value of an argument. It is one loop over local variables: a recursion would need several times the fuel.
+    /// Skips the value of an argument. It is one loop over local variables: a recursion would need
+    /// several times the fuel.
     pub(crate) fn skip_value(&mut self) -> Option<()> {
         // Below a leading 1, there is a bit for each open level: 1 for an object, 0 for a list.
         let mut levels = 1_u64;
@@ -104,9 +108,14 @@ impl<'a> Scanner<'a> {
                     at += 1;
                     continue;
                 }
-                b']' if levels & 1 == 0 && expected != Expected::Value => (levels, at) = (levels >> 1, at + 1),
-                b'}' if levels & 1 == 1 && expected >= Expected::NameOrEnd => (levels, at) = (levels >> 1, at + 1),
-                // Single digits are the most values that fit into a given size, so they have a short cut.
+                b']' if levels & 1 == 0 && expected != Expected::Value => {
+                    (levels, at) = (levels >> 1, at + 1)
+                }
+                b'}' if levels & 1 == 1 && expected >= Expected::NameOrEnd => {
+                    (levels, at) = (levels >> 1, at + 1)
+                }
+                // Single digits are the most values that fit into a given size, so they have a
+                // short cut.
                 b'0'..=b'9' if may_be_value && matches!(bytes.get(at + 1), Some(b',' | b']')) => {
                     at += 1;
                     items += 1;
@@ -209,7 +218,8 @@ impl<'a> Scanner<'a> {
     fn skip_escape(&mut self) -> Option<()> {
         self.items += 1;
         if self.peek() != b'u' {
-            return matches!(self.peek(), b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't').then(|| self.at += 1);
+            return matches!(self.peek(), b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't')
+                .then(|| self.at += 1);
         }
 
         self.at += 1;
@@ -238,7 +248,8 @@ impl<'a> Scanner<'a> {
             Some(eight) => u64::from_le_bytes(eight.try_into().unwrap_or_default()),
             None => self.last_bytes(),
         };
-        // Digits become 0 to 9. Any other byte has its highest bit set, before or after the addition.
+        // Digits become 0 to 9. Any other byte has its highest bit set, before or after the
+        // addition.
         let values = word ^ (ONES * 0x30);
         let others = (values | values.wrapping_add(ONES * 0x76)) & (ONES * 0x80);
         let count = others.trailing_zeros() as usize / 8;
@@ -263,7 +274,8 @@ impl<'a> Scanner<'a> {
     /// Reads an integer that isn't negative.
     #[inline(always)]
     fn integer(&mut self) -> Option<u64> {
-        const POWERS: [u64; 9] = [1, 10, 100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 100_000_000];
+        const POWERS: [u64; 9] =
+            [1, 10, 100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 100_000_000];
 
         let (mut number, mut count) = self.digits();
         if count == 0 {
@@ -302,7 +314,8 @@ impl<'a> Scanner<'a> {
         if !self.take(b'[') {
             return Err(list.wrong());
         }
-        let mut numbers = Vec::with_capacity((list.limit * list.row.unwrap_or(1)).min(self.bytes.len() / 2));
+        let mut numbers =
+            Vec::with_capacity((list.limit * list.row.unwrap_or(1)).min(self.bytes.len() / 2));
         if self.take(b']') {
             return Ok(numbers);
         }
@@ -319,14 +332,19 @@ impl<'a> Scanner<'a> {
         }
 
         let List { field, limit, .. } = list;
-        Err(Failure::limit(format!("too many {field} in one call: limit {limit}; send them in several calls")))
+        Err(Failure::limit(format!(
+            "too many {field} in one call: limit {limit}; send them in several calls"
+        )))
     }
 }
 
-/// Returns whether eight bytes have no quote, backslash or control character (Hacker's Delight 6-1).
+/// Returns whether eight bytes have no quote, backslash or control character (Hacker's Delight
+/// 6-1).
 #[inline(always)]
 pub(crate) fn is_plain(eight: &[u8]) -> bool {
     let word = u64::from_le_bytes(eight.try_into().unwrap_or_default());
     let below = |word: u64, bound: u64| word.wrapping_sub(ONES * bound) & !word;
-    (below(word, 0x20) | below(word ^ (ONES * 0x22), 1) | below(word ^ (ONES * 0x5c), 1)) & (ONES * 0x80) == 0
+    (below(word, 0x20) | below(word ^ (ONES * 0x22), 1) | below(word ^ (ONES * 0x5c), 1))
+        & (ONES * 0x80)
+        == 0
 }

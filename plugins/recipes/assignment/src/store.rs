@@ -1,15 +1,16 @@
 //! [`Store`]: one group during a run: its record, its roster, the changes of its partitions, and what the run can still
 //! afford.
 //!
-//! Whatever can grow asks [`Store::affords`] before each step, and leaves the rest to a later run. Events under the
-//! group's topic report the changes. Not here: decisions about single partitions (`quorate_planner::layout`).
+//! Whatever can grow asks [`Store::affords`] before each step, and leaves the rest to a later run.
+//! Events under the group's topic report the changes. Not here: decisions about single partitions
+//! (`quorate_planner::layout`).
 
 use std::collections::BTreeMap;
 
 use quorate_guest::{Failure, Json, Lifetime, Zxid, context, events, tree};
 use quorate_planner::layout::{
-    Entry, GroupRecord, Malformed, Names, PAGE_PARTITIONS, Presence, Settings, SettingsRecord, delta_head, entry_bytes,
-    presence,
+    Entry, GroupRecord, Malformed, Names, PAGE_PARTITIONS, Presence, Settings, SettingsRecord,
+    delta_head, entry_bytes, presence,
 };
 
 use crate::{
@@ -20,7 +21,8 @@ use crate::{
     work,
 };
 
-/// Size at which a run stops changing partitions, in bytes of its events. One event can have 64 KiB.
+/// Size at which a run stops changing partitions, in bytes of its events. One event can have 64
+/// KiB.
 const DELTAS_MAX_BYTES: usize = 48 * 1024;
 
 /// What saving a group needs, beside the bytes of its records and events.
@@ -39,7 +41,8 @@ const RESOURCE_FUEL: usize = 20_000;
 /// What changing one partition needs at most, and writing its page afterwards.
 pub(crate) const CHANGE: Cost = Cost { fuel: 50_000, writes: 2 };
 
-/// Room that records get when they are read. Growing later would copy them, at one unit of fuel for each byte.
+/// Room that records get when they are read. Growing later would copy them, at one unit of fuel for
+/// each byte.
 const GROWTH_BYTES: usize = 4 * 1024;
 
 /// What a step needs of the limits of a run.
@@ -86,7 +89,8 @@ pub(crate) struct Store {
     pub(crate) record: GroupRecord,
     roster: Vec<u8>,
     is_roster_changed: bool,
-    /// Where the sweep continues, now and when the group was read. `None` if all partitions are up to date.
+    /// Where the sweep continues, now and when the group was read. `None` if all partitions are up
+    /// to date.
     pub(crate) sweep: Option<Position>,
     pub(crate) stored_sweep: Option<Position>,
     /// What the run needs for other things after this group.
@@ -119,7 +123,8 @@ impl Held {
 
     /// Returns the size of a complete page in bytes.
     pub(crate) fn page_bytes(&self, page: u32) -> usize {
-        let entries = self.settings().partitions.saturating_sub(page * PAGE_PARTITIONS).min(PAGE_PARTITIONS);
+        let entries =
+            self.settings().partitions.saturating_sub(page * PAGE_PARTITIONS).min(PAGE_PARTITIONS);
         entries as usize * entry_bytes(self.settings().replicas)
     }
 }
@@ -187,7 +192,9 @@ impl Store {
     pub(crate) fn open_without_roster(name: &str) -> Result<Store, Failure> {
         let path = format!("g/{name}");
         let Some(mut node) = tree::find(&path)?.filter(|node| !node.data.is_empty()) else {
-            return Err(Failure::not_found(format!("there is no group `{name}`; `create` makes one")));
+            return Err(Failure::not_found(format!(
+                "there is no group `{name}`; `create` makes one"
+            )));
         };
         node.data.reserve_exact(GROWTH_BYTES);
 
@@ -217,9 +224,11 @@ impl Store {
         let events = self.changed.len() + resources;
         let roster = if self.is_roster_changed { self.roster.len() } else { 0 };
         let bytes = self.record.size() + roster + 2 * self.changed_bytes;
-        let saving = SAVING + Cost::fuel(bytes + EVENT_FUEL * events + RELEASE_FUEL * self.revoked.len());
+        let saving =
+            SAVING + Cost::fuel(bytes + EVENT_FUEL * events + RELEASE_FUEL * self.revoked.len());
 
-        self.changed_bytes < DELTAS_MAX_BYTES && (step + saving + self.reserved).is_affordable_with(events)
+        self.changed_bytes < DELTAS_MAX_BYTES
+            && (step + saving + self.reserved).is_affordable_with(events)
     }
 
     pub(crate) fn roster(&self) -> &[u8] {
@@ -240,7 +249,8 @@ impl Store {
     /// Returns the id of the resource with this name.
     pub(crate) fn resource_id(&self, name: &str) -> Result<u16, Failure> {
         let id = self.record.position(Names::Resources, name).filter(|_| !name.is_empty());
-        let missing = || Failure::not_found(format!("the group `{}` has no resource `{name}`", self.name));
+        let missing =
+            || Failure::not_found(format!("the group `{}` has no resource `{name}`", self.name));
         id.map(|id| id as u16).ok_or_else(missing)
     }
 
@@ -269,7 +279,8 @@ impl Store {
         read_resource(id, path).map(Lookup::Found)
     }
 
-    /// Requests a plan because members or rules have changed. Plans for the earlier state don't complete the request.
+    /// Requests a plan because members or rules have changed. Plans for the earlier state don't
+    /// complete the request.
     pub(crate) fn want_plan(&mut self, cause: &str) -> Result<(), Failure> {
         self.record.head.inputs = self.zxid;
         self.mark(cause)
@@ -277,7 +288,11 @@ impl Store {
 
     /// Requests the next plan if the last one has left out moves.
     pub(crate) fn plan_remaining_moves(&mut self) -> Result<(), Failure> {
-        if std::mem::take(&mut self.record.head.more) { self.mark("moves are done") } else { Ok(()) }
+        if std::mem::take(&mut self.record.head.more) {
+            self.mark("moves are done")
+        } else {
+            Ok(())
+        }
     }
 
     /// Requests another plan for the same members and rules.
@@ -288,8 +303,9 @@ impl Store {
             Some(node) => {
                 let known = String::from_utf8_lossy(&node.data);
                 let first = known.split(" (and ").next().unwrap_or_default();
-                let more =
-                    known.rsplit_once(" (and ").and_then(|(_, rest)| rest.split(' ').next()?.parse::<u32>().ok());
+                let more = known
+                    .rsplit_once(" (and ")
+                    .and_then(|(_, rest)| rest.split(' ').next()?.parse::<u32>().ok());
                 let both = format!("{first} (and {} more)", more.unwrap_or_default() + 1);
                 tree::set(&path, both.as_bytes(), None)?
             }
@@ -297,8 +313,8 @@ impl Store {
         Ok(())
     }
 
-    /// Changes partitions, which must be sorted, as far as the run can afford it. `change` gets the position in the
-    /// list. Returns how many were handled.
+    /// Changes partitions, which must be sorted, as far as the run can afford it. `change` gets the
+    /// position in the list. Returns how many were handled.
     pub(crate) fn edit(
         &mut self,
         held: &Held,
@@ -316,7 +332,9 @@ impl Store {
                 if !self.affords(CHANGE) {
                     return page.write().map(|()| done);
                 }
-                self.change(held, &mut page, *partition, |store, entry| change(store, done, entry))?;
+                self.change(held, &mut page, *partition, |store, entry| {
+                    change(store, done, entry)
+                })?;
                 done += 1;
             }
             page.write()?;
@@ -324,8 +342,8 @@ impl Store {
         Ok(done)
     }
 
-    /// Changes one partition in its page, and records what to report or do later. If the partition still names a
-    /// process that was replaced, that process loses it first.
+    /// Changes one partition in its page, and records what to report or do later. If the partition
+    /// still names a process that was replaced, that process loses it first.
     pub(crate) fn change(
         &mut self,
         held: &Held,
@@ -347,7 +365,10 @@ impl Store {
         }
 
         if let Some(raw) = page.update(partition, &entry) {
-            let event = self.changed.entry(held.id).or_insert_with(|| delta_head(held.id, held.settings().replicas));
+            let event = self
+                .changed
+                .entry(held.id)
+                .or_insert_with(|| delta_head(held.id, held.settings().replicas));
             event.extend_from_slice(&partition.to_le_bytes());
             event.extend_from_slice(raw);
             self.changed_bytes += 4 + raw.len();
@@ -362,7 +383,10 @@ impl Store {
         }
         if !self.revoked.is_empty() {
             let at = context::now_ms().saturating_add(self.record.head.handover_ms);
-            let what = Due::Release { group: self.name.clone(), partitions: std::mem::take(&mut self.revoked) };
+            let what = Due::Release {
+                group: self.name.clone(),
+                partitions: std::mem::take(&mut self.revoked),
+            };
             due::add(at, &what)?;
         }
 

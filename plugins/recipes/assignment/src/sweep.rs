@@ -1,8 +1,10 @@
-//! The sweep: updates the partitions of members that have left, are away or have returned, over as many runs as needed.
+//! The sweep: updates the partitions of members that have left, are away or have returned, over as
+//! many runs as needed.
 //!
-//! Such a member has a [`Backlog`] in its seat. One pass over all partitions of the group serves all these members
-//! together, and a member that changes during a pass gets another one. `g/<group>/sweep` stores the position. Until
-//! the pass reaches a partition, the member's seat shows that the partition's epoch is over (`handover.rs`).
+//! Such a member has a [`Backlog`] in its seat. One pass over all partitions of the group serves
+//! all these members together, and a member that changes during a pass gets another one.
+//! `g/<group>/sweep` stores the position. Until the pass reaches a partition, the member's seat
+//! shows that the partition's epoch is over (`handover.rs`).
 //!
 //! Not here: why members change (`members.rs`), and when the sweep gets fuel (`work.rs`).
 
@@ -10,8 +12,8 @@ use quorate_guest::{Failure, tree};
 use quorate_planner::{
     NOBODY,
     layout::{
-        Backlog, Entry, PAGE_PARTITIONS, PLACES, Presence, SEAT_BYTES, Seat, backlog, entry_bytes, next_with, presence,
-        set_backlog, token,
+        Backlog, Entry, PAGE_PARTITIONS, PLACES, Presence, SEAT_BYTES, Seat, backlog, entry_bytes,
+        next_with, presence, set_backlog, token,
     },
 };
 
@@ -56,7 +58,9 @@ pub(crate) fn encode_position((resource, partition): Position) -> Vec<u8> {
 /// Decodes the position with which the bytes begin. Without one, it is the first partition.
 pub(crate) fn decode_position(bytes: &[u8]) -> Position {
     match bytes.first_chunk::<6>() {
-        Some(&[low, high, ref partition @ ..]) => (u16::from_le_bytes([low, high]), u32::from_le_bytes(*partition)),
+        Some(&[low, high, ref partition @ ..]) => {
+            (u16::from_le_bytes([low, high]), u32::from_le_bytes(*partition))
+        }
         None => (0, 0),
     }
 }
@@ -72,12 +76,16 @@ pub(crate) enum Cause {
 
 /// Notes that the partitions of a member have to be updated.
 pub(crate) fn request(store: &mut Store, number: u16, cause: Cause) {
-    set_backlog(store.roster_mut(), number, Some(Backlog { in_pass: false, replaced: cause == Cause::Replaced }));
+    set_backlog(
+        store.roster_mut(),
+        number,
+        Some(Backlog { in_pass: false, replaced: cause == Cause::Replaced }),
+    );
     store.sweep.get_or_insert(END);
 }
 
-/// Sweeps in a call or a hook, unless timers are sweeping already. Then many lost members cost one pass, and don't keep
-/// the calls of other groups waiting.
+/// Sweeps in a call or a hook, unless timers are sweeping already. Then many lost members cost one
+/// pass, and don't keep the calls of other groups waiting.
 pub(crate) fn start(store: &mut Store) -> Result<(), Failure> {
     if store.stored_sweep.is_none() { run(store) } else { Ok(()) }
 }
@@ -88,14 +96,16 @@ pub(crate) fn run(store: &mut Store) -> Result<(), Failure> {
     if store.sweep.is_none() || !store.affords(Cost::fuel(2 * SEAT_FUEL * seats)) {
         return Ok(());
     }
-    let mut members: Vec<u16> = (1..seats as u16).filter(|number| backlog(store.roster(), *number).is_some()).collect();
+    let mut members: Vec<u16> =
+        (1..seats as u16).filter(|number| backlog(store.roster(), *number).is_some()).collect();
 
     while let Some(position) = store.sweep {
         if position != END {
             store.sweep = Some(continue_pass(store, position, &members)?);
         }
 
-        let ending = Cost::fuel(BACKLOG_FUEL * members.len() + store.roster().len()) + loads::forgetting_cost(store);
+        let ending = Cost::fuel(BACKLOG_FUEL * members.len() + store.roster().len())
+            + loads::forgetting_cost(store);
         if store.sweep != Some(END) || !store.affords(ending) {
             break;
         }
@@ -123,11 +133,14 @@ fn end_pass(store: &mut Store, members: &mut Vec<u16>) -> Result<(), Failure> {
     loads::forget_members(store, &freed)
 }
 
-/// Updates the partitions of these members from a position on. Returns the position at which the run has stopped.
+/// Updates the partitions of these members from a position on. Returns the position at which the
+/// run has stopped.
 fn continue_pass(store: &mut Store, from: Position, members: &[u16]) -> Result<Position, Failure> {
     let mut left = Vec::new();
     if store.record.head.limited {
-        left.extend(members.iter().filter(|number| presence(store.roster(), **number) == Presence::Gone));
+        left.extend(
+            members.iter().filter(|number| presence(store.roster(), **number) == Presence::Gone),
+        );
     }
 
     for id in from.0..store.resource_ids() {
@@ -142,7 +155,9 @@ fn continue_pass(store: &mut Store, from: Position, members: &[u16]) -> Result<P
         }
 
         for page in first / PAGE_PARTITIONS..held.pages() {
-            if let Some(partition) = sweep_page(store, &held, first.max(page * PAGE_PARTITIONS), members)? {
+            if let Some(partition) =
+                sweep_page(store, &held, first.max(page * PAGE_PARTITIONS), members)?
+            {
                 return Ok((id, partition));
             }
         }
@@ -150,35 +165,57 @@ fn continue_pass(store: &mut Store, from: Position, members: &[u16]) -> Result<P
     Ok(END)
 }
 
-/// Updates the partitions of these members from one on to the end of its page. Returns the partition at which to
-/// continue if the run can't afford all.
-fn sweep_page(store: &mut Store, held: &Held, from: u32, members: &[u16]) -> Result<Option<u32>, Failure> {
+/// Updates the partitions of these members from one on to the end of its page. Returns the
+/// partition at which to continue if the run can't afford all.
+fn sweep_page(
+    store: &mut Store,
+    held: &Held,
+    from: u32,
+    members: &[u16],
+) -> Result<Option<u32>, Failure> {
     if !store.affords(SEARCHING_PAGE + CHANGE) {
         return Ok(Some(from));
     }
     let mut page = Page::read(held, from / PAGE_PARTITIONS)?;
     let first = page.number * PAGE_PARTITIONS;
 
-    let found = find_in_page(store.roster(), page.bytes(), held.settings().replicas, (from - first) as usize, members);
+    let found = find_in_page(
+        store.roster(),
+        page.bytes(),
+        held.settings().replicas,
+        (from - first) as usize,
+        members,
+    );
     let mut stopped = None;
     for partition in found.into_iter().map(|at| first + at as u32) {
         if !store.affords(CHANGE) {
             stopped = Some(partition);
             break;
         }
-        store.change(held, &mut page, partition, |store, entry| entry.advance(&store.presence(), store.zxid))?;
+        store.change(held, &mut page, partition, |store, entry| {
+            entry.advance(&store.presence(), store.zxid)
+        })?;
     }
 
     page.write()?;
     Ok(stopped)
 }
 
-/// Returns the entries of a page, starting at `from`, that name a member with a backlog. `members` are all of those.
-fn find_in_page(roster: &[u8], page: &[u8], replicas: u8, from: usize, members: &[u16]) -> Vec<usize> {
+/// Returns the entries of a page, starting at `from`, that name a member with a backlog. `members`
+/// are all of those.
+fn find_in_page(
+    roster: &[u8],
+    page: &[u8],
+    replicas: u8,
+    from: usize,
+    members: &[u16],
+) -> Vec<usize> {
     let length = entry_bytes(replicas);
     let names_one = |at: &usize| {
         let places = page.get(at * length + PLACES..(at + 1) * length).unwrap_or_default();
-        places.chunks_exact(2).any(|two| backlog(roster, u16::from_le_bytes([two[0], two[1]])).is_some())
+        places
+            .chunks_exact(2)
+            .any(|two| backlog(roster, u16::from_le_bytes([two[0], two[1]])).is_some())
     };
 
     match members {
@@ -191,9 +228,17 @@ fn find_in_page(roster: &[u8], page: &[u8], replicas: u8, from: usize, members: 
     }
 }
 
-/// Returns whether a partition in this epoch may still mean an earlier process when it names a member.
-pub(crate) fn may_name_predecessor(store: &Store, position: Position, epoch: u64, member: u16) -> bool {
-    let Some(Backlog { in_pass, replaced: true }) = backlog(store.roster(), member) else { return false };
+/// Returns whether a partition in this epoch may still mean an earlier process when it names a
+/// member.
+pub(crate) fn may_name_predecessor(
+    store: &Store,
+    position: Position,
+    epoch: u64,
+    member: u16,
+) -> bool {
+    let Some(Backlog { in_pass, replaced: true }) = backlog(store.roster(), member) else {
+        return false;
+    };
     let joined = token(store.roster(), member);
     let is_swept = in_pass && store.sweep.is_some_and(|next| position < next);
 
@@ -210,7 +255,9 @@ pub(crate) fn fence_replaced(store: &Store, position: Position, entry: &mut Entr
     }
 
     let is_replaced = |member: u16| {
-        member != NOBODY && (outdated_leader == Some(member) || may_name_predecessor(store, position, epoch, member))
+        member != NOBODY
+            && (outdated_leader == Some(member)
+                || may_name_predecessor(store, position, epoch, member))
     };
     if entry.holders().iter().any(|holder| is_replaced(*holder)) {
         let presence = store.presence();

@@ -1,4 +1,5 @@
-//! Tests the assignment on the bench: plans, hand-over, lost and returning members, plans by others, offsets.
+//! Tests the assignment on the bench: plans, hand-over, lost and returning members, plans by
+//! others, offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,9 +27,12 @@ fn join(b: &mut B, id: &str, rest: &str) -> SessionId {
     s
 }
 
-/// Runs the query `plan` and proposes the result, as the cluster's leader does. Returns the number of changes.
+/// Runs the query `plan` and proposes the result, as the cluster's leader does. Returns the number
+/// of changes.
 fn plan(b: &mut B) -> u64 {
-    let Json::Raw(bytes) = b.query("plan", r#"{"group":"g"}"#).expect("a plan") else { panic!("bytes") };
+    let Json::Raw(bytes) = b.query("plan", r#"{"group":"g"}"#).expect("a plan") else {
+        panic!("bytes")
+    };
     let s = b.session();
     let mut rest = &bytes[..];
     let mut applied = 0;
@@ -57,7 +61,8 @@ struct Seen {
 }
 
 fn partitions(b: &mut B) -> Vec<Seen> {
-    let reply = b.query("partitions", r#"{"group":"g","resource":"r","limit":1000}"#).expect("partitions");
+    let reply =
+        b.query("partitions", r#"{"group":"g","resource":"r","limit":1000}"#).expect("partitions");
     let reply = Json::decode(&reply.encode()).expect("JSON");
     let texts = |list: &Json| {
         let texts = list.as_list()?.iter().map(|id| id.as_text().unwrap_or("?").to_owned());
@@ -88,11 +93,13 @@ fn settle(b: &mut B, members: &[(&str, SessionId)]) -> usize {
         for (at, seen) in partitions(b).into_iter().enumerate() {
             let Some(targets) = seen.targets else { continue };
             for (id, session) in members {
-                let joins =
-                    targets.iter().any(|target| target == id) && !seen.members.iter().any(|member| member == id);
+                let joins = targets.iter().any(|target| target == id)
+                    && !seen.members.iter().any(|member| member == id);
                 if joins || seen.leader.as_deref() == Some(id) {
-                    let args =
-                        format!(r#"{{"group":"g","id":"{id}","resource":"r","partitions":[[{at},{}]]}}"#, seen.epoch);
+                    let args = format!(
+                        r#"{{"group":"g","id":"{id}","resource":"r","partitions":[[{at},{}]]}}"#,
+                        seen.epoch
+                    );
                     asked |= matches!(b.call(*session, "confirm", &args), Called::Reply(_));
                     confirmed += 1;
                 }
@@ -136,11 +143,17 @@ fn a_partition_is_handed_over_when_its_owner_has_released_it_or_at_the_deadline(
     plan(&mut b);
     let s2 = join(&mut b, "b", "");
     assert_eq!(plan(&mut b), 2);
-    assert_eq!(led_by(&mut b), BTreeMap::from([("a".into(), 4)]), "it goes on until it has released them");
-    let moving: Vec<usize> = (0..4).filter(|at| partitions(&mut b)[*at].targets.is_some()).collect();
+    assert_eq!(
+        led_by(&mut b),
+        BTreeMap::from([("a".into(), 4)]),
+        "it goes on until it has released them"
+    );
+    let moving: Vec<usize> =
+        (0..4).filter(|at| partitions(&mut b)[*at].targets.is_some()).collect();
     let epoch = partitions(&mut b)[moving[0]].epoch;
-    let args =
-        |epoch: u64| format!(r#"{{"group":"g","id":"a","resource":"r","partitions":[[{},{epoch}]]}}"#, moving[0]);
+    let args = |epoch: u64| {
+        format!(r#"{{"group":"g","id":"a","resource":"r","partitions":[[{},{epoch}]]}}"#, moving[0])
+    };
     assert_eq!(b.call(s1, "confirm", &args(epoch + 1)).failed(), FailureCode::StaleFence);
     assert_eq!(b.call(s2, "confirm", &args(epoch)).failed(), FailureCode::NotOwner);
     b.call(s1, "confirm", &args(epoch)).reply();
@@ -150,7 +163,11 @@ fn a_partition_is_handed_over_when_its_owner_has_released_it_or_at_the_deadline(
     b.advance(4_999);
     assert_eq!(partitions(&mut b)[moving[1]].leader.as_deref(), Some("a"));
     b.advance(1);
-    assert_eq!(partitions(&mut b)[moving[1]].leader.as_deref(), Some("b"), "it did not answer, and is fenced");
+    assert_eq!(
+        partitions(&mut b)[moving[1]].leader.as_deref(),
+        Some("b"),
+        "it did not answer, and is fenced"
+    );
     assert_eq!(b.call(s1, "confirm", &args(epoch)).failed(), FailureCode::StaleFence);
     assert_eq!(plan(&mut b), 0, "nothing changed, nothing moves");
 }
@@ -159,9 +176,11 @@ fn a_partition_is_handed_over_when_its_owner_has_released_it_or_at_the_deadline(
 fn a_rolling_restart_within_the_grace_moves_nothing() {
     let mut b = bench(r#""partitions":9,"replicas":1"#);
     let grace = r#","grace-ms":10000"#;
-    let mut sessions: Vec<SessionId> = ["a", "b", "c"].iter().map(|id| join(&mut b, id, grace)).collect();
+    let mut sessions: Vec<SessionId> =
+        ["a", "b", "c"].iter().map(|id| join(&mut b, id, grace)).collect();
     plan(&mut b);
-    let members = |b: &mut B| partitions(b).into_iter().map(|seen| seen.members).collect::<Vec<_>>();
+    let members =
+        |b: &mut B| partitions(b).into_iter().map(|seen| seen.members).collect::<Vec<_>>();
     let before = members(&mut b);
     for (at, id) in ["a", "b", "c"].into_iter().enumerate() {
         b.close(sessions[at]);
@@ -188,7 +207,10 @@ fn a_drained_member_loses_all_and_no_partition_is_without_an_owner_meanwhile() {
     assert_eq!(led_by(&mut b).values().sum::<usize>(), 10);
     settle(&mut b, &members);
     let after = partitions(&mut b);
-    assert!(after.iter().all(|seen| seen.members.len() == 2 && !seen.members.contains(&"a".into())), "{after:?}");
+    assert!(
+        after.iter().all(|seen| seen.members.len() == 2 && !seen.members.contains(&"a".into())),
+        "{after:?}"
+    );
     b.call(members[0].1, "drain", r#"{"group":"g","id":"a","undo":true}"#).reply();
     settle(&mut b, &members);
     assert!(led_by(&mut b)["a"] >= 3);
@@ -203,7 +225,13 @@ fn propose(b: &mut B, changes: &[(u32, u64, &[u16])]) -> Json {
         targets: targets.to_vec(),
     };
     let changes = changes.iter().map(retarget).collect();
-    let proposal = Proposal { group: "g".into(), cause: "mine".into(), last: true, changes, ..Proposal::default() };
+    let proposal = Proposal {
+        group: "g".into(),
+        cause: "mine".into(),
+        last: true,
+        changes,
+        ..Proposal::default()
+    };
     let s = b.session();
     b.call_bytes(s, "propose", &proposal.encode()).reply()
 }
@@ -211,10 +239,15 @@ fn propose(b: &mut B, changes: &[(u32, u64, &[u16])]) -> Json {
 #[test]
 fn a_plan_of_others_is_carried_out_as_far_as_it_keeps_the_rules() {
     let mut b = bench(r#""partitions":6,"replicas":2,"spread":"zone""#);
-    for (id, rest) in [("a", r#""zone":"x""#), ("b", r#""zone":"x""#), ("c", r#""zone":"y","max":2"#)] {
+    for (id, rest) in
+        [("a", r#""zone":"x""#), ("b", r#""zone":"x""#), ("c", r#""zone":"y","max":2"#)]
+    {
         join(&mut b, id, &format!(",{rest}"));
     }
-    let reply = propose(&mut b, &[(0, 0, &[1, 3]), (1, 0, &[1, 2]), (2, 7, &[1, 3]), (3, 0, &[9, 3]), (4, 0, &[1, 1])]);
+    let reply = propose(
+        &mut b,
+        &[(0, 0, &[1, 3]), (1, 0, &[1, 2]), (2, 7, &[1, 3]), (3, 0, &[9, 3]), (4, 0, &[1, 1])],
+    );
     assert_eq!(reply.encode(), br#"{"applied":1,"outdated":1,"refused":{"members":2,"spread":1}}"#);
     let seen = partitions(&mut b);
     assert_eq!((seen[0].leader.as_deref(), seen[0].members.len()), (Some("a"), 2));
@@ -238,7 +271,8 @@ fn what_had_moved_before_a_plan_arrived_is_planned_again() {
         join(&mut b, id, "");
     }
     assert!(is_plan_wanted(&b));
-    let inputs = b.node("g/g").and_then(|node| Group::decode(&node.data).ok()).expect("a group").inputs;
+    let inputs =
+        b.node("g/g").and_then(|node| Group::decode(&node.data).ok()).expect("a group").inputs;
     let mut planned = |changes: &[(u32, u64)]| {
         let retarget = |(partition, epoch): &(u32, u64)| Retarget {
             resource: 0,
@@ -247,7 +281,8 @@ fn what_had_moved_before_a_plan_arrived_is_planned_again() {
             targets: vec![1, 2],
         };
         let changes = changes.iter().map(retarget).collect();
-        let proposal = Proposal { group: "g".into(), inputs, last: true, changes, ..Proposal::default() };
+        let proposal =
+            Proposal { group: "g".into(), inputs, last: true, changes, ..Proposal::default() };
         let s = b.session();
         b.call_bytes(s, "propose", &proposal.encode()).reply();
         is_plan_wanted(&b)
@@ -263,7 +298,11 @@ fn offsets_are_fenced_by_the_partitions_epoch_and_go_forward() {
     plan(&mut b);
     let epoch = partitions(&mut b)[1].epoch;
     let commit = |b: &mut B, offset: u64, epoch: u64, rest: &str| {
-        b.call(s1, "commit", &format!(r#"{{"group":"g","resource":"r","offsets":[[1,{offset},{epoch}]]{rest}}}"#))
+        b.call(
+            s1,
+            "commit",
+            &format!(r#"{{"group":"g","resource":"r","offsets":[[1,{offset},{epoch}]]{rest}}}"#),
+        )
     };
     commit(&mut b, 4711, epoch, "").reply();
     assert_eq!(commit(&mut b, 4710, epoch, "").failed(), FailureCode::Conflict);
@@ -285,17 +324,22 @@ fn the_znode_for_guard_goes_with_the_epoch() {
     let mut b = bench(r#""partitions":1,"replicas":2"#);
     let members = BTreeMap::from(["a", "b"].map(|id| (id.to_owned(), join(&mut b, id, ""))));
     plan(&mut b);
-    let Seen { leader: Some(leader), epoch, .. } = partitions(&mut b)[0].clone() else { panic!("somebody leads") };
+    let Seen { leader: Some(leader), epoch, .. } = partitions(&mut b)[0].clone() else {
+        panic!("somebody leads")
+    };
     let s1 = members[&leader];
     let other = if leader == "a" { "b" } else { "a" };
-    let args = format!(r#"{{"group":"g","id":"{leader}","resource":"r","partition":0,"epoch":{epoch}}}"#);
+    let args =
+        format!(r#"{{"group":"g","id":"{leader}","resource":"r","partition":0,"epoch":{epoch}}}"#);
     let reply = b.call(s1, "guard", &args).reply();
     let path = reply.get("path").as_text().expect("a path").to_owned();
     assert_eq!(b.node(&path).map(|node| node.stat.czxid), reply.get("token").as_u64());
     assert_eq!(b.call(s1, "guard", &args).reply(), reply, "asked again it is the same");
-    b.call(s1, "pin", &format!(r#"{{"group":"g","resource":"r","partition":0,"id":"{other}"}}"#)).reply();
+    b.call(s1, "pin", &format!(r#"{{"group":"g","resource":"r","partition":0,"id":"{other}"}}"#))
+        .reply();
     plan(&mut b);
-    let released = format!(r#"{{"group":"g","id":"{leader}","resource":"r","partitions":[[0,{epoch}]]}}"#);
+    let released =
+        format!(r#"{{"group":"g","id":"{leader}","resource":"r","partitions":[[0,{epoch}]]}}"#);
     b.call(s1, "confirm", &released).reply();
     assert_eq!(partitions(&mut b)[0].leader.as_deref(), Some(other));
     assert_eq!(b.node(&path), None);
@@ -305,7 +349,8 @@ fn the_znode_for_guard_goes_with_the_epoch() {
 #[test]
 fn maintenance_begins_when_too_many_are_lost_and_assigns_only_what_has_no_owner() {
     let mut b = bench(r#""partitions":12,"replicas":2,"lost-max":1"#);
-    let sessions: Vec<SessionId> = ["a", "b", "c", "d", "e"].iter().map(|id| join(&mut b, id, "")).collect();
+    let sessions: Vec<SessionId> =
+        ["a", "b", "c", "d", "e"].iter().map(|id| join(&mut b, id, "")).collect();
     plan(&mut b);
     b.close(sessions[0]);
     b.close(sessions[1]);
@@ -321,8 +366,9 @@ fn maintenance_begins_when_too_many_are_lost_and_assigns_only_what_has_no_owner(
     assert_eq!(group.get("maintenance"), &Json::Null, "as many as were lost are there again");
 }
 
-/// Members join, leave, fall silent, and confirm late or never, and plans arrive at any time. An epoch always has one
-/// leader, a leader is always an available member, and in the end everything is as planned.
+/// Members join, leave, fall silent, and confirm late or never, and plans arrive at any time. An
+/// epoch always has one leader, a leader is always an available member, and in the end everything
+/// is as planned.
 #[test]
 fn an_epoch_never_has_two_owners_and_everything_gets_one_in_the_end() {
     const IDS: [&str; 5] = ["a", "b", "c", "d", "e"];
@@ -351,15 +397,21 @@ fn an_epoch_never_has_two_owners_and_everything_gets_one_in_the_end() {
                 4 => b.advance(rng.below(400)),
                 5 if there.contains_key(id) => {
                     let undo = rng.below(2) == 0;
-                    b.call(there[id], "drain", &format!(r#"{{"group":"g","id":"{id}","undo":{undo}}}"#)).reply();
+                    b.call(
+                        there[id],
+                        "drain",
+                        &format!(r#"{{"group":"g","id":"{id}","undo":{undo}}}"#),
+                    )
+                    .reply();
                 }
                 6 => drop(plan(&mut b)),
                 _ => {
                     if let Some(session) = there.get(id) {
                         let at = rng.below(8) as usize;
                         let epoch = partitions(&mut b)[at].epoch;
-                        let args =
-                            format!(r#"{{"group":"g","id":"{id}","resource":"r","partitions":[[{at},{epoch}]]}}"#);
+                        let args = format!(
+                            r#"{{"group":"g","id":"{id}","resource":"r","partitions":[[{at},{epoch}]]}}"#
+                        );
                         let _ = b.call(*session, "confirm", &args);
                     }
                 }
@@ -375,12 +427,18 @@ fn an_epoch_never_has_two_owners_and_everything_gets_one_in_the_end() {
         }
         for id in IDS {
             let session = *there.entry(id).or_insert_with(|| join(&mut b, id, ""));
-            b.call(session, "drain", &format!(r#"{{"group":"g","id":"{id}","undo":true}}"#)).reply();
+            b.call(session, "drain", &format!(r#"{{"group":"g","id":"{id}","undo":true}}"#))
+                .reply();
         }
-        let members: Vec<(&str, SessionId)> = there.iter().map(|(id, session)| (*id, *session)).collect();
+        let members: Vec<(&str, SessionId)> =
+            there.iter().map(|(id, session)| (*id, *session)).collect();
         settle(&mut b, &members);
         let seen = partitions(&mut b);
-        assert!(seen.iter().all(|seen| seen.leader.is_some() && seen.members.len() == replicas as usize), "{seen:?}");
+        assert!(
+            seen.iter()
+                .all(|seen| seen.leader.is_some() && seen.members.len() == replicas as usize),
+            "{seen:?}"
+        );
         assert_eq!(plan(&mut b), 0, "seed {seed}: planning again changes nothing");
         members.iter().for_each(|(_, session)| b.close(*session));
         b.advance(10_000);

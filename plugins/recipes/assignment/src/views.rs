@@ -1,6 +1,8 @@
-//! Queries for people and for clients in any language: groups, members, resources and partitions as JSON.
+//! Queries for people and for clients in any language: groups, members, resources and partitions as
+//! JSON.
 //!
-//! Clients that need the whole table read its pages, which docs/recipes/assignment.md describes. Not here: plans.
+//! Clients that need the whole table read its pages, which docs/recipes/assignment.md describes.
+//! Not here: plans.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +20,8 @@ use crate::{
     store::{self, Held, Store, damaged},
 };
 
-/// Fuel for listing one name, one member, and one partition with the ids of all its members, at most.
+/// Fuel for listing one name, one member, and one partition with the ids of all its members, at
+/// most.
 const NAME_FUEL: usize = 20_000;
 const MEMBER_FUEL: usize = 200_000;
 const PARTITION_FUEL: usize = 650_000;
@@ -37,8 +40,11 @@ fn page(args: &mut Args) -> Result<(Option<String>, u32), Failure> {
 pub(crate) fn first(args: &mut Args) -> Result<u32, Failure> {
     let Some(after) = args.text("after")? else { return Ok(0) };
     let number = after.parse::<u32>().ok().and_then(|after| after.checked_add(1));
-    number
-        .ok_or_else(|| Failure::bad_arguments(format!("`after` is the number of a partition, as text, not `{after}`")))
+    number.ok_or_else(|| {
+        Failure::bad_arguments(format!(
+            "`after` is the number of a partition, as text, not `{after}`"
+        ))
+    })
 }
 
 pub(crate) fn groups(args: &mut Args) -> Result<Json, Failure> {
@@ -59,8 +65,8 @@ pub(crate) fn groups(args: &mut Args) -> Result<Json, Failure> {
     Ok(listing.finish(next.cloned()))
 }
 
-/// Returns the settings of a group and the names of its resources. Only if many names need escapes, the answer has
-/// `next`, and further answers have the other names.
+/// Returns the settings of a group and the names of its resources. Only if many names need escapes,
+/// the answer has `next`, and further answers have the other names.
 pub(crate) fn group(store: &Store, args: &mut Args) -> Result<Json, Failure> {
     let plans = tree::find(&format!("{}/plans", store.path))?.map(|node| Json::Raw(node.data));
     let planning = tree::find(&format!("planning/{}", store.name))?;
@@ -104,10 +110,16 @@ pub(crate) fn members(store: &Store, args: &mut Args) -> Result<Json, Failure> {
         if !listing.has_room_for(MEMBER_FUEL) {
             break;
         }
-        let Some(member) = tree::scan(&folder, after.as_deref(), 1)?.pop() else { return Ok(listing.finish(None)) };
+        let Some(member) = tree::scan(&folder, after.as_deref(), 1)?.pop() else {
+            return Ok(listing.finish(None));
+        };
 
         let seat = Seat::read(store.roster(), member.name.parse().unwrap_or_default());
-        let state = format!(r#""drained":{},"present":{},"#, seat.standing == Some(Standing::Drained), !seat.away);
+        let state = format!(
+            r#""drained":{},"present":{},"#,
+            seat.standing == Some(Standing::Drained),
+            !seat.away
+        );
         listing.push(&with_fields(&state, &member.node.data));
         after = Some(member.name);
     }
@@ -123,11 +135,17 @@ pub(crate) fn resource(store: &Store, args: &mut Args) -> Result<Json, Failure> 
         let names: Vec<Json> = set.map(|at| store.record.name(Names::Tags, at).into()).collect();
         if names.is_empty() { Json::Null } else { names.into() }
     };
-    let states =
-        settings.states.iter().map(|(name, count)| Json::List(vec![name.as_str().into(), u64::from(*count).into()]));
-    let apart = settings.apart.iter().map(|id| store.record.name(Names::Resources, usize::from(*id)).into());
+    let states = settings
+        .states
+        .iter()
+        .map(|(name, count)| Json::List(vec![name.as_str().into(), u64::from(*count).into()]));
+    let apart = settings
+        .apart
+        .iter()
+        .map(|id| store.record.name(Names::Resources, usize::from(*id)).into());
     let apart: Vec<Json> = apart.collect();
-    let spread = usize::from(settings.spread).checked_sub(1).and_then(|level| ZONES.get(level).copied());
+    let spread =
+        usize::from(settings.spread).checked_sub(1).and_then(|level| ZONES.get(level).copied());
 
     Ok(object([
         ("id", u64::from(held.id).into()),
@@ -144,7 +162,10 @@ pub(crate) fn resource(store: &Store, args: &mut Args) -> Result<Json, Failure> 
         ("apart", if apart.is_empty() { Json::Null } else { apart.into() }),
         ("pins", pins(&held)),
         ("states", states.collect::<Vec<_>>().into()),
-        ("config", if settings.config.is_empty() { Json::Null } else { Json::Raw(settings.config) }),
+        (
+            "config",
+            if settings.config.is_empty() { Json::Null } else { Json::Raw(settings.config) },
+        ),
     ]))
 }
 
@@ -171,7 +192,8 @@ struct Ids<'a> {
     known: BTreeMap<u16, Json>,
 }
 
-/// Returns the id in a member's JSON as it is encoded there. Only numbers precede it, because keys are sorted.
+/// Returns the id in a member's JSON as it is encoded there. Only numbers precede it, because keys
+/// are sorted.
 pub(crate) fn id_in(member: &[u8]) -> Option<&[u8]> {
     const KEY: &[u8] = b"\"id\":";
     let start = member.windows(KEY.len()).position(|bytes| bytes == KEY)? + KEY.len();
@@ -193,7 +215,8 @@ impl Ids<'_> {
         }
 
         // A member that has just left has no description any more.
-        let shown = tree::find(&shown_path(self.store, number))?.map(|node| node.data).unwrap_or_default();
+        let shown =
+            tree::find(&shown_path(self.store, number))?.map(|node| node.data).unwrap_or_default();
         let id = id_in(&shown).map_or(Json::Null, |id| Json::Raw(id.to_vec()));
         self.known.insert(number, id.clone());
         Ok(id)
@@ -210,7 +233,8 @@ impl Ids<'_> {
 pub(crate) fn partitions(store: &Store, args: &mut Args) -> Result<Json, Failure> {
     let held = store.resource(&args.key("resource")?)?;
     let first = first(args)?;
-    let limit = args.number("limit", 1..=1000)?.unwrap_or(PARTITIONS_MAX).min(PARTITIONS_MAX) as u32;
+    let limit =
+        args.number("limit", 1..=1000)?.unwrap_or(PARTITIONS_MAX).min(PARTITIONS_MAX) as u32;
     let end = first.saturating_add(limit).min(held.settings().partitions);
 
     let mut ids = Ids { store, known: BTreeMap::new() };
@@ -233,5 +257,6 @@ pub(crate) fn partitions(store: &Store, args: &mut Args) -> Result<Json, Failure
         partition += 1;
     }
 
-    Ok(listing.finish((partition < held.settings().partitions).then(|| (partition - 1).to_string())))
+    Ok(listing
+        .finish((partition < held.settings().partitions).then(|| (partition - 1).to_string())))
 }

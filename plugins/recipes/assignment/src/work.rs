@@ -1,8 +1,10 @@
-//! Work that doesn't fit into the run that causes it. Groups take turns with it, so that none keeps another waiting.
+//! Work that doesn't fit into the run that causes it. Groups take turns with it, so that none keeps
+//! another waiting.
 //!
-//! A group with such work has the folder `g/<group>/q`, and a turn in the folder `w`. In its turn it uses one run, and
-//! then goes to the end of the line. Items of the agenda that are due are only moved into their group's folder, so a
-//! thousand deadlines of one group are one turn at a time for the others. Not here: the work itself.
+//! A group with such work has the folder `g/<group>/q`, and a turn in the folder `w`. In its turn
+//! it uses one run, and then goes to the end of the line. Items of the agenda that are due are only
+//! moved into their group's folder, so a thousand deadlines of one group are one turn at a time for
+//! the others. Not here: the work itself.
 
 use quorate_guest::{Child, Failure, Lifetime, TreeError, agenda, context, timers, tree};
 
@@ -16,7 +18,8 @@ use crate::{
 /// The folder of turns. It exists only while it has some.
 const TURNS: &str = "w";
 
-/// The timers that serve turns. Each fires once in an entry of the log, and an entry has fuel for five runs.
+/// The timers that serve turns. Each fires once in an entry of the log, and an entry has fuel for
+/// five runs.
 const TIMERS: [&str; 4] = ["w1", "w2", "w3", "w4"];
 
 /// What a run needs to end a turn and to set its timer.
@@ -28,7 +31,8 @@ const MOVING_ITEM: Cost = Cost { fuel: 80_000, writes: 8 };
 /// What reading one item of a group needs at most, and handling it if it is about a member.
 const HANDLING_ITEM: Cost = Cost { fuel: 150_000, writes: 10 };
 
-/// In one of this many turns, the sweep comes last. Otherwise members that keep changing would delay all other work.
+/// In one of this many turns, the sweep comes last. Otherwise members that keep changing would
+/// delay all other work.
 const SWEEP_LAST_EVERY: u64 = 4;
 
 /// The kinds of items in a group's folder. Their names begin with the letter of their kind.
@@ -115,7 +119,9 @@ fn first_child(folder: &str, after: Option<&str>) -> Result<Option<Child>, Failu
 /// Moves the items of the agenda that are due to their groups, as far as the run can afford it.
 fn move_due_items() -> Result<(), Failure> {
     let now = context::now_ms();
-    let is_due = |item: &Child| item.name.get(..20).and_then(|at| at.parse().ok()).is_none_or(|at: u64| at <= now);
+    let is_due = |item: &Child| {
+        item.name.get(..20).and_then(|at| at.parse().ok()).is_none_or(|at: u64| at <= now)
+    };
 
     while (MOVING_ITEM + ENDING_TURN).is_affordable() {
         let Some(item) = first_child(due::FOLDER, None)?.filter(is_due) else { break };
@@ -129,7 +135,8 @@ fn move_due_items() -> Result<(), Failure> {
     agenda::arm(due::FOLDER)
 }
 
-/// Serves turns for as long as the rest of the run is enough for the next group to get something done.
+/// Serves turns for as long as the rest of the run is enough for the next group to get something
+/// done.
 fn take_affordable_turns() -> Result<(), Failure> {
     let useful = ENDING_TURN + HANDLING_ITEM + Cost { fuel: 250_000, writes: 20 };
 
@@ -146,8 +153,11 @@ fn take_affordable_turns() -> Result<(), Failure> {
 /// Does work of a group. Returns whether all is done; if not, the group has another turn.
 fn take_turn(turn: &Child) -> Result<bool, Failure> {
     let group = String::from_utf8_lossy(&turn.node.data);
-    let is_done =
-        if store::group_exists(&group)? { work_on(&group)? } else { removal::continue_group(&group, ENDING_TURN)? };
+    let is_done = if store::group_exists(&group)? {
+        work_on(&group)?
+    } else {
+        removal::continue_group(&group, ENDING_TURN)?
+    };
 
     if !is_done {
         add_turn(&group)?;
@@ -159,7 +169,8 @@ fn take_turn(turn: &Child) -> Result<bool, Failure> {
     Ok(is_done)
 }
 
-/// Does the work of a group as far as the run can afford it, the most urgent first. Returns whether all is done.
+/// Does the work of a group as far as the run can afford it, the most urgent first. Returns whether
+/// all is done.
 fn work_on(group: &str) -> Result<bool, Failure> {
     let mut store = Store::open(group)?;
     store.reserved = ENDING_TURN;
@@ -174,7 +185,9 @@ fn work_on(group: &str) -> Result<bool, Failure> {
     sweep::run(&mut store)?;
 
     let folder = format!("{}/q", store.path);
-    let is_done = is_counted && store.sweep.is_none() && tree::exists(&folder)?.is_none_or(|q| q.num_children == 0);
+    let is_done = is_counted
+        && store.sweep.is_none()
+        && tree::exists(&folder)?.is_none_or(|q| q.num_children == 0);
     store.save()?;
     if is_done {
         store::discard(&folder)?;
@@ -200,7 +213,11 @@ fn handle_items(store: &mut Store, kind: Kind) -> Result<(), Failure> {
                     return store::put(&path, &Due::Release { group, partitions }.encode());
                 }
             }
-            Some(Due::Removal { resource, .. }) if !removal::continue_resource(store, &resource)? => break,
+            Some(Due::Removal { resource, .. })
+                if !removal::continue_resource(store, &resource)? =>
+            {
+                break;
+            }
             Some(Due::Removal { .. }) | None => {}
         }
         tree::delete(&path, None)?;

@@ -1,17 +1,20 @@
 //! Barriers: the rendezvous, the double barrier, the gate, and the count-down latch.
 //!
-//! State. Rendezvous: `w/<key>` with `{"cycle","parties"}` and the cycle's folder with an ephemeral znode for each
-//! waiting party. Double barrier: `d/<key>` with `{"cycle","parties","inside"}` and the cycle's folders `new`, `in` and
-//! `out`. A cycle is named by the zxid that began it, so parties that are still being answered never mix with the next
-//! cycle. Gate: `g/<key>` exists while it is closed. Latch: `l/<key>` with `{"count"}`; at 0 it stays for an hour. A
-//! client that waits at a gate or latch is a parked call, whose tag contains the zxid of the gate or latch.
+//! State. Rendezvous: `w/<key>` with `{"cycle","parties"}` and the cycle's folder with an ephemeral
+//! znode for each waiting party. Double barrier: `d/<key>` with `{"cycle","parties","inside"}` and
+//! the cycle's folders `new`, `in` and `out`. A cycle is named by the zxid that began it, so
+//! parties that are still being answered never mix with the next cycle. Gate: `g/<key>` exists
+//! while it is closed. Latch: `l/<key>` with `{"count"}`; at 0 it stays for an hour. A client that
+//! waits at a gate or latch is a parked call, whose tag contains the zxid of the gate or latch.
 //!
-//! Promises (docs/recipes/barrier.md): no party continues before all have come; a party whose session ends isn't
-//! counted; any number of parties is answered, in portions. Not here: an order among parties that continue together.
+//! Promises (docs/recipes/barrier.md): no party continues before all have come; a party whose
+//! session ends isn't counted; any number of parties is answered, in portions. Not here: an order
+//! among parties that continue together.
 
 use quorate_guest::{
-    Args, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Outcome, Owner, Park, Recipe,
-    SERVED_MAX, Stat, TreeError, budget, calls, context, export, line, object, timers, tree,
+    Args, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Outcome, Owner,
+    Park, Recipe, SERVED_MAX, Stat, TreeError, budget, calls, context, export, line, object,
+    timers, tree,
 };
 
 /// The recipe `barrier`.
@@ -21,7 +24,10 @@ export!(Barrier);
 
 const METHODS: &[Method] = &[
     Method::parks("wait", "key, holder, parties, wait-ms? -> cycle; parks until so many wait"),
-    Method::parks("enter", "key, holder, parties, wait-ms? -> cycle, token, path; parks until so many have entered"),
+    Method::parks(
+        "enter",
+        "key, holder, parties, wait-ms? -> cycle, token, path; parks until so many have entered",
+    ),
     Method::parks("leave", "key, holder, wait-ms? -> cycle; parks until all have left"),
     Method::call("close", "key, ephemeral? -> token; ephemeral: it opens when this session ends"),
     Method::call("open", "key -> opened"),
@@ -69,13 +75,17 @@ impl Recipe for Barrier {
                     false => Lifetime::Persistent,
                 };
                 match tree::create(&format!("g/{key}"), b"", life) {
-                    Err(TreeError::NodeExists) => Err(Failure::conflict(format!("the gate `{key}` is closed already"))),
+                    Err(TreeError::NodeExists) => {
+                        Err(Failure::conflict(format!("the gate `{key}` is closed already")))
+                    }
                     stat => Ok(object([("token", stat?.czxid.into())]).into()),
                 }
             }
             "open" => {
                 let path = format!("g/{key}");
-                let Some(stat) = tree::exists(&path)? else { return Ok(object([("opened", false.into())]).into()) };
+                let Some(stat) = tree::exists(&path)? else {
+                    return Ok(object([("opened", false.into())]).into());
+                };
                 tree::delete(&path, None)?;
                 answer(&tag(&path, &stat))?;
                 Ok(object([("opened", true.into())]).into())
@@ -97,12 +107,18 @@ impl Recipe for Barrier {
                 let path = format!("l/{key}");
                 match latch(&path)? {
                     Some((left, _)) if left > 0 => {
-                        return Err(Failure::conflict(format!("the latch `{key}` is at {left}; count it down first")));
+                        return Err(Failure::conflict(format!(
+                            "the latch `{key}` is at {left}; count it down first"
+                        )));
                     }
                     Some(_) => tree::delete(&path, None)?,
                     None => {}
                 }
-                tree::create(&path, &object([("count", count.into())]).encode(), Lifetime::Persistent)?;
+                tree::create(
+                    &path,
+                    &object([("count", count.into())]).encode(),
+                    Lifetime::Persistent,
+                )?;
                 Ok(object([("count", count.into())]).into())
             }
             "latch-count-down" => {
@@ -126,7 +142,8 @@ impl Recipe for Barrier {
                 match latch(&path)?.ok_or_else(|| no_latch(&key))? {
                     (0, _) => Ok(object([("waited", false.into())]).into()),
                     (left, stat) => {
-                        let deadline = wait.deadline(|| format!("the latch `{key}` is at {left}"))?;
+                        let deadline =
+                            wait.deadline(|| format!("the latch `{key}` is at {left}"))?;
                         Ok(park(&tag(&path, &stat), deadline))
                     }
                 }
@@ -142,9 +159,14 @@ impl Recipe for Barrier {
         }
         let w = format!("w/{key}");
         let d = format!("d/{key}");
-        let count = |folder: &str| tree::exists(folder).map(|stat| stat.map_or(0, |stat| stat.num_children));
+        let count = |folder: &str| {
+            tree::exists(folder).map(|stat| stat.map_or(0, |stat| stat.num_children))
+        };
         let meeting = match Cycle::find(&w)? {
-            Some(cycle) => object([("waiting", count(&cycle.folder)?.into()), ("parties", cycle.parties.into())]),
+            Some(cycle) => object([
+                ("waiting", count(&cycle.folder)?.into()),
+                ("parties", cycle.parties.into()),
+            ]),
             None => Json::Null,
         };
         let double = match Cycle::find(&d)? {
@@ -162,13 +184,20 @@ impl Recipe for Barrier {
         let closed = tree::exists(&format!("g/{key}"))?.is_some();
         let latch = latch(&format!("l/{key}"))?.map(|(count, _)| count);
         let gate = if closed { "closed" } else { "open" };
-        Ok(object([("rendez-vous", meeting), ("double", double), ("gate", gate.into()), ("latch", latch.into())]))
+        Ok(object([
+            ("rendez-vous", meeting),
+            ("double", double),
+            ("gate", gate.into()),
+            ("latch", latch.into()),
+        ]))
     }
 
     fn session_closed(closed: &Closed) -> Result<(), Failure> {
         for gone in &closed.removed {
             match gone.name.as_bytes() {
-                [b'g', ..] => timers::set(&tag(&gone.name, &gone.node.stat), context::now_ms(), b"")?,
+                [b'g', ..] => {
+                    timers::set(&tag(&gone.name, &gone.node.stat), context::now_ms(), b"")?
+                }
                 _ => missing(&line::folder_of(gone).unwrap_or_default())?,
             }
         }
@@ -215,7 +244,8 @@ fn park(tag: &str, deadline_ms: Option<u64>) -> Outcome {
     Outcome::Park(Park { tag: tag.into(), deadline_ms, note: Vec::new() })
 }
 
-/// Answers the calls that are parked under a tag. A timer continues if they are too many for one entry.
+/// Answers the calls that are parked under a tag. A timer continues if they are too many for one
+/// entry.
 fn answer(tag: &str) -> Result<(), Failure> {
     let waiting = calls::list(Some(tag), None, SERVED_MAX as u32);
     for call in &waiting {
@@ -236,21 +266,33 @@ struct Cycle {
 
 impl Cycle {
     fn find(base: &str) -> Result<Option<Cycle>, Failure> {
-        let Some(node) = tree::find(base)?.filter(|node| !node.data.is_empty()) else { return Ok(None) };
+        let Some(node) = tree::find(base)?.filter(|node| !node.data.is_empty()) else {
+            return Ok(None);
+        };
         let json = Json::stored(&node.data)?;
         let number = |name| json.get(name).as_u64().unwrap_or(0);
         let folder = format!("{base}/{:020}", number("cycle"));
-        Ok(Some(Cycle { folder, parties: number("parties"), inside: json.get("inside").as_bool() == Some(true) }))
+        Ok(Some(Cycle {
+            folder,
+            parties: number("parties"),
+            inside: json.get("inside").as_bool() == Some(true),
+        }))
     }
 
     fn begin(base: &str, part: &str, parties: u64) -> Result<Cycle, Failure> {
         let zxid = context::zxid();
         let folder = format!("{base}/{zxid:020}");
         tree::ensure(base)?;
-        tree::set(base, &object([("cycle", zxid.into()), ("parties", parties.into())]).encode(), None)?;
+        tree::set(
+            base,
+            &object([("cycle", zxid.into()), ("parties", parties.into())]).encode(),
+            None,
+        )?;
         tree::ensure(&folder)?;
         if !part.is_empty() {
-            ["new", "in", "out"].into_iter().try_for_each(|part| tree::ensure(&format!("{folder}/{part}")))?;
+            ["new", "in", "out"]
+                .into_iter()
+                .try_for_each(|part| tree::ensure(&format!("{folder}/{part}")))?;
         }
         Ok(Cycle { folder, parties, inside: false })
     }
@@ -267,7 +309,8 @@ fn reply(folder: &str, inside: Option<(u64, &str)>) -> Json {
     object([("cycle", cycle_of(folder)), ("token", token.into()), ("path", path.into())])
 }
 
-/// Handles `wait` and `enter`: adds a party, and lets all parties continue when the last one has come.
+/// Handles `wait` and `enter`: adds a party, and lets all parties continue when the last one has
+/// come.
 fn gather(base: &str, part: &str, args: &mut Args) -> Result<Outcome, Failure> {
     let owner = args.owner()?;
     let parties = args.number("parties", 1..=PARTIES_MAX)?;
@@ -278,7 +321,10 @@ fn gather(base: &str, part: &str, args: &mut Args) -> Result<Outcome, Failure> {
         None => Cycle::begin(base, part, parties)?,
     };
     if cycle.parties != parties {
-        return Err(Failure::conflict(format!("it is for {} parties and not {parties}", cycle.parties)));
+        return Err(Failure::conflict(format!(
+            "it is for {} parties and not {parties}",
+            cycle.parties
+        )));
     }
     let inside = format!("{}/in/h{}", cycle.folder, owner.name());
     let entered = if part.is_empty() { None } else { tree::exists(&inside)? };
@@ -293,7 +339,12 @@ fn gather(base: &str, part: &str, args: &mut Args) -> Result<Outcome, Failure> {
         let deadline_ms = wait.deadline(|| "it waits already".into())?;
         let old = Json::stored(&node.data)?.get("call").as_u64().unwrap_or(0);
         tree::set(&path, &call, None)?;
-        calls::complete(old, Err(Failure::conflict("the same holder has asked again; that call has this one's place")));
+        calls::complete(
+            old,
+            Err(Failure::conflict(
+                "the same holder has asked again; that call has this one's place",
+            )),
+        );
         return Ok(Outcome::Park(Park { tag: folder, deadline_ms, note: path.into_bytes() }));
     }
     if cycle.inside {
@@ -312,7 +363,11 @@ fn gather(base: &str, part: &str, args: &mut Args) -> Result<Outcome, Failure> {
         reply(&cycle.folder, None)
     } else {
         tree::create(&inside, b"", Lifetime::Ephemeral(owner.session))?;
-        let state = [("cycle", cycle_of(&cycle.folder)), ("parties", parties.into()), ("inside", true.into())];
+        let state = [
+            ("cycle", cycle_of(&cycle.folder)),
+            ("parties", parties.into()),
+            ("inside", true.into()),
+        ];
         tree::set(base, &object(state).encode(), None)?;
         reply(&cycle.folder, Some((context::zxid(), &inside)))
     };
@@ -333,7 +388,8 @@ fn go_on(folder: &str) -> Result<(), Failure> {
             is_done = false;
             break;
         }
-        let owner = Owner::parse(&child.name[1..]).ok_or_else(|| Failure::internal("a node names no owner"))?;
+        let owner = Owner::parse(&child.name[1..])
+            .ok_or_else(|| Failure::internal("a node names no owner"))?;
         tree::delete(&format!("{folder}/{}", child.name), None)?;
         let call = Json::stored(&child.node.data)?.get("call").as_u64().unwrap_or(0);
         let inside = entering.map(|cycle| format!("{cycle}/in/{}", child.name));
@@ -348,7 +404,8 @@ fn go_on(folder: &str) -> Result<(), Failure> {
         return Ok(());
     }
     match entering {
-        // The sessions of all parties inside may have ended. Then those that have left needn't wait any more.
+        // The sessions of all parties inside may have ended. Then those that have left needn't wait
+        // any more.
         Some(cycle) => depart(cycle, true),
         None => missing(folder),
     }
@@ -371,13 +428,16 @@ fn leave(base: &str, args: &mut Args) -> Result<Outcome, Failure> {
             tree::set(&path, &call, None)?;
             calls::complete(
                 old,
-                Err(Failure::conflict("the same holder has asked again; that call has this one's place")),
+                Err(Failure::conflict(
+                    "the same holder has asked again; that call has this one's place",
+                )),
             );
         }
         Err(other) => return Err(other.into()),
     }
     let empty = |part: &str| {
-        tree::exists(&format!("{}/{part}", cycle.folder)).map(|stat| stat.is_none_or(|stat| stat.num_children == 0))
+        tree::exists(&format!("{}/{part}", cycle.folder))
+            .map(|stat| stat.is_none_or(|stat| stat.num_children == 0))
     };
     if empty("in")? && empty("new")? {
         tree::delete(&path, None)?;
@@ -388,8 +448,8 @@ fn leave(base: &str, args: &mut Args) -> Result<Outcome, Failure> {
     Ok(Outcome::Park(Park { tag: out, deadline_ms, note: path.into_bytes() }))
 }
 
-/// Lets the parties that have left continue, if no party is inside any more. With `later`, this happens in another
-/// entry, because a session that ends can be in many rounds.
+/// Lets the parties that have left continue, if no party is inside any more. With `later`, this
+/// happens in another entry, because a session that ends can be in many rounds.
 fn depart(cycle: &str, later: bool) -> Result<(), Failure> {
     for part in ["new", "in"] {
         if tree::exists(&format!("{cycle}/{part}"))?.is_some_and(|stat| stat.num_children > 0) {
@@ -405,7 +465,8 @@ fn depart(cycle: &str, later: bool) -> Result<(), Failure> {
     if later { Ok(timers::set(&out, context::now_ms(), b"")?) } else { go_on(&out) }
 }
 
-/// Handles a party that is gone: the others inside may be complete now, and an empty round is deleted.
+/// Handles a party that is gone: the others inside may be complete now, and an empty round is
+/// deleted.
 fn missing(folder: &str) -> Result<(), Failure> {
     let cycle = folder.split('/').take(3).collect::<Vec<_>>().join("/");
     let Some((base, _)) = cycle.rsplit_once('/') else { return Ok(()) };
@@ -415,7 +476,9 @@ fn missing(folder: &str) -> Result<(), Failure> {
     }
     let parts = ["new", "in", "out"].map(|part| format!("{cycle}/{part}"));
     for path in parts.iter().chain([&cycle]) {
-        if tree::exists(path)?.is_some_and(|stat| stat.num_children > 0) && (*path != cycle || base.starts_with('w')) {
+        if tree::exists(path)?.is_some_and(|stat| stat.num_children > 0)
+            && (*path != cycle || base.starts_with('w'))
+        {
             return Ok(());
         }
     }

@@ -1,4 +1,5 @@
-//! Tests the barriers on the bench: many parties, sessions that end at bad moments, consecutive rounds, random runs.
+//! Tests the barriers on the bench: many parties, sessions that end at bad moments, consecutive
+//! rounds, random runs.
 
 use quorate_guest::{
     CallId, FailureCode, SessionId,
@@ -55,7 +56,10 @@ fn the_dead_the_late_and_the_repeated_count_once_or_not_at_all() {
     assert!(b.answer(older).expect("told").is_err() && b.waits(newer), "one holder is one party");
     member(&mut b, s[2], "wait", 2).reply();
     b.granted(newer);
-    assert_eq!(ask(&mut b, s[3], "wait", r#","holder":"h","parties":2,"wait-ms":0"#).failed(), FailureCode::WouldBlock);
+    assert_eq!(
+        ask(&mut b, s[3], "wait", r#","holder":"h","parties":2,"wait-ms":0"#).failed(),
+        FailureCode::WouldBlock
+    );
     assert_eq!(b.paths(), EMPTY);
 }
 
@@ -97,7 +101,11 @@ fn a_double_barrier_is_left_together() {
         assert!(b.paths().contains(&path), "{path} is what a guard looks at");
     }
     assert_eq!(member(&mut b, s[3], "enter", 3).failed(), FailureCode::Conflict);
-    assert_eq!(member(&mut b, s[1], "enter", 3).reply().get("token").as_u64(), token, "who is inside is inside");
+    assert_eq!(
+        member(&mut b, s[1], "enter", 3).reply().get("token").as_u64(),
+        token,
+        "who is inside is inside"
+    );
     let out = leave(&mut b, s[0]).parked();
     let gives_up = ask(&mut b, s[1], "leave", r#","holder":"h","wait-ms":50"#).parked();
     b.advance(50);
@@ -113,7 +121,8 @@ fn a_double_barrier_is_left_together() {
 fn a_large_double_barrier_works_in_portions() {
     let mut b = bench();
     let s: Vec<_> = (0..200).map(|_| b.session()).collect();
-    let entering: Vec<Called> = s.iter().map(|session| member(&mut b, *session, "enter", 200)).collect();
+    let entering: Vec<Called> =
+        s.iter().map(|session| member(&mut b, *session, "enter", 200)).collect();
     // The first party leaves while others are still entering.
     let early = leave(&mut b, s[0]).parked();
     b.settle();
@@ -128,7 +137,10 @@ fn a_large_double_barrier_works_in_portions() {
     for called in leaving.into_iter().take(198) {
         b.granted(called.parked());
     }
-    assert!(next.get("token").as_u64().is_some(), "the next round began while this one was answered");
+    assert!(
+        next.get("token").as_u64().is_some(),
+        "the next round began while this one was answered"
+    );
     leave(&mut b, s[0]).reply();
     assert_eq!(b.paths(), EMPTY);
 }
@@ -138,7 +150,10 @@ fn a_gate_holds_until_it_opens_or_its_session_ends() {
     let mut b = bench();
     let s: Vec<_> = (0..3).map(|_| b.session()).collect();
     assert_eq!(ask(&mut b, s[0], "pass", "").reply().get("waited").as_bool(), Some(false));
-    assert_eq!(ask(&mut b, s[0], "pass", r#","wait-ms":0"#).reply().get("waited").as_bool(), Some(false));
+    assert_eq!(
+        ask(&mut b, s[0], "pass", r#","wait-ms":0"#).reply().get("waited").as_bool(),
+        Some(false)
+    );
     ask(&mut b, s[0], "close", "").reply();
     assert_eq!(ask(&mut b, s[1], "close", "").failed(), FailureCode::Conflict);
     let waiting: Vec<CallId> = (0..100).map(|_| ask(&mut b, s[1], "pass", "").parked()).collect();
@@ -166,16 +181,22 @@ fn a_latch_counts_down_once() {
     let waiting = ask(&mut b, s, "latch-await", "").parked();
     assert_eq!(ask(&mut b, s, "latch-count-down", "").reply().get("count").as_u64(), Some(2));
     assert!(b.waits(waiting));
-    assert_eq!(ask(&mut b, s, "latch-count-down", r#","by":5"#).reply().get("count").as_u64(), Some(0));
+    assert_eq!(
+        ask(&mut b, s, "latch-count-down", r#","by":5"#).reply().get("count").as_u64(),
+        Some(0)
+    );
     b.granted(waiting);
-    assert_eq!(ask(&mut b, s, "latch-await", r#","wait-ms":500"#).reply().get("waited").as_bool(), Some(false));
+    assert_eq!(
+        ask(&mut b, s, "latch-await", r#","wait-ms":500"#).reply().get("waited").as_bool(),
+        Some(false)
+    );
     assert_eq!(ask(&mut b, s, "latch-count-down", "").reply().get("count").as_u64(), Some(0));
     b.advance(3600 * 1000);
     assert_eq!(b.paths(), EMPTY, "after an hour it is forgotten");
 }
 
-/// Random parties, ended sessions and cancelled calls. No party continues with a round before all parties were there,
-/// and no state is left over.
+/// Random parties, ended sessions and cancelled calls. No party continues with a round before all
+/// parties were there, and no state is left over.
 #[test]
 fn random_runs_keep_the_invariants() {
     for seed in 0..300 {
@@ -190,17 +211,25 @@ fn random_runs_keep_the_invariants() {
             let session = *rng.pick(&sessions).expect("sessions");
             let busy = waiting.iter().chain(&leaving).any(|(one, _)| *one == session);
             match rng.below(6) {
-                0..=2 if !busy && !inside.contains(&session) => match member(&mut b, session, "enter", parties) {
-                    Called::Reply(_) => {
-                        assert!(inside.is_empty() && waiting.len() as u64 + 1 == parties, "seed {seed} step {step}");
-                        inside.push(session);
+                0..=2 if !busy && !inside.contains(&session) => {
+                    match member(&mut b, session, "enter", parties) {
+                        Called::Reply(_) => {
+                            assert!(
+                                inside.is_empty() && waiting.len() as u64 + 1 == parties,
+                                "seed {seed} step {step}"
+                            );
+                            inside.push(session);
+                        }
+                        Called::Parked(call) => waiting.push((session, call)),
+                        Called::Failed(why) => {
+                            assert_eq!(why.code, FailureCode::Conflict, "seed {seed} step {step}");
+                            assert!(
+                                !inside.is_empty(),
+                                "seed {seed} step {step}: refused and nobody is inside"
+                            );
+                        }
                     }
-                    Called::Parked(call) => waiting.push((session, call)),
-                    Called::Failed(why) => {
-                        assert_eq!(why.code, FailureCode::Conflict, "seed {seed} step {step}");
-                        assert!(!inside.is_empty(), "seed {seed} step {step}: refused and nobody is inside");
-                    }
-                },
+                }
                 3 if inside.contains(&session) => {
                     inside.retain(|one| *one != session);
                     match leave(&mut b, session) {
@@ -236,12 +265,21 @@ fn random_runs_keep_the_invariants() {
             leaving.retain(|(_, call)| match b.answer(*call) {
                 None => true,
                 Some(answer) => {
-                    assert!(empty && answer.is_ok(), "seed {seed} step {step}: left while others are inside");
+                    assert!(
+                        empty && answer.is_ok(),
+                        "seed {seed} step {step}: left while others are inside"
+                    );
                     false
                 }
             });
-            assert!(!empty || leaving.is_empty(), "seed {seed} step {step}: all have left and some still wait");
-            assert!(waiting.is_empty() || inside.is_empty(), "seed {seed} step {step}: two rounds at once");
+            assert!(
+                !empty || leaving.is_empty(),
+                "seed {seed} step {step}: all have left and some still wait"
+            );
+            assert!(
+                waiting.is_empty() || inside.is_empty(),
+                "seed {seed} step {step}: two rounds at once"
+            );
         }
         sessions.into_iter().for_each(|session| b.close(session));
         b.settle();

@@ -1,14 +1,16 @@
 //! The counter: numbers, shared values, token buckets and ids. Each kind has its own keys.
 //!
-//! State: `n/<key>` has a number, `v/<key>` a shared value, `i/<key>` the next id, and `b/<key>` the level of a bucket
-//! with its time. A bucket's znode expires when the bucket is full again, because a missing znode means the same.
+//! State: `n/<key>` has a number, `v/<key>` a shared value, `i/<key>` the next id, and `b/<key>`
+//! the level of a bucket with its time. A bucket's znode expires when the bucket is full again,
+//! because a missing znode means the same.
 //!
-//! Promises (docs/recipes/counter.md): calls are atomic; numbers don't wrap around; no id is given out twice. Not here:
-//! owners and waiting. Nothing belongs to a session. To limit concurrent work, use the semaphore.
+//! Promises (docs/recipes/counter.md): calls are atomic; numbers don't wrap around; no id is given
+//! out twice. Not here: owners and waiting. Nothing belongs to a session. To limit concurrent work,
+//! use the semaphore.
 
 use quorate_guest::{
-    Args, Descriptor, Failure, Json, Lifetime, Method, Opaque, Outcome, Recipe, TreeError, context, export, object,
-    tree,
+    Args, Descriptor, Failure, Json, Lifetime, Method, Opaque, Outcome, Recipe, TreeError, context,
+    export, object, tree,
 };
 
 /// The recipe `counter`.
@@ -19,7 +21,10 @@ export!(Counter);
 const METHODS: &[Method] = &[
     Method::call("add", "key, delta?, min?, max? -> value, previous"),
     Method::call("set", "key, value -> value, previous?"),
-    Method::call("compare-and-set", "key, expect?, value -> swapped, value?; without expect: only where there is none"),
+    Method::call(
+        "compare-and-set",
+        "key, expect?, value -> swapped, value?; without expect: only where there is none",
+    ),
     Method::call("delete", "key -> {}"),
     Method::query("get", "key -> value?"),
     Method::call(
@@ -34,7 +39,8 @@ const METHODS: &[Method] = &[
 
 /// Maximum size of a shared value, encoded, in bytes.
 const VALUE_MAX_BYTES: usize = 32 * 1024;
-/// Maximum capacity and refill of a bucket, and maximum period in ms. Their products stay far below 2^64.
+/// Maximum capacity and refill of a bucket, and maximum period in ms. Their products stay far below
+/// 2^64.
 const TOKENS_MAX: u64 = 1_000_000_000;
 const PER_MAX_MS: u64 = 24 * 3600 * 1000;
 /// Maximum number of ids in one call.
@@ -99,10 +105,13 @@ impl Recipe for Counter {
                 let path = format!("i/{key}");
                 let count = args.number("count", 1..=IDS_MAX)?.unwrap_or(1);
                 let node = tree::find(&path)?;
-                let first = node.map_or(Ok(Some(1)), |node| Json::stored(&node.data).map(|next| next.as_u64()))?;
+                let first = node.map_or(Ok(Some(1)), |node| {
+                    Json::stored(&node.data).map(|next| next.as_u64())
+                })?;
                 let first = first.ok_or_else(|| Failure::internal("the next id does not read"))?;
-                let next =
-                    first.checked_add(count).ok_or_else(|| Failure::limit("there are no more ids of 64 bits"))?;
+                let next = first
+                    .checked_add(count)
+                    .ok_or_else(|| Failure::limit("there are no more ids of 64 bits"))?;
                 put(&path, &next.into(), Lifetime::Persistent)?;
                 object([("first", first.into()), ("count", count.into())])
             }
@@ -127,12 +136,19 @@ impl Recipe for Counter {
 }
 
 fn gone(why: TreeError, key: &str) -> Failure {
-    if why == TreeError::NoNode { Failure::not_found(format!("there is no `{key}`")) } else { why.into() }
+    if why == TreeError::NoNode {
+        Failure::not_found(format!("there is no `{key}`"))
+    } else {
+        why.into()
+    }
 }
 
 fn number(path: &str) -> Result<Option<i64>, Failure> {
     let Some(node) = tree::find(path)? else { return Ok(None) };
-    Json::stored(&node.data)?.as_i64().map(Some).ok_or_else(|| Failure::internal(format!("`{path}` holds no number")))
+    Json::stored(&node.data)?
+        .as_i64()
+        .map(Some)
+        .ok_or_else(|| Failure::internal(format!("`{path}` holds no number")))
 }
 
 /// Writes a znode, or creates it if it doesn't exist. Returns its new mzxid.
@@ -158,7 +174,9 @@ fn add(path: &str, args: &mut Args) -> Result<Json, Failure> {
     let max = args.integer("max")?.unwrap_or(i64::MAX);
     let previous = number(path)?.unwrap_or(0);
     let value = previous.checked_add(delta).filter(|value| (min..=max).contains(value));
-    let value = value.ok_or_else(|| Failure::limit(format!("{previous} and {delta} is not from {min} to {max}")))?;
+    let value = value.ok_or_else(|| {
+        Failure::limit(format!("{previous} and {delta} is not from {min} to {max}"))
+    })?;
     put(path, &value.into(), Lifetime::Persistent)?;
     Ok(object([("value", value.into()), ("previous", previous.into())]))
 }
@@ -179,10 +197,11 @@ fn set_value(path: &str, args: &mut Args) -> Result<Json, Failure> {
     Ok(object([("version", put(path, &value, Lifetime::Persistent)?.into())]))
 }
 
-/// Takes tokens out of a bucket that holds `capacity` tokens and gets `refill` of them every `per-ms`, spread evenly.
+/// Takes tokens out of a bucket that holds `capacity` tokens and gets `refill` of them every
+/// `per-ms`, spread evenly.
 ///
-/// The level is counted in fractions of a token. One token has `per-ms` fractions, so each ms adds `refill` fractions,
-/// and nothing is rounded.
+/// The level is counted in fractions of a token. One token has `per-ms` fractions, so each ms adds
+/// `refill` fractions, and nothing is rounded.
 fn take(path: &str, args: &mut Args) -> Result<Json, Failure> {
     let capacity = args.number("capacity", 1..=TOKENS_MAX)?;
     let refill = args.number("refill", 1..=TOKENS_MAX)?;
@@ -192,7 +211,9 @@ fn take(path: &str, args: &mut Args) -> Result<Json, Failure> {
     let per = args.need("per-ms", per)?;
     let tokens = args.number("tokens", 1..=TOKENS_MAX)?.unwrap_or(1);
     if tokens > capacity {
-        return Err(Failure::limit(format!("{tokens} tokens are wanted of a bucket of {capacity}")));
+        return Err(Failure::limit(format!(
+            "{tokens} tokens are wanted of a bucket of {capacity}"
+        )));
     }
     let now = context::now_ms();
     let full = capacity * per;
@@ -202,7 +223,8 @@ fn take(path: &str, args: &mut Args) -> Result<Json, Failure> {
             let was = Json::stored(&node.data)?;
             let field = |name| was.get(name).as_u64().unwrap_or(0);
             // With another period, the fractions have another size.
-            let level = u128::from(field("level")) * u128::from(per) / u128::from(field("per-ms").max(1));
+            let level =
+                u128::from(field("level")) * u128::from(per) / u128::from(field("per-ms").max(1));
             let gained = u128::from(now.saturating_sub(field("at-ms"))) * u128::from(refill);
             u64::try_from(level + gained).unwrap_or(u64::MAX).min(full)
         }
@@ -213,7 +235,8 @@ fn take(path: &str, args: &mut Args) -> Result<Json, Failure> {
         return Ok(object([("allowed", false.into()), ("retry-ms", retry.into())]));
     }
     let left = level - price;
-    let data = object([("level", left.into()), ("per-ms", per.into()), ("at-ms", now.into())]).encode();
+    let data =
+        object([("level", left.into()), ("per-ms", per.into()), ("at-ms", now.into())]).encode();
     if tree::exists(path)?.is_some() {
         tree::delete(path, None)?;
     }

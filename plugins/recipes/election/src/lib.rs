@@ -1,17 +1,20 @@
 //! The election: candidates with data and priority, one leader, hand-over, and a stream of changes.
 //!
-//! State of an election that has a leader or candidates: `k/<key>` with `{"ordinal"}`; the ephemeral znode `leader`
-//! with its owner and data, whose czxid is the fencing token; and the candidates (see `quorate_guest::line`), ordered
-//! by priority, then by age: their names begin with 999 minus the priority.
+//! State of an election that has a leader or candidates: `k/<key>` with `{"ordinal"}`; the
+//! ephemeral znode `leader` with its owner and data, whose czxid is the fencing token; and the
+//! candidates (see `quorate_guest::line`), ordered by priority, then by age: their names begin with
+//! 999 minus the priority.
 //!
-//! Promises (docs/recipes/election.md): there is at most one leader; the next one is elected in the entry in which the
-//! old one goes, or by a timer right after it if that entry has too much to do; every change is an event under the
-//! election's topic, in order. Not here: terms of office. A leader
-//! leads until it resigns or its session ends. The ordinal is for display; the token is the fence.
+//! Promises (docs/recipes/election.md): there is at most one leader; the next one is elected in the
+//! entry in which the old one goes, or by a timer right after it if that entry has too much to do;
+//! every change is an event under the election's topic, in order. Not here: terms of office. A
+//! leader leads until it resigns or its session ends. The ordinal is for display; the token is the
+//! fence.
 
 use quorate_guest::{
-    Args, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Node, Opaque, Outcome, Owner,
-    Recipe, TreeError, budget, calls, context, events, export, line, object, page, timers, tree,
+    Args, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Node, Opaque,
+    Outcome, Owner, Recipe, TreeError, budget, calls, context, events, export, line, object, page,
+    timers, tree,
 };
 
 /// The recipe `election`.
@@ -20,19 +23,32 @@ pub struct Election;
 export!(Election);
 
 const METHODS: &[Method] = &[
-    Method::parks("campaign", "key, holder, data?, priority?, wait-ms? -> token, ordinal, path; parks until elected"),
+    Method::parks(
+        "campaign",
+        "key, holder, data?, priority?, wait-ms? -> token, ordinal, path; parks until elected",
+    ),
     Method::call("resign", "key, holder -> {}"),
-    Method::call("proclaim", "key, holder, data -> token, ordinal, path; changes the leader's data"),
-    Method::call("hand-over", "key, holder, to, to-session? -> leader; the candidate `to` leads next"),
+    Method::call(
+        "proclaim",
+        "key, holder, data -> token, ordinal, path; changes the leader's data",
+    ),
+    Method::call(
+        "hand-over",
+        "key, holder, to, to-session? -> leader; the candidate `to` leads next",
+    ),
     Method::call("depose", "key, reason, token? -> deposed; takes the lead from the leader"),
-    Method::query("leader", "key -> leader: token, ordinal, session, holder, data; none where nobody leads"),
+    Method::query(
+        "leader",
+        "key -> leader: token, ordinal, session, holder, data; none where nobody leads",
+    ),
     Method::query("candidates", "key, after?, limit? -> candidates, next?"),
 ];
 
 /// Maximum priority.
 const PRIORITY_MAX: u64 = 999;
 
-/// Fuel for electing the largest candidate, and for leaving the other elections of a hook to timers.
+/// Fuel for electing the largest candidate, and for leaving the other elections of a hook to
+/// timers.
 const STEP_FUEL: u64 = 650_000;
 
 /// The fields that this recipe only stores.
@@ -83,7 +99,8 @@ impl Recipe for Election {
             "hand-over" => {
                 leads(&folder, &args.owner()?)?;
                 let to = args.text("to")?;
-                let (to, session) = (args.need("to", to)?, args.number("to-session", 0..=u64::MAX)?);
+                let (to, session) =
+                    (args.need("to", to)?, args.number("to-session", 0..=u64::MAX)?);
                 let next = candidate(&folder, &to, session)?;
                 tree::delete(&leader_path(&folder), None)?;
                 elect(&folder, Some(next), "handed over".into())?;
@@ -94,8 +111,8 @@ impl Recipe for Election {
                 let token = args.number("token", 0..=u64::MAX)?;
                 let reason = args.meta("reason")?;
                 let reason = args.need("reason", reason)?;
-                let (leader, node) =
-                    leader(&folder)?.ok_or_else(|| Failure::not_found(format!("nobody leads `{key}`")))?;
+                let (leader, node) = leader(&folder)?
+                    .ok_or_else(|| Failure::not_found(format!("nobody leads `{key}`")))?;
                 let fence = node.stat.czxid;
                 if token.is_some_and(|token| token != fence) {
                     return Err(Failure::stale_fence(format!("the leader's token is {fence}")));
@@ -175,7 +192,9 @@ fn is_owner(leader: &Json, owner: &Owner) -> bool {
 /// Returns the leader, if it is this owner.
 fn leads(folder: &str, owner: &Owner) -> Result<(Json, Node), Failure> {
     let found = leader(folder)?.filter(|(leader, _)| is_owner(leader, owner));
-    found.ok_or_else(|| Failure::not_owner("this holder does not lead: resigned, deposed, or not elected yet"))
+    found.ok_or_else(|| {
+        Failure::not_owner("this holder does not lead: resigned, deposed, or not elected yet")
+    })
 }
 
 fn campaign(folder: &str, args: &mut Args) -> Result<Outcome, Failure> {
@@ -207,18 +226,24 @@ fn campaign(folder: &str, args: &mut Args) -> Result<Outcome, Failure> {
 /// Makes an owner the leader. Returns what is stored about it.
 fn take_office(folder: &str, owner: &Owner, wish: &Json, why: Json) -> Result<Json, Failure> {
     let node = tree::get(folder)?;
-    let ordinal =
-        if node.data.is_empty() { 0 } else { Json::stored(&node.data)?.get("ordinal").as_u64().unwrap_or(0) } + 1;
+    let ordinal = if node.data.is_empty() {
+        0
+    } else {
+        Json::stored(&node.data)?.get("ordinal").as_u64().unwrap_or(0)
+    } + 1;
     tree::set(folder, &object([("ordinal", ordinal.into())]).encode(), None)?;
-    let leader =
-        object([("owner", owner.name().into()), ("ordinal", ordinal.into()), ("data", wish.get("data").clone())]);
+    let leader = object([
+        ("owner", owner.name().into()),
+        ("ordinal", ordinal.into()),
+        ("data", wish.get("data").clone()),
+    ]);
     tree::create(&leader_path(folder), &leader.encode(), Lifetime::Ephemeral(owner.session))?;
     tell(folder, "elected", &shown(&leader, context::zxid()), why);
     Ok(leader)
 }
 
-/// Elects `next`, or else the first candidate, if there is no leader. Deletes an election without candidates. A timer
-/// continues if this is too much for one entry.
+/// Elects `next`, or else the first candidate, if there is no leader. Deletes an election without
+/// candidates. A timer continues if this is too much for one entry.
 fn elect(folder: &str, mut next: Option<line::Waiter>, why: Json) -> Result<(), Failure> {
     if tree::exists(&leader_path(folder))?.is_some() {
         return Ok(());
@@ -229,15 +254,21 @@ fn elect(folder: &str, mut next: Option<line::Waiter>, why: Json) -> Result<(), 
             let reason = if why == Json::Null { Vec::new() } else { why.encode() };
             return Ok(timers::set(folder, context::now_ms(), &reason)?);
         }
-        let Some(candidate) = next.take().map_or_else(|| first_candidate(folder), |next| Ok(Some(next)))? else {
+        let Some(candidate) =
+            next.take().map_or_else(|| first_candidate(folder), |next| Ok(Some(next)))?
+        else {
             break;
         };
 
         line::leave(&candidate.name, &[folder.to_owned()])?;
-        // The ordinal is known before the call is answered, because no one else can be elected in between.
+        // The ordinal is known before the call is answered, because no one else can be elected in
+        // between.
         let node = tree::get(folder)?;
-        let before =
-            if node.data.is_empty() { 0 } else { Json::stored(&node.data)?.get("ordinal").as_u64().unwrap_or(0) };
+        let before = if node.data.is_empty() {
+            0
+        } else {
+            Json::stored(&node.data)?.get("ordinal").as_u64().unwrap_or(0)
+        };
         let will = object([("ordinal", (before + 1).into())]);
         if calls::complete(candidate.call, Ok(elected(folder, &will, context::zxid()))) {
             take_office(folder, &candidate.owner, &candidate.wish, why)?;
@@ -256,7 +287,9 @@ fn elect(folder: &str, mut next: Option<line::Waiter>, why: Json) -> Result<(), 
 }
 
 fn first_candidate(folder: &str) -> Result<Option<line::Waiter>, Failure> {
-    line::head_znode(folder)?.map(|head| line::waiter_with(&head.name, &head.node.data, OPAQUE)).transpose()
+    line::head_znode(folder)?
+        .map(|head| line::waiter_with(&head.name, &head.node.data, OPAQUE))
+        .transpose()
 }
 
 /// Returns the candidate with this holder id. If the session is given, this needs no search.
@@ -280,7 +313,9 @@ fn candidate(folder: &str, holder: &str, session: Option<u64>) -> Result<line::W
             let batch = tree::scan(folder, Some(&after), 16)?;
             for child in &batch {
                 let digits = child.node.data.iter().rev().take_while(|byte| **byte != b':').count();
-                if child.node.data[..child.node.data.len() - digits].ends_with(owner_ending.as_bytes()) {
+                if child.node.data[..child.node.data.len() - digits]
+                    .ends_with(owner_ending.as_bytes())
+                {
                     let found = line::waiter_with(&child.name, &child.node.data, OPAQUE)?;
                     if found.owner.holder == holder {
                         return Ok(found);
@@ -291,11 +326,17 @@ fn candidate(folder: &str, holder: &str, session: Option<u64>) -> Result<line::W
             after = last.name;
         }
     }
-    Err(Failure::not_found(format!("no candidate has the holder id `{holder}`; `candidates` lists them")))
+    Err(Failure::not_found(format!(
+        "no candidate has the holder id `{holder}`; `candidates` lists them"
+    )))
 }
 
 fn elected(folder: &str, leader: &Json, token: u64) -> Json {
-    object([("token", token.into()), ("ordinal", leader.get("ordinal").clone()), ("path", leader_path(folder).into())])
+    object([
+        ("token", token.into()),
+        ("ordinal", leader.get("ordinal").clone()),
+        ("path", leader_path(folder).into()),
+    ])
 }
 
 fn shown(leader: &Json, token: u64) -> Json {
@@ -310,7 +351,10 @@ fn shown(leader: &Json, token: u64) -> Json {
 }
 
 fn tell(folder: &str, what: &str, leader: &Json, why: Json) {
-    events::emit(&folder[2..], &object([("event", what.into()), ("leader", leader.clone()), ("reason", why)]));
+    events::emit(
+        &folder[2..],
+        &object([("event", what.into()), ("leader", leader.clone()), ("reason", why)]),
+    );
 }
 
 #[cfg(test)]

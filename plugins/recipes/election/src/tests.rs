@@ -1,4 +1,5 @@
-//! Tests the election on the bench: order, hand-over, sessions that end at bad moments, events, random runs.
+//! Tests the election on the bench: order, hand-over, sessions that end at bad moments, events,
+//! random runs.
 
 use quorate_guest::{
     CallId, FailureCode, Json, SessionId,
@@ -15,7 +16,13 @@ fn campaign(bench: &mut Bench<Election>, session: SessionId, holder: &str, rest:
     bench.call(session, "campaign", &format!(r#"{{"key":"web","holder":"{holder}"{rest}}}"#))
 }
 
-fn ask(bench: &mut Bench<Election>, session: SessionId, method: &str, holder: &str, rest: &str) -> Called {
+fn ask(
+    bench: &mut Bench<Election>,
+    session: SessionId,
+    method: &str,
+    holder: &str,
+    rest: &str,
+) -> Called {
     bench.call(session, method, &format!(r#"{{"key":"web","holder":"{holder}"{rest}}}"#))
 }
 
@@ -28,7 +35,10 @@ fn the_first_leads_and_priority_decides_who_follows() {
     let mut b = bench();
     let s: Vec<_> = (0..4).map(|_| b.session()).collect();
     let first = campaign(&mut b, s[0], "h", r#","data":"host-0""#).reply();
-    assert_eq!(first.encode(), format!(r#"{{"ordinal":1,"path":"k/web/leader","token":{}}}"#, b.zxid()).into_bytes());
+    assert_eq!(
+        first.encode(),
+        format!(r#"{{"ordinal":1,"path":"k/web/leader","token":{}}}"#, b.zxid()).into_bytes()
+    );
     assert_eq!(b.node("k/web/leader").expect("the grant").stat.ephemeral_owner, Some(s[0]));
     let low = campaign(&mut b, s[1], "h", "").parked();
     let high = campaign(&mut b, s[2], "h", r#","priority":5,"data":{"host":2}"#).parked();
@@ -64,7 +74,12 @@ fn observers_hear_every_change_in_order() {
             (told.payload.get("event").as_text().expect("an event").to_owned(), data)
         })
         .collect();
-    let wanted = [("elected", Some("one")), ("proclaimed", Some("uno")), ("elected", Some("two")), ("vacant", None)];
+    let wanted = [
+        ("elected", Some("one")),
+        ("proclaimed", Some("uno")),
+        ("elected", Some("two")),
+        ("vacant", None),
+    ];
     assert_eq!(told, wanted.map(|(event, data)| (event.to_owned(), data.map(str::to_owned))));
 }
 
@@ -101,7 +116,10 @@ fn a_repeated_campaign_of_one_holder_is_one() {
     b.granted(newer);
     assert!(b.answer(own).is_none(), "gone with its session");
     assert_eq!(campaign(&mut b, s2, "z", r#","wait-ms":0"#).failed(), FailureCode::WouldBlock);
-    assert_eq!(campaign(&mut b, s2, "z", r#","priority":1000"#).failed(), FailureCode::BadArguments);
+    assert_eq!(
+        campaign(&mut b, s2, "z", r#","priority":1000"#).failed(),
+        FailureCode::BadArguments
+    );
 }
 
 #[test]
@@ -117,9 +135,15 @@ fn a_deposed_leader_is_told_why() {
     b.call(s2, "depose", &format!(r#"{{"key":"web","reason":"stuck","token":{token}}}"#)).reply();
     b.granted(next);
     let told = b.told();
-    assert_eq!((told[0].session, told[0].payload.get("reason").as_text()), (Some(s1), Some("stuck")));
+    assert_eq!(
+        (told[0].session, told[0].payload.get("reason").as_text()),
+        (Some(s1), Some("stuck"))
+    );
     assert_eq!(ask(&mut b, s1, "resign", "h", "").failed(), FailureCode::NotOwner);
-    assert_eq!(b.call(s2, "depose", r#"{"key":"other","reason":"x"}"#).failed(), FailureCode::NotFound);
+    assert_eq!(
+        b.call(s2, "depose", r#"{"key":"other","reason":"x"}"#).failed(),
+        FailureCode::NotFound
+    );
 }
 
 #[test]
@@ -145,10 +169,16 @@ fn run(seed: u64) {
                 let holder = format!("h{step}");
                 let priority = rng.below(3);
                 let wait = ["", r#","wait-ms":40"#][rng.below(2) as usize];
-                match campaign(&mut b, session, &holder, &format!(r#","priority":{priority}{wait}"#)) {
+                match campaign(
+                    &mut b,
+                    session,
+                    &holder,
+                    &format!(r#","priority":{priority}{wait}"#),
+                ) {
                     Called::Reply(reply) => {
                         assert!(lead.is_none(), "seed {seed} step {step}: two leaders");
-                        lead = Some((session, holder, reply.get("token").as_u64().expect("a token")));
+                        lead =
+                            Some((session, holder, reply.get("token").as_u64().expect("a token")));
                     }
                     Called::Parked(call) => waiting.push((session, holder, priority, call)),
                     Called::Failed(why) => panic!("seed {seed}: {why:?}"),
@@ -160,7 +190,9 @@ fn run(seed: u64) {
                 }
             }
             6 => {
-                if let (Some((session, holder, _)), Some((.., to, _, call))) = (lead.clone(), rng.pick(&waiting)) {
+                if let (Some((session, holder, _)), Some((.., to, _, call))) =
+                    (lead.clone(), rng.pick(&waiting))
+                {
                     ask(&mut b, session, "hand-over", &holder, &format!(r#","to":"{to}""#)).reply();
                     (lead, named) = (None, Some(*call));
                 }
@@ -192,16 +224,27 @@ fn run(seed: u64) {
         });
         if let Some((asked, token)) = now {
             assert!(lead.is_none(), "seed {seed} step {step}: two leaders");
-            let passed = waiting.iter().find(|w| w.2 > asked.2 || (w.2 == asked.2 && w.3 < asked.3));
-            assert!(named == Some(asked.3) || passed.is_none(), "seed {seed} step {step}: {asked:?} passed {passed:?}");
+            let passed =
+                waiting.iter().find(|w| w.2 > asked.2 || (w.2 == asked.2 && w.3 < asked.3));
+            assert!(
+                named == Some(asked.3) || passed.is_none(),
+                "seed {seed} step {step}: {asked:?} passed {passed:?}"
+            );
             lead = Some((asked.0, asked.1, token));
         }
         if let Some((_, holder, token)) = &lead {
             assert!(*token >= newest, "seed {seed}: tokens went back");
             newest = *token;
-            assert_eq!(leader(&mut b).get("holder").as_text(), Some(holder.as_str()), "seed {seed} step {step}");
+            assert_eq!(
+                leader(&mut b).get("holder").as_text(),
+                Some(holder.as_str()),
+                "seed {seed} step {step}"
+            );
         }
-        assert!(lead.is_some() || waiting.is_empty(), "seed {seed} step {step}: candidates and no leader");
+        assert!(
+            lead.is_some() || waiting.is_empty(),
+            "seed {seed} step {step}: candidates and no leader"
+        );
         assert!(b.size() <= 3 + 2 * waiting.len(), "seed {seed}: {:?}", b.paths());
     }
     sessions.into_iter().for_each(|session| b.close(session));

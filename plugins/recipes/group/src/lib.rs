@@ -1,16 +1,17 @@
 //! The group: a list of members with metadata and tags, and a stream of its changes.
 //!
-//! State: `g/<group>/m<id>` is a member: an ephemeral znode of its session, whose czxid is the fencing token of the
-//! membership. `g/<group>/a<id>` is a member without a session: a persistent znode until its grace period is over. The
-//! agenda `t` has the ends of grace periods.
+//! State: `g/<group>/m<id>` is a member: an ephemeral znode of its session, whose czxid is the
+//! fencing token of the membership. `g/<group>/a<id>` is a member without a session: a persistent
+//! znode until its grace period is over. The agenda `t` has the ends of grace periods.
 //!
-//! Promises (docs/recipes/group.md): one member for each id; one event `left` for every `joined`, in order; no event if
-//! a member returns within its grace period; an empty group leaves no state. Not here: which member does which work.
-//! The recipe `assignment` decides that.
+//! Promises (docs/recipes/group.md): one member for each id; one event `left` for every `joined`,
+//! in order; no event if a member returns within its grace period; an empty group leaves no state.
+//! Not here: which member does which work. The recipe `assignment` decides that.
 
 use quorate_guest::{
-    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, Method, Node, Opaque, Outcome, Recipe,
-    SessionId, TreeError, agenda, budget, context, events, export, key, line, object, page, tree,
+    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, Method, Node, Opaque,
+    Outcome, Recipe, SessionId, TreeError, agenda, budget, context, events, export, key, line,
+    object, page, tree,
 };
 
 /// The recipe `group`.
@@ -34,7 +35,8 @@ const GRACE_MAX_MS: u64 = 24 * 3600 * 1000;
 const AGENDA: &str = "t";
 /// Maximum number of tags of one member.
 const TAGS_MAX: usize = 32;
-/// Maximum size of these tags as JSON, in bytes. Only tags with many quotes or backslashes exceed it.
+/// Maximum size of these tags as JSON, in bytes. Only tags with many quotes or backslashes exceed
+/// it.
 const TAGS_MAX_BYTES: usize = 7 * 1024;
 
 /// Fuel for ending the grace period of the largest member.
@@ -97,7 +99,9 @@ impl Recipe for Group {
                 let (path, node) = match (tree::find(&path)?, tree::find(&away)?) {
                     (Some(node), _) => (path, node),
                     (None, Some(node)) => (away, node),
-                    (None, None) => return Err(Failure::not_found(format!("the group has no member `{id}`"))),
+                    (None, None) => {
+                        return Err(Failure::not_found(format!("the group has no member `{id}`")));
+                    }
                 };
                 tree::delete(&path, None)?;
                 let member = decode(&node.data)?;
@@ -117,7 +121,9 @@ impl Recipe for Group {
 
     fn query(method: &str, args: &mut Args) -> Result<Json, Failure> {
         if method == "groups" {
-            return page::list(method, "g", "", page::Request::take(args)?, |child| Ok(child.name.as_str().into()));
+            return page::list(method, "g", "", page::Request::take(args)?, |child| {
+                Ok(child.name.as_str().into())
+            });
         }
         let folder = format!("g/{}", args.key("group")?);
         match method {
@@ -146,7 +152,10 @@ impl Recipe for Group {
 
     fn session_closed(closed: &Closed) -> Result<(), Failure> {
         for gone in &closed.removed {
-            let (Some(folder), Some(id)) = (line::folder_of(gone), gone.name.rsplit("/m").next()) else { continue };
+            let (Some(folder), Some(id)) = (line::folder_of(gone), gone.name.rsplit("/m").next())
+            else {
+                continue;
+            };
             let mut member = decode(&gone.node.data)?;
             let token = gone.node.stat.czxid;
             match member.get("grace-ms").as_u64() {
@@ -154,10 +163,12 @@ impl Recipe for Group {
                     let until = context::now_ms() + grace;
                     member.set("token", token);
                     member.set("until-ms", until);
-                    // If another member of this session was the group's last one, the folder doesn't exist any more.
+                    // If another member of this session was the group's last one, the folder
+                    // doesn't exist any more.
                     tree::ensure(&folder)?;
                     let path = format!("{folder}/a{id}");
-                    // Several sessions can end in one entry, but members join in entries of their own.
+                    // Several sessions can end in one entry, but members join in entries of their
+                    // own.
                     let tail = format!("{token:020}");
                     member.set("due", agenda::add(AGENDA, until, &tail, path.as_bytes())?);
                     tree::create(&path, &member.encode(), Lifetime::Persistent)?;
@@ -175,10 +186,20 @@ impl Recipe for Group {
         while budget::allows(STEP_FUEL, 3) {
             let Some(path) = agenda::due(AGENDA, 1)?.pop() else { break };
             let path = String::from_utf8_lossy(&path);
-            let (Some(node), Some((folder, name))) = (tree::find(&path)?, path.rsplit_once('/')) else { continue };
+            let (Some(node), Some((folder, name))) = (tree::find(&path)?, path.rsplit_once('/'))
+            else {
+                continue;
+            };
             let member = decode(&node.data)?;
             tree::delete(&path, None)?;
-            tell(folder, "left", &name[1..], &member, token(&member, &node), "its grace is over".into());
+            tell(
+                folder,
+                "left",
+                &name[1..],
+                &member,
+                token(&member, &node),
+                "its grace is over".into(),
+            );
             tidy(folder)?;
         }
         agenda::arm(AGENDA)
@@ -195,18 +216,23 @@ fn decode(data: &[u8]) -> Result<Json, Failure> {
     Json::stored_with(data, OPAQUE)
 }
 
-/// Takes the argument `tags`, and returns it in the canonical encoding, which [`has_tag`] relies on.
+/// Takes the argument `tags`, and returns it in the canonical encoding, which [`has_tag`] relies
+/// on.
 fn tags(args: &mut Args) -> Result<Option<Json>, Failure> {
     let Some(tags) = args.json("tags") else { return Ok(None) };
     let list = tags.as_list().filter(|list| list.len() <= TAGS_MAX);
-    for tag in list.ok_or_else(|| Failure::bad_arguments(format!("`tags` is a list of at most {TAGS_MAX} names")))? {
+    for tag in list.ok_or_else(|| {
+        Failure::bad_arguments(format!("`tags` is a list of at most {TAGS_MAX} names"))
+    })? {
         key("tags", tag.as_text().unwrap_or_default())?;
     }
 
     let encoded = tags.encode();
     if encoded.len() > TAGS_MAX_BYTES {
         let bytes = encoded.len();
-        return Err(Failure::bad_arguments(format!("`tags` too large: {bytes} bytes as JSON, limit {TAGS_MAX_BYTES}")));
+        return Err(Failure::bad_arguments(format!(
+            "`tags` too large: {bytes} bytes as JSON, limit {TAGS_MAX_BYTES}"
+        )));
     }
     Ok(Some(Json::Raw(encoded)))
 }
@@ -233,7 +259,8 @@ fn has_tag(member: &Json, tag: &[u8]) -> bool {
 fn join(folder: &str, id: &str, args: &mut Args) -> Result<Outcome, Failure> {
     let session = context::session()?;
     let grace = args.number("grace-ms", 1..=GRACE_MAX_MS)?;
-    // A member with a grace period that returns before its old session has ended is the same member.
+    // A member with a grace period that returns before its old session has ended is the same
+    // member.
     let takeover = args.flag("takeover")? || grace.is_some();
     let meta = args.meta("meta")?;
     let tags = tags(args)?;
@@ -252,12 +279,20 @@ fn join(folder: &str, id: &str, args: &mut Args) -> Result<Outcome, Failure> {
             return Ok(joined(&path, node.stat.czxid, false));
         }
         Some(_) if !takeover => {
-            return Err(Failure::conflict(format!("`{id}` is a member by another session; `takeover` ends that one")));
+            return Err(Failure::conflict(format!(
+                "`{id}` is a member by another session; `takeover` ends that one"
+            )));
         }
         Some(node) => {
             tree::delete(&path, None)?;
             if let Some(session) = node.stat.ephemeral_owner {
-                notify(session, folder, id, node.stat.czxid, "taken over by another session".into());
+                notify(
+                    session,
+                    folder,
+                    id,
+                    node.stat.czxid,
+                    "taken over by another session".into(),
+                );
             }
             Some(decode(&node.data)?)
         }
@@ -274,7 +309,8 @@ fn join(folder: &str, id: &str, args: &mut Args) -> Result<Outcome, Failure> {
     match &known {
         None => tell(folder, "joined", id, &member, context::zxid(), Json::Null),
         Some(before) => {
-            if before.get("meta") != member.get("meta") || before.get("tags") != member.get("tags") {
+            if before.get("meta") != member.get("meta") || before.get("tags") != member.get("tags")
+            {
                 tell(folder, "updated", id, &member, context::zxid(), Json::Null);
             }
         }
@@ -290,10 +326,13 @@ fn joined(path: &str, token: u64, returned: bool) -> Outcome {
 fn own(path: &str) -> Result<Node, Failure> {
     let session = context::session()?;
     let found = tree::find(path)?.filter(|node| node.stat.ephemeral_owner == Some(session));
-    found.ok_or_else(|| Failure::not_owner("this session is not that member: it left, was expelled or taken over"))
+    found.ok_or_else(|| {
+        Failure::not_owner("this session is not that member: it left, was expelled or taken over")
+    })
 }
 
-/// Returns the token of a membership. Without a session, it is the token that the member had before.
+/// Returns the token of a membership. Without a session, it is the token that the member had
+/// before.
 fn token(member: &Json, node: &Node) -> u64 {
     member.get("token").as_u64().unwrap_or(node.stat.czxid)
 }

@@ -1,4 +1,5 @@
-//! Tests the group on the bench: changes of members, stable ids, events, and random runs with invariants.
+//! Tests the group on the bench: changes of members, stable ids, events, and random runs with
+//! invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,11 +41,17 @@ fn members_come_and_go_and_observers_hear_it() {
     let s1 = b.session();
     let s2 = b.session();
     let reply = join(&mut b, s1, "a", r#","meta":{"zone":"x"},"tags":["http","v2"]"#).reply();
-    assert_eq!((reply.get("token").as_u64(), reply.get("returned").as_bool()), (Some(b.zxid()), Some(false)));
+    assert_eq!(
+        (reply.get("token").as_u64(), reply.get("returned").as_bool()),
+        (Some(b.zxid()), Some(false))
+    );
     join(&mut b, s2, "b", r#","tags":["http"]"#).reply();
     b.call(s2, "update", r#"{"group":"w","id":"b","meta":{"load":0.5}}"#).reply();
     assert_eq!(members(&mut b, ""), ["a", "b"]);
-    assert_eq!((members(&mut b, r#","tag":"v2""#), members(&mut b, r#","tag":"v3""#)), (vec!["a".into()], vec![]));
+    assert_eq!(
+        (members(&mut b, r#","tag":"v2""#), members(&mut b, r#","tag":"v3""#)),
+        (vec!["a".into()], vec![])
+    );
     let one = b.query("member", r#"{"group":"w","id":"b"}"#).expect("member");
     assert_eq!(one.get("member").get("meta").encode(), br#"{"load":0.5}"#);
     b.call(s1, "leave", r#"{"group":"w","id":"a"}"#).reply();
@@ -80,7 +87,11 @@ fn a_repeated_join_of_one_session_is_one() {
     let token = join(&mut b, s2, "a", r#","meta":1,"takeover":true"#).reply().get("token").as_u64();
     assert!(token > first.get("token").as_u64());
     let notices = b.told();
-    assert_eq!((notices.len(), notices[0].session), (1, Some(s1)), "the old session is told, nobody else");
+    assert_eq!(
+        (notices.len(), notices[0].session),
+        (1, Some(s1)),
+        "the old session is told, nobody else"
+    );
     b.close(s1);
     assert_eq!((members(&mut b, ""), told(&mut b)), (vec!["a".into()], vec![]));
 }
@@ -126,7 +137,10 @@ fn a_member_that_is_away_can_be_expelled() {
     join(&mut b, s2, "b", "").reply();
     b.close(s1);
     b.call(s2, "expel", r#"{"group":"w","id":"a","reason":"gone for good"}"#).reply();
-    assert_eq!(b.call(s2, "expel", r#"{"group":"w","id":"a","reason":"x"}"#).failed(), FailureCode::NotFound);
+    assert_eq!(
+        b.call(s2, "expel", r#"{"group":"w","id":"a","reason":"x"}"#).failed(),
+        FailureCode::NotFound
+    );
     b.advance(10_000);
     b.call(s2, "expel", r#"{"group":"w","id":"b","reason":"bad"}"#).reply();
     let notice = b.told().into_iter().find(|told| told.session == Some(s2)).expect("a notice");
@@ -147,7 +161,8 @@ fn a_large_group_is_read_in_pages_and_costs_joiners_nothing() {
     let mut seen = 0;
     let mut after = String::new();
     loop {
-        let page = b.query("members", &format!(r#"{{"group":"w","limit":1000{after}}}"#)).expect("a page");
+        let page =
+            b.query("members", &format!(r#"{{"group":"w","limit":1000{after}}}"#)).expect("a page");
         seen += page.get("members").as_list().expect("a list").len();
         match page.get("next").as_text() {
             Some(next) => after = format!(r#","after":"{next}""#),
@@ -176,7 +191,9 @@ fn random_runs_keep_observers_right() {
             let session = *rng.pick(&sessions).expect("sessions");
             let grace = if id.as_str() < "m3" { r#","grace-ms":100"# } else { "" };
             match rng.below(8) {
-                0..=3 => drop(join(&mut b, session, &id, &format!(r#","meta":{}{grace}"#, rng.below(2)))),
+                0..=3 => {
+                    drop(join(&mut b, session, &id, &format!(r#","meta":{}{grace}"#, rng.below(2))))
+                }
                 4 => drop(b.call(session, "leave", &format!(r#"{{"group":"w","id":"{id}"}}"#))),
                 5 | 6 => {
                     let at = rng.below(sessions.len() as u64) as usize;
@@ -189,15 +206,20 @@ fn random_runs_keep_observers_right() {
                 let id = told.payload.get("id").as_text().expect("an id").to_owned();
                 let meta = told.payload.get("meta").clone();
                 match told.payload.get("event").as_text() {
-                    Some("joined") => assert!(believed.insert(id, meta).is_none(), "seed {seed} step {step}"),
-                    Some("updated") => assert!(believed.insert(id, meta).is_some(), "seed {seed} step {step}"),
+                    Some("joined") => {
+                        assert!(believed.insert(id, meta).is_none(), "seed {seed} step {step}")
+                    }
+                    Some("updated") => {
+                        assert!(believed.insert(id, meta).is_some(), "seed {seed} step {step}")
+                    }
                     _ => assert!(believed.remove(&id).is_some(), "seed {seed} step {step}"),
                 }
             }
             let page = b.query("members", r#"{"group":"w"}"#).expect("members");
             let list = page.get("members").as_list().expect("a list").iter();
-            let now: BTreeMap<String, Json> =
-                list.map(|m| (m.get("id").as_text().expect("an id").to_owned(), m.get("meta").clone())).collect();
+            let now: BTreeMap<String, Json> = list
+                .map(|m| (m.get("id").as_text().expect("an id").to_owned(), m.get("meta").clone()))
+                .collect();
             assert_eq!(now, believed, "seed {seed} step {step}");
         }
         sessions.into_iter().for_each(|session| b.close(session));

@@ -1,18 +1,20 @@
 //! The lock: fair, fenced, shared or exclusive, on one key or on several at once.
 //!
-//! State of a key that is held or waited for: `k/<key>`, with one ephemeral znode `h<session>.<holder>` for each
-//! holder, whose czxid is the fencing token, and the waiters (see `quorate_guest::line`). A waiter for several keys is
-//! in all their lines under the same number. So the oldest waiter is first in all its lines and waits only for holders:
-//! waiters never block each other in a circle.
+//! State of a key that is held or waited for: `k/<key>`, with one ephemeral znode
+//! `h<session>.<holder>` for each holder, whose czxid is the fencing token, and the waiters (see
+//! `quorate_guest::line`). A waiter for several keys is in all their lines under the same number.
+//! So the oldest waiter is first in all its lines and waits only for holders: waiters never block
+//! each other in a circle.
 //!
-//! Promises (docs/recipes/lock.md): an exclusive holder is alone; the order is first come, first served, also
-//! between modes, so writers don't starve; a release and the next grant are one log entry; a free key leaves no
-//! state. Not here: locks that outlive their session, and re-entrance, because each acquire has another owner
-//! (rules.md 19).
+//! Promises (docs/recipes/lock.md): an exclusive holder is alone; the order is first come, first
+//! served, also between modes, so writers don't starve; a release and the next grant are one log
+//! entry; a free key leaves no state. Not here: locks that outlive their session, and re-entrance,
+//! because each acquire has another owner (rules.md 19).
 
 use quorate_guest::{
-    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Node, Opaque, Outcome, Owner,
-    Recipe, SERVED_MAX, TreeError, budget, calls, context, events, export, key, line, object, page, timers, tree,
+    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Node,
+    Opaque, Outcome, Owner, Recipe, SERVED_MAX, TreeError, budget, calls, context, events, export,
+    key, line, object, page, timers, tree,
 };
 
 /// The recipe `lock`.
@@ -21,7 +23,10 @@ pub struct Lock;
 export!(Lock);
 
 const METHODS: &[Method] = &[
-    Method::parks("acquire", "key or keys, holder, mode?, wait-ms?, meta? -> token, mode, paths; parks until granted"),
+    Method::parks(
+        "acquire",
+        "key or keys, holder, mode?, wait-ms?, meta? -> token, mode, paths; parks until granted",
+    ),
     Method::call("release", "key or keys, holder -> released"),
     Method::call("downgrade", "key or keys, holder -> token, mode; from exclusive to shared"),
     Method::call("break", "key, reason, token? -> broken; takes the lock from its holders"),
@@ -32,7 +37,8 @@ const METHODS: &[Method] = &[
 /// Maximum number of keys in one acquire. One call must be able to grant all of them.
 const KEYS_MAX: usize = 16;
 
-/// Maximum size of the names of these keys together, as JSON, in bytes. A parked call keeps them in a note of 4 KiB.
+/// Maximum size of the names of these keys together, as JSON, in bytes. A parked call keeps them in
+/// a note of 4 KiB.
 const KEYS_MAX_BYTES: usize = 4058;
 
 /// Fuel for serving a waiter, and for each byte of its znode. That includes the names of its keys.
@@ -48,7 +54,8 @@ const LOOK_FUEL: u64 = 40_000;
 /// Fuel for leaving a key to a timer.
 const TIMER_FUEL: u64 = 4_000;
 
-/// Maximum size of the holders that one `break` reports, in bytes. Its event and its reply have them all.
+/// Maximum size of the holders that one `break` reports, in bytes. Its event and its reply have
+/// them all.
 const BROKEN_MAX_BYTES: usize = 12 * 1024;
 
 /// Fuel that `break` needs for another holder, and for its reply and event.
@@ -164,7 +171,11 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
             (Some(node), None) if at == 0 => held = Some(node),
             (None, None) => {}
             (Some(node), Some(first)) if node.stat.czxid == first.stat.czxid => {}
-            _ => return Err(Failure::conflict("this holder id holds only some of these keys; draw a new one")),
+            _ => {
+                return Err(Failure::conflict(
+                    "this holder id holds only some of these keys; draw a new one",
+                ));
+            }
         }
     }
     if let Some(node) = held {
@@ -206,7 +217,8 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
         return Ok(granted(token, &wish, &folders, &owner).into());
     }
     if folders.len() > 1 {
-        let keys = Json::List(folders.iter().map(|folder| folder.as_str().into()).collect()).encode();
+        let keys =
+            Json::List(folders.iter().map(|folder| folder.as_str().into()).collect()).encode();
         if keys.len() > KEYS_MAX_BYTES {
             return Err(Failure::limit(format!(
                 "the keys have {} bytes as JSON, limit {KEYS_MAX_BYTES} for a call that waits; use shorter names",
@@ -219,8 +231,8 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
     Ok(line::park(&folders, &owner, &name, deadline))
 }
 
-/// Returns the first znode in a key's folder: a holder if there is one, because the names of holders sort before those
-/// of waiters, or else the oldest waiter.
+/// Returns the first znode in a key's folder: a holder if there is one, because the names of
+/// holders sort before those of waiters, or else the oldest waiter.
 fn first(folder: &str) -> Result<Option<Child>, Failure> {
     match tree::scan(folder, None, 1) {
         Err(TreeError::NoNode) => Ok(None),
@@ -232,7 +244,8 @@ fn is_holder(child: &Child) -> bool {
     child.name.starts_with('h')
 }
 
-/// The end of a grant's data in each mode. The mode is the last field, so it is found without reading the metadata.
+/// The end of a grant's data in each mode. The mode is the last field, so it is found without
+/// reading the metadata.
 const SHARED_ENDING: &[u8] = br#""mode":"shared"}"#;
 const EXCLUSIVE_ENDING: &[u8] = br#""mode":"exclusive"}"#;
 
@@ -244,7 +257,8 @@ fn wants_shared(wish: &Json) -> bool {
     wish.get("mode").as_text() == Some("shared")
 }
 
-/// Returns whether the holders of a key allow this request. `first` is the first znode in the key's folder.
+/// Returns whether the holders of a key allow this request. `first` is the first znode in the key's
+/// folder.
 fn lets_in(first: &Child, wish: &Json) -> bool {
     !is_holder(first) || wants_shared(wish) && is_shared(&first.node)
 }
@@ -261,10 +275,13 @@ fn own_grant(folder: &str, owner: &Owner, first: Option<&Child>) -> Result<Optio
 
 /// Grants the keys. Returns the fencing token.
 fn grant(folders: &[String], owner: &Owner, wish: &Json) -> Result<u64, Failure> {
-    let data = object([("mode", wish.get("mode").clone()), ("meta", wish.get("meta").clone())]).encode();
+    let data =
+        object([("mode", wish.get("mode").clone()), ("meta", wish.get("meta").clone())]).encode();
     let mut token = 0;
     for folder in folders {
-        token = tree::create(&grant_path(folder, owner), &data, Lifetime::Ephemeral(owner.session))?.czxid;
+        token =
+            tree::create(&grant_path(folder, owner), &data, Lifetime::Ephemeral(owner.session))?
+                .czxid;
     }
     Ok(token)
 }
@@ -287,7 +304,9 @@ fn release(args: &mut Args) -> Result<Outcome, Failure> {
         }
     }
     if released == 0 {
-        return Err(Failure::not_owner("this holder does not hold it: released, broken, or never granted"));
+        return Err(Failure::not_owner(
+            "this holder does not hold it: released, broken, or never granted",
+        ));
     }
     serve(folders)?;
     Ok(object([("released", released.into())]).into())
@@ -331,7 +350,8 @@ fn take_away(args: &mut Args) -> Result<Outcome, Failure> {
             break;
         }
         let fence = child.node.stat.czxid;
-        // The next holder would be granted the lock in the same entry, and would get the same token.
+        // The next holder would be granted the lock in the same entry, and would get the same
+        // token.
         if fence == context::zxid() {
             return Err(Failure::conflict("it was granted in this very entry; ask again"));
         }
@@ -353,13 +373,17 @@ fn take_away(args: &mut Args) -> Result<Outcome, Failure> {
     }
 
     let broken = Json::Raw(Json::List(broken).encode());
-    events::emit(&name, &object([("event", "broken".into()), ("holders", broken.clone()), ("reason", reason)]));
+    events::emit(
+        &name,
+        &object([("event", "broken".into()), ("holders", broken.clone()), ("reason", reason)]),
+    );
     let reply = Json::Raw(object([("broken", broken)]).encode());
     serve(vec![folder])?;
     Ok(reply.into())
 }
 
-/// Returns the first holders of a key that have this token, or any token: as many as one call can report.
+/// Returns the first holders of a key that have this token, or any token: as many as one call can
+/// report.
 fn holders_to_break(folder: &str, token: Option<u64>) -> Result<Vec<Child>, Failure> {
     let mut found = Vec::new();
     let mut bytes = 0;
@@ -392,7 +416,8 @@ fn holders_to_break(folder: &str, token: Option<u64>) -> Result<Vec<Child>, Fail
     Ok(found)
 }
 
-/// Grants these keys to waiters, the oldest first. Timers continue if this is too much for one entry.
+/// Grants these keys to waiters, the oldest first. Timers continue if this is too much for one
+/// entry.
 fn serve(mut folders: Vec<String>) -> Result<(), Failure> {
     let mut served = 0;
     let mut is_first = true;
@@ -407,7 +432,9 @@ fn serve(mut folders: Vec<String>) -> Result<(), Failure> {
             Step::Idle => {}
             Step::Postponed => {
                 folders.push(folder);
-                return folders.iter().try_for_each(|folder| Ok(timers::set(folder, context::now_ms(), b"")?));
+                return folders
+                    .iter()
+                    .try_for_each(|folder| Ok(timers::set(folder, context::now_ms(), b"")?));
             }
             Step::Served { keys, others_may_follow } => {
                 served += keys.len();
@@ -431,8 +458,8 @@ enum Step {
     Served { keys: Vec<String>, others_may_follow: bool },
 }
 
-/// Grants a key to its first waiter, if that waiter can have all its keys. Deletes the folder of a key that is free.
-/// At least `reserve` fuel is left afterwards.
+/// Grants a key to its first waiter, if that waiter can have all its keys. Deletes the folder of a
+/// key that is free. At least `reserve` fuel is left afterwards.
 fn serve_first(folder: &str, reserve: u64) -> Result<Step, Failure> {
     let Some(front) = first(folder)? else {
         return match tree::delete(folder, None) {
@@ -445,7 +472,8 @@ fn serve_first(folder: &str, reserve: u64) -> Result<Step, Failure> {
     }
 
     let behind_holders = if is_holder(&front) { line::head_znode(folder)? } else { None };
-    let Some(head) = behind_holders.as_ref().or(Some(&front).filter(|front| !is_holder(front))) else {
+    let Some(head) = behind_holders.as_ref().or(Some(&front).filter(|front| !is_holder(front)))
+    else {
         return Ok(Step::Idle);
     };
     let decoding_fuel = GRANT_FUEL + GRANT_BYTE_FUEL * head.node.data.len() as u64;

@@ -1,4 +1,5 @@
-//! Tests the lock on the bench: order, tokens, sessions that end at bad moments, and random runs with invariants.
+//! Tests the lock on the bench: order, tokens, sessions that end at bad moments, and random runs
+//! with invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,11 +62,18 @@ fn a_repeated_acquire_of_one_holder_is_one() {
     let s2 = b.session();
     let first = acquire(&mut b, s1, "h", A).reply();
     assert_eq!(acquire(&mut b, s1, "h", A).reply(), first);
-    assert_eq!(acquire(&mut b, s1, "h", SHARED).failed(), FailureCode::Conflict, "no silent change of mode");
+    assert_eq!(
+        acquire(&mut b, s1, "h", SHARED).failed(),
+        FailureCode::Conflict,
+        "no silent change of mode"
+    );
     let older = acquire(&mut b, s2, "x", A).parked();
     let behind = acquire(&mut b, s1, "other", A).parked();
     let newer = acquire(&mut b, s2, "x", A).parked();
-    assert_eq!(b.answer(older).expect("told").as_ref().expect_err("replaced").code, FailureCode::Conflict);
+    assert_eq!(
+        b.answer(older).expect("told").as_ref().expect_err("replaced").code,
+        FailureCode::Conflict
+    );
     assert_eq!(acquire(&mut b, s2, "x", r#""keys":["a","b"]"#).failed(), FailureCode::Conflict);
     release(&mut b, s1, "h", A).reply();
     assert_eq!(token(b.granted(newer)), b.zxid(), "the place in line was kept");
@@ -80,8 +88,14 @@ fn a_try_waits_for_nothing_and_leaves_nothing() {
     let s2 = b.session();
     acquire(&mut b, s1, "h", A).reply();
     let before = b.size();
-    assert_eq!(acquire(&mut b, s2, "h", r#""key":"a","wait-ms":0"#).failed(), FailureCode::WouldBlock);
-    assert_eq!(acquire(&mut b, s2, "h", r#""keys":["a","b"],"wait-ms":0"#).failed(), FailureCode::WouldBlock);
+    assert_eq!(
+        acquire(&mut b, s2, "h", r#""key":"a","wait-ms":0"#).failed(),
+        FailureCode::WouldBlock
+    );
+    assert_eq!(
+        acquire(&mut b, s2, "h", r#""keys":["a","b"],"wait-ms":0"#).failed(),
+        FailureCode::WouldBlock
+    );
     assert_eq!(b.size(), before);
 }
 
@@ -97,7 +111,10 @@ fn a_deadline_frees_the_place_and_wakes_those_behind() {
     b.advance(499);
     assert!(b.waits(writer) && b.waits(reader), "no reader passes a waiting writer");
     b.advance(1);
-    assert_eq!(b.answer(writer).expect("told").as_ref().expect_err("late").code, FailureCode::WouldBlock);
+    assert_eq!(
+        b.answer(writer).expect("told").as_ref().expect_err("late").code,
+        FailureCode::WouldBlock
+    );
     assert_eq!(token(b.granted(reader)), b.zxid());
     assert_eq!(count(&mut b, "holders", "a"), 2);
 }
@@ -172,7 +189,11 @@ fn readers_share_and_no_writer_starves() {
     assert!(b.waits(after));
     let kept = token(b.granted(writer));
     let down = b.call(w, "downgrade", r#"{"key":"a","holder":"h"}"#).reply();
-    assert_eq!((token(&down), down.get("mode").as_text()), (kept, Some("shared")), "the token stays");
+    assert_eq!(
+        (token(&down), down.get("mode").as_text()),
+        (kept, Some("shared")),
+        "the token stays"
+    );
     assert_eq!(token(b.granted(after)), b.zxid(), "a downgrade lets the waiting readers in");
 }
 
@@ -183,7 +204,11 @@ fn a_broken_lock_goes_to_the_next_and_the_holder_is_told_why() {
     let s2 = b.session();
     let first = token(&acquire(&mut b, s1, "h", A).reply());
     let next = acquire(&mut b, s2, "h", A).parked();
-    assert_eq!(b.call(s2, "break", r#"{"key":"a"}"#).failed(), FailureCode::BadArguments, "a reason is asked for");
+    assert_eq!(
+        b.call(s2, "break", r#"{"key":"a"}"#).failed(),
+        FailureCode::BadArguments,
+        "a reason is asked for"
+    );
     let stale = format!(r#"{{"key":"a","reason":"x","token":{}}}"#, first + 1);
     assert_eq!(b.call(s2, "break", &stale).failed(), FailureCode::StaleFence);
     assert_eq!(b.call(s2, "break", r#"{"key":"b","reason":"x"}"#).failed(), FailureCode::NotFound);
@@ -191,9 +216,16 @@ fn a_broken_lock_goes_to_the_next_and_the_holder_is_told_why() {
     b.call(s2, "break", &format!(r#"{{"key":"a","reason":"stuck","token":{first}}}"#)).reply();
     assert!(token(b.granted(next)) > first);
     let told = b.told();
-    assert_eq!((told[0].session, told[0].payload.get("reason").as_text()), (Some(s1), Some("stuck")));
+    assert_eq!(
+        (told[0].session, told[0].payload.get("reason").as_text()),
+        (Some(s1), Some("stuck"))
+    );
     assert_eq!((told[1].session, told[1].topic.as_str()), (None, "a"));
-    assert_eq!(release(&mut b, s1, "h", A).failed(), FailureCode::NotOwner, "whom it was taken from does not free it");
+    assert_eq!(
+        release(&mut b, s1, "h", A).failed(),
+        FailureCode::NotOwner,
+        "whom it was taken from does not free it"
+    );
     release(&mut b, s2, "h", A).reply();
 }
 
@@ -313,8 +345,8 @@ struct Asked {
     call: CallId,
 }
 
-/// Random sessions, modes, keys and ends. After every step, no two holders conflict, tokens have grown, waiters were
-/// served in their order, and no waiter that could be served is still waiting.
+/// Random sessions, modes, keys and ends. After every step, no two holders conflict, tokens have
+/// grown, waiters were served in their order, and no waiter that could be served is still waiting.
 #[test]
 fn random_runs_keep_the_invariants() {
     for seed in 0..300 {
@@ -333,8 +365,11 @@ fn run(seed: u64) {
         match rng.below(10) {
             0..=4 => {
                 let session = *rng.pick(&sessions).expect("sessions");
-                let keys: Vec<String> =
-                    ["a", "b", "c"].iter().filter(|_| rng.below(2) == 0).map(|key| (*key).to_owned()).collect();
+                let keys: Vec<String> = ["a", "b", "c"]
+                    .iter()
+                    .filter(|_| rng.below(2) == 0)
+                    .map(|key| (*key).to_owned())
+                    .collect();
                 if keys.is_empty() {
                     continue;
                 }
@@ -348,7 +383,9 @@ fn run(seed: u64) {
                 match called {
                     Called::Reply(reply) => held.push((asked, token(&reply))),
                     Called::Parked(_) => waiting.push(asked),
-                    Called::Failed(why) => assert_eq!(why.code, FailureCode::WouldBlock, "seed {seed}"),
+                    Called::Failed(why) => {
+                        assert_eq!(why.code, FailureCode::WouldBlock, "seed {seed}")
+                    }
                 }
             }
             5..=6 if !held.is_empty() => {
@@ -382,9 +419,14 @@ fn run(seed: u64) {
         });
         for (asked, token) in &granted_now {
             for key in &asked.keys {
-                assert!(*token >= newest.get(key).copied().unwrap_or(0), "seed {seed}: tokens of {key} went back");
+                assert!(
+                    *token >= newest.get(key).copied().unwrap_or(0),
+                    "seed {seed}: tokens of {key} went back"
+                );
                 newest.insert(key.clone(), *token);
-                let passed = waiting.iter().find(|other| other.call < asked.call && other.keys.contains(key));
+                let passed = waiting
+                    .iter()
+                    .find(|other| other.call < asked.call && other.keys.contains(key));
                 assert!(passed.is_none(), "seed {seed} step {step}: {asked:?} passed {passed:?}");
             }
         }
@@ -392,19 +434,30 @@ fn run(seed: u64) {
         for (at, (one, _)) in held.iter().enumerate() {
             for (other, _) in &held[at + 1..] {
                 let both = one.keys.iter().any(|key| other.keys.contains(key));
-                assert!(!both || (one.shared && other.shared), "seed {seed} step {step}: {one:?} and {other:?}");
+                assert!(
+                    !both || (one.shared && other.shared),
+                    "seed {seed} step {step}: {one:?} and {other:?}"
+                );
             }
         }
-        // No wake-up is lost: a waiter that is first in all its lines and compatible with the holders was served.
+        // No wake-up is lost: a waiter that is first in all its lines and compatible with the
+        // holders was served.
         for asked in &waiting {
-            let first = !waiting.iter().any(|w| w.call < asked.call && w.keys.iter().any(|k| asked.keys.contains(k)));
-            let fits =
-                held.iter().all(|(h, _)| !h.keys.iter().any(|k| asked.keys.contains(k)) || (h.shared && asked.shared));
+            let first = !waiting
+                .iter()
+                .any(|w| w.call < asked.call && w.keys.iter().any(|k| asked.keys.contains(k)));
+            let fits = held.iter().all(|(h, _)| {
+                !h.keys.iter().any(|k| asked.keys.contains(k)) || (h.shared && asked.shared)
+            });
             assert!(!(first && fits), "seed {seed} step {step}: {asked:?} was forgotten");
         }
-        let nodes: usize =
-            held.iter().map(|(h, _)| h.keys.len()).sum::<usize>() + waiting.iter().map(|w| w.keys.len()).sum::<usize>();
-        assert!(b.size() <= nodes + waiting.len() + 4, "seed {seed}: state is left over: {:?}", b.paths());
+        let nodes: usize = held.iter().map(|(h, _)| h.keys.len()).sum::<usize>()
+            + waiting.iter().map(|w| w.keys.len()).sum::<usize>();
+        assert!(
+            b.size() <= nodes + waiting.len() + 4,
+            "seed {seed}: state is left over: {:?}",
+            b.paths()
+        );
     }
     for session in sessions {
         b.close(session);

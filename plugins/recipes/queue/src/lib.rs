@@ -1,20 +1,22 @@
-//! The queue: priorities, delays, deduplication, visibility timeouts, dead letters, a maximum size, and fair order.
+//! The queue: priorities, delays, deduplication, visibility timeouts, dead letters, a maximum size,
+//! and fair order.
 //!
-//! State of a queue, below `q/<key>` with its settings: `i/<id>` has the items' bodies; `r/<rank>-<id>` the ready
-//! items, by rank (999 minus the priority) and age, with the attempts so far; `f/<id>` the items in flight, ephemeral
-//! in the taker's session, with the czxid as token; `t` the agenda of delays and visibility timeouts; `u/<dedup>` the
-//! item with this dedup key; `x/<id>` the dead letters; `w` and `p` the lines of takers, and of putters that wait for
-//! room (see `quorate_guest::line`).
+//! State of a queue, below `q/<key>` with its settings: `i/<id>` has the items' bodies;
+//! `r/<rank>-<id>` the ready items, by rank (999 minus the priority) and age, with the attempts so
+//! far; `f/<id>` the items in flight, ephemeral in the taker's session, with the czxid as token;
+//! `t` the agenda of delays and visibility timeouts; `u/<dedup>` the item with this dedup key;
+//! `x/<id>` the dead letters; `w` and `p` the lines of takers, and of putters that wait for room
+//! (see `quorate_guest::line`).
 //!
-//! Promises (docs/recipes/queue.md): an item belongs to one taker at a time, and is given out again until it is
-//! acknowledged or dead; of two items with the same priority, the older one goes first, also after it was returned;
-//! takers and putters are served in order. Not here: exactly-once work. If a taker fails after its work and before its
-//! acknowledgement, another one gets the item.
+//! Promises (docs/recipes/queue.md): an item belongs to one taker at a time, and is given out again
+//! until it is acknowledged or dead; of two items with the same priority, the older one goes first,
+//! also after it was returned; takers and putters are served in order. Not here: exactly-once work.
+//! If a taker fails after its work and before its acknowledgement, another one gets the item.
 
 use quorate_guest::{
-    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Opaque, Outcome, Owner,
-    Recipe, SessionId, TreeError, agenda, budget, calls, context, events, export, key, line, object, page, timers,
-    tree,
+    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Opaque,
+    Outcome, Owner, Recipe, SessionId, TreeError, agenda, budget, calls, context, events, export,
+    key, line, object, page, timers, tree,
 };
 
 /// The recipe `queue`.
@@ -27,9 +29,15 @@ const METHODS: &[Method] = &[
         "put",
         "key, data or items, priority?, delay-ms?, dedup?, wait-ms?, holder? -> ids, duplicates; parks while full",
     ),
-    Method::parks("take", "key, max?, visibility-ms?, wait-ms?, holder? -> items; parks until there is one"),
+    Method::parks(
+        "take",
+        "key, max?, visibility-ms?, wait-ms?, holder? -> items; parks until there is one",
+    ),
     Method::call("ack", "key, id and token, or items -> acked, stale?"),
-    Method::call("nack", "key, id, token, delay-ms?, reason?, unused? -> dead; unused: not counted as an attempt"),
+    Method::call(
+        "nack",
+        "key, id, token, delay-ms?, reason?, unused? -> dead; unused: not counted as an attempt",
+    ),
     Method::call("extend", "key, id, token, visibility-ms? -> due-ms"),
     Method::call(
         "configure",
@@ -38,19 +46,24 @@ const METHODS: &[Method] = &[
     Method::call("revive", "key, id -> {}; a dead letter is an item again"),
     Method::call("drop", "key, id -> {}; a dead letter is forgotten"),
     Method::call("delete", "key -> {}; only an empty queue"),
-    Method::query("stats", "key -> ready, delayed, in-flight, dead, dead-dropped, takers, putters and the settings"),
+    Method::query(
+        "stats",
+        "key -> ready, delayed, in-flight, dead, dead-dropped, takers, putters and the settings",
+    ),
     Method::query("dead-letters", "key, after?, limit? -> items, next?"),
 ];
 
 const FOLDERS: [&str; 8] = ["i", "r", "f", "t", "u", "x", "w", "p"];
 const PRIORITY_MAX: u64 = 999;
-/// Maximum number of items in one call. The call writes four znodes for each of them, and those of served waiters.
+/// Maximum number of items in one call. The call writes four znodes for each of them, and those of
+/// served waiters.
 const BATCH_MAX: usize = 24;
-/// Maximum size of an item, of a put and of an answer, encoded, in bytes. The fuel of a call allows no more.
+/// Maximum size of an item, of a put and of an answer, encoded, in bytes. The fuel of a call allows
+/// no more.
 const ITEM_MAX_BYTES: usize = 32 * 1024;
 const BATCH_MAX_BYTES: usize = 32 * 1024;
-/// Maximum size of a put that waits for room, in bytes. A later run has to take it apart again. It is also the size up to
-/// which the fuel is enough for every put with several items.
+/// Maximum size of a put that waits for room, in bytes. A later run has to take it apart again. It
+/// is also the size up to which the fuel is enough for every put with several items.
 const WAITING_MAX_BYTES: usize = 16 * 1024;
 /// Maximum delay and visibility timeout, in ms: 30 days.
 const DELAY_MAX_MS: u64 = 30 * 24 * 3600 * 1000;
@@ -63,11 +76,13 @@ const CHECK_FUEL: u64 = 16_000;
 const ADMIT_FUEL: u64 = 22_000;
 /// Fuel for taking or returning one item, without its data.
 const ITEM_FUEL: u64 = 40_000;
-/// Fuel for reading and copying the data of the largest item, as a dead letter or an answer needs it.
+/// Fuel for reading and copying the data of the largest item, as a dead letter or an answer needs
+/// it.
 const DATA_FUEL: u64 = 400_000;
 /// Fuel for each byte of a waiting put, which has to be taken apart.
 const WAITING_BYTE_FUEL: u64 = 60;
-/// A run with this much fuel has done nothing yet. It can add the largest waiting put, whatever the estimates say.
+/// A run with this much fuel has done nothing yet. It can add the largest waiting put, whatever the
+/// estimates say.
 const FRESH_FUEL: u64 = 1_900_000;
 /// Maximum number of znodes that are written for one item.
 const ITEM_WRITES: u32 = 8;
@@ -111,14 +126,16 @@ impl Recipe for Queue {
                 tree::delete(&queue.at("f", &id), None)?;
                 agenda::strike(&queue.folder("t"), text(&flight, "due"))?;
                 let attempts = number(&flight, "attempts").saturating_sub(u64::from(unused));
-                let delay = delay.unwrap_or_else(|| if unused { 0 } else { queue.retry_delay(attempts) });
+                let delay =
+                    delay.unwrap_or_else(|| if unused { 0 } else { queue.retry_delay(attempts) });
                 let dead = queue.give_back(&id, attempts, delay, reason)?;
                 queue.serve()?;
                 Ok(object([("dead", dead.into())]).into())
             }
             "extend" => {
                 let (id, mut flight) = queue.named_flight(args)?;
-                let due = args.number("visibility-ms", 1..=DELAY_MAX_MS)?.unwrap_or(queue.visibility);
+                let due =
+                    args.number("visibility-ms", 1..=DELAY_MAX_MS)?.unwrap_or(queue.visibility);
                 let due = context::now_ms() + due;
                 agenda::strike(&queue.folder("t"), text(&flight, "due"))?;
                 flight.set("due", queue.plan("f", &id, due)?);
@@ -130,17 +147,29 @@ impl Recipe for Queue {
                     ("max", args.number("max", 1..=10_000_000)?.unwrap_or(queue.max).into()),
                     (
                         "visibility-ms",
-                        args.number("visibility-ms", 1..=DELAY_MAX_MS)?.unwrap_or(queue.visibility).into(),
+                        args.number("visibility-ms", 1..=DELAY_MAX_MS)?
+                            .unwrap_or(queue.visibility)
+                            .into(),
                     ),
-                    ("attempts", args.number("attempts", 1..=1_000_000)?.unwrap_or(queue.attempts).into()),
-                    ("dead-max", args.number("dead-max", 0..=10_000)?.unwrap_or(queue.dead_max).into()),
+                    (
+                        "attempts",
+                        args.number("attempts", 1..=1_000_000)?.unwrap_or(queue.attempts).into(),
+                    ),
+                    (
+                        "dead-max",
+                        args.number("dead-max", 0..=10_000)?.unwrap_or(queue.dead_max).into(),
+                    ),
                     (
                         "retry-delay-ms",
-                        args.number("retry-delay-ms", 0..=DELAY_MAX_MS)?.unwrap_or(queue.retry_delay_first).into(),
+                        args.number("retry-delay-ms", 0..=DELAY_MAX_MS)?
+                            .unwrap_or(queue.retry_delay_first)
+                            .into(),
                     ),
                     (
                         "retry-delay-max-ms",
-                        args.number("retry-delay-max-ms", 0..=DELAY_MAX_MS)?.unwrap_or(queue.retry_delay_max).into(),
+                        args.number("retry-delay-max-ms", 0..=DELAY_MAX_MS)?
+                            .unwrap_or(queue.retry_delay_max)
+                            .into(),
                     ),
                 ]);
                 tree::set(&queue.base, &settings.encode(), None)?;
@@ -212,12 +241,18 @@ impl Recipe for Queue {
             "dead-letters" => {
                 let after = args.text("after")?;
                 let limit = args.number("limit", 1..=100)?.unwrap_or(10) as u32;
-                page::list("items", &queue.folder("x"), "", page::Request { after, limit }, |child| {
-                    let (mut letter, data) = unpack(&child.node.data)?;
-                    letter.set("data", Json::Raw(data.into()));
-                    letter.set("id", child.name.as_str());
-                    Ok(letter)
-                })
+                page::list(
+                    "items",
+                    &queue.folder("x"),
+                    "",
+                    page::Request { after, limit },
+                    |child| {
+                        let (mut letter, data) = unpack(&child.node.data)?;
+                        letter.set("data", Json::Raw(data.into()));
+                        letter.set("id", child.name.as_str());
+                        Ok(letter)
+                    },
+                )
             }
             _ => Err(Failure::unknown_method(method)),
         }
@@ -226,7 +261,9 @@ impl Recipe for Queue {
     fn session_closed(closed: &Closed) -> Result<(), Failure> {
         let mut names: Vec<&str> = Vec::new();
         for (done, gone) in closed.removed.iter().enumerate() {
-            let [_, name, folder, id] = gone.name.split('/').collect::<Vec<_>>()[..] else { continue };
+            let [_, name, folder, id] = gone.name.split('/').collect::<Vec<_>>()[..] else {
+                continue;
+            };
             if folder == "f" {
                 let others = (closed.removed.len() - done) as u64;
                 take_from_ended_session(name, id, &Json::stored(&gone.node.data)?, others)?;
@@ -236,7 +273,9 @@ impl Recipe for Queue {
             }
         }
         // Each queue is served in its own entry, because a session can have items of many queues.
-        names.into_iter().try_for_each(|name| Ok(timers::set(&format!("q/{name}"), context::now_ms(), b"")?))
+        names
+            .into_iter()
+            .try_for_each(|name| Ok(timers::set(&format!("q/{name}"), context::now_ms(), b"")?))
     }
 
     fn call_lost(lost: &LostCall) -> Result<(), Failure> {
@@ -250,7 +289,9 @@ impl Recipe for Queue {
     }
 
     fn timer(name: &str, _payload: &[u8]) -> Result<(), Failure> {
-        let Some(key) = name.split('/').nth(1).filter(|_| tree::exists(name) != Ok(None)) else { return Ok(()) };
+        let Some(key) = name.split('/').nth(1).filter(|_| tree::exists(name) != Ok(None)) else {
+            return Ok(());
+        };
         let queue = At::find(key)?;
         if !name.ends_with("/t") || name.split('/').count() < 3 {
             return queue.serve();
@@ -268,9 +309,14 @@ impl Recipe for Queue {
 /// Why an item returns, for its dead letter.
 const SESSION_ENDED: &str = "the session of its taker has ended";
 
-/// Returns an item whose taker's session has ended. That needs the item's data, so it is left to the agenda if the
-/// budget might not be enough for the `others` of this hook afterwards.
-fn take_from_ended_session(name: &str, id: &str, flight: &Json, others: u64) -> Result<(), Failure> {
+/// Returns an item whose taker's session has ended. That needs the item's data, so it is left to
+/// the agenda if the budget might not be enough for the `others` of this hook afterwards.
+fn take_from_ended_session(
+    name: &str,
+    id: &str,
+    flight: &Json,
+    others: u64,
+) -> Result<(), Failure> {
     let agenda = ["q/", name, "/t"].concat();
     agenda::strike(&agenda, text(flight, "due"))?;
 
@@ -278,7 +324,12 @@ fn take_from_ended_session(name: &str, id: &str, flight: &Json, others: u64) -> 
     if budget::allows(ITEM_FUEL * others + DATA_FUEL, ITEM_WRITES + 2 * others as u32) {
         return At::find(name)?.give_back(id, attempts, 0, SESSION_ENDED.into()).map(drop);
     }
-    let due = object([("what", "d".into()), ("id", id.into()), ("attempts", attempts.into()), ("ended", true.into())]);
+    let due = object([
+        ("what", "d".into()),
+        ("id", id.into()),
+        ("attempts", attempts.into()),
+        ("ended", true.into()),
+    ]);
     agenda::add(&agenda, context::now_ms(), id, &due.encode()).map(drop)
 }
 
@@ -290,7 +341,8 @@ fn text<'a>(json: &'a Json, field: &str) -> &'a str {
     json.get(field).as_text().unwrap_or_default()
 }
 
-/// Returns an item as it is stored: a line with what the queue needs, then the data, which it never decodes.
+/// Returns an item as it is stored: a line with what the queue needs, then the data, which it never
+/// decodes.
 fn pack(known: &Json, data: &[u8]) -> Vec<u8> {
     let mut bytes = known.encode();
     bytes.push(b'\n');
@@ -300,7 +352,10 @@ fn pack(known: &Json, data: &[u8]) -> Vec<u8> {
 
 /// Returns what the queue knows about an item, and the item's data.
 fn unpack(bytes: &[u8]) -> Result<(Json, &[u8]), Failure> {
-    let end = bytes.iter().position(|byte| *byte == b'\n').ok_or_else(|| Failure::internal("an item does not read"))?;
+    let end = bytes
+        .iter()
+        .position(|byte| *byte == b'\n')
+        .ok_or_else(|| Failure::internal("an item does not read"))?;
     Ok((Json::stored_with(&bytes[..end], OPAQUE)?, &bytes[end + 1..]))
 }
 
@@ -312,7 +367,8 @@ fn data_of(item: &Json) -> &[u8] {
 fn make(name: &str) -> Result<(), Failure> {
     let base = format!("q/{name}");
     if tree::exists(&base)?.is_none() {
-        // The delay is stored, so that queues which exist without it keep returning their items at once.
+        // The delay is stored, so that queues which exist without it keep returning their items at
+        // once.
         tree::create(&base, br#"{"retry-delay-ms":1000}"#, Lifetime::Persistent)?;
         for folder in FOLDERS {
             tree::create(&format!("{base}/{folder}"), b"", Lifetime::Persistent)?;
@@ -321,7 +377,8 @@ fn make(name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the caller's holder id. Without one, it gets an id for this call, which can't be repeated then.
+/// Returns the caller's holder id. Without one, it gets an id for this call, which can't be
+/// repeated then.
 fn owner(args: &mut Args) -> Result<Owner, Failure> {
     let holder = args.text("holder")?.unwrap_or_else(|| format!("call-{}", context::zxid()));
     Owner::new(context::session()?, &holder)
@@ -342,7 +399,11 @@ struct At {
 impl At {
     fn find(name: &str) -> Result<At, Failure> {
         let base = format!("q/{name}");
-        let none = || Failure::not_found(format!("there is no queue `{name}`; `put`, `take` or `configure` makes it"));
+        let none = || {
+            Failure::not_found(format!(
+                "there is no queue `{name}`; `put`, `take` or `configure` makes it"
+            ))
+        };
         let settings = Json::stored(&tree::find(&base)?.ok_or_else(none)?.data)?;
         let or = |field, default| settings.get(field).as_u64().unwrap_or(default);
         Ok(At {
@@ -356,8 +417,8 @@ impl At {
         })
     }
 
-    /// Returns the delay after this many failed attempts, in ms. It doubles with each one. Up to a quarter is added at
-    /// random, so that items which have failed together don't return together.
+    /// Returns the delay after this many failed attempts, in ms. It doubles with each one. Up to a
+    /// quarter is added at random, so that items which have failed together don't return together.
     fn retry_delay(&self, attempts: u64) -> u64 {
         // The first delay is below 2^32, so this doesn't overflow.
         let delay = self.retry_delay_first << attempts.saturating_sub(1).min(30);
@@ -365,7 +426,8 @@ impl At {
         (delay + jitter).min(self.retry_delay_max)
     }
 
-    /// Returns the number of dead letters that were dropped because of `dead-max`. It is the data of their folder.
+    /// Returns the number of dead letters that were dropped because of `dead-max`. It is the data
+    /// of their folder.
     fn dead_dropped(&self) -> Result<u64, Failure> {
         let data = tree::get(&self.folder("x"))?.data;
         Ok(if data.is_empty() { 0 } else { Json::stored(&data)?.as_u64().unwrap_or(0) })
@@ -392,10 +454,16 @@ impl At {
 
     /// Adds the end of a delay or of a visibility timeout to the agenda.
     fn plan(&self, what: &str, id: &str, due: u64) -> Result<String, Failure> {
-        agenda::add(&self.folder("t"), due, id, &object([("what", what.into()), ("id", id.into())]).encode())
+        agenda::add(
+            &self.folder("t"),
+            due,
+            id,
+            &object([("what", what.into()), ("id", id.into())]).encode(),
+        )
     }
 
-    /// Returns the number for the next id that begins with `entry`. One log entry can add the items of several puts.
+    /// Returns the number for the next id that begins with `entry`. One log entry can add the items
+    /// of several puts.
     fn next_number(&self, entry: &str) -> Result<u64, Failure> {
         let added = tree::children(&self.folder("i"), Some(entry), 1000)?;
         let last = added.last().and_then(|id| id.strip_prefix(entry)?.parse::<u64>().ok());
@@ -430,9 +498,9 @@ impl At {
         Ok(object([("ids", ids.into()), ("duplicates", duplicates.into())]))
     }
 
-    /// Returns the first items that are ready, as many as the request allows and fit into one answer and into the run's
-    /// budget: their znodes in the folder `r`, and the answer for the taker. Returns `None` if no item is ready, so that
-    /// the taker has to wait for one.
+    /// Returns the first items that are ready, as many as the request allows and fit into one
+    /// answer and into the run's budget: their znodes in the folder `r`, and the answer for the
+    /// taker. Returns `None` if no item is ready, so that the taker has to wait for one.
     fn first(&self, wish: &Json) -> Result<Option<(Vec<Child>, Json)>, Failure> {
         let ready = tree::scan(&self.folder("r"), None, number(wish, "max") as u32)?;
         let due = context::now_ms() + number(wish, "visibility-ms");
@@ -486,7 +554,8 @@ impl At {
         key("id", id)?;
         let session = context::session()?;
         let found = tree::find(&self.at("f", id))?;
-        let found = found.filter(|node| node.stat.czxid == token && node.stat.ephemeral_owner == Some(session));
+        let found = found
+            .filter(|node| node.stat.czxid == token && node.stat.ephemeral_owner == Some(session));
         found.map(|node| Json::stored(&node.data)).transpose()
     }
 
@@ -525,11 +594,13 @@ impl At {
         self.give_back(id, attempts, 0, "its visibility timeout was over".into()).map(drop)
     }
 
-    /// Makes an item ready again after this many attempts, at once or after a delay, or makes it a dead letter. Returns
-    /// whether it is dead. The znode of its flight and the flight's entry in the agenda must have been deleted before.
+    /// Makes an item ready again after this many attempts, at once or after a delay, or makes it a
+    /// dead letter. Returns whether it is dead. The znode of its flight and the flight's entry in
+    /// the agenda must have been deleted before.
     fn give_back(&self, id: &str, attempts: u64, delay: u64, why: Json) -> Result<bool, Failure> {
         if attempts < self.attempts && delay > 0 {
-            let what = object([("what", "d".into()), ("id", id.into()), ("attempts", attempts.into())]);
+            let what =
+                object([("what", "d".into()), ("id", id.into()), ("attempts", attempts.into())]);
             agenda::add(&self.folder("t"), context::now_ms() + delay, id, &what.encode())?;
             return Ok(false);
         }
@@ -578,10 +649,11 @@ impl At {
         Ok((id, letter))
     }
 
-    /// Gives ready items to waiting takers, and adds waiting puts while there is room. A timer continues if this is too
-    /// much for one entry.
+    /// Gives ready items to waiting takers, and adds waiting puts while there is room. A timer
+    /// continues if this is too much for one entry.
     fn serve(&self) -> Result<(), Failure> {
-        // Takers are also served if putters have to wait for the timer, so that neither side holds up the other.
+        // Takers are also served if putters have to wait for the timer, so that neither side holds
+        // up the other.
         let putters_served = self.serve_putters()?;
         let takers_served = self.serve_takers()?;
         if !(putters_served && takers_served) {
@@ -590,7 +662,8 @@ impl At {
         Ok(())
     }
 
-    /// Adds waiting puts while there is room. Returns `false` if the run's budget has ended before that.
+    /// Adds waiting puts while there is room. Returns `false` if the run's budget has ended before
+    /// that.
     fn serve_putters(&self) -> Result<bool, Failure> {
         let putters = [self.folder("p")];
         while let Some(head) = line::head_znode(&putters[0])? {
@@ -603,7 +676,8 @@ impl At {
             let items = putter.wish.get("items").as_list().unwrap_or_default();
             let count = items.len() as u64;
 
-            // After a change of `max`, a put can have more items than the queue will ever have room for.
+            // After a change of `max`, a put can have more items than the queue will ever have room
+            // for.
             let never = count > self.max;
             if !never && self.count("i")? + count > self.max {
                 break;
@@ -615,14 +689,17 @@ impl At {
             line::leave(&putter.name, &putters)?;
             if never {
                 calls::complete(putter.call, Err(too_many(items.len(), self.max)));
-            } else if line::find(&putters[0], &putter.owner).is_some_and(|parked| parked.id == putter.call) {
+            } else if line::find(&putters[0], &putter.owner)
+                .is_some_and(|parked| parked.id == putter.call)
+            {
                 calls::complete(putter.call, Ok(self.admit(items)?));
             }
         }
         Ok(true)
     }
 
-    /// Gives ready items to waiting takers. Returns `false` if the run's budget has ended before that.
+    /// Gives ready items to waiting takers. Returns `false` if the run's budget has ended before
+    /// that.
     fn serve_takers(&self) -> Result<bool, Failure> {
         let takers = [self.folder("w")];
         while let Some(taker) = line::head(&takers[0])? {
@@ -645,7 +722,9 @@ fn too_many(items: usize, max: u64) -> Failure {
 }
 
 fn too_large_together(bytes: usize) -> Failure {
-    Failure::limit(format!("items too large: {bytes} bytes together, limit {WAITING_MAX_BYTES}; put fewer at a time"))
+    Failure::limit(format!(
+        "items too large: {bytes} bytes together, limit {WAITING_MAX_BYTES}; put fewer at a time"
+    ))
 }
 
 fn stale() -> Failure {
@@ -660,7 +739,8 @@ fn put(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
     let items = match args.json("items") {
         None => vec![item(args)?],
         Some(Json::List(list)) if (1..=BATCH_MAX).contains(&list.len()) => {
-            // Several items may have more than the documented size, as they always could, as long as the fuel lasts.
+            // Several items may have more than the documented size, as they always could, as long
+            // as the fuel lasts.
             if !budget::allows(CHECK_FUEL * list.len() as u64, 0) {
                 return Err(too_large_together(list.iter().map(|item| data_of(item).len()).sum()));
             }
@@ -671,7 +751,11 @@ fn put(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
             };
             list.into_iter().map(read).collect::<Result<Vec<_>, _>>()?
         }
-        Some(_) => return Err(Failure::bad_arguments(format!("`items` is a list of 1 to {BATCH_MAX} items"))),
+        Some(_) => {
+            return Err(Failure::bad_arguments(format!(
+                "`items` is a list of 1 to {BATCH_MAX} items"
+            )));
+        }
     };
     let bytes: usize = items.iter().map(|item| data_of(item).len()).sum();
     if bytes > BATCH_MAX_BYTES {
@@ -691,7 +775,9 @@ fn put(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
     if let Some(old) = line::find(&putters[0], &owner) {
         return line::take_over(&old, wait.deadline(|| "it waits already".into())?);
     }
-    if queue.count("i")? + items.len() as u64 <= queue.max && line::head_name(&putters[0])?.is_none() {
+    if queue.count("i")? + items.len() as u64 <= queue.max
+        && line::head_name(&putters[0])?.is_none()
+    {
         let reply = queue.admit(&items)?;
         queue.serve()?;
         return Ok(reply.into());
@@ -745,7 +831,11 @@ fn take(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
 fn ack(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
     let items = match args.json("items") {
         Some(Json::List(list)) if (1..=BATCH_MAX).contains(&list.len()) => list,
-        Some(_) => return Err(Failure::bad_arguments(format!("`items` is a list of 1 to {BATCH_MAX} items"))),
+        Some(_) => {
+            return Err(Failure::bad_arguments(format!(
+                "`items` is a list of 1 to {BATCH_MAX} items"
+            )));
+        }
         None => {
             let id = args.key("id")?;
             let token = args.number("token", 0..=u64::MAX)?;

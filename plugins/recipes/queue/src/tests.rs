@@ -1,5 +1,5 @@
-//! Tests the queue on the bench: order, delays, timeouts, dead letters, the maximum size, ended sessions, and random
-//! runs with invariants.
+//! Tests the queue on the bench: order, delays, timeouts, dead letters, the maximum size, ended
+//! sessions, and random runs with invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,11 +54,15 @@ fn priority_first_then_age() {
     }
     put(&mut b, s, r#","items":[{"data":{"x":1.5}},{"data":"f","priority":999}]"#);
     let got = take(&mut b, s, r#","max":10"#);
-    let data: Vec<String> = got.iter().map(|(.., data)| String::from_utf8(data.encode()).expect("UTF-8")).collect();
+    let data: Vec<String> =
+        got.iter().map(|(.., data)| String::from_utf8(data.encode()).expect("UTF-8")).collect();
     assert_eq!(data, [r#""f""#, r#""b""#, r#""c""#, r#""a""#, r#""d""#, r#"{"x":1.5}"#]);
     assert_eq!((got[0].1, stat(&mut b, "in-flight"), stat(&mut b, "ready")), (b.zxid(), 6, 0));
-    let all: Vec<String> = got.iter().map(|(id, token, _)| format!(r#"{{"id":"{id}","token":{token}}}"#)).collect();
-    let acked = ask(&mut b, s, "ack", &format!(r#","items":[{},{{"id":"x","token":1}}]"#, all.join(","))).reply();
+    let all: Vec<String> =
+        got.iter().map(|(id, token, _)| format!(r#"{{"id":"{id}","token":{token}}}"#)).collect();
+    let acked =
+        ask(&mut b, s, "ack", &format!(r#","items":[{},{{"id":"x","token":1}}]"#, all.join(",")))
+            .reply();
     assert_eq!(acked.encode(), br#"{"acked":6,"stale":["x"]}"#);
     ask(&mut b, s, "delete", "").reply();
     assert_eq!(b.paths(), ["q"]);
@@ -81,7 +85,11 @@ fn takers_wait_in_order_and_get_it_in_the_entry_of_the_put() {
     let third = ask(&mut b, t2, "take", "").parked();
     b.close(t1);
     b.settle();
-    assert_eq!(items(b.granted(third))[0].2, Json::Uint(1), "what a dead taker had goes to the next");
+    assert_eq!(
+        items(b.granted(third))[0].2,
+        Json::Uint(1),
+        "what a dead taker had goes to the next"
+    );
 }
 
 #[test]
@@ -100,13 +108,20 @@ fn delays_and_timeouts_come_by_replicated_time() {
     assert_eq!(stat(&mut b, "in-flight"), 1);
     b.told();
     b.advance(1);
-    assert_eq!((stat(&mut b, "in-flight"), stat(&mut b, "ready"), b.told()[0].session), (0, 1, Some(s)));
+    assert_eq!(
+        (stat(&mut b, "in-flight"), stat(&mut b, "ready"), b.told()[0].session),
+        (0, 1, Some(s))
+    );
     assert_eq!(ask(&mut b, s, "ack", &named(&id, token)).failed(), FailureCode::StaleFence);
     assert_eq!(ask(&mut b, s, "extend", &named(&id, token)).failed(), FailureCode::StaleFence);
     let again = take(&mut b, s, "");
     assert!(again[0].0 == id && again[0].1 > token);
     let other = b.session();
-    assert_eq!(ask(&mut b, other, "ack", &named(&id, again[0].1)).failed(), FailureCode::StaleFence, "not its session");
+    assert_eq!(
+        ask(&mut b, other, "ack", &named(&id, again[0].1)).failed(),
+        FailureCode::StaleFence,
+        "not its session"
+    );
     ask(&mut b, s, "ack", &named(&id, again[0].1)).reply();
 }
 
@@ -117,7 +132,8 @@ fn what_fails_too_often_is_a_dead_letter_with_its_reason() {
     let id = put(&mut b, s, r#","data":"bad","dedup":"d""#);
     let older = put(&mut b, s, r#","data":"next""#);
     let first = take(&mut b, s, "");
-    // An item that is returned unused has no failed attempt, and keeps its place before the younger one.
+    // An item that is returned unused has no failed attempt, and keeps its place before the younger
+    // one.
     ask(&mut b, s, "nack", &format!(r#"{},"unused":true"#, named(&id, first[0].1))).reply();
     for attempt in 1..=2u64 {
         let got = take(&mut b, s, "");
@@ -127,7 +143,10 @@ fn what_fails_too_often_is_a_dead_letter_with_its_reason() {
     }
     let letters = b.query("dead-letters", r#"{"key":"jobs"}"#).expect("letters");
     let letter = &letters.get("items").as_list().expect("a list")[0];
-    assert_eq!((letter.get("attempts").as_u64(), letter.get("reason").encode()), (Some(2), br#"{"why":2}"#.to_vec()));
+    assert_eq!(
+        (letter.get("attempts").as_u64(), letter.get("reason").encode()),
+        (Some(2), br#"{"why":2}"#.to_vec())
+    );
     assert!(b.told().iter().any(|told| told.payload.get("event").as_text() == Some("dead")));
     put(&mut b, s, r#","data":"fresh","dedup":"d""#);
     ask(&mut b, s, "revive", &format!(r#","id":"{id}""#)).reply();
@@ -151,7 +170,9 @@ fn the_delay_between_attempts_grows_up_to_its_maximum() {
     ask(&mut b, s, "configure", r#","attempts":9,"retry-delay-max-ms":6000"#).reply();
     let id = put(&mut b, s, r#","data":1"#);
 
-    for (shortest, longest) in [(1000, 1250), (2000, 2500), (4000, 5000), (6000, 6000), (6000, 6000)] {
+    for (shortest, longest) in
+        [(1000, 1250), (2000, 2500), (4000, 5000), (6000, 6000), (6000, 6000)]
+    {
         let token = take(&mut b, s, "")[0].1;
         ask(&mut b, s, "nack", &named(&id, token)).reply();
         b.advance(shortest - 1);
@@ -178,7 +199,8 @@ fn a_delayed_nack_comes_later() {
     b.advance(99);
     assert!(b.waits(waiting));
     b.advance(1);
-    let attempts = b.granted(waiting).get("items").as_list().expect("items")[0].get("attempts").as_u64();
+    let attempts =
+        b.granted(waiting).get("items").as_list().expect("items")[0].get("attempts").as_u64();
     assert_eq!(attempts, Some(2));
 }
 
@@ -187,7 +209,10 @@ fn one_dedup_key_is_one_item_until_it_is_done() {
     let (mut b, s) = start();
     let id = put(&mut b, s, r#","data":1,"dedup":"k""#);
     let again = ask(&mut b, s, "put", r#","data":2,"dedup":"k""#).reply();
-    assert_eq!((again.get("ids").encode(), again.get("duplicates").as_u64()), (format!(r#"["{id}"]"#).into(), Some(1)));
+    assert_eq!(
+        (again.get("ids").encode(), again.get("duplicates").as_u64()),
+        (format!(r#"["{id}"]"#).into(), Some(1))
+    );
     let token = take(&mut b, s, "")[0].1;
     assert_eq!(put(&mut b, s, r#","data":2,"dedup":"k""#), id, "in flight it is still there");
     ask(&mut b, s, "ack", &named(&id, token)).reply();
@@ -200,7 +225,10 @@ fn a_full_queue_holds_putters_back_in_order() {
     ask(&mut b, s, "configure", r#","max":2"#).reply();
     put(&mut b, s, r#","items":[{"data":1},{"data":2}]"#);
     assert_eq!(ask(&mut b, s, "put", r#","data":3,"wait-ms":0"#).failed(), FailureCode::WouldBlock);
-    assert_eq!(ask(&mut b, s, "put", r#","items":[{"data":3},{"data":4},{"data":5}]"#).failed(), FailureCode::Limit);
+    assert_eq!(
+        ask(&mut b, s, "put", r#","items":[{"data":3},{"data":4},{"data":5}]"#).failed(),
+        FailureCode::Limit
+    );
     let two = ask(&mut b, s, "put", r#","items":[{"data":3},{"data":4}]"#).parked();
     let one = ask(&mut b, s, "put", r#","data":5"#).parked();
     let dying = b.session();
@@ -252,7 +280,9 @@ fn a_long_queue_costs_no_more_than_a_short_one() {
         put(&mut b, s, &format!(r#","data":"{much}","priority":1"#));
     }
     assert_eq!(take(&mut b, s, r#","max":24"#).len(), 2, "an answer has a bound of bytes");
-    for bad in ["", r#","data":1,"priority":1000"#, r#","data":1,"dedup":"a/b""#, r#","items":[{"x":1}]"#] {
+    for bad in
+        ["", r#","data":1,"priority":1000"#, r#","data":1,"dedup":"a/b""#, r#","items":[{"x":1}]"#]
+    {
         assert_eq!(ask(&mut b, s, "put", bad).failed(), FailureCode::BadArguments, "{bad}");
     }
 }
@@ -290,13 +320,17 @@ fn run(seed: u64) {
                     other => assert_eq!(other.failed(), FailureCode::WouldBlock, "seed {seed}"),
                 }
             }
-            4..=5 => match ask(&mut b, session, "take", &format!(r#","max":{}"#, 1 + rng.below(3))) {
+            4..=5 => match ask(&mut b, session, "take", &format!(r#","max":{}"#, 1 + rng.below(3)))
+            {
                 Called::Reply(reply) => got.push((session, reply)),
                 Called::Parked(call) => waiting.push((session, call)),
                 Called::Failed(why) => panic!("seed {seed}: {why:?}"),
             },
             6..=7 => {
-                let all: Vec<_> = flying.iter().map(|(id, (session, token))| (id.clone(), *session, *token)).collect();
+                let all: Vec<_> = flying
+                    .iter()
+                    .map(|(id, (session, token))| (id.clone(), *session, *token))
+                    .collect();
                 if let Some((id, session, token)) = rng.pick(&all) {
                     let method = ["ack", "nack", "extend"][rng.below(3) as usize];
                     match ask(&mut b, *session, method, &named(id, *token)) {
@@ -340,7 +374,10 @@ fn run(seed: u64) {
         got.sort_by_key(|(_, reply)| items(reply)[0].1);
         for (session, reply) in got {
             for (id, token, _) in items(&reply) {
-                assert!(tokens.insert(id.clone(), token).is_none_or(|before| before < token), "seed {seed}: {id}");
+                assert!(
+                    tokens.insert(id.clone(), token).is_none_or(|before| before < token),
+                    "seed {seed}: {id}"
+                );
                 if over.contains(&(id.clone(), token)) {
                     continue;
                 }
@@ -351,9 +388,16 @@ fn run(seed: u64) {
         let count = |b: &mut Bench<Queue>, field| stat(b, field);
         let there = count(&mut b, "ready") + count(&mut b, "delayed") + count(&mut b, "in-flight");
         let dead = count(&mut b, "dead");
-        assert_eq!(there + dead + done, admitted, "seed {seed} step {step}: an item is lost or doubled");
+        assert_eq!(
+            there + dead + done,
+            admitted,
+            "seed {seed} step {step}: an item is lost or doubled"
+        );
         assert_eq!(count(&mut b, "in-flight"), flying.len() as u64, "seed {seed} step {step}");
-        assert!(waiting.is_empty() || count(&mut b, "ready") == 0, "seed {seed} step {step}: a taker was forgotten");
+        assert!(
+            waiting.is_empty() || count(&mut b, "ready") == 0,
+            "seed {seed} step {step}: a taker was forgotten"
+        );
     }
 }
 
@@ -366,6 +410,7 @@ fn puts_that_are_added_in_one_entry_get_different_ids() {
 
     ask(&mut b, s, "configure", r#","max":3"#).reply();
     assert_ne!(b.granted(waiting[0]).get("ids"), b.granted(waiting[1]).get("ids"));
-    let data: Vec<Json> = take(&mut b, s, r#","max":3"#).into_iter().map(|(_, _, data)| data).collect();
+    let data: Vec<Json> =
+        take(&mut b, s, r#","max":3"#).into_iter().map(|(_, _, data)| data).collect();
     assert_eq!(data, [0_u64, 1, 2].map(Json::from));
 }

@@ -1,16 +1,19 @@
 //! The semaphore: a limited number of permits, acquired in any quantity and in fair order.
 //!
-//! State of a semaphore that is in use or pinned: `k/<key>` with `{"limit","used","pinned"}`, one ephemeral znode
-//! `h<session>.<holder>` for each holder with `{"permits",...}`, whose czxid is the fencing token, and the waiters (see
-//! `quorate_guest::line`). The agenda `t` has the ends of leases.
+//! State of a semaphore that is in use or pinned: `k/<key>` with `{"limit","used","pinned"}`, one
+//! ephemeral znode `h<session>.<holder>` for each holder with `{"permits",...}`, whose czxid is the
+//! fencing token, and the waiters (see `quorate_guest::line`). The agenda `t` has the ends of
+//! leases.
 //!
-//! Promises (docs/recipes/semaphore.md): clients never hold more permits than the limit. If the limit was lowered,
-//! permits are granted again only when enough were released. First come, first served, so a client that wants many
-//! permits doesn't starve. Not here: permits that outlive their session.
+//! Promises (docs/recipes/semaphore.md): clients never hold more permits than the limit. If the
+//! limit was lowered, permits are granted again only when enough were released. First come, first
+//! served, so a client that wants many permits doesn't starve. Not here: permits that outlive their
+//! session.
 
 use quorate_guest::{
-    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Opaque, Outcome, Owner,
-    Recipe, SERVED_MAX, TreeError, agenda, budget, calls, context, events, export, line, object, page, timers, tree,
+    Args, Child, Closed, Descriptor, Failure, Interest, Json, Lifetime, LostCall, Method, Opaque,
+    Outcome, Owner, Recipe, SERVED_MAX, TreeError, agenda, budget, calls, context, events, export,
+    line, object, page, timers, tree,
 };
 
 /// The recipe `semaphore`.
@@ -24,7 +27,10 @@ const METHODS: &[Method] = &[
         "key, holder, permits?, limit?, lease-ms?, wait-ms?, meta? -> token, permits, path; parks until granted",
     ),
     Method::call("release", "key, holder -> permits given back"),
-    Method::call("resize", "key, limit -> limit, used; makes it if need be, and keeps it while nobody uses it"),
+    Method::call(
+        "resize",
+        "key, limit -> limit, used; makes it if need be, and keeps it while nobody uses it",
+    ),
     Method::call("delete", "key -> {}; only while nobody uses it"),
     Method::query("state", "key -> limit, used, pinned"),
     Method::query("holders", "key, after?, limit? -> holders, next?"),
@@ -76,7 +82,8 @@ impl Recipe for Semaphore {
                 let owner = args.owner()?;
                 let mut state = State::need(&folder)?;
                 let permits = state.take_back(&folder, &owner)?;
-                let (permits, _) = permits.ok_or_else(|| Failure::not_owner("this holder has no permits here"))?;
+                let (permits, _) =
+                    permits.ok_or_else(|| Failure::not_owner("this holder has no permits here"))?;
                 serve(&folder, state, 0)?;
                 Ok(object([("permits", permits.into())]).into())
             }
@@ -85,7 +92,8 @@ impl Recipe for Semaphore {
                 let limit = args.number("limit", 1..=PERMITS_MAX)?;
                 let limit = args.need("limit", limit)?;
                 tree::ensure(&folder)?;
-                let mut state = State::find(&folder)?.unwrap_or(State { limit, used: 0, pinned: true });
+                let mut state =
+                    State::find(&folder)?.unwrap_or(State { limit, used: 0, pinned: true });
                 (state.limit, state.pinned) = (limit, true);
                 state.save(&folder)?;
                 serve(&folder, state, 0)?;
@@ -116,7 +124,11 @@ impl Recipe for Semaphore {
             "holders" => page::list(method, &folder, "h", request, |child| {
                 let owner = Owner::parse(&child.name[1..]);
                 let owner = owner.ok_or_else(|| Failure::internal("a grant names no owner"))?;
-                Ok(shown(&owner, &Json::stored_with(&child.node.data, OPAQUE)?, ("token", child.node.stat.czxid)))
+                Ok(shown(
+                    &owner,
+                    &Json::stored_with(&child.node.data, OPAQUE)?,
+                    ("token", child.node.stat.czxid),
+                ))
             }),
             "waiters" => page::list(method, &folder, "q", request, |child| {
                 let waiter = line::waiter_with(&child.name, &child.node.data, OPAQUE)?;
@@ -134,7 +146,9 @@ impl Recipe for Semaphore {
         while let Some(first) = gone.next() {
             let Some(folder) = line::folder_of(first) else { continue };
             let mut given_back = gone_with(first)?;
-            while let Some(next) = gone.next_if(|next| line::folder_of(next).as_deref() == Some(&folder)) {
+            while let Some(next) =
+                gone.next_if(|next| line::folder_of(next).as_deref() == Some(&folder))
+            {
                 given_back += gone_with(next)?;
             }
             if let Some(mut state) = State::find(&folder)? {
@@ -177,7 +191,9 @@ impl Recipe for Semaphore {
             let folder = due.get("in").as_text().unwrap_or_default();
             let Some(owner) = due.get("owner").as_text().and_then(Owner::parse) else { continue };
             let Some(mut state) = State::find(folder)? else { continue };
-            let Some(token) = state.take_back(folder, &owner)?.map(|(_, token)| token) else { continue };
+            let Some(token) = state.take_back(folder, &owner)?.map(|(_, token)| token) else {
+                continue;
+            };
             let notice = [
                 ("lost", "semaphore".into()),
                 ("key", folder[2..].into()),
@@ -218,12 +234,17 @@ impl State {
     }
 
     fn need(folder: &str) -> Result<State, Failure> {
-        State::find(folder)?
-            .ok_or_else(|| Failure::not_found("there is no such semaphore; `acquire` or `resize` makes it"))
+        State::find(folder)?.ok_or_else(|| {
+            Failure::not_found("there is no such semaphore; `acquire` or `resize` makes it")
+        })
     }
 
     fn json(&self) -> Json {
-        object([("limit", self.limit.into()), ("used", self.used.into()), ("pinned", self.pinned.into())])
+        object([
+            ("limit", self.limit.into()),
+            ("used", self.used.into()),
+            ("pinned", self.pinned.into()),
+        ])
     }
 
     fn save(&self, folder: &str) -> Result<(), Failure> {
@@ -235,7 +256,8 @@ impl State {
         self.used.saturating_add(permits) <= self.limit
     }
 
-    /// Ends a grant. Returns its permits and its token. The caller must serve waiters or save the state.
+    /// Ends a grant. Returns its permits and its token. The caller must serve waiters or save the
+    /// state.
     fn take_back(&mut self, folder: &str, owner: &Owner) -> Result<Option<(u64, u64)>, Failure> {
         let path = grant_path(folder, owner);
         let Some(node) = tree::find(&path)? else { return Ok(None) };
@@ -275,7 +297,11 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
     let limit = args.number("limit", 1..=PERMITS_MAX)?;
     let lease = args.number("lease-ms", 1..=LEASE_MAX_MS)?;
     let wait = args.wait()?;
-    let wish = object([("permits", permits.into()), ("lease-ms", lease.into()), ("meta", args.meta("meta")?.into())]);
+    let wish = object([
+        ("permits", permits.into()),
+        ("lease-ms", lease.into()),
+        ("meta", args.meta("meta")?.into()),
+    ]);
     let mut state = match State::find(&folder)? {
         Some(state) => state,
         None => {
@@ -291,12 +317,17 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
         )));
     }
     if permits > state.limit {
-        return Err(Failure::limit(format!("{permits} permits are wanted of {} in all", state.limit)));
+        return Err(Failure::limit(format!(
+            "{permits} permits are wanted of {} in all",
+            state.limit
+        )));
     }
     if let Some(node) = tree::find(&grant_path(&folder, &owner))? {
         let mut held = Json::stored_with(&node.data, OPAQUE)?;
         if held.get("permits").as_u64() != Some(permits) {
-            return Err(Failure::conflict("this holder id has another number of permits; draw a new one"));
+            return Err(Failure::conflict(
+                "this holder id has another number of permits; draw a new one",
+            ));
         }
         // A repeated acquire renews the lease.
         end_of(&held)?;
@@ -314,15 +345,17 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
         state.save(&folder)?;
         return Ok(granted(&folder, &owner, permits, context::zxid()).into());
     }
-    let deadline =
-        wait.deadline(|| format!("{} of {} permits are out, or others wait before", state.used, state.limit))?;
+    let deadline = wait.deadline(|| {
+        format!("{} of {} permits are out, or others wait before", state.used, state.limit)
+    })?;
     let folders = [folder];
     line::join(&folders, &owner, &wish)?;
     Ok(line::park(&folders, &owner, &line::name(context::zxid()), deadline))
 }
 
 fn grant(folder: &str, owner: &Owner, wish: &Json) -> Result<(), Failure> {
-    let mut grant = object(["permits", "lease-ms", "meta"].map(|name| (name, wish.get(name).clone())));
+    let mut grant =
+        object(["permits", "lease-ms", "meta"].map(|name| (name, wish.get(name).clone())));
     start_lease(folder, owner, &mut grant)?;
     tree::create(&grant_path(folder, owner), &grant.encode(), Lifetime::Ephemeral(owner.session))?;
     Ok(())
@@ -333,7 +366,8 @@ fn start_lease(folder: &str, owner: &Owner, grant: &mut Json) -> Result<(), Fail
     let due = match grant.get("lease-ms").as_u64() {
         Some(lease) => {
             let what = object([("in", folder.into()), ("owner", owner.name().into())]).encode();
-            // In one entry, an owner gets at most one lease in a folder, but several folders can be served.
+            // In one entry, an owner gets at most one lease in a folder, but several folders can be
+            // served.
             let tail = format!("{:020}-{}-{}", context::zxid(), owner.name(), &folder[2..]);
             Some(agenda::add(LEASES, context::now_ms() + lease, &tail, &what)?)
         }
@@ -344,11 +378,15 @@ fn start_lease(folder: &str, owner: &Owner, grant: &mut Json) -> Result<(), Fail
 }
 
 fn granted(folder: &str, owner: &Owner, permits: u64, token: u64) -> Json {
-    object([("token", token.into()), ("permits", permits.into()), ("path", grant_path(folder, owner).into())])
+    object([
+        ("token", token.into()),
+        ("permits", permits.into()),
+        ("path", grant_path(folder, owner).into()),
+    ])
 }
 
-/// Grants free permits, the oldest waiter first, and saves. A timer continues if this is too much for one entry. At least
-/// `reserve` fuel is left afterwards.
+/// Grants free permits, the oldest waiter first, and saves. A timer continues if this is too much
+/// for one entry. At least `reserve` fuel is left afterwards.
 fn serve(folder: &str, mut state: State, reserve: u64) -> Result<(), Failure> {
     let mut empty = false;
     let mut served = 0;
@@ -369,9 +407,13 @@ fn serve(folder: &str, mut state: State, reserve: u64) -> Result<(), Failure> {
         served += 1;
         line::leave(&waiter.name, &[folder.to_owned()])?;
         if never {
-            let why = format!("{permits} permits are wanted of {} in all, since a resize", state.limit);
+            let why =
+                format!("{permits} permits are wanted of {} in all, since a resize", state.limit);
             calls::complete(waiter.call, Err(Failure::limit(why)));
-        } else if calls::complete(waiter.call, Ok(granted(folder, &waiter.owner, permits, context::zxid()))) {
+        } else if calls::complete(
+            waiter.call,
+            Ok(granted(folder, &waiter.owner, permits, context::zxid())),
+        ) {
             grant(folder, &waiter.owner, &waiter.wish)?;
             state.used += permits;
         }

@@ -1,4 +1,5 @@
-//! Tests the semaphore on the bench: weights, order, leases, resizes, ended sessions, random runs with invariants.
+//! Tests the semaphore on the bench: weights, order, leases, resizes, ended sessions, random runs
+//! with invariants.
 
 use quorate_guest::{
     CallId, FailureCode, Json, SessionId,
@@ -20,7 +21,9 @@ fn release(bench: &mut Bench<Semaphore>, session: SessionId, holder: &str) -> Ca
 }
 
 fn used(bench: &mut Bench<Semaphore>) -> u64 {
-    bench.query("state", r#"{"key":"a"}"#).map_or(0, |state| state.get("used").as_u64().expect("a number"))
+    bench
+        .query("state", r#"{"key":"a"}"#)
+        .map_or(0, |state| state.get("used").as_u64().expect("a number"))
 }
 
 #[test]
@@ -33,9 +36,16 @@ fn permits_are_weighted_and_the_line_is_fair() {
     let little = acquire(&mut b, s[2], "h", "").parked();
     assert!(b.waits(little), "who wants little does not pass who wants much");
     assert_eq!(release(&mut b, s[0], "h").reply().get("permits").as_u64(), Some(3));
-    assert_eq!(b.granted(much).get("token"), b.granted(little).get("token"), "both in the entry of the release");
+    assert_eq!(
+        b.granted(much).get("token"),
+        b.granted(little).get("token"),
+        "both in the entry of the release"
+    );
     assert_eq!(used(&mut b), 3);
-    assert_eq!(acquire(&mut b, s[3], "h", r#","permits":2,"wait-ms":0"#).failed(), FailureCode::WouldBlock);
+    assert_eq!(
+        acquire(&mut b, s[3], "h", r#","permits":2,"wait-ms":0"#).failed(),
+        FailureCode::WouldBlock
+    );
     assert_eq!(acquire(&mut b, s[3], "h", r#","permits":5"#).failed(), FailureCode::Limit);
     assert_eq!(acquire(&mut b, s[3], "h", r#","limit":5"#).failed(), FailureCode::Conflict);
     b.close(s[1]);
@@ -53,7 +63,10 @@ fn a_repeated_acquire_of_one_holder_is_one() {
     assert_eq!(used(&mut b), 1);
     let older = acquire(&mut b, s2, "h", "").parked();
     let newer = acquire(&mut b, s2, "h", "").parked();
-    assert_eq!(b.answer(older).expect("told").as_ref().expect_err("replaced").code, FailureCode::Conflict);
+    assert_eq!(
+        b.answer(older).expect("told").as_ref().expect_err("replaced").code,
+        FailureCode::Conflict
+    );
     release(&mut b, s1, "h").reply();
     b.granted(newer);
     assert_eq!(release(&mut b, s1, "h").failed(), FailureCode::NotOwner);
@@ -90,7 +103,10 @@ fn a_resize_below_a_waiters_wish_refuses_it() {
     let greedy = acquire(&mut b, s2, "h", r#","permits":3"#).parked();
     let modest = acquire(&mut b, s2, "i", "").parked();
     b.call(s1, "resize", r#"{"key":"a","limit":2}"#).reply();
-    assert_eq!(b.answer(greedy).expect("told").as_ref().expect_err("never").code, FailureCode::Limit);
+    assert_eq!(
+        b.answer(greedy).expect("told").as_ref().expect_err("never").code,
+        FailureCode::Limit
+    );
     b.granted(modest);
 }
 
@@ -150,8 +166,13 @@ fn a_crowd_is_served_in_portions() {
     assert_eq!(used(&mut b), 300);
     let page = b.query("holders", r#"{"key":"a","limit":200}"#).expect("holders");
     let next = page.get("next").as_text().expect("there are more").to_owned();
-    let rest = b.query("holders", &format!(r#"{{"key":"a","limit":200,"after":"{next}"}}"#)).expect("holders");
-    assert_eq!((rest.get("holders").as_list().map(<[Json]>::len), rest.get("next")), (Some(100), &Json::Null));
+    let rest = b
+        .query("holders", &format!(r#"{{"key":"a","limit":200,"after":"{next}"}}"#))
+        .expect("holders");
+    assert_eq!(
+        (rest.get("holders").as_list().map(<[Json]>::len), rest.get("next")),
+        (Some(100), &Json::Null)
+    );
 }
 
 #[test]
@@ -231,7 +252,10 @@ fn run(seed: u64) {
         }
         held.extend(now);
         let out: u64 = held.iter().map(|(.., permits, _)| permits).sum();
-        assert!(out <= limit || out <= before, "seed {seed} step {step}: {out} of {limit} permits are out");
+        assert!(
+            out <= limit || out <= before,
+            "seed {seed} step {step}: {out} of {limit} permits are out"
+        );
         assert_eq!(used(&mut b), out, "seed {seed} step {step}, lowered: {lowered}");
         if let Some(first) = waiting.iter().min_by_key(|(.., call)| *call) {
             assert!(out + first.2 > limit, "seed {seed} step {step}: {first:?} was forgotten");

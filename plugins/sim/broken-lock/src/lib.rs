@@ -1,13 +1,15 @@
-//! A lock with an intentional bug: the test fixture of the recipe simulator. Never use it for anything else.
+//! A lock with an intentional bug: the test fixture of the recipe simulator. Never use it for
+//! anything else.
 //!
-//! State: `<key>` is the grant, an ephemeral znode of its holder's session; waiting clients are parked calls with the
-//! key as their tag. The bug: if a holder dies, its key becomes free, but no waiting call gets it. Each call by itself
-//! is correct, and a session that ends normally releases its keys first, so the bug only shows if a holder dies while
-//! another client is waiting. Not here: everything else that a real lock needs.
+//! State: `<key>` is the grant, an ephemeral znode of its holder's session; waiting clients are
+//! parked calls with the key as their tag. The bug: if a holder dies, its key becomes free, but no
+//! waiting call gets it. Each call by itself is correct, and a session that ends normally releases
+//! its keys first, so the bug only shows if a holder dies while another client is waiting. Not
+//! here: everything else that a real lock needs.
 
 use quorate_guest::{
-    Args, Descriptor, Failure, Lifetime, Method, Outcome, Owner, Park, Recipe, SessionId, calls, context, export,
-    object, tree,
+    Args, Descriptor, Failure, Lifetime, Method, Outcome, Owner, Park, Recipe, SessionId, calls,
+    context, export, object, tree,
 };
 
 /// The recipe with the bug.
@@ -29,7 +31,8 @@ impl Recipe for BrokenLock {
             min_state_version: 1,
             methods: METHODS,
             wants: &[],
-            // The bug: this should be `Some(Interest::Touched)`, with a hook that grants the released keys.
+            // The bug: this should be `Some(Interest::Touched)`, with a hook that grants the
+            // released keys.
             session_closed: None,
         }
     }
@@ -49,7 +52,9 @@ impl Recipe for BrokenLock {
             }
             "release" => {
                 let held = tree::find(&key)?;
-                let mine = |data: &[u8], session| data == owner.holder.as_bytes() && session == Some(owner.session);
+                let mine = |data: &[u8], session| {
+                    data == owner.holder.as_bytes() && session == Some(owner.session)
+                };
                 if !held.is_some_and(|node| mine(&node.data, node.stat.ephemeral_owner)) {
                     return Err(Failure::not_owner("this holder does not hold it"));
                 }

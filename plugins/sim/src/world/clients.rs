@@ -61,11 +61,15 @@ impl<'a> World<'a> {
             let Some(machine) = &mut self.clients[client].machine else { return };
             machine.tick(now);
             let mut idle = true;
-            while let Some(action) = self.clients[client].machine.as_mut().and_then(Machine::next_action) {
+            while let Some(action) =
+                self.clients[client].machine.as_mut().and_then(Machine::next_action)
+            {
                 idle = false;
                 self.perform(client, action);
             }
-            while let Some(report) = self.clients[client].machine.as_mut().and_then(Machine::next_report) {
+            while let Some(report) =
+                self.clients[client].machine.as_mut().and_then(Machine::next_report)
+            {
                 idle = false;
                 self.handle_report(client, report);
             }
@@ -74,13 +78,16 @@ impl<'a> World<'a> {
                 self.clients[client].session = Some(session);
             }
             idle &= !self.work(client);
-            while let Some(frame) = self.clients[client].machine.as_mut().and_then(|machine| machine.frame(now)) {
+            while let Some(frame) =
+                self.clients[client].machine.as_mut().and_then(|machine| machine.frame(now))
+            {
                 idle = false;
                 let Some(conn) = self.clients[client].conn else { break };
                 let at = (now + self.random.between(1, 8)).max(self.conns[conn].up_at);
                 self.conns[conn].up_at = at;
                 self.number += 1;
-                self.events.insert((at, self.number), Event::ToServer { conn, frame: Box::new(frame) });
+                self.events
+                    .insert((at, self.number), Event::ToServer { conn, frame: Box::new(frame) });
             }
             if idle {
                 break;
@@ -95,8 +102,10 @@ impl<'a> World<'a> {
             .filter(|open_call| !open_call.withdrawn)
             .filter_map(|open_call| open_call.withdraw_at)
             .min();
-        let begin = if self.part == Part::Active && self.steps_left > 0 { this.begin_at } else { u64::MAX };
-        let next = machine.wake_at(self.now).min(follow).min(withdraw.unwrap_or(u64::MAX)).min(begin);
+        let begin =
+            if self.part == Part::Active && self.steps_left > 0 { this.begin_at } else { u64::MAX };
+        let next =
+            machine.wake_at(self.now).min(follow).min(withdraw.unwrap_or(u64::MAX)).min(begin);
         if next != u64::MAX {
             self.wake_client(client, next.max(self.now + 1));
         }
@@ -146,12 +155,19 @@ impl<'a> World<'a> {
             }
             Report::Answered { call, result } => {
                 let Some(open_call) = self.clients[client].open_calls.remove(&call) else {
-                    return self.broken((Rule::Told, format!("client {client} got two results of call {call}")));
+                    return self.broken((
+                        Rule::Told,
+                        format!("client {client} got two results of call {call}"),
+                    ));
                 };
                 match result {
                     Ok((zxid, reply)) => self.answered(client, open_call, zxid, &reply),
-                    // The client may hold something without knowing it. So it restarts, like a real program should.
-                    Err(error) if error.retry() == Retry::Unknown && self.clients[client].session.is_some() => {
+                    // The client may hold something without knowing it. So it restarts, like a real
+                    // program should.
+                    Err(error)
+                        if error.retry() == Retry::Unknown
+                            && self.clients[client].session.is_some() =>
+                    {
                         self.kill_client(client, 100);
                     }
                     Err(_) => self.failed(client, open_call),
@@ -160,19 +176,32 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Handles the final failure of a call. If it followed another call, the plan may name an action for this case.
+    /// Handles the final failure of a call. If it followed another call, the plan may name an
+    /// action for this case.
     pub(super) fn failed(&mut self, client: usize, open_call: OpenCall) {
         let plan = &self.subject.plan;
         let otherwise = &plan.actions[open_call.action].otherwise;
-        if let Some((args, reply)) =
-            open_call.after.filter(|_| !otherwise.is_empty() && self.clients[client].session.is_some())
+        if let Some((args, reply)) = open_call
+            .after
+            .filter(|_| !otherwise.is_empty() && self.clients[client].session.is_some())
         {
             let actions = otherwise.iter().filter_map(|name| plan.action(name)).collect();
-            self.clients[client].next.push(Next { actions, args, reply, at: self.now + self.random.below(200) });
+            self.clients[client].next.push(Next {
+                actions,
+                args,
+                reply,
+                at: self.now + self.random.below(200),
+            });
         }
     }
 
-    pub(super) fn answered(&mut self, client: usize, open_call: OpenCall, zxid: Zxid, reply: &Bytes) {
+    pub(super) fn answered(
+        &mut self,
+        client: usize,
+        open_call: OpenCall,
+        zxid: Zxid,
+        reply: &Bytes,
+    ) {
         if let Some(session) = self.clients[client].session
             && let Err(broken) = self.oracle.answer_delivered(session, zxid, &Ok(reply.clone()))
         {
@@ -190,7 +219,11 @@ impl<'a> World<'a> {
         }
         let (args, reply) = open_call.after.unwrap_or((open_call.args, reply));
         let actions = action.then.iter().filter_map(|name| plan.action(name)).collect();
-        let hold = if self.part == Part::Active { self.random.below(1_500) } else { self.random.below(50) };
+        let hold = if self.part == Part::Active {
+            self.random.below(1_500)
+        } else {
+            self.random.below(50)
+        };
         self.clients[client].next.push(Next { actions, args, reply, at: self.now + hold });
     }
 
@@ -208,7 +241,11 @@ impl<'a> World<'a> {
             any = true;
         }
         let this = &self.clients[client];
-        if self.part == Part::Active && self.steps_left > 0 && this.begin_at <= now && this.session.is_some() {
+        if self.part == Part::Active
+            && self.steps_left > 0
+            && this.begin_at <= now
+            && this.session.is_some()
+        {
             if this.open_calls.len() < CALLS_MAX {
                 let action = self.subject.plan.random_action(&mut self.random);
                 self.steps_left -= 1;
@@ -224,7 +261,9 @@ impl<'a> World<'a> {
             .filter(|(_, open_call)| {
                 !open_call.withdrawn
                     && (open_call.withdraw_at.is_some_and(|at| at <= now)
-                        || all && self.subject.plan.actions[open_call.action].endless && self.part_since + 5_000 < now)
+                        || all
+                            && self.subject.plan.actions[open_call.action].endless
+                            && self.part_since + 5_000 < now)
             })
             .map(|(call, _)| *call)
             .collect();
@@ -247,9 +286,17 @@ impl<'a> World<'a> {
             Some((args, reply)) => Variables { args, reply },
             None => Variables { args: &null, reply: &null },
         };
-        let args = fill(&action.args, &self.subject.plan.keys, &variables, &mut self.fresh, &mut self.random);
-        let withdraws =
-            action.cancel && self.scenario.faults.cancels && self.part == Part::Active && self.random.once_in(4);
+        let args = fill(
+            &action.args,
+            &self.subject.plan.keys,
+            &variables,
+            &mut self.fresh,
+            &mut self.random,
+        );
+        let withdraws = action.cancel
+            && self.scenario.faults.cancels
+            && self.part == Part::Active
+            && self.random.once_in(4);
         let withdraw_at = withdraws.then(|| self.now + self.random.below(1_000));
         self.calls += 1;
         let call = Call {

@@ -67,7 +67,9 @@ impl<'a> World<'a> {
                 self.nodes[node].lags_until = until;
                 self.at(until, Event::Apply { node, upto: self.log.len() });
             }
-            10 if faults.nodes => self.nodes[node].saved = (self.nodes[node].state.clone(), self.nodes[node].applied),
+            10 if faults.nodes => {
+                self.nodes[node].saved = (self.nodes[node].state.clone(), self.nodes[node].applied)
+            }
             11 if faults.snapshots && self.random.once_in(4) => self.reload(node),
             _ => {}
         }
@@ -105,7 +107,8 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Restarts a node: with its stored state and the log since then, or with a snapshot of the other node.
+    /// Restarts a node: with its stored state and the log since then, or with a snapshot of the
+    /// other node.
     pub(super) fn restart(&mut self, node: usize) {
         let other = (node + 1) % NODES;
         let jump = self.scenario.faults.snapshots && self.random.once_in(3) && self.nodes[other].up;
@@ -141,7 +144,9 @@ pub(super) fn describe(command: &Command, applied: &Applied) -> String {
     line += &match &command.body {
         Body::Write { caller, write } => {
             let what = match write {
-                Write::Call(call) => format!("{} {}", call.method, String::from_utf8_lossy(&call.args)),
+                Write::Call(call) => {
+                    format!("{} {}", call.method, String::from_utf8_lossy(&call.args))
+                }
                 Write::Cancel { seq } => format!("withdraws call {seq}"),
                 Write::CloseSession => "closes".into(),
                 Write::Acknowledge(_) => "acknowledges".into(),
@@ -167,7 +172,8 @@ pub(super) fn describe(command: &Command, applied: &Applied) -> String {
             format!("attaches session {}", ids.join(", "))
         }
         Body::Expire { sessions, .. } => {
-            let ids: Vec<String> = sessions.iter().map(|(session, _)| session.to_string()).collect();
+            let ids: Vec<String> =
+                sessions.iter().map(|(session, _)| session.to_string()).collect();
             format!("the time of session {} is over", ids.join(", "))
         }
         Body::Wake => "what is due".into(),

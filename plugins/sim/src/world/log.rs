@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use quorate_model::{Identity, Query, SessionId, Write, Zxid};
-use quorate_tree::{Applied, Body, Caller, Command, Origin, RecipeCommand, SessionNews, Stamp, Subject as Asker};
+use quorate_tree::{
+    Applied, Body, Caller, Command, Origin, RecipeCommand, SessionNews, Stamp, Subject as Asker,
+};
 
 use super::faults::describe;
 use super::{Event, NODES, Part, SWEEP_MS, TIMEOUT_MS, World};
@@ -52,7 +54,10 @@ impl<'a> World<'a> {
             self.digests.push(digest);
             self.check_entry(node, &applied);
         } else if self.digests[at] != digest {
-            let what = format!("node {node} has digest {digest} after entry {zxid}, another had {}", self.digests[at]);
+            let what = format!(
+                "node {node} has digest {digest} after entry {zxid}, another had {}",
+                self.digests[at]
+            );
             self.broken((Rule::Replicas, what));
         }
         self.deliver(node, &applied);
@@ -75,8 +80,11 @@ impl<'a> World<'a> {
             own = Some(format!("a hook failed: {:?}", info.facts.last_fault));
         }
         if own.is_none() && self.subject.has_invariant {
-            let query =
-                Query { instance: self.subject.instance.clone(), method: "invariant".into(), args: Bytes::from("{}") };
+            let query = Query {
+                instance: self.subject.instance.clone(),
+                method: "invariant".into(),
+                args: Bytes::from("{}"),
+            };
             match view.run_query(&*self.subject.recipes, &Asker::default(), &query) {
                 Ok(Ok(Ok(_))) => {}
                 Ok(Ok(Err(failure))) => own = Some(format!("its `invariant` says {failure}")),
@@ -144,11 +152,14 @@ impl<'a> World<'a> {
     }
 
     pub(super) fn propose_again(&mut self, conn: usize) {
-        let Some((session, generation)) = self.conns[conn].session.filter(|_| self.conns[conn].at_server) else {
+        let Some((session, generation)) =
+            self.conns[conn].session.filter(|_| self.conns[conn].at_server)
+        else {
             return;
         };
         let acked = self.conns[conn].acked;
-        let lane: Vec<_> = self.conns[conn].lane.iter().map(|(seq, _, write)| (*seq, write.clone())).collect();
+        let lane: Vec<_> =
+            self.conns[conn].lane.iter().map(|(seq, _, write)| (*seq, write.clone())).collect();
         for (seq, write) in lane {
             self.propose_write(conn, (session, generation), seq, acked, write);
         }
@@ -162,7 +173,13 @@ impl<'a> World<'a> {
         acked: u64,
         write: Write,
     ) {
-        let caller = Caller { session, generation, seq, acked, identities: [Identity::new("ip", "127.0.0.1")].into() };
+        let caller = Caller {
+            session,
+            generation,
+            seq,
+            acked,
+            identities: [Identity::new("ip", "127.0.0.1")].into(),
+        };
         self.propose(conn, Body::Write { caller, write });
     }
 
@@ -210,12 +227,16 @@ impl<'a> World<'a> {
             let args = serde_json::json!({ "group": group }).to_string().into();
             let plan = match view.plan(&*self.subject.recipes, &instance, args) {
                 Ok(Ok(plan)) => plan,
-                Ok(Err(failure)) => return self.broken((Rule::Own, format!("it does not plan: {failure}"))),
+                Ok(Err(failure)) => {
+                    return self.broken((Rule::Own, format!("it does not plan: {failure}")));
+                }
                 Err(fault) => return self.broken((Rule::Own, fault.to_string())),
             };
             let mut rest = plan;
             let at = self.now + self.random.between(1, 300);
-            while let Some(length) = rest.get(..4).and_then(|four| four.try_into().ok()).map(u32::from_le_bytes) {
+            while let Some(length) =
+                rest.get(..4).and_then(|four| four.try_into().ok()).map(u32::from_le_bytes)
+            {
                 let piece = rest.split_to(4 + length as usize).slice(4..);
                 let order = RecipeCommand::Propose { instance: instance.clone(), args: piece };
                 let body = Box::new(Body::Recipe { order, origin: Origin::default() });

@@ -38,8 +38,11 @@ impl<'a> World<'a> {
                     self.propose(conn, Body::Open(open));
                 }
                 Some(v1::hello::Kind::Attach(attach)) => {
-                    let attach =
-                        Attach { session: SessionId(attach.session), secret_hash: hash(&attach.secret), origin };
+                    let attach = Attach {
+                        session: SessionId(attach.session),
+                        secret_hash: hash(&attach.secret),
+                        origin,
+                    };
                     self.propose(conn, Body::Attach(vec![attach]));
                 }
                 _ => {}
@@ -55,7 +58,10 @@ impl<'a> World<'a> {
                     self.propose_write(conn, attached, seq, frame.acked, write);
                 }
                 Ok(_) => {}
-                Err(malformed) => self.broken((Rule::Told, format!("a client sent what cannot be read: {malformed}"))),
+                Err(malformed) => self.broken((
+                    Rule::Told,
+                    format!("a client sent what cannot be read: {malformed}"),
+                )),
             }
         }
         if frame.ping != 0 && self.has_leader {
@@ -80,7 +86,9 @@ impl<'a> World<'a> {
 
     pub(super) fn attached(&self, node: usize, session: SessionId) -> Option<usize> {
         self.conns.iter().rposition(|conn| {
-            conn.at_server && conn.node == node && conn.session.is_some_and(|(attached, _)| attached == session)
+            conn.at_server
+                && conn.node == node
+                && conn.session.is_some_and(|(attached, _)| attached == session)
         })
     }
 
@@ -107,7 +115,10 @@ impl<'a> World<'a> {
                         node: node as u64 + 1,
                         ..Default::default()
                     };
-                    self.send(conn, v1::ServerFrame { welcome: Some(welcome), ..Default::default() });
+                    self.send(
+                        conn,
+                        v1::ServerFrame { welcome: Some(welcome), ..Default::default() },
+                    );
                     self.resend_unacknowledged(conn);
                 }
                 OriginReply::Refused(code) => self.goodbye(conn, *code),
@@ -124,13 +135,19 @@ impl<'a> World<'a> {
                 let completed = Completed { seq: *seq, zxid: *zxid, answer: answer.clone() };
                 self.send(
                     conn,
-                    v1::ServerFrame { completions: vec![encode_completion(completed)], ..Default::default() },
+                    v1::ServerFrame {
+                        completions: vec![encode_completion(completed)],
+                        ..Default::default()
+                    },
                 );
             }
         }
         for (session, notice) in &applied.notices {
             if let Some(conn) = self.attached(node, *session) {
-                self.send(conn, v1::ServerFrame { notices: vec![notice.clone().into()], ..Default::default() });
+                self.send(
+                    conn,
+                    v1::ServerFrame { notices: vec![notice.clone().into()], ..Default::default() },
+                );
             }
         }
         for news in &applied.sessions {
@@ -139,9 +156,12 @@ impl<'a> World<'a> {
                     let old = |conn: &Conn| {
                         conn.at_server
                             && conn.node == node
-                            && conn.session.is_some_and(|(id, known)| id == session && known < generation)
+                            && conn
+                                .session
+                                .is_some_and(|(id, known)| id == session && known < generation)
                     };
-                    let outdated: Vec<usize> = (0..self.conns.len()).filter(|&conn| old(&self.conns[conn])).collect();
+                    let outdated: Vec<usize> =
+                        (0..self.conns.len()).filter(|&conn| old(&self.conns[conn])).collect();
                     outdated.into_iter().for_each(|conn| self.goodbye(conn, Code::SessionMoved));
                 }
                 SessionNews::Ended { session, expired } => {
@@ -168,7 +188,9 @@ impl<'a> World<'a> {
     }
 
     pub(super) fn reply(&mut self, conn: usize, seq: u64, verdict: &Verdict) {
-        let Some(at) = self.conns[conn].lane.iter().position(|(other, ..)| *other == seq) else { return };
+        let Some(at) = self.conns[conn].lane.iter().position(|(other, ..)| *other == seq) else {
+            return;
+        };
         let xid = Xid(self.conns[conn].lane[at].1);
         let replied = match verdict {
             Verdict::Answered { zxid, result } => {
@@ -176,8 +198,12 @@ impl<'a> World<'a> {
                 Replied { xid, zxid: *zxid, result }
             }
             Verdict::Ignored(Code::OutOfOrder) => return,
-            Verdict::Ignored(code @ (Code::SessionExpired | Code::SessionMoved)) => return self.goodbye(conn, *code),
-            Verdict::Ignored(code) => Replied { xid, zxid: Zxid(0), result: Err(Refused::from(*code)) },
+            Verdict::Ignored(code @ (Code::SessionExpired | Code::SessionMoved)) => {
+                return self.goodbye(conn, *code);
+            }
+            Verdict::Ignored(code) => {
+                Replied { xid, zxid: Zxid(0), result: Err(Refused::from(*code)) }
+            }
         };
         self.conns[conn].lane.remove(at);
         self.send(conn, v1::ServerFrame { replies: vec![replied.into()], ..Default::default() });

@@ -53,7 +53,8 @@ pub enum Commands {
         /// The flag set.
         #[arg(value_parser = set_name)]
         set: String,
-        /// The older version, which is compared with the current one; or a file, with which the current one is compared.
+        /// The older version, which is compared with the current one; or a file, with which the
+        /// current one is compared.
         from: String,
         /// The newer version, or a file.
         to: Option<String>,
@@ -73,8 +74,8 @@ pub enum Commands {
     },
     /// Show the value of a flag for a user or a device, and the rule that decided.
     ///
-    /// For this command, --context contains the attributes of the user. To use a named cluster, see `quorate context
-    /// use`.
+    /// For this command, --context contains the attributes of the user. To use a named cluster, see
+    /// `quorate context use`.
     ///
     /// Example: quorate flags eval app checkout --context '{"targetingKey":"ann","plan":"pro"}'
     ///
@@ -84,7 +85,8 @@ pub enum Commands {
     ///
     /// Example: quorate flags ls
     Ls,
-    /// Store, print or remove the JSON Schema of a flag set. `set` and `rollback` refuse what doesn't match it.
+    /// Store, print or remove the JSON Schema of a flag set. `set` and `rollback` refuse what
+    /// doesn't match it.
     ///
     /// The schema describes the whole document: {"properties":{"flags":{...}}}.
     ///
@@ -93,7 +95,8 @@ pub enum Commands {
         /// The flag set.
         #[arg(value_parser = set_name)]
         set: String,
-        /// The file with the schema; - reads standard input. Without a file the stored schema is printed.
+        /// The file with the schema; - reads standard input. Without a file the stored schema is
+        /// printed.
         file: Option<String>,
         /// Remove the schema.
         #[arg(long, conflicts_with = "file")]

@@ -31,9 +31,11 @@ pub(super) fn changed_flags(old: &[u8], new: &[u8]) -> Vec<String> {
 
 /// Everything that differs, by name: first flags, then shared rules and metadata.
 pub(super) fn differences(old: &[u8], new: &[u8]) -> Vec<Difference> {
-    let read = |document: &[u8]| serde_json::from_str::<Value>(&quorate_flags::text(document).ok()?).ok();
+    let read =
+        |document: &[u8]| serde_json::from_str::<Value>(&quorate_flags::text(document).ok()?).ok();
     let (Some(old_root), Some(new_root)) = (read(old), read(new)) else {
-        let text = |document: &[u8]| Some(Value::String(String::from_utf8_lossy(document).into_owned()));
+        let text =
+            |document: &[u8]| Some(Value::String(String::from_utf8_lossy(document).into_owned()));
         return if old == new {
             vec![]
         } else {
@@ -54,15 +56,15 @@ pub(super) fn differences(old: &[u8], new: &[u8]) -> Vec<Difference> {
         (old != new).then(|| Difference { name, old: old.cloned(), new: new.cloned() })
     };
     let none = Map::new();
-    let rules = |root| Value::as_object(Value::get(root, "$evaluators").unwrap_or(&Value::Null)).unwrap_or(&none);
+    let rules = |root| {
+        Value::as_object(Value::get(root, "$evaluators").unwrap_or(&Value::Null)).unwrap_or(&none)
+    };
     let old_rules = rules(&old_root);
     let new_rules = rules(&new_root);
     let names: BTreeSet<&String> = old_rules.keys().chain(new_rules.keys()).collect();
-    found.extend(
-        names
-            .into_iter()
-            .filter_map(|name| part(format!("$evaluators/{name}"), old_rules.get(name), new_rules.get(name))),
-    );
+    found.extend(names.into_iter().filter_map(|name| {
+        part(format!("$evaluators/{name}"), old_rules.get(name), new_rules.get(name))
+    }));
     found.extend(part("metadata".into(), old_root.get("metadata"), new_root.get("metadata")));
     found
 }
@@ -70,8 +72,12 @@ pub(super) fn differences(old: &[u8], new: &[u8]) -> Vec<Difference> {
 /// The definitions in a document by name.
 fn flags(root: &Value) -> BTreeMap<&str, &Value> {
     match root.get("flags") {
-        Some(Value::Object(flags)) => flags.iter().map(|(name, flag)| (name.as_str(), flag)).collect(),
-        Some(Value::Array(flags)) => flags.iter().filter_map(|flag| Some((flag.get("key")?.as_str()?, flag))).collect(),
+        Some(Value::Object(flags)) => {
+            flags.iter().map(|(name, flag)| (name.as_str(), flag)).collect()
+        }
+        Some(Value::Array(flags)) => {
+            flags.iter().filter_map(|flag| Some((flag.get("key")?.as_str()?, flag))).collect()
+        }
         _ => BTreeMap::new(),
     }
 }
@@ -126,14 +132,21 @@ mod tests {
     #[test]
     fn differences_are_shown_by_flag() {
         let flag = |default: &str| json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": default});
-        let old = json!({"flags": {"same": flag("on"), "checkout": flag("off"), "gone": flag("on")}}).to_string();
-        let new = json!({"flags": {"new": flag("on"), "checkout": flag("on"), "same": flag("on")}}).to_string();
+        let old =
+            json!({"flags": {"same": flag("on"), "checkout": flag("off"), "gone": flag("on")}})
+                .to_string();
+        let new = json!({"flags": {"new": flag("on"), "checkout": flag("on"), "same": flag("on")}})
+            .to_string();
         let found = differences(old.as_bytes(), new.as_bytes());
-        let kinds: Vec<_> = found.iter().map(|difference| (difference.name.as_str(), difference.kind())).collect();
+        let kinds: Vec<_> =
+            found.iter().map(|difference| (difference.name.as_str(), difference.kind())).collect();
         assert_eq!(kinds, [("checkout", "changed"), ("gone", "removed"), ("new", "added")]);
         let text = found[0].to_text();
         assert!(text.starts_with("checkout: changed\n"), "{text}");
-        assert!(text.contains("\n-   \"defaultVariant\": \"off\"\n+   \"defaultVariant\": \"on\"\n"), "{text}");
+        assert!(
+            text.contains("\n-   \"defaultVariant\": \"off\"\n+   \"defaultVariant\": \"on\"\n"),
+            "{text}"
+        );
         assert_eq!(differences(old.as_bytes(), old.as_bytes()), []);
     }
 
@@ -141,10 +154,12 @@ mod tests {
     fn a_shared_rule_changes_the_flags_that_refer_to_it() {
         let document = |plan: &str| {
             let flag = json!({"state": "ENABLED", "variants": {"a": 1, "b": 2}, "targeting": {"if": [{"$ref": "staff"}, "a", "b"]}});
-            json!({"flags": {"x": flag}, "$evaluators": {"staff": {"==": [{"var": "plan"}, plan]}}}).to_string()
+            json!({"flags": {"x": flag}, "$evaluators": {"staff": {"==": [{"var": "plan"}, plan]}}})
+                .to_string()
         };
         let found = differences(document("pro").as_bytes(), document("free").as_bytes());
-        let kinds: Vec<_> = found.iter().map(|difference| (difference.name.as_str(), difference.kind())).collect();
+        let kinds: Vec<_> =
+            found.iter().map(|difference| (difference.name.as_str(), difference.kind())).collect();
         assert_eq!(kinds, [("x", "changed by a shared rule"), ("$evaluators/staff", "changed")]);
     }
 

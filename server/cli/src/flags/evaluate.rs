@@ -38,8 +38,8 @@ pub(super) async fn eval(globals: &Globals, Eval { names, context, file }: Eval)
             (file, document.into(), flag)
         }
         (None, [set, flag]) => {
-            // For this command, every --context is for the user's attributes. A second one would silently replace the
-            // first, which may have been meant as the name of a cluster.
+            // For this command, every --context is for the user's attributes. A second one would
+            // silently replace the first, which may have been meant as the name of a cluster.
             if count_occurrences("--context") > 1 {
                 let next = "choose the cluster with `quorate context use NAME` or --endpoints";
                 return Err(Failure::usage(format!(
@@ -53,13 +53,16 @@ pub(super) async fn eval(globals: &Globals, Eval { names, context, file }: Eval)
             (set.name, document, flag)
         }
         (Some(_), _) => return Err(Failure::usage("with --file, give only the name of the flag")),
-        (None, _) => return Err(Failure::usage("give the flag set and the flag, or a file with --file")),
+        (None, _) => {
+            return Err(Failure::usage("give the flag set and the flag, or a file with --file"));
+        }
     };
     let flags = FlagSet::parse(&document).map_err(|problem| invalid(&place, &[problem]))?;
     if !flags.names().any(|name| name == flag) {
         return Err(unknown_flag(&place, &flags, flag));
     }
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+    let now =
+        SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     let result = flags
         .evaluate(flag, Kind::Any, &context, now)
         .map_err(|error| Failure::failed(printable::line(&error.to_string())))?;
@@ -92,7 +95,9 @@ fn unknown_flag(place: &str, flags: &FlagSet, unknown: &str) -> Failure {
         Some(name) if strsim::osa_distance(name, unknown) <= unknown.len().div_ceil(3) => {
             format!("did you mean {name:?}?")
         }
-        Some(_) => format!("there are {}", listed(&flags.names().map(str::to_owned).collect::<Vec<_>>())),
+        Some(_) => {
+            format!("there are {}", listed(&flags.names().map(str::to_owned).collect::<Vec<_>>()))
+        }
         None => "there are none".into(),
     };
     Failure::new(Exit::NotFound, format!("{place} has no flag {unknown:?}; {advice}"))
@@ -100,7 +105,8 @@ fn unknown_flag(place: &str, flags: &FlagSet, unknown: &str) -> Failure {
 
 /// How often a flag is given on this command line.
 fn count_occurrences(flag: &str) -> usize {
-    let is_flag =
-        |argument: &str| argument.strip_prefix(flag).is_some_and(|rest| rest.is_empty() || rest.starts_with('='));
+    let is_flag = |argument: &str| {
+        argument.strip_prefix(flag).is_some_and(|rest| rest.is_empty() || rest.starts_with('='))
+    };
     std::env::args_os().filter(|argument| is_flag(&argument.to_string_lossy())).count()
 }

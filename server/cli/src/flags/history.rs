@@ -7,10 +7,12 @@
 //! | `/flags/.history/SET/documents/SHA256` | a document that a kept version refers to |
 //! | `/flags/.history/SET/schema` | the JSON Schema, if there is one |
 //!
-//! A document is stored in the history first. Then one transaction changes the set and adds the version. If the command
-//! is interrupted in between, nothing has changed for readers, and the next `set` removes the unused document.
+//! A document is stored in the history first. Then one transaction changes the set and adds the
+//! version. If the command is interrupted in between, nothing has changed for readers, and the next
+//! `set` removes the unused document.
 //!
-//! Not here: whether a document is valid (`core/flags`, `schema.rs`), and what is printed (`flags.rs`).
+//! Not here: whether a document is valid (`core/flags`, `schema.rs`), and what is printed
+//! (`flags.rs`).
 
 use std::collections::BTreeSet;
 
@@ -137,15 +139,20 @@ impl Set {
             with_data: true,
             ..ListChildren::default()
         };
-        let reads = vec![Read::Get(self.path()), Read::Get(self.history("/schema")), Read::Children(list)];
+        let reads =
+            vec![Read::Get(self.path()), Read::Get(self.history("/schema")), Read::Children(list)];
         let answers = self.client.multi_read(reads).await?;
-        if answers.iter().any(|answer| answer.as_ref().is_err_and(|error| error.code() != Code::NoNode)) {
+        if answers
+            .iter()
+            .any(|answer| answer.as_ref().is_err_and(|error| error.code() != Code::NoNode))
+        {
             // The errors of several reads at once don't name the path.
             for path in [self.path(), self.history("/schema"), self.history("/versions")] {
                 self.client.exists(path).await?;
             }
         }
-        let [document, schema, versions] = <[_; 3]>::try_from(answers).map_err(|_| other_answer())?;
+        let [document, schema, versions] =
+            <[_; 3]>::try_from(answers).map_err(|_| other_answer())?;
         let (mut entries, more) = match present(versions)? {
             Some(Answer::Children { entries, more, .. }) => (entries, more),
             None => (Vec::new(), false),
@@ -154,7 +161,12 @@ impl Set {
         let mut more = more;
         while more {
             let after = entries.last().map(|entry| entry.name.clone()).unwrap_or_default();
-            let call = self.client.children(self.history("/versions")).with_stat().with_data().after(after);
+            let call = self
+                .client
+                .children(self.history("/versions"))
+                .with_stat()
+                .with_data()
+                .after(after);
             let page = call.page().await?;
             more = page.more;
             entries.extend(page.entries);
@@ -165,9 +177,13 @@ impl Set {
 
     fn version(&self, entry: &ChildEntry) -> Outcome<Version> {
         let record = entry.data.as_deref().and_then(|data| serde_json::from_slice(data).ok());
-        let (Ok(number), Some(record), Some(stat)) = (entry.name.parse(), record, &entry.stat) else {
+        let (Ok(number), Some(record), Some(stat)) = (entry.name.parse(), record, &entry.stat)
+        else {
             let path = self.history("/versions");
-            let text = format!("{path}/{} is no record of a version; remove it with `quorate rm`", entry.name);
+            let text = format!(
+                "{path}/{} is no record of a version; remove it with `quorate rm`",
+                entry.name
+            );
             return Err(Failure::failed(text));
         };
         let record: Record = record;
@@ -184,16 +200,24 @@ impl Set {
                 [only] => format!("there is only version {}", only.number),
                 [first, .., last] => format!("there are {} to {}", first.number, last.number),
             };
-            return Err(Failure::new(Exit::NotFound, format!("{} has no version {number}; {known}", self.name)));
+            return Err(Failure::new(
+                Exit::NotFound,
+                format!("{} has no version {number}; {known}", self.name),
+            ));
         };
-        Ok(self.client.get(self.document_path(&version.record.sha256)).await?.data.unwrap_or_default())
+        Ok(self
+            .client
+            .get(self.document_path(&version.record.sha256))
+            .await?
+            .data
+            .unwrap_or_default())
     }
 
-    /// Publishes a document as a new version. If the current document isn't in the history yet, it is recorded first as
-    /// a version of its own.
+    /// Publishes a document as a new version. If the current document isn't in the history yet, it
+    /// is recorded first as a version of its own.
     ///
-    /// Errors: those of the cluster. Readers then still see the old version, except if the error says that the outcome
-    /// is unknown.
+    /// Errors: those of the cluster. Readers then still see the old version, except if the error
+    /// says that the outcome is unknown.
     pub(super) async fn publish(
         &self,
         state: &State,
@@ -231,13 +255,15 @@ impl Set {
         let mut number = state.newest().map_or(0, |newest| newest.number);
         for record in &added {
             number += 1;
-            let json = serde_json::to_vec(record).map_err(|error| Failure::failed(error.to_string()))?;
+            let json =
+                serde_json::to_vec(record).map_err(|error| Failure::failed(error.to_string()))?;
             // Another `set` may have removed the document, as no version referred to it yet.
             txn = txn.when(Compare::Exists(self.document_path(&record.sha256)));
             txn = txn.then(step::create(self.version_path(number), json));
         }
         let excess = (state.versions.len() + added.len()).saturating_sub(keep);
-        let (removed, remaining) = state.versions.split_at(excess.min(state.versions.len()).min(REMOVED_AT_ONCE));
+        let (removed, remaining) =
+            state.versions.split_at(excess.min(state.versions.len()).min(REMOVED_AT_ONCE));
         for version in removed {
             txn = txn.then(step::delete(self.version_path(version.number)));
         }
@@ -245,7 +271,8 @@ impl Set {
         if !done.succeeded {
             return Ok(Commit::Outdated);
         }
-        if let Some(StepReply::Set { stat } | StepReply::Created { stat, .. }) = done.steps.first() {
+        if let Some(StepReply::Set { stat } | StepReply::Created { stat, .. }) = done.steps.first()
+        {
             let used = remaining.iter().map(|version| &version.record).chain(&added);
             let used = used.map(|record| record.sha256.as_str()).collect();
             // Documents that remain only take some space until the next `set`.
@@ -256,9 +283,13 @@ impl Set {
 
     /// Creates the znodes that the history consists of, and those above them.
     pub(super) async fn create_history(&self) -> Outcome {
-        let folders = || ["", "/documents", "/versions"].map(|part| step::create_if_absent(self.history(part), ""));
+        let folders = || {
+            ["", "/documents", "/versions"]
+                .map(|part| step::create_if_absent(self.history(part), ""))
+        };
         match self.client.multi(folders().into()).await {
-            // Only the first set of a cluster gets here, so other publishers need no grant for the parents.
+            // Only the first set of a cluster gets here, so other publishers need no grant for the
+            // parents.
             Err(error) if error.code() == Code::NoNode => {
                 self.client.ensure_path(HISTORY).await.map_err(|error| match error.code() {
                     Code::NoAuth => Failure::new(
@@ -290,8 +321,13 @@ impl Set {
         Ok(sha256)
     }
 
-    /// Removes documents that no version refers to, as long as the set is the one that was written at `written_at`.
-    async fn remove_documents_except(&self, used: &BTreeSet<&str>, written_at: Zxid) -> Result<(), Error> {
+    /// Removes documents that no version refers to, as long as the set is the one that was written
+    /// at `written_at`.
+    async fn remove_documents_except(
+        &self,
+        used: &BTreeSet<&str>,
+        written_at: Zxid,
+    ) -> Result<(), Error> {
         let stored = self.client.children(self.history("/documents")).await?;
         let unused: Vec<Step> = stored
             .iter()

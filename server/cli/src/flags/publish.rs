@@ -20,7 +20,8 @@ use crate::{
     parts,
 };
 
-/// How often `set` starts again if the schema was changed or a document was removed at the same time.
+/// How often `set` starts again if the schema was changed or a document was removed at the same
+/// time.
 const ATTEMPTS: usize = 10;
 
 /// What is published.
@@ -33,7 +34,8 @@ pub(super) enum Source {
 
 /// Publishes a document as the new version of a set.
 ///
-/// Errors: Usage for an invalid document; Conflict if another client was faster; NotFound for an unknown version.
+/// Errors: Usage for an invalid document; Conflict if another client was faster; NotFound for an
+/// unknown version.
 pub(super) async fn publish(
     globals: &Globals,
     name: String,
@@ -48,7 +50,13 @@ pub(super) async fn publish(
     done
 }
 
-async fn publish_with(output: Output, set: &Set, source: Source, expected: Option<u32>, entry: Entry) -> Outcome {
+async fn publish_with(
+    output: Output,
+    set: &Set,
+    source: Source,
+    expected: Option<u32>,
+    entry: Entry,
+) -> Outcome {
     let name = &set.name;
     let mut state = set.state().await?;
     let read_at = state.written_at();
@@ -65,8 +73,11 @@ async fn publish_with(output: Output, set: &Set, source: Source, expected: Optio
             let document = set.document(&state.versions, number).await?;
             quorate_flags::check(&document)
                 .map_err(|problems| invalid(&format!("version {number} of {name}"), &problems))?;
-            let message =
-                if entry.message.is_empty() { format!("rollback to version {number}") } else { entry.message };
+            let message = if entry.message.is_empty() {
+                format!("rollback to version {number}")
+            } else {
+                entry.message
+            };
             (document, message, Some(number))
         }
     };
@@ -79,7 +90,8 @@ async fn publish_with(output: Output, set: &Set, source: Source, expected: Optio
     }
     let changed = changed_flags(current.unwrap_or_default(), &document);
     let who = Some(current_identity(&set.client).await?);
-    let record = Record { who, message, sha256: history::sha256(&document), rollback_to, changed_ms: None };
+    let record =
+        Record { who, message, sha256: history::sha256(&document), rollback_to, changed_ms: None };
     for attempt in 0..ATTEMPTS {
         if state.written_at() != read_at {
             return Err(newer_version_error(name, read_version, &state));
@@ -93,12 +105,15 @@ async fn publish_with(output: Output, set: &Set, source: Source, expected: Optio
                 let result = json!({"set": name, "version": version, "published": true, "changed_flags": changed});
                 return output.show(&result);
             }
-            Commit::Done(version) => return output.line(&format!("{name} has version {version} now")),
+            Commit::Done(version) => {
+                return output.line(&format!("{name} has version {version} now"));
+            }
             Commit::Outdated => state = set.state().await?,
         }
     }
-    let text =
-        format!("{name} was not changed: its schema or its history changed {ATTEMPTS} times meanwhile; try again");
+    let text = format!(
+        "{name} was not changed: its schema or its history changed {ATTEMPTS} times meanwhile; try again"
+    );
     Err(Failure::new(Exit::Conflict, text))
 }
 
@@ -115,7 +130,9 @@ fn newer_version_error(name: &str, version: Option<u32>, now: &State) -> Failure
         _ => "it was changed without `quorate flags`".into(),
     };
     let look = match version {
-        Some(version) if now.versions.iter().any(|stored| stored.number == version) => format!("diff {name} {version}"),
+        Some(version) if now.versions.iter().any(|stored| stored.number == version) => {
+            format!("diff {name} {version}")
+        }
         _ => format!("log {name}"),
     };
     let text = format!(
@@ -132,23 +149,33 @@ fn check_schema(name: &str, state: &State, document: &[u8]) -> Outcome {
             "the schema of {name} can't be used: {why}; replace it with `quorate flags schema {name} FILE`"
         ))
     })?;
-    let document = serde_json::from_slice(document).map_err(|error| Failure::usage(error.to_string()))?;
+    let document =
+        serde_json::from_slice(document).map_err(|error| Failure::usage(error.to_string()))?;
     match schema::problems(&schema, &document) {
         problems if problems.is_empty() => Ok(()),
-        problems => Err(with_problems(&format!("the document doesn't match the schema of {name}"), &problems)),
+        problems => Err(with_problems(
+            &format!("the document doesn't match the schema of {name}"),
+            &problems,
+        )),
     }
 }
 
 /// Stores, prints or removes the JSON Schema of a set.
 ///
 /// Errors: Usage for an invalid schema; NotFound if there is none.
-pub(super) async fn schema(globals: &Globals, name: String, file: Option<String>, remove: bool) -> Outcome {
+pub(super) async fn schema(
+    globals: &Globals,
+    name: String,
+    file: Option<String>,
+    remove: bool,
+) -> Outcome {
     let output = globals.output();
     let Some(change) = (match &file {
         Some(file) => {
             let content = read_file(file)?;
             schema::read(&content).map_err(|why| invalid(file, &[why]))?;
-            let text = quorate_flags::text(&content).map_err(|problem| invalid(file, &[problem]))?;
+            let text =
+                quorate_flags::text(&content).map_err(|problem| invalid(file, &[problem]))?;
             Some(Some(Bytes::from(text.into_owned())))
         }
         None => remove.then_some(None),
@@ -180,7 +207,9 @@ async fn change_schema(output: Output, set: &Set, schema: Option<Bytes>) -> Outc
     if let Some(document) = &state.document
         && let Err(failure) = check_schema(name, &state, document.bytes())
     {
-        output.remark(&format!("The schema is stored, but the current version doesn't match it: {failure}"));
+        output.remark(&format!(
+            "The schema is stored, but the current version doesn't match it: {failure}"
+        ));
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! The JSON Schema of a flag set, and whether a document matches it.
 //!
-//! Not here: loading schemas from other hosts or from files, and the format of flags itself (`core/flags`).
+//! Not here: loading schemas from other hosts or from files, and the format of flags itself
+//! (`core/flags`).
 
 use std::error::Error;
 
@@ -37,8 +38,11 @@ pub(super) fn read(schema: &[u8]) -> Result<Validator, String> {
 /// Returns everything in a document that doesn't match a schema, with JSON pointers.
 pub(super) fn problems(schema: &Validator, document: &Value) -> Vec<String> {
     let errors = schema.iter_errors(document).take(PROBLEMS_MAX);
-    // The message omits the value, which can be as large as the document. The pointer says which value it is.
-    errors.map(|error| format!("{}: {}", error.instance_path(), error.masked_with("the value"))).collect()
+    // The message omits the value, which can be as large as the document. The pointer says which
+    // value it is.
+    errors
+        .map(|error| format!("{}: {}", error.instance_path(), error.masked_with("the value")))
+        .collect()
 }
 
 #[cfg(test)]
@@ -52,7 +56,10 @@ mod tests {
         let schema = json!({"properties": {"flags": {"additionalProperties": {"required": ["metadata"]},
             "properties": {"limit": {"properties": {"variants": {"additionalProperties": {"type": "integer", "maximum": 10}}}}}}}});
         let schema = read(schema.to_string().as_bytes()).expect("a schema");
-        let found = problems(&schema, &json!({"flags": {"limit": {"variants": {"a": 5, "b": 11}}, "other": {}}}));
+        let found = problems(
+            &schema,
+            &json!({"flags": {"limit": {"variants": {"a": 5, "b": 11}}, "other": {}}}),
+        );
         assert_eq!(
             found,
             [
@@ -65,7 +72,8 @@ mod tests {
     #[test]
     fn nothing_is_loaded_from_elsewhere() {
         for place in ["https://schemas.invalid/flags.json", "file:///etc/hostname"] {
-            let error = read(json!({"$ref": place}).to_string().as_bytes()).expect_err("it is elsewhere");
+            let error =
+                read(json!({"$ref": place}).to_string().as_bytes()).expect_err("it is elsewhere");
             assert!(error.contains(place) && error.contains("$defs"), "{error}");
         }
         assert!(read(br#"{"type": "objekt"}"#).expect_err("no type").contains("/type"));

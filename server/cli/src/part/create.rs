@@ -1,6 +1,7 @@
 //! `part create`, `configure`, `weigh` and `delete`: resources, groups and their settings.
 //!
-//! Only the syntax of values is checked here. The recipe checks their limits, and its errors name them.
+//! Only the syntax of values is checked here. The recipe checks their limits, and its errors name
+//! them.
 
 use std::{ffi::OsString, io::Read, os::unix::ffi::OsStrExt, time::Duration};
 
@@ -52,10 +53,12 @@ pub struct Settings {
     /// How members are chosen: sticky (the default), weighted, range or round-robin.
     #[arg(long)]
     strategy: Option<String>,
-    /// Place the replicas of a partition in different zones of this level: region, zone, rack or none.
+    /// Place the replicas of a partition in different zones of this level: region, zone, rack or
+    /// none.
     #[arg(long, value_name = "LEVEL")]
     spread: Option<String>,
-    /// If there are too few zones, whether replicas may share one (true) or stay unassigned (false).
+    /// If there are too few zones, whether replicas may share one (true) or stay unassigned
+    /// (false).
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     spread_soft: Option<bool>,
     /// Tags that members must have, separated by commas; '' for none.
@@ -67,14 +70,15 @@ pub struct Settings {
     /// Maximum number of replicas of this resource on one member; 0: no limit.
     #[arg(long, value_name = "N")]
     member_max: Option<u32>,
-    /// How uneven the load may be before partitions are moved for balance, in percent of the mean; by default 0.
+    /// How uneven the load may be before partitions are moved for balance, in percent of the mean;
+    /// by default 0.
     #[arg(long, value_name = "PERCENT")]
     tolerance: Option<u32>,
     /// Resources of the group that must not be on the same member as this one, separated by commas.
     #[arg(long, value_name = "RESOURCES", value_delimiter = ',')]
     apart: Option<Vec<String>>,
-    /// Names of the replica states with the number of replicas in each, instead of leader=1,follower=7. The first state
-    /// must have 1.
+    /// Names of the replica states with the number of replicas in each, instead of
+    /// leader=1,follower=7. The first state must have 1.
     #[arg(long, value_name = "NAME=N", value_delimiter = ',', value_parser = state)]
     states: Option<Vec<(String, u8)>>,
     /// Data for the application about the resource: JSON or text; - reads standard input.
@@ -91,7 +95,8 @@ pub struct GroupFlags {
     /// Setting of the group: maximum number of replicas that move at the same time; 0: no limit.
     #[arg(long, value_name = "N")]
     moves_max: Option<u32>,
-    /// Setting of the group: begin maintenance automatically when more members than this are lost; 0: never.
+    /// Setting of the group: begin maintenance automatically when more members than this are lost;
+    /// 0: never.
     #[arg(long, value_name = "N")]
     lost_max: Option<u32>,
 }
@@ -101,10 +106,11 @@ pub struct GroupFlags {
 pub struct Weigh {
     #[command(flatten)]
     target: Target,
-    /// Whole numbers, one for each partition from 0 on, separated by commas or spaces; - reads standard input.
+    /// Whole numbers, one for each partition from 0 on, separated by commas or spaces; - reads
+    /// standard input.
     weights: String,
-    /// Dimension of the weights. The strategy `weighted` balances `load`; other dimensions count only for the limits of
-    /// members.
+    /// Dimension of the weights. The strategy `weighted` balances `load`; other dimensions count
+    /// only for the limits of members.
     #[arg(long, value_name = "NAME", default_value = "load")]
     dimension: String,
 }
@@ -120,7 +126,8 @@ pub struct Delete {
 }
 
 fn state(text: &str) -> Result<(String, u8), String> {
-    let parts = text.split_once('=').and_then(|(name, count)| Some((name.to_owned(), count.parse().ok()?)));
+    let parts =
+        text.split_once('=').and_then(|(name, count)| Some((name.to_owned(), count.parse().ok()?)));
     parts.ok_or_else(|| "expected NAME=N, such as leader=1,follower=2".into())
 }
 
@@ -159,10 +166,12 @@ impl Settings {
 
 impl GroupFlags {
     fn read(&self) -> Option<GroupSettings> {
-        let handover_ms = self.handover.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+        let handover_ms =
+            self.handover.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
         let moves_max = self.moves_max;
         let lost_max = self.lost_max;
-        let settings = GroupSettings { handover_ms, moves_max, lost_max, ..GroupSettings::default() };
+        let settings =
+            GroupSettings { handover_ms, moves_max, lost_max, ..GroupSettings::default() };
         Some(settings).filter(|settings| *settings != GroupSettings::default())
     }
 }
@@ -181,7 +190,9 @@ pub(super) async fn create(globals: &Globals, args: Create) -> Outcome {
     })
     .await?;
     let next = format!("members join with `quorate part join {} --id NAME -- COMMAND`", name.group);
-    globals.output().remark(&format!("{}/{resource} has {partitions} partitions; {next}", name.group));
+    globals
+        .output()
+        .remark(&format!("{}/{resource} has {partitions} partitions; {next}", name.group));
     Ok(())
 }
 
@@ -191,7 +202,9 @@ pub(super) async fn configure(globals: &Globals, args: Configure) -> Outcome {
     let group = group.read();
     let of_resource = settings != ResourceSettings::default();
     if !of_resource && group.is_none() {
-        return Err(Failure::usage("no setting is given; `quorate part configure --help` lists them"));
+        return Err(Failure::usage(
+            "no setting is given; `quorate part configure --help` lists them",
+        ));
     }
     write(globals, &target.instance, &target.name.group, async |assignment| {
         if of_resource {
@@ -222,7 +235,12 @@ pub(super) async fn weigh(globals: &Globals, args: Weigh) -> Outcome {
 fn weights(text: &str) -> Outcome<Vec<u32>> {
     let texts = text.split(|c: char| c == ',' || c.is_whitespace()).filter(|text| !text.is_empty());
     let read = |(at, text): (usize, &str)| {
-        let wrong = |_| Failure::usage(format!("weight {at} is `{text}`: expected a whole number up to {}", u32::MAX));
+        let wrong = |_| {
+            Failure::usage(format!(
+                "weight {at} is `{text}`: expected a whole number up to {}",
+                u32::MAX
+            ))
+        };
         text.parse::<u32>().map_err(wrong)
     };
     let weights: Vec<u32> = texts.enumerate().map(read).collect::<Outcome<_>>()?;
@@ -243,7 +261,10 @@ pub(super) async fn delete(globals: &Globals, args: Delete) -> Outcome {
         let resources = assignment.info().await?.resources;
         if resources.len() > 1 && !all {
             let names = resources.join(", ");
-            let next = format!("--all deletes them all, `quorate part delete {group}/{}` only one", resources[0]);
+            let next = format!(
+                "--all deletes them all, `quorate part delete {group}/{}` only one",
+                resources[0]
+            );
             return Err(Failure::new(
                 Exit::Conflict,
                 format!("the group `{group}` has several resources: {names}; {next}"),

@@ -1,10 +1,11 @@
 //! `part join`: a member whose work is done by a command, or by the program that started this one.
 //!
-//! The member leaves when the command has exited. With `--grace`, it only becomes unavailable for that time, so that a
-//! restart moves nothing. When the membership is lost, the command gets SIGTERM, and SIGKILL before another member can
-//! get its partitions.
+//! The member leaves when the command has exited. With `--grace`, it only becomes unavailable for
+//! that time, so that a restart moves nothing. When the membership is lost, the command gets
+//! SIGTERM, and SIGKILL before another member can get its partitions.
 //!
-//! Not here: the messages between the member and the command (`worker.rs`), the process (`process.rs`).
+//! Not here: the messages between the member and the command (`worker.rs`), the process
+//! (`process.rs`).
 
 use std::{ffi::OsString, time::Duration};
 
@@ -38,10 +39,12 @@ pub struct Join {
     /// Name of the member; unique in the group.
     #[arg(long)]
     id: String,
-    /// Settings (region, zone, rack, capacity, max, tags, limit.DIMENSION); other keys are for clients, such as an address.
+    /// Settings (region, zone, rack, capacity, max, tags, limit.DIMENSION); other keys are for
+    /// clients, such as an address.
     #[arg(long, value_name = "KEY=VALUE,...")]
     meta: Option<MemberSettings>,
-    /// How long to wait for the member after it has stopped. A restart within this time moves nothing; at most 24h.
+    /// How long to wait for the member after it has stopped. A restart within this time moves
+    /// nothing; at most 24h.
     #[arg(long, value_name = "TIME", value_parser = self::grace)]
     grace: Option<Duration>,
     /// Take over the id if another session has it.
@@ -50,10 +53,12 @@ pub struct Join {
     /// How orders are confirmed; by default `worker` with a command, and `auto` without one.
     #[arg(long, value_enum)]
     confirm: Option<Confirm>,
-    /// On a signal to stop, move the partitions to other members first. A second signal is sent to the worker at once.
+    /// On a signal to stop, move the partitions to other members first. A second signal is sent to
+    /// the worker at once.
     #[arg(long)]
     drain: bool,
-    /// Session timeout, 1s to 5m. If this process is killed, other members get its partitions after this time.
+    /// Session timeout, 1s to 5m. If this process is killed, other members get its partitions after
+    /// this time.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = ttl)]
     ttl: Duration,
     /// The command that does the work. Without one, orders are printed until Ctrl-C.
@@ -91,7 +96,8 @@ pub(super) async fn join(globals: &Globals, args: Join) -> Outcome {
     let Join { target, id, meta, grace, takeover, confirm, drain, ttl, command } = args;
     let mut signals = Signals::install()?;
     let client = async {
-        let builder = connect::builder(globals, globals.timeout().max(TIMEOUT_DEFAULT))?.timeout(ttl);
+        let builder =
+            connect::builder(globals, globals.timeout().max(TIMEOUT_DEFAULT))?.timeout(ttl);
         Ok(builder.connect(&context::endpoints(globals)?).await?)
     };
     let client: Client = unless_stopped(&mut signals, client).await?;
@@ -108,8 +114,8 @@ pub(super) async fn join(globals: &Globals, args: Join) -> Outcome {
             joining = joining.takeover();
         }
         let membership = joining.join().await?;
-        // The table may be older than the membership. Then it would still show the partitions of an earlier session
-        // with the same id.
+        // The table may be older than the membership. Then it would still show the partitions of an
+        // earlier session with the same id.
         membership.table().refresh().await?;
         Ok(membership)
     };
@@ -123,7 +129,8 @@ pub(super) async fn join(globals: &Globals, args: Join) -> Outcome {
     let text = format!("{id} joined {}  token {}", assignment.group(), membership.guard().token());
     globals.output().remark(&text);
     let stays = grace.is_some();
-    let joined = Joined { globals: globals.clone(), client, assignment, membership, signals, drain, stays };
+    let joined =
+        Joined { globals: globals.clone(), client, assignment, membership, signals, drain, stays };
     let code = match &command[..] {
         [] => joined.print_orders(confirm.unwrap_or(Confirm::Auto)).await?,
         command => joined.run(command, confirm.unwrap_or(Confirm::Worker)).await?,
@@ -132,7 +139,10 @@ pub(super) async fn join(globals: &Globals, args: Join) -> Outcome {
 }
 
 /// Waits for `what`. Nothing is held yet, so a signal exits at once.
-async fn unless_stopped<T>(signals: &mut Signals, what: impl Future<Output = Outcome<T>>) -> Outcome<T> {
+async fn unless_stopped<T>(
+    signals: &mut Signals,
+    what: impl Future<Output = Outcome<T>>,
+) -> Outcome<T> {
     tokio::select! {
         done = what => done,
         signal = signals.ending() => std::process::exit(signals::exit_code(signal).into()),
@@ -146,8 +156,8 @@ async fn drained(assignment: &Assignment, id: &str) -> Outcome {
 }
 
 impl Joined {
-    /// Prints orders as JSON lines, until a signal comes or the membership is lost. With `Confirm::Worker`, it reads
-    /// confirmations from standard input.
+    /// Prints orders as JSON lines, until a signal comes or the membership is lost. With
+    /// `Confirm::Worker`, it reads confirmations from standard input.
     async fn print_orders(mut self, confirm: Confirm) -> Outcome<u8> {
         let lines = (confirm == Confirm::Worker).then(tokio::io::stdin);
         let through: Option<tokio::io::Sink> = None;
@@ -198,26 +208,28 @@ impl Joined {
             ("QUORATE_GROUP", assignment.group().to_owned()),
             ("QUORATE_MEMBER", id.clone()),
         ];
-        let (mut process, orders, lines) = match Process::start(output, command, &variables, &certainty).await {
-            Ok(Started::Running(process, orders, lines)) => (process, orders, lines),
-            Ok(Started::Exited(code)) => {
-                self.end().await;
-                return Ok(code);
-            }
-            Err(failure) => {
-                self.end().await;
-                return Err(failure);
-            }
-        };
-        let mut exchange = Exchange::new(output, confirm, orders, Some(lines), Some(tokio::io::stdout()));
+        let (mut process, orders, lines) =
+            match Process::start(output, command, &variables, &certainty).await {
+                Ok(Started::Running(process, orders, lines)) => (process, orders, lines),
+                Ok(Started::Exited(code)) => {
+                    self.end().await;
+                    return Ok(code);
+                }
+                Err(failure) => {
+                    self.end().await;
+                    return Err(failure);
+                }
+            };
+        let mut exchange =
+            Exchange::new(output, confirm, orders, Some(lines), Some(tokio::io::stdout()));
         let lost = self.membership.guard().ended();
         tokio::pin!(lost);
         let mut stop_requested = false;
         let mut draining = None;
         let mut is_over = false;
         let code = {
-            // The same future is used for the whole loop, because a confirmation can take longer than the time between
-            // two deadline checks.
+            // The same future is used for the whole loop, because a confirmation can take longer
+            // than the time between two deadline checks.
             let exchanging = exchange.run(&self.membership);
             tokio::pin!(exchanging);
             loop {
@@ -255,8 +267,8 @@ impl Joined {
         code
     }
 
-    /// Leaves the group, or with a grace keeps the member's place in it, and closes the session. Errors here don't
-    /// change the exit code.
+    /// Leaves the group, or with a grace keeps the member's place in it, and closes the session.
+    /// Errors here don't change the exit code.
     async fn end(self) {
         let Self { globals, client, membership, stays, .. } = self;
         if stays {
@@ -264,7 +276,9 @@ impl Joined {
         } else if membership.guard().loss().is_none()
             && let Err(error) = membership.leave().await
         {
-            globals.output().remark(&format!("quorate: the member has not left: {error}; it leaves with its session"));
+            globals.output().remark(&format!(
+                "quorate: the member has not left: {error}; it leaves with its session"
+            ));
         }
         client.close().await;
     }

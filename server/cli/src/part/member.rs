@@ -1,7 +1,7 @@
 //! [`MemberSettings`]: the settings of a member, as in `--meta` and in scenarios.
 //!
-//! Known keys are settings for the planner. Other keys are metadata for clients. Not here: limits of values, which the
-//! recipe checks.
+//! Known keys are settings for the planner. Other keys are metadata for clients. Not here: limits
+//! of values, which the recipe checks.
 
 use std::{collections::BTreeMap, str::FromStr};
 
@@ -35,7 +35,8 @@ impl FromStr for MemberSettings {
     fn from_str(text: &str) -> Result<Self, String> {
         let mut settings = Self::default();
         if text.trim_start().starts_with('{') {
-            let fields: Map<String, Value> = serde_json::from_str(text).map_err(|error| format!("no JSON: {error}"))?;
+            let fields: Map<String, Value> =
+                serde_json::from_str(text).map_err(|error| format!("no JSON: {error}"))?;
             for (key, value) in fields {
                 settings.set(&key, value)?;
             }
@@ -47,7 +48,11 @@ impl FromStr for MemberSettings {
                 (Some((key, value)), _) if !key.is_empty() => fields.push((key, value.to_owned())),
                 // A comma inside of a value.
                 (None, Some((_, value))) => *value = format!("{value},{piece}"),
-                _ => return Err(format!("`{piece}` is no KEY=VALUE; expected such as zone=a,capacity=4")),
+                _ => {
+                    return Err(format!(
+                        "`{piece}` is no KEY=VALUE; expected such as zone=a,capacity=4"
+                    ));
+                }
             }
         }
         for (key, value) in fields {
@@ -77,7 +82,8 @@ impl MemberSettings {
                 tags => self.tags.extend(text(key, &tags)?.split(',').map(str::to_owned)),
             },
             "limits" => {
-                let limits = value.as_object().ok_or("limits: expected an object such as {\"disk\":500}")?;
+                let limits =
+                    value.as_object().ok_or("limits: expected an object such as {\"disk\":500}")?;
                 for (dimension, limit) in limits {
                     self.limits.insert(dimension.clone(), number(key, limit)?);
                 }
@@ -120,7 +126,8 @@ impl MemberSettings {
         joining
     }
 
-    /// Returns what the planner sees of a member that doesn't exist yet. New names are added to the group's.
+    /// Returns what the planner sees of a member that doesn't exist yet. New names are added to the
+    /// group's.
     ///
     /// Errors: more dimensions or tags than a group can have.
     pub(super) fn seat(&self, group: &mut Group) -> Result<Seat, String> {
@@ -133,16 +140,21 @@ impl MemberSettings {
         };
         for (place, zone) in seat.zones.iter_mut().zip([&self.region, &self.zone, &self.rack]) {
             if let Some(zone) = zone {
-                *place = u16::try_from(index_or_insert(&mut group.zones, zone) + 1).map_err(|_| "too many zones")?;
+                *place = u16::try_from(index_or_insert(&mut group.zones, zone) + 1)
+                    .map_err(|_| "too many zones")?;
             }
         }
         for tag in &self.tags {
-            let bit = 1_u64.checked_shl(u32::try_from(index_or_insert(&mut group.tags, tag)).unwrap_or(u32::MAX));
+            let bit = 1_u64.checked_shl(
+                u32::try_from(index_or_insert(&mut group.tags, tag)).unwrap_or(u32::MAX),
+            );
             seat.tags |= bit.ok_or("a group has 64 tags at most")?;
         }
         for (dimension, limit) in &self.limits {
             let place = seat.capacity.get_mut(index_or_insert(&mut group.dimensions, dimension));
-            *place.ok_or_else(|| format!("a group has {DIMENSIONS_MAX} dimensions at most, load included"))? = *limit;
+            *place.ok_or_else(|| {
+                format!("a group has {DIMENSIONS_MAX} dimensions at most, load included")
+            })? = *limit;
         }
         Ok(seat)
     }
@@ -177,8 +189,9 @@ mod tests {
 
     #[test]
     fn known_keys_are_settings_and_others_are_shown() {
-        let read: MemberSettings =
-            "zone=a,capacity=4,tags=ssd,gpu,address=h1:9092,limit.disk=500".parse().expect("well-formed");
+        let read: MemberSettings = "zone=a,capacity=4,tags=ssd,gpu,address=h1:9092,limit.disk=500"
+            .parse()
+            .expect("well-formed");
         assert_eq!((read.zone.as_deref(), read.capacity), (Some("a"), Some(4)));
         assert_eq!(read.tags, ["ssd", "gpu"]);
         assert_eq!(read.limits["disk"], 500);
@@ -189,9 +202,13 @@ mod tests {
 
     #[test]
     fn what_does_not_fit_is_named() {
-        for (text, expected) in
-            [("a", "`a`"), ("capacity=x", "capacity"), ("zone=", "zone"), ("{", "JSON"), ("=1", "`=1`")]
-        {
+        for (text, expected) in [
+            ("a", "`a`"),
+            ("capacity=x", "capacity"),
+            ("zone=", "zone"),
+            ("{", "JSON"),
+            ("=1", "`=1`"),
+        ] {
             let error = text.parse::<MemberSettings>().expect_err(text);
             assert!(error.contains(expected), "{text}: {error}");
         }
@@ -200,7 +217,8 @@ mod tests {
     #[test]
     fn supposed_members_use_the_names_of_the_group() {
         let mut group = Group { zones: vec!["a".into(), "b".into()], ..Group::default() };
-        let settings: MemberSettings = "zone=b,rack=r9,tags=ssd,max=7".parse().expect("well-formed");
+        let settings: MemberSettings =
+            "zone=b,rack=r9,tags=ssd,max=7".parse().expect("well-formed");
         let seat = settings.seat(&mut group).expect("it fits");
         assert_eq!((seat.zones, seat.tags, seat.max, seat.share), ([0, 2, 3], 1, 7, 1));
         assert_eq!(group.zones, ["a", "b", "r9"]);

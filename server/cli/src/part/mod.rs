@@ -9,7 +9,8 @@
 //! | try out settings and failures without a cluster | `simulate.rs`, `scenario.rs` |
 //! | commit offsets | `offsets.rs` |
 //!
-//! Not here: how partitions are assigned (`core/planner`) and handed over (`plugins/recipes/assignment`).
+//! Not here: how partitions are assigned (`core/planner`) and handed over
+//! (`plugins/recipes/assignment`).
 
 use std::str::FromStr;
 
@@ -44,7 +45,8 @@ pub mod worker;
 pub enum Commands {
     /// Create a resource with partitions. The first one also creates the group.
     ///
-    /// Example: quorate part create orders --partitions 64 --replicas 2 --strategy sticky --spread zone
+    /// Example: quorate part create orders --partitions 64 --replicas 2 --strategy sticky --spread
+    /// zone
     Create(create::Create),
     /// Change settings of a resource or of its group. All other settings stay unchanged.
     ///
@@ -61,11 +63,12 @@ pub enum Commands {
     /// Join a group, and let a command work on the partitions of this member.
     ///
     /// The command reads orders as JSON lines on standard input, such as
-    /// {"order":"acquire","resource":"orders","partition":17,"epoch":"4711","state":"leader"}. It confirms each order
-    /// by writing the same line to standard output, or {"confirm":17}. Its other output is passed on. QUORATE_GROUP
-    /// contains the group, and QUORATE_MEMBER the member's id. The command gets SIGTERM when the membership is about to
-    /// be lost, and SIGKILL before another member can get its partitions. Exit code: that of the command; 1 the
-    /// membership was lost; 4 another session has the id; 6 no such group.
+    /// {"order":"acquire","resource":"orders","partition":17,"epoch":"4711","state":"leader"}. It
+    /// confirms each order by writing the same line to standard output, or {"confirm":17}. Its
+    /// other output is passed on. QUORATE_GROUP contains the group, and QUORATE_MEMBER the member's
+    /// id. The command gets SIGTERM when the membership is about to be lost, and SIGKILL before
+    /// another member can get its partitions. Exit code: that of the command; 1 the membership was
+    /// lost; 4 another session has the id; 6 no such group.
     ///
     /// Example: quorate part join orders --id w1 --meta zone=a,capacity=4 -- ./worker.sh
     Join(join::Join),
@@ -83,7 +86,8 @@ pub enum Commands {
     Members(show::Members),
     /// Show the owner of a key or of a partition.
     ///
-    /// A key belongs to the same partition as with Kafka's producers. Exit code 6: the partition has no owner.
+    /// A key belongs to the same partition as with Kafka's producers. Exit code 6: the partition
+    /// has no owner.
     ///
     /// Example: quorate part route orders --key customer-42
     Route(show::Route),
@@ -93,7 +97,8 @@ pub enum Commands {
     Why(why::WhyArgs),
     /// Check whether a member can stop without harm: exit code 0 if it can, 1 if not.
     ///
-    /// It can if each of its partitions has another running member, and all rules can be met without it.
+    /// It can if each of its partitions has another running member, and all rules can be met
+    /// without it.
     ///
     /// Example: quorate part stoppable orders w1
     Stoppable(why::StoppableArgs),
@@ -119,7 +124,8 @@ pub enum Commands {
     ///
     /// Example: quorate part maintenance on
     Maintenance(operate::Maintenance),
-    /// Simulate restarts, failures and new members without a cluster. Shows moves and imbalance after each event.
+    /// Simulate restarts, failures and new members without a cluster. Shows moves and imbalance
+    /// after each event.
     ///
     /// Example: quorate part simulate scenario.toml
     Simulate(simulate::Simulate),
@@ -130,8 +136,8 @@ pub enum Commands {
 
 /// Runs a `part` command.
 ///
-/// Errors: NotFound for an unknown group, resource, partition or member; Conflict if it exists already, or the epoch is
-/// outdated.
+/// Errors: NotFound for an unknown group, resource, partition or member; Conflict if it exists
+/// already, or the epoch is outdated.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     match command {
         Commands::Create(args) => create::create(globals, args).await,
@@ -170,7 +176,9 @@ impl FromStr for Name {
             Some((group, resource)) => (group, Some(resource.to_owned())),
             None => (text, None),
         };
-        if group.is_empty() || resource.as_ref().is_some_and(|name| name.is_empty() || name.contains('/')) {
+        if group.is_empty()
+            || resource.as_ref().is_some_and(|name| name.is_empty() || name.contains('/'))
+        {
             return Err("expected GROUP or GROUP/RESOURCE, such as orders or orders/returns".into());
         }
         Ok(Self { group: group.into(), resource })
@@ -212,7 +220,8 @@ impl Target {
 
     /// Returns the name of the one resource that is meant, among those of the group.
     ///
-    /// Errors: NotFound if there is none of this name; Usage if there are several and none has the group's name.
+    /// Errors: NotFound if there is none of this name; Usage if there are several and none has the
+    /// group's name.
     fn resource(&self, known: &[String]) -> Outcome<String> {
         let group = &self.name.group;
         let name = self.name.resource.as_ref().unwrap_or(group);
@@ -221,14 +230,22 @@ impl Target {
         }
         match (&self.name.resource, known) {
             (None, [only]) => Ok(only.clone()),
-            (_, []) => Err(not_found(format!("the group `{group}` has no resource; `quorate part create` makes one"))),
+            (_, []) => Err(not_found(format!(
+                "the group `{group}` has no resource; `quorate part create` makes one"
+            ))),
             (None, _) => {
-                let names: Vec<String> = known.iter().map(|name| format!("{group}/{name}")).collect();
-                Err(Failure::usage(format!("`{group}` has several resources: name one, {}", names.join(", "))))
+                let names: Vec<String> =
+                    known.iter().map(|name| format!("{group}/{name}")).collect();
+                Err(Failure::usage(format!(
+                    "`{group}` has several resources: name one, {}",
+                    names.join(", ")
+                )))
             }
             (Some(name), _) => {
                 let names = known.join(", ");
-                Err(not_found(format!("the group `{group}` has no resource `{name}`; it has {names}")))
+                Err(not_found(format!(
+                    "the group `{group}` has no resource `{name}`; it has {names}"
+                )))
             }
         }
     }
@@ -268,8 +285,8 @@ fn show_rows(output: Output, mut rows: Vec<Value>) -> Outcome {
             Some(Value::Array(items)) => items.is_empty(),
             Some(_) => false,
         };
-        // The first column is the name of the row. Numbers in it are converted to text, so that they are aligned like
-        // names.
+        // The first column is the name of the row. Numbers in it are converted to text, so that
+        // they are aligned like names.
         for name in rows.iter_mut().filter_map(|row| row.as_object_mut()?.values_mut().next()) {
             if name.is_number() {
                 *name = name.to_string().into();
@@ -279,7 +296,9 @@ fn show_rows(output: Output, mut rows: Vec<Value>) -> Outcome {
         let names = names.filter(|name| !ALWAYS_SHOWN.contains(&name.as_str()));
         let unused = names.filter(|name| rows.iter().all(|row| empty(row.get(name.as_str()))));
         for name in unused.cloned().collect::<Vec<_>>() {
-            rows.iter_mut().filter_map(Value::as_object_mut).for_each(|row| drop(row.shift_remove(&name)));
+            rows.iter_mut()
+                .filter_map(Value::as_object_mut)
+                .for_each(|row| drop(row.shift_remove(&name)));
         }
     }
     output.show(&rows)
@@ -299,8 +318,11 @@ mod tests {
 
     #[test]
     fn a_name_without_a_slash_means_the_resource_of_that_name_or_the_only_one() {
-        let known = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-        let found = |name: &str, names: &[&str]| target(name).resource(&known(names)).map_err(|failure| failure.exit);
+        let known =
+            |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
+        let found = |name: &str, names: &[&str]| {
+            target(name).resource(&known(names)).map_err(|failure| failure.exit)
+        };
         assert_eq!(found("orders", &["returns", "orders"]), Ok("orders".into()));
         assert_eq!(found("orders", &["returns"]), Ok("returns".into()));
         assert_eq!(found("orders", &["a", "b"]), Err(Exit::Usage));

@@ -1,5 +1,5 @@
-//! `part offsets`: how far the work on each partition has got. Commits are fenced by the epoch of the partition's
-//! owner.
+//! `part offsets`: how far the work on each partition has got. Commits are fenced by the epoch of
+//! the partition's owner.
 //!
 //! Not here: the meaning of an offset, and the data that it refers to.
 
@@ -15,8 +15,9 @@ use crate::{Globals, connect, exit::Outcome};
 pub enum Commands {
     /// Store the offset up to which a partition was processed.
     ///
-    /// It is refused (exit code 4) if the partition has another epoch than --epoch, or if the offset is lower than the
-    /// stored one. Without --epoch, the current epoch is read first, which doesn't protect from a change of owners.
+    /// It is refused (exit code 4) if the partition has another epoch than --epoch, or if the
+    /// offset is lower than the stored one. Without --epoch, the current epoch is read first, which
+    /// doesn't protect from a change of owners.
     ///
     /// Example: quorate part offsets commit orders 17 4711
     Commit {
@@ -71,7 +72,9 @@ async fn epoch(assignment: &Assignment, target: &Target, partition: u32) -> Outc
     let epoch = state.partition(&resource, partition).map_or(0, |view| view.epoch);
     if epoch == 0 {
         let next = "offsets can be committed when a member has it";
-        return Err(not_found(format!("partition {partition} of {resource} has had no owner yet; {next}")));
+        return Err(not_found(format!(
+            "partition {partition} of {resource} has had no owner yet; {next}"
+        )));
     }
     Ok((resource, epoch))
 }

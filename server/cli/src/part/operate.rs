@@ -1,4 +1,5 @@
-//! `part drain`, `pin`, `freeze` and `maintenance`: decisions of operators about members and partitions.
+//! `part drain`, `pin`, `freeze` and `maintenance`: decisions of operators about members and
+//! partitions.
 //!
 //! Not here: the moves that follow. The planner on the leader makes them.
 
@@ -89,7 +90,8 @@ pub(super) async fn drain(globals: &Globals, args: Drain) -> Outcome {
     let Drain { target, member, undo, wait } = args;
     let group = &target.name.group;
     write(globals, &target.instance, group, async |assignment| {
-        let done = if undo { assignment.undrain(&member).await } else { assignment.drain(&member).await };
+        let done =
+            if undo { assignment.undrain(&member).await } else { assignment.drain(&member).await };
         Ok(done?)
     })
     .await?;
@@ -110,7 +112,9 @@ pub(super) async fn drain(globals: &Globals, args: Drain) -> Outcome {
         Err(_) => {
             let left = has(&assignment.read_for_planning().await?, &member);
             let next = format!("`quorate part why {group} PARTITION` says what keeps one there");
-            Err(Failure::failed(format!("{member} still has {left} replicas after {timeout:?}; {next}")))
+            Err(Failure::failed(format!(
+                "{member} still has {left} replicas after {timeout:?}; {next}"
+            )))
         }
     }
 }

@@ -1,8 +1,9 @@
-//! `part plan`: shows what the planner would change and why, optionally with members that are assumed to be drained,
-//! lost or added.
+//! `part plan`: shows what the planner would change and why, optionally with members that are
+//! assumed to be drained, lost or added.
 //!
-//! The plan is calculated in this process from the state of the group. `--apply` proposes it to the recipe, like any
-//! planner; the recipe leaves out partitions that have changed since. Not here: the moves themselves.
+//! The plan is calculated in this process from the state of the group. `--apply` proposes it to the
+//! recipe, like any planner; the recipe leaves out partitions that have changed since. Not here:
+//! the moves themselves.
 
 use quorate_client::recipes::assignment::{
     Assignment, TableState,
@@ -32,7 +33,8 @@ pub struct PlanArgs {
     /// Assume that these members are lost, separated by commas.
     #[arg(long, value_name = "IDS", value_delimiter = ',', conflicts_with = "apply")]
     without: Vec<String>,
-    /// Assume another member with these settings, such as zone=b,capacity=2; repeat the flag for several.
+    /// Assume another member with these settings, such as zone=b,capacity=2; repeat the flag for
+    /// several.
     #[arg(long, value_name = "KEY=VALUE,...", conflicts_with = "apply")]
     add: Vec<MemberSettings>,
     /// Propose the plan to the cluster.
@@ -42,7 +44,8 @@ pub struct PlanArgs {
 
 pub(super) async fn plan(globals: &Globals, args: PlanArgs) -> Outcome {
     let PlanArgs { target, drain, without, add, apply } = args;
-    let client = if apply { connect::writer(globals).await? } else { connect::reader(globals).await? };
+    let client =
+        if apply { connect::writer(globals).await? } else { connect::reader(globals).await? };
     let assignment = target.group(&client);
     let planned = async {
         if apply {
@@ -53,7 +56,8 @@ pub(super) async fn plan(globals: &Globals, args: PlanArgs) -> Outcome {
         let mut state = assignment.read_for_planning().await?;
         apply_assumptions(&mut state, &drain, &without, &add)?;
         let plan = planner::plan(&state.snapshot.problem());
-        let proposed = if apply { Some(propose(&assignment, &state, &plan, &drain).await?) } else { None };
+        let proposed =
+            if apply { Some(propose(&assignment, &state, &plan, &drain).await?) } else { None };
         Ok((state, plan, proposed))
     };
     let planned: Outcome<_> = planned.await;
@@ -64,7 +68,8 @@ pub(super) async fn plan(globals: &Globals, args: PlanArgs) -> Outcome {
 
 /// Applies the assumptions to the state of a group.
 ///
-/// Errors: NotFound for an unknown member; Usage for more members, tags or dimensions than a group can have.
+/// Errors: NotFound for an unknown member; Usage for more members, tags or dimensions than a group
+/// can have.
 pub(super) fn apply_assumptions(
     state: &mut TableState,
     drain: &[String],
@@ -72,10 +77,16 @@ pub(super) fn apply_assumptions(
     add: &[MemberSettings],
 ) -> Outcome {
     let find = |state: &TableState, id: &String| {
-        let found = state.members.values().find(|member| member.id == *id).map(|member| member.number);
+        let found =
+            state.members.values().find(|member| member.id == *id).map(|member| member.number);
         found.ok_or_else(|| {
-            let ids: Vec<&str> = state.members.values().map(|member| member.id.as_str()).take(20).collect();
-            let known = if ids.is_empty() { "it has none".into() } else { format!("it has {}", ids.join(", ")) };
+            let ids: Vec<&str> =
+                state.members.values().map(|member| member.id.as_str()).take(20).collect();
+            let known = if ids.is_empty() {
+                "it has none".into()
+            } else {
+                format!("it has {}", ids.join(", "))
+            };
             not_found(format!("the group has no member `{id}`; {known}"))
         })
     };
@@ -93,17 +104,24 @@ pub(super) fn apply_assumptions(
     for (at, settings) in add.iter().enumerate() {
         let seat = settings.seat(&mut state.snapshot.group).map_err(Failure::usage)?;
         let number = free_number(&state.snapshot.roster);
-        let number = number.ok_or_else(|| Failure::usage("the group has as many members as it can"))?;
+        let number =
+            number.ok_or_else(|| Failure::usage("the group has as many members as it can"))?;
         seat.write(&mut state.snapshot.roster, number);
         let id = format!("new-{}", at + 1);
-        let member = quorate_client::recipes::assignment::Member { id, number, ..Default::default() };
+        let member =
+            quorate_client::recipes::assignment::Member { id, number, ..Default::default() };
         state.members.insert(number, member);
     }
     Ok(())
 }
 
 /// Proposes a plan, and returns how many changes were applied, outdated and refused.
-async fn propose(assignment: &Assignment, state: &TableState, plan: &Plan, drained: &[String]) -> Outcome<Value> {
+async fn propose(
+    assignment: &Assignment,
+    state: &TableState,
+    plan: &Plan,
+    drained: &[String],
+) -> Outcome<Value> {
     let cause = match drained {
         [] => "an operator applied a plan".to_owned(),
         drained => format!("an operator applied a plan that drains {}", drained.join(", ")),
@@ -140,7 +158,9 @@ fn reason(output: Output, reason: Reason) -> String {
 }
 
 fn ids(state: &TableState, numbers: &[u16]) -> Vec<String> {
-    let known = |number: &u16| if state.members.contains_key(number) { state.id_of(*number) } else { "(lost)".into() };
+    let known = |number: &u16| {
+        if state.members.contains_key(number) { state.id_of(*number) } else { "(lost)".into() }
+    };
     numbers.iter().filter(|number| **number != NOBODY).map(known).collect()
 }
 
@@ -168,12 +188,16 @@ const COSTS: [CostPart; 5] = [
 ];
 
 fn show(output: Output, state: &TableState, plan: &Plan, proposed: Option<Value>) -> Outcome {
-    let moves: Vec<Value> = plan.changes.iter().map(|change| change_row(output, state, change)).collect();
+    let moves: Vec<Value> =
+        plan.changes.iter().map(|change| change_row(output, state, change)).collect();
     let problems: Vec<Value> =
         plan.violations.iter().map(|violation| partitions::violation(state, violation)).collect();
     if output.is_json() {
         let cost = |cost: &Cost| -> Value {
-            COSTS.iter().map(|(name, _, number)| ((*name).to_owned(), Value::from(number(cost)))).collect()
+            COSTS
+                .iter()
+                .map(|(name, _, number)| ((*name).to_owned(), Value::from(number(cost))))
+                .collect()
         };
         return output.show(&json!({
             "moves": moves,
@@ -191,7 +215,9 @@ fn show(output: Output, state: &TableState, plan: &Plan, proposed: Option<Value>
     output.line("")?;
     let mut costs = Vec::with_capacity(COSTS.len());
     for (_, about, number) in COSTS {
-        costs.push(json!({"cost": about, "before": number(&plan.before), "after": number(&plan.after)}));
+        costs.push(
+            json!({"cost": about, "before": number(&plan.before), "after": number(&plan.after)}),
+        );
     }
     show_rows(output, costs)?;
     if !problems.is_empty() {
@@ -202,7 +228,8 @@ fn show(output: Output, state: &TableState, plan: &Plan, proposed: Option<Value>
         output.remark("More moves follow when these are done: the number of replicas that move at once is limited.");
     }
     if state.snapshot.group.maintenance != Maintenance::Off {
-        output.remark("The group is in maintenance: only partitions without an owner are assigned.");
+        output
+            .remark("The group is in maintenance: only partitions without an owner are assigned.");
     }
     match proposed {
         Some(proposed) => {

@@ -1,7 +1,8 @@
 //! [`Process`]: the worker's process, with pipes to and from it. It runs for as long as the membership is certain.
 //!
-//! Its keeper is the same as for all commands that run while something is held (`../recipes/keeper.rs`). It kills the
-//! worker's process group at the latest deadline that it has received, even if this process is frozen or killed.
+//! Its keeper is the same as for all commands that run while something is held
+//! (`../recipes/keeper.rs`). It kills the worker's process group at the latest deadline that it has
+//! received, even if this process is frozen or killed.
 //!
 //! Not here: what the worker reads and writes (`worker.rs`).
 
@@ -71,14 +72,24 @@ impl Process {
         variables: &[(&str, String)],
         certainty: &Certainty<'_>,
     ) -> Outcome<Started> {
-        let failed = |error: io::Error| Failure::failed(format!("the command cannot be started: {error}"));
+        let failed =
+            |error: io::Error| Failure::failed(format!("the command cannot be started: {error}"));
         let listener = Listener::bind().map_err(failed)?;
         let mut command = Command::new(std::env::current_exe()?);
-        command.args([KEEPER, "--"]).args(arguments).envs(variables.iter().map(|(name, value)| (name, value)));
-        command.env(VARIABLE, listener.name()).process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command
+            .args([KEEPER, "--"])
+            .args(arguments)
+            .envs(variables.iter().map(|(name, value)| (name, value)));
+        command
+            .env(VARIABLE, listener.name())
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
         let mut keeper = command.spawn().map_err(failed)?;
         let pid = keeper.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
-        let (Some(orders), Some(lines), Some(pid)) = (keeper.stdin.take(), keeper.stdout.take(), pid) else {
+        let (Some(orders), Some(lines), Some(pid)) =
+            (keeper.stdin.take(), keeper.stdout.take(), pid)
+        else {
             return Err(Failure::failed("the command has no pipes"));
         };
         let mut control = tokio::select! {
@@ -91,7 +102,8 @@ impl Process {
         };
         let mut look = interval(LOOK_EVERY);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let process = Self { output, keeper, control, group: ProcessGroup::new(group), look, warned: None };
+        let process =
+            Self { output, keeper, control, group: ProcessGroup::new(group), look, warned: None };
         Ok(Started::Running(Box::new(process), orders, lines))
     }
 
@@ -100,8 +112,9 @@ impl Process {
         self.group.send(signal);
     }
 
-    /// Waits until no process of the group is running any more, and returns the exit code of the first one. Returns
-    /// `None` when it is time to call [`look`](Self::look). Dropping the future loses nothing.
+    /// Waits until no process of the group is running any more, and returns the exit code of the
+    /// first one. Returns `None` when it is time to call [`look`](Self::look). Dropping the future
+    /// loses nothing.
     pub(super) async fn wait(&mut self) -> Outcome<Option<u8>> {
         let status = tokio::select! {
             status = self.keeper.wait() => status?,
@@ -114,14 +127,19 @@ impl Process {
         Ok(Some(exit_code(status)))
     }
 
-    /// Sends the worker SIGTERM if the membership is about to be lost, and sends the keeper the current deadline.
+    /// Sends the worker SIGTERM if the membership is about to be lost, and sends the keeper the
+    /// current deadline.
     pub(super) async fn look(&mut self, certainty: &Certainty<'_>) {
         if self.warned.is_none() && danger(certainty, None) != Danger::None {
             self.warned = Some(Instant::now());
             let why = reason(certainty);
-            self.output.remark(&format!("quorate: the membership is being lost: {why}; the worker gets SIGTERM"));
+            self.output.remark(&format!(
+                "quorate: the membership is being lost: {why}; the worker gets SIGTERM"
+            ));
             self.send(Signal::TERM);
         }
-        self.control.set_deadline(deadline_ms(certainty, self.warned.map(|warned| warned.elapsed()))).await;
+        self.control
+            .set_deadline(deadline_ms(certainty, self.warned.map(|warned| warned.elapsed())))
+            .await;
     }
 }

@@ -1,6 +1,7 @@
 //! [`Scenario`]: the members, resources and events that `part simulate` reads, and the group that they describe.
 //!
-//! Errors name the line and the field. Not here: the simulation (`core/planner`), and its output (`simulate.rs`).
+//! Errors name the line and the field. Not here: the simulation (`core/planner`), and its output
+//! (`simulate.rs`).
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -141,22 +142,29 @@ pub(super) fn read(text: &str) -> Result<(Stage, Events), String> {
     })?;
     if scenario.resources.is_empty() || scenario.members.is_empty() {
         let what = if scenario.members.is_empty() { "[[members]]" } else { "[[resources]]" };
-        return Err(format!("there is no {what}: a scenario has members and resources, and then events"));
+        return Err(format!(
+            "there is no {what}: a scenario has members and resources, and then events"
+        ));
     }
     let mut stage = Stage::default();
     stage.names.dimensions.push("load".into());
     stage.problem.moves_max = scenario.moves_max;
     for resource in scenario.resources {
         let at = resource.span();
-        let resource = stage.resource(resource.into_inner()).map_err(|why| at_line(text, &at, &why))?;
+        let resource =
+            stage.resource(resource.into_inner()).map_err(|why| at_line(text, &at, &why))?;
         stage.problem.resources.push(resource);
     }
     for members in scenario.members {
         let at = members.span();
-        let members = stage.members(members.into_inner()).map_err(|why| at_line(text, &at, &why))?;
+        let members =
+            stage.members(members.into_inner()).map_err(|why| at_line(text, &at, &why))?;
         stage.problem.members.extend(members);
     }
-    Ok((stage, scenario.events.into_iter().map(|event| (event.span(), event.into_inner())).collect()))
+    Ok((
+        stage,
+        scenario.events.into_iter().map(|event| (event.span(), event.into_inner())).collect(),
+    ))
 }
 
 /// Returns an error message with its line number.
@@ -195,8 +203,9 @@ impl Stage {
             EventText::Restart(id) => vec![Event::Restart(self.member(&id)?)],
             EventText::SlowRestart(id) if id == "all" => {
                 let restarts = rolling_restart(&self.problem).into_iter();
-                let slow =
-                    restarts.map(|event| if let Event::Restart(id) = event { Event::SlowRestart(id) } else { event });
+                let slow = restarts.map(|event| {
+                    if let Event::Restart(id) = event { Event::SlowRestart(id) } else { event }
+                });
                 slow.collect()
             }
             EventText::SlowRestart(id) => vec![Event::SlowRestart(self.member(&id)?)],
@@ -211,7 +220,8 @@ impl Stage {
     /// Returns the number of an existing member.
     fn member(&self, id: &str) -> Result<u16, String> {
         let number = self.members.get(id).copied();
-        let is_there = |number: &u16| self.problem.members.iter().any(|member| member.number == *number);
+        let is_there =
+            |number: &u16| self.problem.members.iter().any(|member| member.number == *number);
         number.filter(is_there).ok_or_else(|| match number {
             Some(_) => format!("the member `{id}` is lost already"),
             None => {
@@ -221,17 +231,22 @@ impl Stage {
         })
     }
 
-    /// Returns the numbers of a zone, from the highest level on. `eu/a` is the zone `a` of the region `eu`.
+    /// Returns the numbers of a zone, from the highest level on. `eu/a` is the zone `a` of the
+    /// region `eu`.
     fn zone(&self, path: &str) -> Result<Vec<u16>, String> {
-        let name = |number: u16| self.names.zones.get(usize::from(number).wrapping_sub(1)).map_or("", String::as_str);
+        let name = |number: u16| {
+            self.names.zones.get(usize::from(number).wrapping_sub(1)).map_or("", String::as_str)
+        };
         let mut found: Vec<Vec<u16>> = Vec::new();
         let mut known: Vec<String> = Vec::new();
         for member in &self.problem.members {
             for levels in (1..=member.zones.len()).filter(|levels| member.zones[levels - 1] != 0) {
                 let zones = &member.zones[..levels];
-                let names: Vec<&str> = zones.iter().filter(|zone| **zone != 0).map(|zone| name(*zone)).collect();
+                let names: Vec<&str> =
+                    zones.iter().filter(|zone| **zone != 0).map(|zone| name(*zone)).collect();
                 let names = names.join("/");
-                if (names == path || names.ends_with(&format!("/{path}"))) && !found.iter().any(|known| known == zones)
+                if (names == path || names.ends_with(&format!("/{path}")))
+                    && !found.iter().any(|known| known == zones)
                 {
                     found.push(zones.to_vec());
                 }
@@ -242,15 +257,28 @@ impl Stage {
         }
         match &found[..] {
             [zone] => Ok(zone.clone()),
-            [] if known.is_empty() => Err(format!("there is no zone `{path}`: no member names one")),
+            [] if known.is_empty() => {
+                Err(format!("there is no zone `{path}`: no member names one"))
+            }
             [] => Err(format!("there is no zone `{path}`; there are {}", known.join(", "))),
-            _ => Err(format!("several zones are called `{path}`: say which, such as REGION/{path}")),
+            _ => {
+                Err(format!("several zones are called `{path}`: say which, such as REGION/{path}"))
+            }
         }
     }
 
     fn members(&mut self, text: MembersText) -> Result<Vec<Member>, String> {
         let MembersText { id, count, region, zone, rack, capacity, max, tags, limits } = text;
-        let settings = MemberSettings { region, zone, rack, capacity, max, limits, tags, ..MemberSettings::default() };
+        let settings = MemberSettings {
+            region,
+            zone,
+            rack,
+            capacity,
+            max,
+            limits,
+            tags,
+            ..MemberSettings::default()
+        };
         let seat = settings.seat(&mut self.names)?;
         let ids = match count {
             None => vec![id],
@@ -264,14 +292,19 @@ impl Stage {
             if self.members.len() >= MEMBERS_MAX {
                 return Err(format!("count: a group has {MEMBERS_MAX} members at most"));
             }
-            let number = u16::try_from(self.members.len() + 1).map_err(|_| "count: too many members")?;
+            let number =
+                u16::try_from(self.members.len() + 1).map_err(|_| "count: too many members")?;
             self.members.insert(id, number);
             members.push(Member {
                 number,
                 standing: Standing::Present,
                 share: seat.share,
                 max: Some(seat.max).filter(|max| *max > 0),
-                capacity: seat.capacity.iter().map(|limit| Some(*limit).filter(|limit| *limit != u64::MAX)).collect(),
+                capacity: seat
+                    .capacity
+                    .iter()
+                    .map(|limit| Some(*limit).filter(|limit| *limit != u64::MAX))
+                    .collect(),
                 zones: seat.zones.to_vec(),
                 tags: seat.tags,
             });
@@ -281,13 +314,20 @@ impl Stage {
 
     fn resource(&mut self, text: ResourceText) -> Result<Resource, String> {
         if !(1..=PARTITIONS_MAX).contains(&text.partitions) {
-            return Err(format!("partitions: {} is not within 1 to {PARTITIONS_MAX}", text.partitions));
+            return Err(format!(
+                "partitions: {} is not within 1 to {PARTITIONS_MAX}",
+                text.partitions
+            ));
         }
         if !(1..=REPLICAS_MAX).contains(&text.replicas) {
             return Err(format!("replicas: {} is not within 1 to {REPLICAS_MAX}", text.replicas));
         }
         if !text.weights.is_empty() && text.weights.len() != text.partitions as usize {
-            return Err(format!("weights: there are {} for {} partitions", text.weights.len(), text.partitions));
+            return Err(format!(
+                "weights: there are {} for {} partitions",
+                text.weights.len(),
+                text.partitions
+            ));
         }
         if self.names.resources.contains(&text.name) {
             return Err(format!("name: there is a resource `{}` already", text.name));
@@ -295,9 +335,14 @@ impl Stage {
         self.names.resources.push(text.name);
         let mut bits = |tags: Vec<String>| {
             let bit = |tag: String| {
-                1_u64.checked_shl(u32::try_from(index_or_insert(&mut self.names.tags, &tag)).unwrap_or(64))
+                1_u64.checked_shl(
+                    u32::try_from(index_or_insert(&mut self.names.tags, &tag)).unwrap_or(64),
+                )
             };
-            tags.into_iter().map(bit).try_fold(0, |bits, bit| Some(bits | bit?)).ok_or("tags: a group has 64 at most")
+            tags.into_iter()
+                .map(bit)
+                .try_fold(0, |bits, bit| Some(bits | bit?))
+                .ok_or("tags: a group has 64 at most")
         };
         Ok(Resource {
             tags: bits(text.tags)?,
@@ -330,8 +375,7 @@ impl Stage {
 mod tests {
     use super::*;
 
-    const GOOD: &str =
-        "[[resources]]\nname = \"orders\"\npartitions = 6\n\n[[members]]\nid = \"a\"\ncount = 2\nzone = \"z\"\n";
+    const GOOD: &str = "[[resources]]\nname = \"orders\"\npartitions = 6\n\n[[members]]\nid = \"a\"\ncount = 2\nzone = \"z\"\n";
 
     #[test]
     fn what_is_wrong_is_named_with_its_line() {
@@ -339,8 +383,14 @@ mod tests {
             ("", "[[members]]"),
             ("[[members]]\nid = \"a\"", "[[resources]]"),
             ("[[resources]]\nname = \"x\"\npartitions = 6\nreplica = 2", "line 4"),
-            ("[[resources]]\nname = \"x\"\npartitions = 6\nstrategy = \"fair\"", "unknown variant `fair`"),
-            ("[[members]]\nid = \"a\"\n\n[[resources]]\nname = \"x\"\npartitions = 0", "line 4: partitions"),
+            (
+                "[[resources]]\nname = \"x\"\npartitions = 6\nstrategy = \"fair\"",
+                "unknown variant `fair`",
+            ),
+            (
+                "[[members]]\nid = \"a\"\n\n[[resources]]\nname = \"x\"\npartitions = 0",
+                "line 4: partitions",
+            ),
             (&format!("{GOOD}\n[[members]]\nid = \"a1\""), "line 10: id: there is a member `a1`"),
             (&format!("{GOOD}\n[[events]]\nexplode = \"a1\""), "line 11"),
             (&format!("{GOOD}\n[[events]]\nlose = \"a1\"\ndrain = \"a2\""), "an event has one key"),
@@ -354,9 +404,20 @@ mod tests {
     fn events_name_members_and_zones_that_are_there() {
         let (mut stage, _) = read(GOOD).expect("good");
         assert_eq!(stage.events(EventText::Lose("a2".into())), Ok(vec![Event::Loss(2)]));
-        assert_eq!(stage.events(EventText::LoseZone("z".into())), Ok(vec![Event::ZoneLoss(vec![0, 1])]));
-        assert!(stage.events(EventText::LoseZone("y".into())).expect_err("none").contains("there are z"));
+        assert_eq!(
+            stage.events(EventText::LoseZone("z".into())),
+            Ok(vec![Event::ZoneLoss(vec![0, 1])])
+        );
+        assert!(
+            stage
+                .events(EventText::LoseZone("y".into()))
+                .expect_err("none")
+                .contains("there are z")
+        );
         assert!(stage.events(EventText::Drain("b".into())).expect_err("none").contains("a1, a2"));
-        assert_eq!(stage.events(EventText::Restart("all".into())), Ok(vec![Event::Restart(1), Event::Restart(2)]));
+        assert_eq!(
+            stage.events(EventText::Restart("all".into())),
+            Ok(vec![Event::Restart(1), Event::Restart(2)])
+        );
     }
 }

@@ -1,10 +1,13 @@
 //! `part ls`, `describe`, `members` and `route`: show the current state of a group.
 //!
-//! The group is read once, without a session. Epochs and other ids are strings, because JSON numbers lose digits.
+//! The group is read once, without a session. Epochs and other ids are strings, because JSON
+//! numbers lose digits.
 
 use quorate_client::{
     Client,
-    recipes::assignment::{Assignment, GroupSettings, PlanRecord, ResourceInfo, TableState, planner},
+    recipes::assignment::{
+        Assignment, GroupSettings, PlanRecord, ResourceInfo, TableState, planner,
+    },
 };
 use quorate_common::json::partitions::{self, Counts, no_plan_warning};
 use quorate_proto::v1;
@@ -58,7 +61,8 @@ pub struct Route {
     partition: Option<u32>,
 }
 
-/// Returns the resources that a name refers to: the named one, or the one with the group's name, or all.
+/// Returns the resources that a name refers to: the named one, or the one with the group's name, or
+/// all.
 fn chosen(target: &Target, state: &TableState) -> Outcome<Vec<String>> {
     let known = resources(state);
     match &target.name.resource {
@@ -74,7 +78,9 @@ pub(super) async fn ls(globals: &Globals, args: Ls) -> Outcome {
     let Some(name) = name else { return groups(output, &client, &instance).await };
     let target = Target { name, instance };
     let state = target.group(&client).read_for_planning().await?;
-    if let Some(id) = member.as_ref().filter(|id| !state.members.values().any(|known| known.id == **id)) {
+    if let Some(id) =
+        member.as_ref().filter(|id| !state.members.values().any(|known| known.id == **id))
+    {
         return Err(not_found(format!("the group `{}` has no member `{id}`", target.name.group)));
     }
     let chosen = chosen(&target, &state)?;
@@ -85,9 +91,9 @@ pub(super) async fn ls(globals: &Globals, args: Ls) -> Outcome {
         for (partition, entry) in (0..).zip(stored.partitions()) {
             let row = partitions::partition(&state, name, partition, &entry);
             let of_member = |id: &String| {
-                [&row["members"], &row["moves_to"]]
-                    .iter()
-                    .any(|ids| ids.as_array().is_some_and(|ids| ids.iter().any(|known| known == id.as_str())))
+                [&row["members"], &row["moves_to"]].iter().any(|ids| {
+                    ids.as_array().is_some_and(|ids| ids.iter().any(|known| known == id.as_str()))
+                })
             };
             if member.as_ref().is_none_or(of_member) {
                 rows.push(row);
@@ -95,10 +101,14 @@ pub(super) async fn ls(globals: &Globals, args: Ls) -> Outcome {
         }
         let Counts { partitions, owned, moving } = Counts::of(stored);
         let unowned = partitions - owned;
-        totals.push(format!("{name}: {partitions} partitions, {unowned} without an owner, {moving} moving"));
+        totals.push(format!(
+            "{name}: {partitions} partitions, {unowned} without an owner, {moving} moving"
+        ));
     }
     if chosen.len() == 1 && !output.is_json() {
-        rows.iter_mut().filter_map(Value::as_object_mut).for_each(|row| drop(row.shift_remove("resource")));
+        rows.iter_mut()
+            .filter_map(Value::as_object_mut)
+            .for_each(|row| drop(row.shift_remove("resource")));
     }
     show_rows(output, rows)?;
     totals.iter().for_each(|text| output.remark(text));
@@ -133,7 +143,8 @@ pub(super) async fn route(globals: &Globals, args: Route) -> Outcome {
     };
     check_partition(&resource, partition, count)?;
     let Some(owner) = state.owner_of(&resource, partition) else {
-        let next = format!("`quorate part why {}/{resource} {partition}` says why", target.name.group);
+        let next =
+            format!("`quorate part why {}/{resource} {partition}` says why", target.name.group);
         return Err(not_found(format!("partition {partition} of {resource} has no owner; {next}")));
     };
     let meta = owner.member.meta.as_ref().map(|meta| meta.to_value());
@@ -177,7 +188,12 @@ pub(super) async fn describe(globals: &Globals, args: Describe) -> Outcome {
     let plans: Vec<Value> = info.plans.iter().map(|plan| plan_row(output, plan)).collect();
     if output.is_json() {
         let mut all = group;
-        for (name, rows) in [("resources", resources), ("members", members), ("problems", problems), ("plans", plans)] {
+        for (name, rows) in [
+            ("resources", resources),
+            ("members", members),
+            ("problems", problems),
+            ("plans", plans),
+        ] {
             all[name] = rows.into();
         }
         return output.show(&all);
@@ -203,18 +219,24 @@ pub(super) async fn describe(globals: &Globals, args: Describe) -> Outcome {
 /// Returns why the cluster's leader can't make a plan for the group, if its status says so.
 pub(super) async fn plan_failure(globals: &Globals, target: &Target) -> Option<String> {
     // The rest of the answer is useful without the status, so errors are ignored.
-    let status = admin::connect(globals).await.ok()?.status(v1::StatusRequest {}).await.ok()?.into_inner();
+    let status =
+        admin::connect(globals).await.ok()?.status(v1::StatusRequest {}).await.ok()?.into_inner();
     let beginning = no_plan_warning(target.instance.name(), &target.name.group);
     status.warnings.iter().find_map(|warning| warning.strip_prefix(&beginning)).map(str::to_owned)
 }
 
-async fn resource_rows(assignment: &Assignment, target: &Target, state: &TableState) -> Outcome<Vec<Value>> {
+async fn resource_rows(
+    assignment: &Assignment,
+    target: &Target,
+    state: &TableState,
+) -> Outcome<Vec<Value>> {
     let mut rows = Vec::new();
     for name in chosen(target, state)? {
         let info: ResourceInfo = assignment.resource(&name).await?;
         let Some(stored) = state.resource(&name) else { continue };
         let Counts { partitions, owned, moving } = Counts::of(stored);
-        let states: Vec<String> = info.states.iter().map(|(name, count)| format!("{name}={count}")).collect();
+        let states: Vec<String> =
+            info.states.iter().map(|(name, count)| format!("{name}={count}")).collect();
         rows.push(json!({
             "resource": name,
             "partitions": info.partitions,

@@ -1,7 +1,8 @@
-//! `part simulate`: shows the effect of restarts, failures and new members on a group, without a cluster.
+//! `part simulate`: shows the effect of restarts, failures and new members on a group, without a
+//! cluster.
 //!
-//! It uses the same planner as clusters do. Time isn't simulated, because the duration of a move depends on the
-//! application.
+//! It uses the same planner as clusters do. Time isn't simulated, because the duration of a move
+//! depends on the application.
 
 use std::path::PathBuf;
 
@@ -20,7 +21,8 @@ use crate::{
 /// Arguments of `simulate`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Simulate {
-    /// The scenario, a TOML file; - reads standard input. docs/recipes/assignment-cli.md has the format.
+    /// The scenario, a TOML file; - reads standard input. docs/recipes/assignment-cli.md has the
+    /// format.
     scenario: PathBuf,
 }
 
@@ -37,7 +39,10 @@ fn row(stage: &Stage, event: &str, outcomes: &[Result]) -> Value {
         let text = |violation: &planner::Violation| {
             let planner::Violation { resource, rule, partitions, wanted, available } = violation;
             let name = stage.resource_name(*resource);
-            format!("{name}: {} ({partitions} partitions, wanted {wanted}, available {available})", rule.name())
+            format!(
+                "{name}: {} ({partitions} partitions, wanted {wanted}, available {available})",
+                rule.name()
+            )
         };
         last.violations.iter().map(text).collect()
     });
@@ -65,7 +70,11 @@ pub(super) fn run(globals: &Globals, args: Simulate) -> Outcome {
         _ => std::fs::read_to_string(&path),
     };
     let text = text.map_err(|error| {
-        let exit = if error.kind() == std::io::ErrorKind::NotFound { Exit::NotFound } else { Exit::Failed };
+        let exit = if error.kind() == std::io::ErrorKind::NotFound {
+            Exit::NotFound
+        } else {
+            Exit::Failed
+        };
         Failure::new(exit, format!("{}: {error}", path.display()))
     })?;
     let wrong = |why: String| Failure::usage(format!("{}: {why}", path.display()));

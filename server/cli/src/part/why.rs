@@ -1,7 +1,8 @@
-//! `part why` and `part stoppable`: explain why a partition is where it is, and what happens if a member stops.
+//! `part why` and `part stoppable`: explain why a partition is where it is, and what happens if a
+//! member stops.
 //!
-//! Both are calculated in this process from the current state of the group. Not here: earlier plans. `part describe`
-//! lists the latest.
+//! Both are calculated in this process from the current state of the group. Not here: earlier
+//! plans. `part describe` lists the latest.
 
 use quorate_client::recipes::assignment::{
     TableState,
@@ -44,15 +45,18 @@ pub(super) async fn why(globals: &Globals, args: WhyArgs) -> Outcome {
     let client = connect::reader(globals).await?;
     let state = target.group(&client).read_for_planning().await?;
     let resource = target.resource(&resources(&state))?;
-    let stored = state.resource(&resource).ok_or_else(|| not_found(format!("{resource} was deleted")))?;
+    let stored =
+        state.resource(&resource).ok_or_else(|| not_found(format!("{resource} was deleted")))?;
     check_partition(&resource, partition, stored.settings.partitions)?;
     let explained = partitions::explanation(&state, &resource, partition);
-    let mut all = explained.ok_or_else(|| not_found(format!("{resource} has no partition {partition}")))?;
+    let mut all =
+        explained.ok_or_else(|| not_found(format!("{resource} has no partition {partition}")))?;
     all["no_plan"] = plan_failure(globals, &target).await.into();
     if output.is_json() {
         return output.show(&all);
     }
-    let tables = ["members", "others"].map(|name| remove(&mut all, name).as_array().cloned().unwrap_or_default());
+    let tables = ["members", "others"]
+        .map(|name| remove(&mut all, name).as_array().cloned().unwrap_or_default());
     for name in ["held_back", "no_plan"] {
         if all[name].is_null() {
             remove(&mut all, name);
@@ -76,10 +80,14 @@ fn present(state: &TableState) -> Problem {
     let mut problem = state.snapshot.problem();
     for (resource, stored) in problem.resources.iter_mut().zip(&state.snapshot.resources) {
         let replicas = usize::from(resource.replicas);
-        for (places, entry) in resource.owners.chunks_exact_mut(replicas.max(1)).zip(stored.partitions()) {
+        for (places, entry) in
+            resource.owners.chunks_exact_mut(replicas.max(1)).zip(stored.partitions())
+        {
             if entry.holders().iter().any(|holder| *holder != NOBODY) {
-                // A follower that has replaced another one is in the spare place, behind an empty one.
-                let mut holders = entry.holders().iter().copied().filter(|holder| *holder != NOBODY);
+                // A follower that has replaced another one is in the spare place, behind an empty
+                // one.
+                let mut holders =
+                    entry.holders().iter().copied().filter(|holder| *holder != NOBODY);
                 places.fill_with(|| holders.next().unwrap_or(NOBODY));
             }
         }
@@ -94,15 +102,20 @@ pub(super) async fn stoppable(globals: &Globals, args: StoppableArgs) -> Outcome
     let state = target.group(&client).read_for_planning().await?;
     let group = &target.name.group;
     let known = state.members.values().find(|known| known.id == member);
-    let known = known.ok_or_else(|| not_found(format!("the group `{group}` has no member `{member}`")))?;
+    let known =
+        known.ok_or_else(|| not_found(format!("the group `{group}` has no member `{member}`")))?;
     let result = planner::stoppable(&present(&state), known.number);
-    let count = |affected: &[Affected]| affected.iter().map(|affected| affected.partitions).sum::<u32>();
+    let count =
+        |affected: &[Affected]| affected.iter().map(|affected| affected.partitions).sum::<u32>();
     let rows = |affected: &[Affected]| -> Vec<Value> {
         let row = |part: &Affected| json!({"resource": state.name_of(part.resource), "partitions": part.partitions});
         affected.iter().map(row).collect()
     };
-    let problems: Vec<Value> =
-        result.violations.iter().map(|violation| partitions::violation(&state, violation)).collect();
+    let problems: Vec<Value> = result
+        .violations
+        .iter()
+        .map(|violation| partitions::violation(&state, violation))
+        .collect();
     let unavailable = count(&result.unavailable);
     let reduced = count(&result.reduced);
     if output.is_json() {

@@ -1,8 +1,8 @@
 //! `Exchange`: sends orders to a worker's standard input, and reads what the worker writes.
 //!
-//! Orders are JSON lines with the client's type [`Order`]. If a line of the worker confirms an order, it is consumed.
-//! All other lines are passed on, byte for byte. If the worker or the reader of its output is slow, nothing is read in
-//! advance.
+//! Orders are JSON lines with the client's type [`Order`]. If a line of the worker confirms an
+//! order, it is consumed. All other lines are passed on, byte for byte. If the worker or the reader
+//! of its output is slow, nothing is read in advance.
 //!
 //! | line | confirms |
 //! |---|---|
@@ -29,15 +29,15 @@ use crate::output::Output;
 /// Longer lines aren't parsed as confirmations, and are passed on in pieces.
 const LINE_MAX_BYTES: usize = 64 * 1024;
 
-/// Maximum number of unconfirmed orders of one partition to remember for the short form. Further ones need the long
-/// form.
+/// Maximum number of unconfirmed orders of one partition to remember for the short form. Further
+/// ones need the long form.
 const OPEN_MAX: usize = 16;
 
 /// Pause before a confirmation is repeated that didn't reach the cluster.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// Time limit for reading the rest of the output after the worker has exited. It is available at once, except on a busy
-/// machine.
+/// Time limit for reading the rest of the output after the worker has exited. It is available at
+/// once, except on a busy machine.
 const FINAL_OUTPUT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How orders are confirmed.
@@ -95,7 +95,8 @@ impl Open {
         let (partition, resource) = match confirmation {
             Confirmation::Order(order) => {
                 if let Some(orders) = self.0.get_mut(&(order.partition, order.resource.clone())) {
-                    let same = |known: &Order| known.kind == order.kind && known.epoch == order.epoch;
+                    let same =
+                        |known: &Order| known.kind == order.kind && known.epoch == order.epoch;
                     let done = orders.iter().position(same).map_or(0, |at| at + 1);
                     orders.drain(..done);
                 }
@@ -105,14 +106,20 @@ impl Open {
         };
         let is_meant = |name: &String| resource.as_ref().is_none_or(|named| named == name);
         let range = (partition, String::new())..(partition.saturating_add(1), String::new());
-        let open = self.0.range_mut(range).filter(|((_, name), orders)| !orders.is_empty() && is_meant(name));
+        let open = self
+            .0
+            .range_mut(range)
+            .filter(|((_, name), orders)| !orders.is_empty() && is_meant(name));
         let mut open: Vec<_> = open.collect();
         match &mut open[..] {
             [] => Err(format!("no order for partition {partition} waits for a confirmation")),
             [(_, orders)] => orders.pop_front().ok_or_else(String::new),
             several => {
                 let names: Vec<&str> = several.iter().map(|((_, name), _)| name.as_str()).collect();
-                Err(format!("partition {partition} is one of {}: add \"resource\"", names.join(" and ")))
+                Err(format!(
+                    "partition {partition} is one of {}: add \"resource\"",
+                    names.join(" and ")
+                ))
             }
         }
     }
@@ -141,7 +148,13 @@ pub(super) struct Exchange<I, O, P> {
 }
 
 impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, P: AsyncWrite + Unpin> Exchange<I, O, P> {
-    pub(super) fn new(output: Output, confirm: Confirm, orders: I, lines: Option<O>, through: Option<P>) -> Self {
+    pub(super) fn new(
+        output: Output,
+        confirm: Confirm,
+        orders: I,
+        lines: Option<O>,
+        through: Option<P>,
+    ) -> Self {
         Self {
             output,
             confirm,
@@ -157,8 +170,8 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, P: AsyncWrite + Unpin> Exchang
         }
     }
 
-    /// Runs until the membership is lost, the client is closed, or the worker has closed both its input and its output.
-    /// Dropping the future cancels a confirmation that is being sent.
+    /// Runs until the membership is lost, the client is closed, or the worker has closed both its
+    /// input and its output. Dropping the future cancels a confirmation that is being sent.
     pub(super) async fn run(&mut self, membership: &Membership) {
         loop {
             if !self.confirmed.is_empty() {
@@ -193,15 +206,16 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, P: AsyncWrite + Unpin> Exchang
         }
     }
 
-    /// Passes on what the worker wrote until it exited. Child processes that are still running may keep its output
-    /// open; this doesn't wait for them.
+    /// Passes on what the worker wrote until it exited. Child processes that are still running may
+    /// keep its output open; this doesn't wait for them.
     pub(super) async fn finish(&mut self) {
         loop {
             pass(&mut self.through, &mut self.passing).await;
             if self.lines.is_none() {
                 break;
             }
-            let more = timeout(FINAL_OUTPUT_TIMEOUT, read(&mut self.lines, &mut self.partial)).await;
+            let more =
+                timeout(FINAL_OUTPUT_TIMEOUT, read(&mut self.lines, &mut self.partial)).await;
             self.take_lines(more.unwrap_or(false));
         }
         if let Some(through) = &mut self.through {
@@ -238,15 +252,20 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, P: AsyncWrite + Unpin> Exchang
                 Ok(order) => self.confirmed.push(order),
                 Err(why) => {
                     let line = String::from_utf8_lossy(line);
-                    self.output.remark(&format!("quorate: the worker wrote {}: {why}", line.trim_end()));
+                    self.output
+                        .remark(&format!("quorate: the worker wrote {}: {why}", line.trim_end()));
                 }
             },
         }
     }
 }
 
-/// Writes the rest of an order's line. Returns `false` if the worker has closed its input and gets no more orders.
-async fn hand(orders: &mut Option<impl AsyncWrite + Unpin>, handing: &mut Option<(Order, Vec<u8>)>) -> bool {
+/// Writes the rest of an order's line. Returns `false` if the worker has closed its input and gets
+/// no more orders.
+async fn hand(
+    orders: &mut Option<impl AsyncWrite + Unpin>,
+    handing: &mut Option<(Order, Vec<u8>)>,
+) -> bool {
     let (Some(to), Some((_, line))) = (&mut *orders, handing) else { return false };
     while !line.is_empty() {
         match to.write(line).await {
@@ -290,7 +309,10 @@ async fn confirm(output: Output, membership: &Membership, orders: &[Order]) -> b
             Ok(_) => return true,
             Err(_) if membership.guard().is_lost() => return false,
             Err(error) if error.retry() == Retry::Never || error.code() == Code::ClientClosed => {
-                output.remark(&format!("quorate: {} orders are not confirmed: {error}", orders.len()));
+                output.remark(&format!(
+                    "quorate: {} orders are not confirmed: {error}",
+                    orders.len()
+                ));
                 return true;
             }
             Err(_) => sleep(RETRY_PAUSE).await,
@@ -305,7 +327,14 @@ mod tests {
     use super::*;
 
     fn order(kind: OrderKind, resource: &str, partition: u32, epoch: u64) -> Order {
-        Order { kind, resource: resource.into(), partition, epoch: Zxid(epoch), state: String::new(), leader: None }
+        Order {
+            kind,
+            resource: resource.into(),
+            partition,
+            epoch: Zxid(epoch),
+            state: String::new(),
+            leader: None,
+        }
     }
 
     fn short(confirm: u32, resource: Option<&str>) -> Confirmation {
@@ -318,7 +347,15 @@ mod tests {
         let line = serde_json::to_vec(&release).expect("serializable");
         assert_eq!(Line::read(&line), Line::Confirms(Confirmation::Order(release)));
         assert_eq!(Line::read(b" {\"confirm\":17}\r\n"), Line::Confirms(short(17, None)));
-        for other in ["", "17", "{\"order\":\"x\"}", "{\"confirm\":-1}", "{", "[{\"confirm\":17}]", "\u{fffd}{"] {
+        for other in [
+            "",
+            "17",
+            "{\"order\":\"x\"}",
+            "{\"confirm\":-1}",
+            "{",
+            "[{\"confirm\":17}]",
+            "\u{fffd}{",
+        ] {
             assert_eq!(Line::read(other.as_bytes()), Line::Other, "{other}");
         }
     }

@@ -1,4 +1,5 @@
-//! `barrier`: lets processes wait for each other, with barriers, double barriers, gates and latches.
+//! `barrier`: lets processes wait for each other, with barriers, double barriers, gates and
+//! latches.
 
 use std::{ffi::OsString, time::Duration};
 
@@ -9,13 +10,16 @@ use quorate_client::{
 };
 use tokio::time::Instant;
 
-use super::{Instance, Session, Signals, child, names, run_while_held, time_left, unless_interrupted, waited};
+use super::{
+    Instance, Session, Signals, child, names, run_while_held, time_left, unless_interrupted, waited,
+};
 use crate::{Globals, connect, exit::Outcome};
 
 /// Commands of `barrier`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Commands {
-    /// Wait until a number of processes are waiting here, then continue together. Exit code 1: not within --timeout.
+    /// Wait until a number of processes are waiting here, then continue together. Exit code 1: not
+    /// within --timeout.
     ///
     /// Example: quorate barrier wait ready --parties 3
     Wait {
@@ -28,7 +32,8 @@ pub enum Commands {
         #[command(flatten)]
         session: Session,
     },
-    /// Wait for the other processes, run a command together with them, and wait until all have finished.
+    /// Wait for the other processes, run a command together with them, and wait until all have
+    /// finished.
     ///
     /// Environment, signals and exit codes are those of `quorate lock run`.
     ///
@@ -141,15 +146,17 @@ pub enum LatchCommands {
 
 /// Runs a `barrier` command.
 ///
-/// Errors: Conflict if other processes wait for a different number, the gate is closed, or the latch isn't at 0;
-/// NotFound; Failed if the time is over.
+/// Errors: Conflict if other processes wait for a different number, the gate is closed, or the
+/// latch isn't at 0; NotFound; Failed if the time is over.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     match command {
         Commands::Wait { key, parties, session } => {
             wait(globals, &key, &session, async |barrier| barrier.wait(parties).await).await
         }
-        Commands::Pass { key, session } => wait(globals, &key, &session, async |barrier| barrier.pass().await).await,
+        Commands::Pass { key, session } => {
+            wait(globals, &key, &session, async |barrier| barrier.pass().await).await
+        }
         Commands::Latch(LatchCommands::Wait { key, session }) => {
             wait(globals, &key, &session, async |barrier| barrier.wait_for_latch().await).await
         }
@@ -157,16 +164,21 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let since = Instant::now();
             let mut signals = Signals::install()?;
             let client = session.connect(globals, &mut signals).await?;
-            let barrier = limited(client.barrier(&key).on(session.name("barrier")), time_left(globals, since));
+            let barrier = limited(
+                client.barrier(&key).on(session.name("barrier")),
+                time_left(globals, since),
+            );
             let enter = async { waited(barrier.enter(parties).await, globals, &key, NEXT) };
             let guard = unless_interrupted(&client, &mut signals, enter).await?;
-            run_while_held(globals, &client, signals, &key, guard, child::Command::new(&command)).await
+            run_while_held(globals, &client, signals, &key, guard, child::Command::new(&command))
+                .await
         }
         Commands::Close { key, instance } => {
             write(globals, &key, &instance, async |barrier| barrier.close(false).await).await
         }
         Commands::Open { key, instance } => {
-            let opened = write(globals, &key, &instance, async |barrier| barrier.open().await).await?;
+            let opened =
+                write(globals, &key, &instance, async |barrier| barrier.open().await).await?;
             if !opened {
                 output.remark(&format!("{key} was open"));
             }
@@ -176,8 +188,14 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             write(globals, &key, &instance, async |barrier| barrier.set_latch(count).await).await
         }
         Commands::Latch(LatchCommands::Down { key, by, instance }) => {
-            let count = write(globals, &key, &instance, async |barrier| barrier.count_down(by).await).await?;
-            if output.is_json() { output.show(&json!({"count": count})) } else { output.line(&count.to_string()) }
+            let count =
+                write(globals, &key, &instance, async |barrier| barrier.count_down(by).await)
+                    .await?;
+            if output.is_json() {
+                output.show(&json!({"count": count}))
+            } else {
+                output.line(&count.to_string())
+            }
         }
         Commands::Ls { instance } => {
             let kinds = [("w", "barrier"), ("d", "double barrier"), ("g", "gate"), ("l", "latch")];
@@ -186,8 +204,9 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         Commands::Show { key, instance } => {
             let client = connect::reader(globals).await?;
             let state = client.barrier(&key).on(instance.name("barrier")).state().await?;
-            let meeting =
-                state.rendez_vous.map(|meeting| json!({"waiting": meeting.waiting, "parties": meeting.parties}));
+            let meeting = state
+                .rendez_vous
+                .map(|meeting| json!({"waiting": meeting.waiting, "parties": meeting.parties}));
             let double = state.double.map(|double| {
                 json!({
                     "entering": double.entering,
@@ -219,7 +238,8 @@ async fn wait(
     let since = Instant::now();
     let mut signals = Signals::install()?;
     let client = session.connect(globals, &mut signals).await?;
-    let barrier = limited(client.barrier(key).on(session.name("barrier")), time_left(globals, since));
+    let barrier =
+        limited(client.barrier(key).on(session.name("barrier")), time_left(globals, since));
     let waiting = async { waited(what(&barrier).await, globals, key, NEXT) };
     unless_interrupted(&client, &mut signals, waiting).await?;
     client.close().await;

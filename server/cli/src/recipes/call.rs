@@ -38,9 +38,11 @@ pub struct QueryArgs {
     local: bool,
 }
 
-/// Calls a method. The session ends with this command, which releases everything that the call has acquired.
+/// Calls a method. The session ends with this command, which releases everything that the call has
+/// acquired.
 ///
-/// Errors: NotFound for an unknown instance; those of the recipe. Exit code 1: no answer within --timeout.
+/// Errors: NotFound for an unknown instance; those of the recipe. Exit code 1: no answer within
+/// --timeout.
 pub async fn call(globals: &Globals, args: CallArgs) -> Outcome {
     let input = input(args.args)?;
     let client = connect::writer(globals).await?;
@@ -88,7 +90,9 @@ fn show(globals: &Globals, called: &Called) -> Outcome {
     }
     // Text gets a newline in pipes, too, so that each answer has its own line.
     match std::str::from_utf8(&called.reply) {
-        Ok(reply) if !reply.is_empty() && !reply.ends_with('\n') => output.data(format!("{reply}\n").as_bytes()),
+        Ok(reply) if !reply.is_empty() && !reply.ends_with('\n') => {
+            output.data(format!("{reply}\n").as_bytes())
+        }
         _ => output.data(&called.reply),
     }
 }

@@ -1,15 +1,18 @@
-//! Runs a command while something is held, such as a lock. The command gets the fencing token, a warning when the lock
-//! is about to be lost, and has exited before another client can have it.
+//! Runs a command while something is held, such as a lock. The command gets the fencing token, a
+//! warning when the lock is about to be lost, and has exited before another client can have it.
 //!
-//! The command has its own process group, and what is held is released only after all processes of the group have
-//! exited. Signals to this process are passed on to the group. The group gets SIGTERM when what is held is about to be
-//! lost (no ping was confirmed for two thirds of the session timeout) or was taken away. SIGKILL follows before the
-//! cluster can have granted it to another client: a tenth of the timeout before the deadline, or, if it was taken away,
-//! a third of the timeout after the SIGTERM. Between this process and the command there is a third one, the keeper
-//! (`keeper.rs`). It knows the deadline, too, and kills the group itself if this process is stopped, frozen or killed.
+//! The command has its own process group, and what is held is released only after all processes of
+//! the group have exited. Signals to this process are passed on to the group. The group gets
+//! SIGTERM when what is held is about to be lost (no ping was confirmed for two thirds of the
+//! session timeout) or was taken away. SIGKILL follows before the cluster can have granted it to
+//! another client: a tenth of the timeout before the deadline, or, if it was taken away, a third of
+//! the timeout after the SIGTERM. Between this process and the command there is a third one, the
+//! keeper (`keeper.rs`). It knows the deadline, too, and kills the group itself if this process is
+//! stopped, frozen or killed.
 //!
-//! The exit code is that of the first process of the group: its own, 128 and the signal's number if a signal killed it,
-//! 126 if it can't be executed, 127 if it doesn't exist. Not here: processes that leave the group.
+//! The exit code is that of the first process of the group: its own, 128 and the signal's number if
+//! a signal killed it, 126 if it can't be executed, 127 if it doesn't exist. Not here: processes
+//! that leave the group.
 
 use std::{
     ffi::OsString,
@@ -86,7 +89,8 @@ pub(super) struct Ended {
     pub(super) stop: bool,
 }
 
-/// Runs a command until no process of its group is running any more. It is killed if what is held is lost.
+/// Runs a command until no process of its group is running any more. It is killed if what is held
+/// is lost.
 ///
 /// Errors: Failed if no process can be started.
 pub(super) async fn run(
@@ -101,7 +105,11 @@ pub(super) async fn run(
     let mut child = tokio::process::Command::new(std::env::current_exe()?);
     child.arg(KEEPER).arg("--").args(&command.arguments).envs(command.variables);
     child.env(control::VARIABLE, listener.name());
-    child.process_group(0).stdin(if command.input.is_some() { Stdio::piped() } else { Stdio::inherit() });
+    child.process_group(0).stdin(if command.input.is_some() {
+        Stdio::piped()
+    } else {
+        Stdio::inherit()
+    });
     let mut child = child.spawn().map_err(failed)?;
     // Taken out, because waiting for the process would close it.
     let pipe = child.stdin.take();
@@ -131,7 +139,10 @@ pub(super) async fn run(
     let mut kill = |group: &ProcessGroup| {
         group.send(Signal::KILL);
         if !std::mem::replace(&mut killed, true) {
-            globals.output().remark(&format!("quorate: {what} is lost: {}; the command is killed", reason(lease)));
+            globals.output().remark(&format!(
+                "quorate: {what} is lost: {}; the command is killed",
+                reason(lease)
+            ));
         }
     };
     let status = loop {
@@ -179,8 +190,8 @@ pub(crate) fn reason(lease: &impl Lease) -> String {
     lease.loss().map_or_else(|| "the cluster does not answer".into(), |loss| loss.to_string())
 }
 
-/// Returns the deadline for the keeper: when the command must have exited if the cluster doesn't answer any more.
-/// `warned`: how long ago the command got SIGTERM.
+/// Returns the deadline for the keeper: when the command must have exited if the cluster doesn't
+/// answer any more. `warned`: how long ago the command got SIGTERM.
 pub(crate) fn deadline_ms(lease: &impl Lease, warned: Option<Duration>) -> u64 {
     let time_left = u64::try_from(time_to_kill(lease, warned).as_millis()).unwrap_or(u64::MAX);
     now_ms().saturating_add(time_left)

@@ -1,9 +1,10 @@
-//! The connection between a `quorate` process that runs a command (below: the parent) and the keeper of that command.
+//! The connection between a `quorate` process that runs a command (below: the parent) and the
+//! keeper of that command.
 //!
-//! The parent sends the time by which the command must have exited. The keeper sends the command's process group, and
-//! at the end how the command ended. When the parent exits for any reason, the connection closes. It is a Unix socket
-//! with an abstract name and not an inherited descriptor, because the command would inherit that, too. All messages are
-//! numbers of 64 bits.
+//! The parent sends the time by which the command must have exited. The keeper sends the command's
+//! process group, and at the end how the command ended. When the parent exits for any reason, the
+//! connection closes. It is a Unix socket with an abstract name and not an inherited descriptor,
+//! because the command would inherit that, too. All messages are numbers of 64 bits.
 
 use std::{
     io,
@@ -24,15 +25,15 @@ use super::process_group;
 /// The environment variable with the name of the socket.
 pub(crate) const VARIABLE: &str = "QUORATE_KEEPER";
 
-/// The environment variable of the command that has the same value. It identifies the command's processes if the keeper
-/// was killed before it could send their group.
+/// The environment variable of the command that has the same value. It identifies the command's
+/// processes if the keeper was killed before it could send their group.
 pub(super) const COMMAND_VARIABLE: &str = "QUORATE_COMMAND_ID";
 
 /// Number of commands that this process has started.
 static COMMANDS: AtomicU64 = AtomicU64::new(0);
 
-/// Smallest change of a deadline that is sent, in ms. Deadlines vary by a few ms, because they are calculated from two
-/// readings of a clock.
+/// Smallest change of a deadline that is sent, in ms. Deadlines vary by a few ms, because they are
+/// calculated from two readings of a clock.
 const JITTER_MS: u64 = 10;
 
 /// Returns the time since boot in ms, including the time that the machine was suspended.
@@ -69,7 +70,8 @@ impl Listener {
         &self.name
     }
 
-    /// Waits for the keeper. Abstract names have no permissions, so connections of any other process are closed.
+    /// Waits for the keeper. Abstract names have no permissions, so connections of any other
+    /// process are closed.
     pub(crate) async fn accept(self, keeper: Pid) -> io::Result<ToKeeper> {
         loop {
             let (stream, _) = self.listener.accept().await?;
@@ -99,8 +101,8 @@ impl ToKeeper {
         }
     }
 
-    /// Returns the command's process group; `None` if the keeper has exited before it could send it. In that case the
-    /// command may have been started, and then this kills it.
+    /// Returns the command's process group; `None` if the keeper has exited before it could send
+    /// it. In that case the command may have been started, and then this kills it.
     pub(crate) async fn group(&mut self) -> Option<Pid> {
         if let Ok(group) = self.stream.read_u64().await {
             return Pid::from_raw(i32::try_from(group).ok()?);
@@ -157,7 +159,9 @@ impl ToParent {
     }
 
     pub(super) async fn ended(&mut self, end: End) -> io::Result<()> {
-        self.writer.write_u64(u64::from(end.status.cast_unsigned()) | u64::from(end.interrupted) << 32).await
+        self.writer
+            .write_u64(u64::from(end.status.cast_unsigned()) | u64::from(end.interrupted) << 32)
+            .await
     }
 }
 
@@ -198,7 +202,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_command_of_which_the_keeper_told_nothing_is_killed() {
-        // Each `env` starts the next program in the same process, so that searches often meet it during `execve`.
+        // Each `env` starts the next program in the same process, so that searches often meet it
+        // during `execve`.
         for programs in (0..100).step_by(2) {
             let listener = Listener::bind().expect("a name");
             let name = listener.name().to_owned();
@@ -206,12 +211,19 @@ mod tests {
             drop(net::UnixStream::connect_addr(&address).expect("a parent"));
             let mut keeper = listener.accept(rustix::process::getpid()).await.expect("a keeper");
             let mut command = std::process::Command::new("env");
-            command.args(std::iter::repeat_n("env", programs)).args(["sleep", "600"]).env(COMMAND_VARIABLE, &name);
+            command
+                .args(std::iter::repeat_n("env", programs))
+                .args(["sleep", "600"])
+                .env(COMMAND_VARIABLE, &name);
             let mut command = command.spawn().expect("it runs");
             assert_eq!(keeper.group().await, None);
             // This ends a command that has survived, so that the test fails at once.
             kill_process(Pid::from_child(&command), Signal::TERM).expect("ours");
-            assert_eq!(command.wait().expect("ours").signal(), Some(Signal::KILL.as_raw()), "{programs} programs");
+            assert_eq!(
+                command.wait().expect("ours").signal(),
+                Some(Signal::KILL.as_raw()),
+                "{programs} programs"
+            );
         }
     }
 }

@@ -83,8 +83,8 @@ pub enum Commands {
         #[command(flatten)]
         instance: Instance,
     },
-    /// Take tokens from a bucket, and print how many are left. Exit code 1: there are too few; the message says when to
-    /// try again.
+    /// Take tokens from a bucket, and print how many are left. Exit code 1: there are too few; the
+    /// message says when to try again.
     ///
     /// Example: quorate counter take api --capacity 100 --refill 10 --per 1s
     Take {
@@ -183,8 +183,8 @@ pub enum ValueCommands {
 
 /// Runs a `counter` command.
 ///
-/// Errors: NotFound; Conflict if the current value isn't the expected one; Failed for a sum out of bounds, or too few
-/// tokens.
+/// Errors: NotFound; Conflict if the current value isn't the expected one; Failed for a sum out of
+/// bounds, or too few tokens.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     let print = |field: &str, value: Value| {
@@ -196,7 +196,9 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     };
     match command {
         Commands::Add { key, delta, min, max, instance } => {
-            let sum = write(globals, async |client| number(client, &key, &instance).add_within(delta, min, max).await);
+            let sum = write(globals, async |client| {
+                number(client, &key, &instance).add_within(delta, min, max).await
+            });
             print("value", sum.await?.into())
         }
         Commands::Get { key, instance } => {
@@ -228,11 +230,17 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
         }
         Commands::Take { key, capacity, refill, per, tokens, instance } => {
             let result = write(globals, async |client| {
-                client.bucket(&key, capacity, refill, per).on(instance.name("counter")).take(tokens).await
+                client
+                    .bucket(&key, capacity, refill, per)
+                    .on(instance.name("counter"))
+                    .take(tokens)
+                    .await
             });
             match result.await? {
                 Ok(remaining) => print("left", remaining.into()),
-                Err(wait) => Err(Failure::failed(format!("{key}: too few tokens; try again in {wait:?}"))),
+                Err(wait) => {
+                    Err(Failure::failed(format!("{key}: too few tokens; try again in {wait:?}")))
+                }
             }
         }
         Commands::Ids { key, count, instance } => {
@@ -248,23 +256,34 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             output.show(&ids)
         }
         Commands::Value(ValueCommands::Get { key, form, instance }) => {
-            let found = shared(&connect::reader(globals).await?, &key, &instance).get_as::<Payload>().await?;
+            let found = shared(&connect::reader(globals).await?, &key, &instance)
+                .get_as::<Payload>()
+                .await?;
             match found.value {
-                Some(value) if output.is_json() => output
-                    .show(&Row::new(output).with_payload("value", Some(&value)).with("version", id(found.version))),
+                Some(value) if output.is_json() => output.show(
+                    &Row::new(output)
+                        .with_payload("value", Some(&value))
+                        .with("version", id(found.version)),
+                ),
                 Some(value) => form.print(output, &value),
                 None => Err(not_found(format!("{key}: there is no such value"))),
             }
         }
         Commands::Value(ValueCommands::Set { key, value, json: only_json, version, instance }) => {
-            let new_value =
-                if only_json { values::json(&value)? } else { values::payload(globals, &value, VALUE_MAX_BYTES)? };
-            let version =
-                write(globals, async |client| shared(client, &key, &instance).set(new_value, version).await).await?;
+            let new_value = if only_json {
+                values::json(&value)?
+            } else {
+                values::payload(globals, &value, VALUE_MAX_BYTES)?
+            };
+            let version = write(globals, async |client| {
+                shared(client, &key, &instance).set(new_value, version).await
+            })
+            .await?;
             print("version", id(version))
         }
         Commands::Value(ValueCommands::Rm { key, version, instance }) => {
-            write(globals, async |client| shared(client, &key, &instance).delete(version).await).await
+            write(globals, async |client| shared(client, &key, &instance).delete(version).await)
+                .await
         }
     }
 }
@@ -277,7 +296,10 @@ fn shared(client: &Client, key: &str, instance: &Instance) -> Shared {
     client.shared_value(key).on(instance.name("counter"))
 }
 
-async fn write<T>(globals: &Globals, what: impl AsyncFnOnce(&Client) -> Result<T, Error>) -> Outcome<T> {
+async fn write<T>(
+    globals: &Globals,
+    what: impl AsyncFnOnce(&Client) -> Result<T, Error>,
+) -> Outcome<T> {
     let client = connect::writer(globals).await?;
     let done = what(&client).await;
     client.close().await;

@@ -37,7 +37,8 @@ pub enum Commands {
     Run {
         /// Name of the election.
         key: String,
-        /// Data that other clients see, such as an address: JSON or text; by default the host and process id.
+        /// Data that other clients see, such as an address: JSON or text; by default the host and
+        /// process id.
         #[arg(long)]
         data: Option<OsString>,
         /// Priority, 0 to 999; the highest is elected first.
@@ -104,7 +105,8 @@ pub enum Commands {
 
 /// Runs an `elect` command.
 ///
-/// Errors: NotFound if there is no leader; Conflict if the leader has another token; Failed if not elected in time.
+/// Errors: NotFound if there is no leader; Conflict if the leader has another token; Failed if not
+/// elected in time.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     match command {
@@ -113,7 +115,8 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let since = Instant::now();
             let mut signals = Signals::install()?;
             let client = session.connect(globals, &mut signals).await?;
-            let mut election = client.election(&key).on(session.name("election")).priority(priority);
+            let mut election =
+                client.election(&key).on(session.name("election")).priority(priority);
             if let Some(id) = id {
                 election = election.id(id);
             }
@@ -124,7 +127,8 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let next = "`quorate elect show` names who leads";
             let campaign = async { waited(election.campaign().await, globals, &key, next) };
             let guard = unless_interrupted(&client, &mut signals, campaign).await?;
-            run_while_held(globals, &client, signals, &key, guard, child::Command::new(&command)).await
+            run_while_held(globals, &client, signals, &key, guard, child::Command::new(&command))
+                .await
         }
         Commands::Observe { key, count, instance } => {
             let client = connect::reader(globals).await?;
@@ -137,11 +141,16 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                 };
                 let update = update.ok_or_else(|| Failure::failed("the watch has ended"))??;
                 if output.is_json() {
-                    let row = Row::new(output).with("leader", update.leader.as_ref().map(|leader| led(output, leader)));
+                    let row = Row::new(output)
+                        .with("leader", update.leader.as_ref().map(|leader| led(output, leader)));
                     output.line(&row.with_payload("reason", update.reason.as_ref()).to_line())?;
                 } else {
-                    let why = update.reason.map(|why| format!("  ({})", values::text(&why))).unwrap_or_default();
-                    let who = update.leader.as_ref().map_or_else(|| "nobody leads".into(), described);
+                    let why = update
+                        .reason
+                        .map(|why| format!("  ({})", values::text(&why)))
+                        .unwrap_or_default();
+                    let who =
+                        update.leader.as_ref().map_or_else(|| "nobody leads".into(), described);
                     output.record(&format!("{who}{why}"))?;
                 }
                 remaining = remaining.map(|remaining| remaining - 1);
@@ -156,13 +165,15 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let leader = election.leader_as().await?;
             let candidates = election.candidates_as().await?;
             let candidates = candidates.iter().map(|waiting| candidate(output, waiting));
-            let rows: Vec<Row> = leader.iter().map(|leader| led(output, leader)).chain(candidates).collect();
+            let rows: Vec<Row> =
+                leader.iter().map(|leader| led(output, leader)).chain(candidates).collect();
             output.show(&rows)
         }
         Commands::Resign { key, reason, token, instance } => {
             let reason = values::meta(globals, &reason)?;
             let client = connect::writer(globals).await?;
-            let deposed = election(&client, &key, &instance).depose_as(reason, token.map(Zxid)).await;
+            let deposed =
+                election(&client, &key, &instance).depose_as(reason, token.map(Zxid)).await;
             client.close().await;
             output.show(&led(output, &deposed?))
         }
@@ -186,6 +197,7 @@ fn candidate(output: Output, candidate: &Candidate<Payload>) -> Row {
 }
 
 fn described(leader: &Leader<Payload>) -> String {
-    let data = leader.data.as_ref().map(|data| format!(" {}", values::text(data))).unwrap_or_default();
+    let data =
+        leader.data.as_ref().map(|data| format!(" {}", values::text(data))).unwrap_or_default();
     format!("{} leads{data}  token {}", leader.holder, leader.token)
 }

@@ -14,7 +14,8 @@ use quorate_client::{
 };
 
 use super::{
-    Instance, Session, Signals, child, hold_until_signal, names, run_while_held, unless_interrupted,
+    Instance, Session, Signals, child, hold_until_signal, names, run_while_held,
+    unless_interrupted,
     values::{self, Row},
 };
 use crate::{
@@ -28,8 +29,8 @@ use crate::{
 pub enum Commands {
     /// Join a group until this is interrupted or the given command exits, then leave.
     ///
-    /// Exit code: that of the command, 0 without one; 1 the membership was lost; 4 another session has the id.
-    /// Environment and signals of a command are those of `quorate lock run`.
+    /// Exit code: that of the command, 0 without one; 1 the membership was lost; 4 another session
+    /// has the id. Environment and signals of a command are those of `quorate lock run`.
     ///
     /// Example: quorate group join workers --id w1 --meta '{"zone":"a"}'
     Join {
@@ -110,7 +111,8 @@ pub enum Commands {
 
 /// Runs a `group` command.
 ///
-/// Errors: Conflict if another session has the id; NotFound for an unknown member; Failed if the membership was lost.
+/// Errors: Conflict if another session has the id; NotFound for an unknown member; Failed if the
+/// membership was lost.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     match command {
@@ -135,7 +137,15 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let (guard, returned) = unless_interrupted(&client, &mut signals, join).await?;
             let what = format!("membership of {member} in {group}");
             if !command.is_empty() {
-                return run_while_held(globals, &client, signals, &what, guard, child::Command::new(&command)).await;
+                return run_while_held(
+                    globals,
+                    &client,
+                    signals,
+                    &what,
+                    guard,
+                    child::Command::new(&command),
+                )
+                .await;
             }
             let joined = json!({"group": group, "id": member, "token": id(guard.token().0), "returned": returned});
             if output.is_json() {
@@ -156,13 +166,19 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
                     _ = tokio::signal::ctrl_c() => return Ok(()),
                 };
                 let change = change.ok_or_else(|| Failure::failed("the watch has ended"))??;
-                let line = if output.is_json() { change_row(output, &change).to_line() } else { described(&change) };
+                let line = if output.is_json() {
+                    change_row(output, &change).to_line()
+                } else {
+                    described(&change)
+                };
                 output.record(&line)?;
                 remaining = remaining.map(|remaining| remaining - 1);
             }
             Ok(())
         }
-        Commands::Ls { instance } => names::show_counted(globals, instance.name("group"), "g", "members").await,
+        Commands::Ls { instance } => {
+            names::show_counted(globals, instance.name("group"), "g", "members").await
+        }
         Commands::Show { group, tag, instance } => {
             let group = on(&connect::reader(globals).await?, &group, &instance);
             let members = match tag {
@@ -187,12 +203,16 @@ fn on(client: &Client, group: &str, instance: &Instance) -> Group {
 
 fn row(output: Output, member: &Member<Payload>) -> Row {
     let row = Row::new(output).with("id", &member.id).with("present", member.present);
-    let row = row.with("session", member.session.map(|session| id(session.0))).with("token", id(member.token.0));
+    let row = row
+        .with("session", member.session.map(|session| id(session.0)))
+        .with("token", id(member.token.0));
     row.with("tags", &member.tags).with_payload("meta", member.meta.as_ref())
 }
 
 fn change_row(output: Output, change: &Change<Payload>) -> Row {
-    let event = |event: &str, member| Row::new(output).with("event", event).with("member", row(output, member));
+    let event = |event: &str, member| {
+        Row::new(output).with("event", event).with("member", row(output, member))
+    };
     match change {
         Change::Members(members) => {
             let members: Vec<Row> = members.iter().map(|member| row(output, member)).collect();
@@ -206,7 +226,11 @@ fn change_row(output: Output, change: &Change<Payload>) -> Row {
 
 fn described(change: &Change<Payload>) -> String {
     let member_text = |member: &Member<Payload>| {
-        let meta = member.meta.as_ref().map(|meta| format!("  {}", values::text(meta))).unwrap_or_default();
+        let meta = member
+            .meta
+            .as_ref()
+            .map(|meta| format!("  {}", values::text(meta)))
+            .unwrap_or_default();
         format!("{}{meta}", member.id)
     };
     match change {
@@ -216,6 +240,8 @@ fn described(change: &Change<Payload>) -> String {
         }
         Change::Joined(member) => format!("joined   {}", member_text(member)),
         Change::Updated(member) => format!("updated  {}", member_text(member)),
-        Change::Left(member, reason) => format!("left     {}  ({})", member.id, values::text(reason)),
+        Change::Left(member, reason) => {
+            format!("left     {}  ({})", member.id, values::text(reason))
+        }
     }
 }

@@ -1,16 +1,20 @@
-//! The keeper: the process between a `quorate` process such as `lock run` (below: the parent) and its command.
+//! The keeper: the process between a `quorate` process such as `lock run` (below: the parent) and
+//! its command.
 //!
-//! The parent has the session, so if anything stops or kills the parent, the command must not continue to run. That is
-//! why the keeper is a process in its own group, which signals to the parent or to the command don't reach. Its tasks:
+//! The parent has the session, so if anything stops or kills the parent, the command must not
+//! continue to run. That is why the keeper is a process in its own group, which signals to the
+//! parent or to the command don't reach. Its tasks:
 //!
-//! - It exits when no process of the command's group is running any more, not when the first one exits.
-//! - It kills the whole group when the parent has exited, and at the last deadline that the parent has sent, even if
-//!   the parent is frozen.
-//! - It does the job control that a shell expects. The command has the terminal while it needs it, and then the shell
-//!   gets it back. Ctrl-Z stops the command and the parent together, and so does stopping the parent; when the parent
-//!   continues, the command does, too.
+//! - It exits when no process of the command's group is running any more, not when the first one
+//!   exits.
+//! - It kills the whole group when the parent has exited, and at the last deadline that the parent
+//!   has sent, even if the parent is frozen.
+//! - It does the job control that a shell expects. The command has the terminal while it needs it,
+//!   and then the shell gets it back. Ctrl-Z stops the command and the parent together, and so does
+//!   stopping the parent; when the parent continues, the command does, too.
 //!
-//! Not here: processes that have left the group, as daemons do; signals to the parent, which it passes on itself.
+//! Not here: processes that have left the group, as daemons do; signals to the parent, which it
+//! passes on itself.
 
 use std::{
     ffi::OsString,
@@ -20,7 +24,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, getpgid, getppid, kill_process_group, waitpid};
+use rustix::process::{
+    Pid, Signal, WaitOptions, WaitStatus, getpgid, getppid, kill_process_group, waitpid,
+};
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::{MissedTickBehavior, interval},
@@ -38,7 +44,8 @@ use crate::parent;
 /// How often the keeper checks the deadline, the parent and the processes of the group.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// A job of a shell stops at once. A job without a shell doesn't stop at all, and then the command must continue.
+/// A job of a shell stops at once. A job without a shell doesn't stop at all, and then the command
+/// must continue.
 const STOPS_WITHIN: Duration = Duration::from_millis(500);
 
 /// Arguments of `keeper`.
@@ -60,32 +67,42 @@ pub(crate) fn exit_code(status: ExitStatus) -> u8 {
 ///
 /// Errors: Failed if the parent that started this process has exited; CannotRun, NoCommand.
 pub async fn keep(args: KeeperArgs) -> Outcome {
-    let (program, arguments) = args.command.split_first().ok_or_else(|| Failure::usage("no command"))?;
+    let (program, arguments) =
+        args.command.split_first().ok_or_else(|| Failure::usage("no command"))?;
     let mut command = process::Command::new(program);
     command.args(arguments).env_remove(parent::PARENT_VARIABLE).env_remove(control::VARIABLE);
     // Handled, so that they don't kill the keeper. The command starts with the default handlers.
     let signals = Signals::install()?;
-    let Ok(name) = std::env::var(control::VARIABLE) else { return keep_alone(command, signals).await };
+    let Ok(name) = std::env::var(control::VARIABLE) else {
+        return keep_alone(command, signals).await;
+    };
     command.env(control::COMMAND_VARIABLE, &name);
     let parent = ToParent::connect(&name).await;
-    let parent =
-        parent.map_err(|error| Failure::failed(format!("the process that started this one is gone: {error}")))?;
+    let parent = parent.map_err(|error| {
+        Failure::failed(format!("the process that started this one is gone: {error}"))
+    })?;
     let end = keep_for(parent, command, signals).await?;
     process::exit(exit_code(ExitStatus::from_raw(end.status)).into())
 }
 
 fn started(command: &mut process::Command) -> Outcome<Pid> {
     let child = command.spawn().map_err(|error| {
-        let exit = if error.kind() == io::ErrorKind::NotFound { Exit::NoCommand } else { Exit::CannotRun };
+        let exit =
+            if error.kind() == io::ErrorKind::NotFound { Exit::NoCommand } else { Exit::CannotRun };
         Failure::new(exit, format!("{}: {error}", command.get_program().display()))
     })?;
     let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
     pid.ok_or_else(|| Failure::failed("the command has no process id"))
 }
 
-async fn keep_for(mut connection: ToParent, mut command: process::Command, mut signals: Signals) -> Outcome<End> {
+async fn keep_for(
+    mut connection: ToParent,
+    mut command: process::Command,
+    mut signals: Signals,
+) -> Outcome<End> {
     let mut children = signal(SignalKind::child())?;
-    let parent = getppid().ok_or_else(|| Failure::failed("the process that started this one is gone"))?;
+    let parent =
+        getppid().ok_or_else(|| Failure::failed("the process that started this one is gone"))?;
     let job = getpgid(Some(parent)).map_err(io::Error::from)?;
     let child = started(command.process_group(0))?;
     connection.started(child).await?;
@@ -135,8 +152,8 @@ struct Keeper {
     /// The parent's process group, which a shell sees as its job.
     job: Pid,
     terminal: Option<Terminal>,
-    /// Whether the job has other processes, such as a script or the other end of a pipe; `None` if that wasn't checked
-    /// yet.
+    /// Whether the job has other processes, such as a script or the other end of a pipe; `None` if
+    /// that wasn't checked yet.
     shares_job: Option<bool>,
     /// Whether the command has asked for the terminal.
     wants_terminal: bool,
@@ -189,11 +206,15 @@ impl Keeper {
 
     fn child_ended(&mut self, status: WaitStatus) {
         let had_terminal = self.foreground() == Some(self.group.id());
-        let key = [Signal::INT, Signal::QUIT].into_iter().find(|key| status.terminating_signal() == Some(key.as_raw()));
-        self.end = Some(End { status: status.as_raw(), interrupted: had_terminal && key.is_some() });
+        let key = [Signal::INT, Signal::QUIT]
+            .into_iter()
+            .find(|key| status.terminating_signal() == Some(key.as_raw()));
+        self.end =
+            Some(End { status: status.as_raw(), interrupted: had_terminal && key.is_some() });
         if had_terminal {
             self.set_foreground(self.job);
-            // If all processes were in one group, the key would have reached all of them, and ended a script, too.
+            // If all processes were in one group, the key would have reached all of them, and ended
+            // a script, too.
             if let Some(key) = key.filter(|_| self.shares_job()) {
                 let _ = kill_process_group(self.job, key);
             }
@@ -206,7 +227,8 @@ impl Keeper {
         }
         let foreground = self.foreground();
         let had_terminal = foreground == Some(self.group.id());
-        let needs_terminal = [Signal::TTIN, Signal::TTOU].iter().any(|needs| needs.as_raw() == signal);
+        let needs_terminal =
+            [Signal::TTIN, Signal::TTOU].iter().any(|needs| needs.as_raw() == signal);
         if needs_terminal {
             self.wants_terminal = true;
             if had_terminal || foreground == Some(self.job) {
@@ -224,7 +246,8 @@ impl Keeper {
         self.stopped = Some(Stopped { since: Instant::now(), parent_too: false });
     }
 
-    /// Stops and continues the command together with the parent, and gives it the terminal if it needs it.
+    /// Stops and continues the command together with the parent, and gives it the terminal if it
+    /// needs it.
     fn follow_job(&mut self) {
         let parent_is_stopped = process_group::is_stopped(self.parent);
         match &mut self.stopped {
@@ -245,15 +268,18 @@ impl Keeper {
         self.group.send(Signal::CONT);
     }
 
-    /// Gives the terminal to the command if the job has it. If the job has other processes, they may need the terminal
-    /// as well, so the command gets it only after it has tried to use it.
+    /// Gives the terminal to the command if the job has it. If the job has other processes, they
+    /// may need the terminal as well, so the command gets it only after it has tried to use it.
     fn lend_terminal(&mut self) {
-        let needs_terminal =
-            self.end.is_none() && self.terminal.is_some() && (self.wants_terminal || !self.shares_job());
-        // Checked last: finding the processes of the job takes long enough for Ctrl-Z to give the terminal to the shell.
+        let needs_terminal = self.end.is_none()
+            && self.terminal.is_some()
+            && (self.wants_terminal || !self.shares_job());
+        // Checked last: finding the processes of the job takes long enough for Ctrl-Z to give the
+        // terminal to the shell.
         if needs_terminal && self.foreground() == Some(self.job) {
             self.set_foreground(self.group.id());
-            // If Ctrl-Z has stopped the job in the meantime, the shell may have taken the terminal back before this.
+            // If Ctrl-Z has stopped the job in the meantime, the shell may have taken the terminal
+            // back before this.
             if process_group::is_stopped(self.parent)
                 && let Some(shell) = process_group::starter_of(self.parent, self.job)
             {
@@ -269,14 +295,16 @@ impl Keeper {
     }
 }
 
-/// Runs a command in the keeper's own process group, because no `quorate` process waits for it. If the environment
-/// names a parent process, kills the group when that process has exited.
+/// Runs a command in the keeper's own process group, because no `quorate` process waits for it. If
+/// the environment names a parent process, kills the group when that process has exited.
 async fn keep_alone(mut command: process::Command, mut signals: Signals) -> Outcome {
     parent::signal_on_parent_exit(Signal::TERM)?;
     let child = started(&mut command)?;
     let mut children = signal(SignalKind::child())?;
     loop {
-        if let Some((_, status)) = waitpid(Some(child), WaitOptions::NOHANG).map_err(io::Error::from)? {
+        if let Some((_, status)) =
+            waitpid(Some(child), WaitOptions::NOHANG).map_err(io::Error::from)?
+        {
             process::exit(exit_code(ExitStatus::from_raw(status.as_raw())).into())
         }
         tokio::select! {
@@ -314,7 +342,8 @@ mod tests {
 
     /// Whether the keeper kills a command when its clock shows this time.
     fn kills_at(connection: &ToParent, now_ms: u64) -> bool {
-        let mut command = process::Command::new("sleep").arg("600").process_group(0).spawn().expect("it runs");
+        let mut command =
+            process::Command::new("sleep").arg("600").process_group(0).spawn().expect("it runs");
         let group = ProcessGroup::new(Pid::from_child(&command));
         enforce_deadline(connection, &group, now_ms);
 
@@ -353,6 +382,9 @@ mod tests {
         let waiting = Stopped { since, parent_too: false };
         assert!(!waiting.is_over(since + STOPS_WITHIN));
         assert!(waiting.is_over(since + STOPS_WITHIN + Duration::from_millis(1)));
-        assert!(Stopped { since, parent_too: true }.is_over(since), "the parent was stopped and has continued");
+        assert!(
+            Stopped { since, parent_too: true }.is_over(since),
+            "the parent was stopped and has continued"
+        );
     }
 }

@@ -11,7 +11,8 @@ use quorate_model::Zxid;
 use tokio::time::Instant;
 
 use super::{
-    Instance, Session, Signals, child, names, row, rows, run_while_held, time_left, unless_interrupted,
+    Instance, Session, Signals, child, names, row, rows, run_while_held, time_left,
+    unless_interrupted,
     values::{holder_meta, meta},
     waited,
 };
@@ -22,11 +23,13 @@ use crate::{Globals, connect, exit::Outcome};
 pub enum Commands {
     /// Acquire a lock, run a command, and release the lock.
     ///
-    /// QUORATE_FENCING_TOKEN contains the fencing token. The command gets SIGTERM when the lock is about to be lost,
-    /// and SIGKILL before another client can have it. Exit code: that of the command; 1 not granted within --timeout;
-    /// 126 the command can't be executed, 127 it doesn't exist; 2 to 6 as for all commands.
+    /// QUORATE_FENCING_TOKEN contains the fencing token. The command gets SIGTERM when the lock is
+    /// about to be lost, and SIGKILL before another client can have it. Exit code: that of the
+    /// command; 1 not granted within --timeout; 126 the command can't be executed, 127 it doesn't
+    /// exist; 2 to 6 as for all commands.
     ///
-    /// Example: quorate lock run nightly --timeout 30s -- sh -c 'echo token $QUORATE_FENCING_TOKEN; sleep 5'
+    /// Example: quorate lock run nightly --timeout 30s -- sh -c 'echo token $QUORATE_FENCING_TOKEN;
+    /// sleep 5'
     Run {
         /// Name of the lock.
         key: String,
@@ -36,7 +39,8 @@ pub enum Commands {
         /// Acquire a shared lock, which several clients can hold.
         #[arg(long)]
         shared: bool,
-        /// Description of this holder for other clients: JSON or text; by default its host and process id.
+        /// Description of this holder for other clients: JSON or text; by default its host and
+        /// process id.
         #[arg(long)]
         meta: Option<OsString>,
         /// Session and instance.
@@ -64,7 +68,8 @@ pub enum Commands {
         #[command(flatten)]
         instance: Instance,
     },
-    /// Take a lock from its holders. They are notified with the reason, and their tokens become invalid.
+    /// Take a lock from its holders. They are notified with the reason, and their tokens become
+    /// invalid.
     ///
     /// Example: quorate lock break nightly --reason 'host-1 hangs'
     Break {
@@ -84,7 +89,8 @@ pub enum Commands {
 
 /// Runs a `lock` command.
 ///
-/// Errors: NotFound if no client holds the lock; Conflict for another token; Failed if not granted in time.
+/// Errors: NotFound if no client holds the lock; Conflict for another token; Failed if not granted
+/// in time.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     match command {
@@ -93,7 +99,8 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let since = Instant::now();
             let mut signals = Signals::install()?;
             let client = session.connect(globals, &mut signals).await?;
-            let mut lock = client.lock_all(std::iter::once(key.clone()).chain(also)).on(session.name("lock"));
+            let mut lock =
+                client.lock_all(std::iter::once(key.clone()).chain(also)).on(session.name("lock"));
             lock = lock.meta(meta);
             if shared {
                 lock = lock.shared();
@@ -104,9 +111,12 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let next = "`quorate lock show` names who has it";
             let acquire = async { waited(lock.acquire().await, globals, &key, next) };
             let guard = unless_interrupted(&client, &mut signals, acquire).await?;
-            run_while_held(globals, &client, signals, &key, guard, child::Command::new(&command)).await
+            run_while_held(globals, &client, signals, &key, guard, child::Command::new(&command))
+                .await
         }
-        Commands::Ls { instance } => names::show_counted(globals, instance.name("lock"), KEYS_FOLDER, "clients").await,
+        Commands::Ls { instance } => {
+            names::show_counted(globals, instance.name("lock"), KEYS_FOLDER, "clients").await
+        }
         Commands::Show { key, instance } => {
             let lock = lock(&connect::reader(globals).await?, &key, &instance);
             output.show(&rows(output, &lock.holders_as().await?, &lock.waiters_as().await?))

@@ -1,10 +1,11 @@
 //! The commands of the standard recipes: one file for each recipe, and shared code.
 //!
-//! A command that waits for its turn has no time limit by default, or that of `--timeout` (then exit code 1). `--ttl`
-//! is the timeout of its session: if this process is killed, other clients can continue after that time. In JSON, ids,
-//! sessions and tokens are strings.
+//! A command that waits for its turn has no time limit by default, or that of `--timeout` (then
+//! exit code 1). `--ttl` is the timeout of its session: if this process is killed, other clients
+//! can continue after that time. In JSON, ids, sessions and tokens are strings.
 //!
-//! Not here: what recipes do. See the API in `quorate_client::recipes`, and `docs/recipes` for all details.
+//! Not here: what recipes do. See the API in `quorate_client::recipes`, and `docs/recipes` for all
+//! details.
 
 use std::time::Duration;
 
@@ -48,7 +49,8 @@ use values::Row;
 /// Session settings of commands that hold something.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Session {
-    /// Session timeout, 1s to 5m. If this process is killed, other clients can continue after this time.
+    /// Session timeout, 1s to 5m. If this process is killed, other clients can continue after this
+    /// time.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = session_timeout)]
     ttl: Duration,
     /// Name of the recipe instance; by default that of the recipe.
@@ -84,9 +86,13 @@ impl Session {
 /// Least time limit for connecting.
 const CONNECT_MIN: Duration = Duration::from_secs(1);
 
-/// Connects with a new session. Releasing always has the default time limit, even if `--timeout` is shorter. A signal
-/// exits at once, because nothing is held yet.
-async fn connected(globals: &Globals, set: impl FnOnce(Builder) -> Builder, signals: &mut Signals) -> Outcome<Client> {
+/// Connects with a new session. Releasing always has the default time limit, even if `--timeout` is
+/// shorter. A signal exits at once, because nothing is held yet.
+async fn connected(
+    globals: &Globals,
+    set: impl FnOnce(Builder) -> Builder,
+    signals: &mut Signals,
+) -> Outcome<Client> {
     let builder = set(connect::builder(globals, globals.timeout().max(TIMEOUT_DEFAULT))?);
     // `--timeout 0s` asks for what is available now. Connecting still needs some time.
     let builder = builder.connect_timeout(globals.timeout().max(CONNECT_MIN));
@@ -99,8 +105,8 @@ async fn connected(globals: &Globals, set: impl FnOnce(Builder) -> Builder, sign
 /// Parses a session timeout, and checks the cluster's limits.
 pub(crate) fn session_timeout(text: &str) -> Result<Duration, String> {
     let ttl = duration(text)?;
-    let range =
-        Duration::from_millis(SESSION_TIMEOUT_MIN_MS.into())..=Duration::from_millis(SESSION_TIMEOUT_MAX_MS.into());
+    let range = Duration::from_millis(SESSION_TIMEOUT_MIN_MS.into())
+        ..=Duration::from_millis(SESSION_TIMEOUT_MAX_MS.into());
     if range.contains(&ttl) { Ok(ttl) } else { Err("a session timeout is 1s to 5m".into()) }
 }
 
@@ -121,8 +127,8 @@ fn waited<T>(result: Result<T, Error>, globals: &Globals, what: &str, next: &str
     })
 }
 
-/// Waits for `what` until a signal comes. Then it cancels the request and closes the session, so that this client no
-/// longer waits in any queue.
+/// Waits for `what` until a signal comes. Then it cancels the request and closes the session, so
+/// that this client no longer waits in any queue.
 async fn unless_interrupted<T>(
     client: &Client,
     signals: &mut Signals,

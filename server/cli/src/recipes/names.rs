@@ -1,8 +1,8 @@
 //! `ls` of each recipe: lists the names in use.
 //!
-//! The names are children of znodes of the instance, so listing them doesn't run the recipe. Only recipes can write
-//! there, but all clients with permission to read can list them. Not here: the state behind a name, which `show`
-//! prints.
+//! The names are children of znodes of the instance, so listing them doesn't run the recipe. Only
+//! recipes can write there, but all clients with permission to read can list them. Not here: the
+//! state behind a name, which `show` prints.
 
 use futures::{StreamExt, TryStreamExt, stream};
 use quorate_client::{
@@ -26,27 +26,39 @@ async fn names(client: &Client, instance: &str, folder: &str) -> Outcome<Vec<(St
     let entries: Result<Vec<_>, _> =
         client.children(format!("{root}/{folder}")).with_stat().stream().try_collect().await;
     match entries {
-        Ok(entries) => {
-            Ok(entries.into_iter().map(|entry| (entry.name, entry.stat.unwrap_or_default().num_children)).collect())
-        }
+        Ok(entries) => Ok(entries
+            .into_iter()
+            .map(|entry| (entry.name, entry.stat.unwrap_or_default().num_children))
+            .collect()),
         // The recipe creates this znode together with the first name.
         Err(error) if error.code() == Code::NoNode => match client.exists(&root).await? {
             Some(_) => Ok(Vec::new()),
-            None => Err(not_found(format!("no recipe instance {instance:?}; see `quorate recipe list`"))),
+            None => Err(not_found(format!(
+                "no recipe instance {instance:?}; see `quorate recipe list`"
+            ))),
         },
         Err(error) => Err(error.into()),
     }
 }
 
 /// Lists the names below a znode, with the number of their children in a column `heading`.
-pub(super) async fn show_counted(globals: &Globals, instance: &str, folder: &str, heading: &str) -> Outcome {
+pub(super) async fn show_counted(
+    globals: &Globals,
+    instance: &str,
+    folder: &str,
+    heading: &str,
+) -> Outcome {
     let names = names(&connect::reader(globals).await?, instance, folder).await?;
     let rows = names.into_iter().map(|(key, count)| json!({"key": key, heading: count}));
     globals.output().show(&rows.collect::<Vec<_>>())
 }
 
 /// Lists the names of several kinds.
-pub(super) async fn show_kinds(globals: &Globals, instance: &str, kinds: &[(&str, &str)]) -> Outcome {
+pub(super) async fn show_kinds(
+    globals: &Globals,
+    instance: &str,
+    kinds: &[(&str, &str)],
+) -> Outcome {
     let client = connect::reader(globals).await?;
     let mut rows: Vec<Value> = Vec::new();
     for (folder, kind) in kinds {

@@ -28,8 +28,8 @@ use crate::{
 /// Commands of `queue`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Commands {
-    /// Put an item, and print its id. While the queue is full, this waits without a limit, or for --timeout (then exit
-    /// code 1).
+    /// Put an item, and print its id. While the queue is full, this waits without a limit, or for
+    /// --timeout (then exit code 1).
     ///
     /// Example: quorate queue put jobs hello --priority 5 --delay 10s
     Put {
@@ -53,22 +53,26 @@ pub enum Commands {
         #[command(flatten)]
         instance: Instance,
     },
-    /// Take an item, and run a command with the item on its standard input. Without a command, print the item.
+    /// Take an item, and run a command with the item on its standard input. Without a command,
+    /// print the item.
     ///
-    /// If the command exits with code 0, the item is acknowledged. With any other code the attempt has failed, and the
-    /// item can be taken again after the queue's retry delay. If this process is asked to stop and the command doesn't
-    /// succeed, the attempt doesn't count. While the command runs, the visibility timeout is extended. The
-    /// environment has QUORATE_FENCING_TOKEN, QUORATE_ITEM_ID and QUORATE_ITEM_ATTEMPT. Signals and exit codes are
-    /// those of `quorate lock run`. Exit code 1: nothing to take within --timeout.
+    /// If the command exits with code 0, the item is acknowledged. With any other code the attempt
+    /// has failed, and the item can be taken again after the queue's retry delay. If this process
+    /// is asked to stop and the command doesn't succeed, the attempt doesn't count. While the
+    /// command runs, the visibility timeout is extended. The environment has QUORATE_FENCING_TOKEN,
+    /// QUORATE_ITEM_ID and QUORATE_ITEM_ATTEMPT. Signals and exit codes are those of
+    /// `quorate lock run`. Exit code 1: nothing to take within --timeout.
     ///
     /// Example: quorate queue take jobs --visibility 30s -- ./work.sh
     Take {
         /// Name of the queue.
         key: String,
-        /// Visibility timeout: if this process is killed, the item can be taken again after this time.
+        /// Visibility timeout: if this process is killed, the item can be taken again after this
+        /// time.
         #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
         visibility: Duration,
-        /// Pause after a failed attempt before the item can be taken again, instead of the queue's retry delay.
+        /// Pause after a failed attempt before the item can be taken again, instead of the queue's
+        /// retry delay.
         #[arg(long, value_name = "TIME", value_parser = duration)]
         retry_after: Option<Duration>,
         /// Take items until interrupted, or until there is none within --timeout.
@@ -191,7 +195,11 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     match command {
         Commands::Put { key, data, json: only_json, priority, delay, dedup, instance } => {
-            let data = if only_json { values::json(&data)? } else { values::payload(globals, &data, ITEM_MAX_BYTES)? };
+            let data = if only_json {
+                values::json(&data)?
+            } else {
+                values::payload(globals, &data, ITEM_MAX_BYTES)?
+            };
             let mut item = Item::new(data).priority(priority);
             if let Some(delay) = delay {
                 item = item.delay(delay);
@@ -254,27 +262,42 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             });
             add_if_known(&mut json, "dead_dropped", all.dead_dropped);
 
-            let mut settings = settings_json(&stats.settings, all.retry_delay_ms, all.retry_delay_max_ms);
+            let mut settings =
+                settings_json(&stats.settings, all.retry_delay_ms, all.retry_delay_max_ms);
             if let (Some(json), Some(settings)) = (json.as_object_mut(), settings.as_object_mut()) {
                 json.append(settings);
             }
             output.show(&json)
         }
-        Commands::Configure { key, max, visibility, attempts, dead_max, retry_delay, retry_delay_max, instance } => {
+        Commands::Configure {
+            key,
+            max,
+            visibility,
+            attempts,
+            dead_max,
+            retry_delay,
+            retry_delay_max,
+            instance,
+        } => {
             let configure = Configure { max, visibility, attempts, dead_max };
             let retry_delay = RetryDelay { first: retry_delay, max: retry_delay_max };
-            let change =
-                async |client: &Client| queue(client, &key, &instance).configure_all(configure, retry_delay).await;
+            let change = async |client: &Client| {
+                queue(client, &key, &instance).configure_all(configure, retry_delay).await
+            };
             let all = write(globals, change).await?;
             output.show(&settings_json(&all.basic, all.retry_delay_ms, all.retry_delay_max_ms))
         }
         Commands::Dead(DeadCommands::Ls { key, instance }) => {
-            let letters = queue(&connect::reader(globals).await?, &key, &instance).dead_letters_as::<Payload>().await?;
+            let letters = queue(&connect::reader(globals).await?, &key, &instance)
+                .dead_letters_as::<Payload>()
+                .await?;
             let rows: Vec<_> = letters
                 .iter()
                 .map(|dead| {
                     let row = Row::new(output).with("id", &dead.id).with("priority", dead.priority);
-                    let row = row.with("attempts", dead.attempts).with_payload("reason", Some(&dead.reason));
+                    let row = row
+                        .with("attempts", dead.attempts)
+                        .with_payload("reason", Some(&dead.reason));
                     row.with_payload("data", Some(&dead.data))
                 })
                 .collect();
@@ -303,14 +326,21 @@ fn limited(queue: Queue, time_left: Option<Duration>) -> Queue {
     }
 }
 
-async fn write<T>(globals: &Globals, what: impl AsyncFnOnce(&Client) -> Result<T, Error>) -> Outcome<T> {
+async fn write<T>(
+    globals: &Globals,
+    what: impl AsyncFnOnce(&Client) -> Result<T, Error>,
+) -> Outcome<T> {
     let client = connect::writer(globals).await?;
     let done = what(&client).await;
     client.close().await;
     Ok(done?)
 }
 
-fn settings_json(settings: &Settings, retry_delay_ms: Option<u64>, retry_delay_max_ms: Option<u64>) -> Value {
+fn settings_json(
+    settings: &Settings,
+    retry_delay_ms: Option<u64>,
+    retry_delay_max_ms: Option<u64>,
+) -> Value {
     let mut json = json!({
         "max": settings.max,
         "visibility_ms": settings.visibility_ms,
@@ -333,7 +363,10 @@ fn print(output: Output, form: Form, job: &Job) -> Outcome {
     if !output.is_json() {
         return form.print(output, job.payload());
     }
-    let item = Row::new(output).with("id", job.id()).with("token", id(job.token().0)).with("attempt", job.attempts());
+    let item = Row::new(output)
+        .with("id", job.id())
+        .with("token", id(job.token().0))
+        .with("attempt", job.attempts());
     output.line(&item.with_payload("data", Some(job.payload())).to_line())
 }
 
@@ -353,8 +386,8 @@ impl Lease for JobLease<'_> {
     }
 }
 
-/// Extends the visibility timeout until the future is dropped. An error is ignored, because the item's own deadline
-/// decides when the command has to stop.
+/// Extends the visibility timeout until the future is dropped. An error is ignored, because the
+/// item's own deadline decides when the command has to stop.
 async fn extend(job: &Job, lease_time: Duration) -> Infallible {
     loop {
         tokio::time::sleep(lease_time / 4).await;
@@ -362,7 +395,8 @@ async fn extend(job: &Job, lease_time: Duration) -> Infallible {
     }
 }
 
-/// Runs a command for an item and extends the visibility timeout. Then acknowledges the item or reports the failure.
+/// Runs a command for an item and extends the visibility timeout. Then acknowledges the item or
+/// reports the failure.
 #[allow(clippy::too_many_arguments)] // all of them are arguments of `queue take`
 async fn work(
     globals: &Globals,

@@ -1,4 +1,5 @@
-//! `semaphore`: runs a command while it holds permits, shows holders, and sets the number of permits.
+//! `semaphore`: runs a command while it holds permits, shows holders, and sets the number of
+//! permits.
 
 use std::ffi::OsString;
 
@@ -10,8 +11,8 @@ use quorate_client::{
 use tokio::time::Instant;
 
 use super::{
-    Instance, Session, Signals, child, names, rows, run_while_held, time_left, unless_interrupted, values::holder_meta,
-    waited,
+    Instance, Session, Signals, child, names, rows, run_while_held, time_left, unless_interrupted,
+    values::holder_meta, waited,
 };
 use crate::{Globals, connect, exit::Outcome};
 
@@ -20,9 +21,9 @@ use crate::{Globals, connect, exit::Outcome};
 pub enum Commands {
     /// Acquire permits, run a command, and release them.
     ///
-    /// The first client creates the semaphore, with the number of permits in --limit, or by default as many as it needs
-    /// itself. It exists only while it is in use; `resize` creates a permanent one. Environment, signals and exit codes
-    /// are those of `quorate lock run`.
+    /// The first client creates the semaphore, with the number of permits in --limit, or by default
+    /// as many as it needs itself. It exists only while it is in use; `resize` creates a permanent
+    /// one. Environment, signals and exit codes are those of `quorate lock run`.
     ///
     /// Example: quorate semaphore run gpu --permits 2 --limit 8 -- ./train.sh
     Run {
@@ -34,7 +35,8 @@ pub enum Commands {
         /// Total number of permits. If the semaphore exists with another number, this is refused.
         #[arg(long)]
         limit: Option<u64>,
-        /// Description of this holder for other clients: JSON or text; by default its host and process id.
+        /// Description of this holder for other clients: JSON or text; by default its host and
+        /// process id.
         #[arg(long)]
         meta: Option<OsString>,
         /// Session and instance.
@@ -88,7 +90,8 @@ pub enum Commands {
 
 /// Runs a `semaphore` command.
 ///
-/// Errors: Failed for more permits than there are, or if not granted in time; Conflict for another limit; NotFound.
+/// Errors: Failed for more permits than there are, or if not granted in time; Conflict for another
+/// limit; NotFound.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     match command {
@@ -97,7 +100,8 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let since = Instant::now();
             let mut signals = Signals::install()?;
             let client = session.connect(globals, &mut signals).await?;
-            let mut semaphore = client.semaphore(&key).on(session.name("semaphore")).permits(permits);
+            let mut semaphore =
+                client.semaphore(&key).on(session.name("semaphore")).permits(permits);
             if let Some(limit) = limit {
                 semaphore = semaphore.limit(limit);
             }
@@ -108,7 +112,8 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let next = "`quorate semaphore show` names who has them";
             let acquire = async { waited(semaphore.acquire().await, globals, &key, next) };
             let guard = unless_interrupted(&client, &mut signals, acquire).await?;
-            run_while_held(globals, &client, signals, &key, guard, child::Command::new(&command)).await
+            run_while_held(globals, &client, signals, &key, guard, child::Command::new(&command))
+                .await
         }
         Commands::Ls { instance } => {
             names::show_counted(globals, instance.name("semaphore"), KEYS_FOLDER, "clients").await
@@ -117,7 +122,11 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let semaphore = semaphore(&connect::reader(globals).await?, &key, &instance);
             let state = semaphore.state().await?;
             output.remark(&format!("{} of {} permits taken", state.used, state.limit));
-            output.show(&rows(output, &semaphore.holders_as().await?, &semaphore.waiters_as().await?))
+            output.show(&rows(
+                output,
+                &semaphore.holders_as().await?,
+                &semaphore.waiters_as().await?,
+            ))
         }
         Commands::Resize { key, limit, instance } => {
             let client = connect::writer(globals).await?;

@@ -1,8 +1,9 @@
-//! The signals that this process handles itself, to pass them on to its command or to close its session.
+//! The signals that this process handles itself, to pass them on to its command or to close its
+//! session.
 //!
-//! A signal that was ignored when this process started stays ignored, here and in the command, so `nohup` works.
-//! SIGKILL and SIGSTOP can't be handled. SIGTSTP, SIGTTIN, SIGTTOU and SIGCONT keep their default behaviour, and
-//! `keeper.rs` follows them.
+//! A signal that was ignored when this process started stays ignored, here and in the command, so
+//! `nohup` works. SIGKILL and SIGSTOP can't be handled. SIGTSTP, SIGTTIN, SIGTTOU and SIGCONT keep
+//! their default behaviour, and `keeper.rs` follows them.
 
 use std::{fs, future::poll_fn, io, task::Poll};
 
@@ -14,9 +15,17 @@ use crate::exit::Outcome;
 /// Signals by which users, shells and service managers ask a program to exit.
 const STOPPING: [Signal; 4] = [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT];
 
-/// Signals with a meaning only for the command. They would kill this process if it didn't handle them.
-const OTHERS: [Signal; 7] =
-    [Signal::USR1, Signal::USR2, Signal::ALARM, Signal::VTALARM, Signal::PROF, Signal::IO, Signal::POWER];
+/// Signals with a meaning only for the command. They would kill this process if it didn't handle
+/// them.
+const OTHERS: [Signal; 7] = [
+    Signal::USR1,
+    Signal::USR2,
+    Signal::ALARM,
+    Signal::VTALARM,
+    Signal::PROF,
+    Signal::IO,
+    Signal::POWER,
+];
 
 /// Receives signals, instead of the default behaviour.
 pub(crate) struct Signals {
@@ -29,7 +38,8 @@ impl Signals {
         let ignored = ignored(&fs::read_to_string("/proc/self/status").unwrap_or_default());
         let handled = STOPPING.into_iter().chain(OTHERS).chain([Signal::WINCH]);
         let handled = handled.filter(|handled| ignored & (1 << (handled.as_raw() - 1)) == 0);
-        let all = handled.map(|handled| Ok((handled, signal(SignalKind::from_raw(handled.as_raw()))?)));
+        let all =
+            handled.map(|handled| Ok((handled, signal(SignalKind::from_raw(handled.as_raw()))?)));
         Ok(Self { all: all.collect::<io::Result<_>>()? })
     }
 
@@ -37,7 +47,9 @@ impl Signals {
     pub(crate) async fn next(&mut self) -> Signal {
         poll_fn(|context| {
             let mut all = self.all.iter_mut();
-            let came = all.find_map(|(signal, stream)| stream.poll_recv(context).is_ready().then_some(*signal));
+            let came = all.find_map(|(signal, stream)| {
+                stream.poll_recv(context).is_ready().then_some(*signal)
+            });
             came.map_or(Poll::Pending, Poll::Ready)
         })
         .await
@@ -55,7 +67,8 @@ impl Signals {
     }
 }
 
-/// Runs `work` unless a signal ends this process first. Then `work` is dropped, which removes temporary files.
+/// Runs `work` unless a signal ends this process first. Then `work` is dropped, which removes
+/// temporary files.
 ///
 /// Errors: those of `work`; Failed if signals can't be handled.
 pub async fn unless_signalled<T>(work: impl Future<Output = Outcome<T>>) -> Outcome<T> {

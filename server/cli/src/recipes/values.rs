@@ -1,8 +1,9 @@
-//! Values that users pass to other clients through a recipe: queue items, shared values, metadata and reasons.
+//! Values that users pass to other clients through a recipe: queue items, shared values, metadata
+//! and reasons.
 //!
-//! Values are bytes, and are returned unchanged. Programs that work with JSON (`-o json`, the Rust client) see the JSON
-//! value if the text is valid JSON, with all its digits, and otherwise a string. With `--json`, only valid JSON is
-//! accepted.
+//! Values are bytes, and are returned unchanged. Programs that work with JSON (`-o json`, the Rust
+//! client) see the JSON value if the text is valid JSON, with all its digits, and otherwise a
+//! string. With `--json`, only valid JSON is accepted.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -32,15 +33,16 @@ fn bytes(argument: &OsStr) -> Outcome<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Returns a value unchanged. If it is too large only because it is JSON with whitespace, it is stored without
-/// whitespace and with sorted fields.
+/// Returns a value unchanged. If it is too large only because it is JSON with whitespace, it is
+/// stored without whitespace and with sorted fields.
 ///
 /// Errors: standard input can't be read.
 pub(super) fn payload(globals: &Globals, argument: &OsStr, limit: usize) -> Outcome<Payload> {
     let bytes = bytes(argument)?;
     let payload = Payload::bytes(&bytes);
     if payload.stored_len() > limit
-        && let Some(json) = std::str::from_utf8(&bytes).ok().and_then(|text| Payload::json(text).ok())
+        && let Some(json) =
+            std::str::from_utf8(&bytes).ok().and_then(|text| Payload::json(text).ok())
         && json.stored_len() <= limit
     {
         let text = "quorate: the value is too large in its original form; it is stored as JSON without whitespace, with sorted fields";
@@ -55,7 +57,8 @@ pub(super) fn payload(globals: &Globals, argument: &OsStr, limit: usize) -> Outc
 /// Errors: Usage if it isn't.
 pub(super) fn json(argument: &OsStr) -> Outcome<Payload> {
     let bytes = bytes(argument)?;
-    let text = std::str::from_utf8(&bytes).map_err(|_| Failure::usage("not JSON: the value is not UTF-8"))?;
+    let text = std::str::from_utf8(&bytes)
+        .map_err(|_| Failure::usage("not JSON: the value is not UTF-8"))?;
     Ok(Payload::json(text)?)
 }
 
@@ -67,12 +70,15 @@ pub(super) fn meta(globals: &Globals, argument: &OsStr) -> Outcome<Payload> {
 }
 
 /// Like [`meta`], for an optional flag.
-pub(super) fn optional_meta(globals: &Globals, argument: &Option<OsString>) -> Outcome<Option<Payload>> {
+pub(super) fn optional_meta(
+    globals: &Globals,
+    argument: &Option<OsString>,
+) -> Outcome<Option<Payload>> {
     argument.as_deref().map(|argument| meta(globals, argument)).transpose()
 }
 
-/// Returns the description of a holder for other clients. By default this is the host and process id, with which the
-/// process can be found.
+/// Returns the description of a holder for other clients. By default this is the host and process
+/// id, with which the process can be found.
 pub(super) fn holder_meta(globals: &Globals, argument: &Option<OsString>) -> Outcome<Payload> {
     if let Some(argument) = argument {
         return meta(globals, argument);
@@ -138,7 +144,8 @@ impl Row {
         let json = self.output.is_json();
         match payload {
             Some(payload) if json => {
-                let value = RawValue::from_string(payload.to_json()).expect("a payload's JSON is JSON");
+                let value =
+                    RawValue::from_string(payload.to_json()).expect("a payload's JSON is JSON");
                 self.with(name, value)
             }
             payload => self.with(name, payload.filter(|payload| !payload.is_null()).map(text)),

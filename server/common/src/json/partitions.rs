@@ -1,6 +1,8 @@
-//! The JSON forms of groups that share partitions: members, partitions, and why a partition is where it is.
+//! The JSON forms of groups that share partitions: members, partitions, and why a partition is
+//! where it is.
 //!
-//! `quorate part` and the HTTP API return the same. Not here: how partitions are assigned (`core/planner`).
+//! `quorate part` and the HTTP API return the same. Not here: how partitions are assigned
+//! (`core/planner`).
 
 use std::collections::BTreeMap;
 
@@ -15,7 +17,8 @@ use serde_json::{Value, json};
 
 use super::id;
 
-/// Returns how the warning about a group without a plan begins in the cluster's status. The reason follows.
+/// Returns how the warning about a group without a plan begins in the cluster's status. The reason
+/// follows.
 pub fn no_plan_warning(instance: &str, group: &str) -> String {
     format!("the group `{group}` of the recipe `{instance}` has no plan: ")
 }
@@ -114,12 +117,18 @@ fn ids(state: &TableState, numbers: &[u16]) -> Vec<String> {
     numbers.iter().filter(|number| **number != NOBODY).map(|number| state.id_of(*number)).collect()
 }
 
-/// Describes the current condition of a partition. `is_assignable`: whether a plan would give it to a member.
+/// Describes the current condition of a partition. `is_assignable`: whether a plan would give it to
+/// a member.
 fn condition(state: &TableState, entry: &Entry, is_assignable: impl FnOnce() -> bool) -> String {
-    let names = |numbers: Vec<u16>| numbers.iter().map(|number| state.id_of(*number)).collect::<Vec<_>>().join(", ");
+    let names = |numbers: Vec<u16>| {
+        numbers.iter().map(|number| state.id_of(*number)).collect::<Vec<_>>().join(", ")
+    };
     let Some(leader) = entry.leader() else {
         return match entry.holders().first().filter(|first| **first != NOBODY) {
-            Some(away) => format!("no owner: it waits for {}, which is away within its grace", state.id_of(*away)),
+            Some(away) => format!(
+                "no owner: it waits for {}, which is away within its grace",
+                state.id_of(*away)
+            ),
             None if entry.targets().iter().any(|target| *target != NOBODY) => {
                 "no owner yet: it is being assigned".into()
             }
@@ -161,29 +170,46 @@ fn obstacle(state: &TableState, obstacle: Obstacle) -> String {
         Obstacle::Drained => "it is drained".into(),
         Obstacle::Share => "its capacity is 0".into(),
         Obstacle::Tags { missing } => {
-            let tags = state.snapshot.group.tags.iter().enumerate().filter(|(bit, _)| missing >> bit & 1 == 1);
-            format!("it has no tag {}", tags.map(|(_, tag)| tag.as_str()).collect::<Vec<_>>().join(", "))
+            let tags = state
+                .snapshot
+                .group
+                .tags
+                .iter()
+                .enumerate()
+                .filter(|(bit, _)| missing >> bit & 1 == 1);
+            format!(
+                "it has no tag {}",
+                tags.map(|(_, tag)| tag.as_str()).collect::<Vec<_>>().join(", ")
+            )
         }
-        Obstacle::Apart { resource } => format!("it is for {}, which must be apart", state.name_of(resource)),
+        Obstacle::Apart { resource } => {
+            format!("it is for {}, which must be apart", state.name_of(resource))
+        }
         Obstacle::Pin { member } => format!("the partition is pinned to {}", state.id_of(member)),
         Obstacle::Spread { member } => format!("it is in one zone with {}", state.id_of(member)),
-        Obstacle::Max { replicas, max } => format!("it has {replicas} replicas, its limit is {max}"),
+        Obstacle::Max { replicas, max } => {
+            format!("it has {replicas} replicas, its limit is {max}")
+        }
         Obstacle::MemberMax { replicas, max } => {
             format!("it has {replicas} replicas of this resource, the limit for a member is {max}")
         }
         Obstacle::Capacity { dimension, wanted, available } => {
-            let name = state.snapshot.group.dimensions.get(dimension).map_or("load", String::as_str);
+            let name =
+                state.snapshot.group.dimensions.get(dimension).map_or("load", String::as_str);
             format!("a replica takes {wanted} of `{name}`, and it has {available} left")
         }
     }
 }
 
-/// Returns why a partition is where it is, and why it is not somewhere else; `None` if there is no such partition.
+/// Returns why a partition is where it is, and why it is not somewhere else; `None` if there is no
+/// such partition.
 pub fn explanation(state: &TableState, resource: &str, partition: u32) -> Option<Value> {
-    let stored = state.resource(resource).filter(|stored| partition < stored.settings.partitions)?;
+    let stored =
+        state.resource(resource).filter(|stored| partition < stored.settings.partitions)?;
     let entry = stored.entry(partition);
     let explanation = planner::explain(&state.snapshot.problem(), stored.id, partition)?;
-    let is_assignable = || explanation.others.iter().any(|other| matches!(other.obstacle, Obstacle::None));
+    let is_assignable =
+        || explanation.others.iter().any(|other| matches!(other.obstacle, Obstacle::None));
     let place = |place: usize| stored.settings.state(place);
     let owners = explanation.owners.iter().enumerate().map(|(at, owner)| {
         let member = (owner.member != NOBODY).then(|| state.id_of(owner.member));
@@ -200,7 +226,9 @@ pub fn explanation(state: &TableState, resource: &str, partition: u32) -> Option
     });
     let group = &state.snapshot.group;
     let held_back = match group.maintenance {
-        Maintenance::Off if group.frozen => Some("the group is frozen: nothing moves for the sake of balance"),
+        Maintenance::Off if group.frozen => {
+            Some("the group is frozen: nothing moves for the sake of balance")
+        }
         Maintenance::Off if stored.settings.frozen => {
             Some("the resource is frozen: nothing moves for the sake of balance")
         }

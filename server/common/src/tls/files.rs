@@ -1,8 +1,10 @@
-//! Reads certificates, keys and CAs from files, and checks for the usual mistakes; each error is one sentence.
+//! Reads certificates, keys and CAs from files, and checks for the usual mistakes; each error is
+//! one sentence.
 //!
-//! It checks that the file exists and has PEM of the right kind, that the key belongs to the certificate, that the
-//! certificate is valid now, and that a node's certificate for its peers is signed by their CA and names a member. A
-//! key that other users may read is accepted with a warning, since some platforms mount secrets like that.
+//! It checks that the file exists and has PEM of the right kind, that the key belongs to the
+//! certificate, that the certificate is valid now, and that a node's certificate for its peers is
+//! signed by their CA and names a member. A key that other users may read is accepted with a
+//! warning, since some platforms mount secrets like that.
 //!
 //! Not here: how they are used (`mod.rs`).
 
@@ -67,12 +69,20 @@ pub(super) fn print(contents: &[&[u8]]) -> Print {
 pub(super) fn key_warning(path: &Path) -> Option<String> {
     let mode = fs::metadata(path).ok()?.permissions().mode();
     (mode & 0o077 != 0).then(|| {
-        format!("the private key {} can be read by others (mode {:o}): chmod 600 it", path.display(), mode & 0o777)
+        format!(
+            "the private key {} can be read by others (mode {:o}): chmod 600 it",
+            path.display(),
+            mode & 0o777
+        )
     })
 }
 
 /// Returns the certificates in a PEM text. `name`: the key of the configuration, for errors.
-pub(super) fn certificates(name: &str, path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(super) fn certificates(
+    name: &str,
+    path: &Path,
+    pem: &[u8],
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     in_pem(pem).map_err(|why| TlsError(format!("{name}: {} {why}", path.display())))
 }
 
@@ -101,7 +111,8 @@ pub(super) fn pair(
     let cert_name = cert_path.display();
     let key_name = key_path.display();
     let chain = certificates(&format!("{section}.cert"), cert_path, cert)?;
-    let facts = Certificate::read(&chain[0]).map_err(|why| TlsError(format!("{section}.cert: {cert_name} {why}")))?;
+    let facts = Certificate::read(&chain[0])
+        .map_err(|why| TlsError(format!("{section}.cert: {cert_name} {why}")))?;
     if facts.authority {
         return Err(TlsError(format!(
             "{section}.cert: {cert_name} is the certificate of a CA; give the node's own, made by `quorate cert node`"
@@ -109,7 +120,10 @@ pub(super) fn pair(
     }
     let now = now();
     if now > facts.not_after {
-        return Err(TlsError(format!("{section}.cert: {cert_name} expired on {}; renew it", date(facts.not_after))));
+        return Err(TlsError(format!(
+            "{section}.cert: {cert_name} expired on {}; renew it",
+            date(facts.not_after)
+        )));
     }
     if now < facts.not_before {
         return Err(TlsError(format!(
@@ -118,9 +132,12 @@ pub(super) fn pair(
             date(now)
         )));
     }
-    let der = private_key(key).map_err(|why| TlsError(format!("{section}.key: {key_name} {why}")))?;
+    let der =
+        private_key(key).map_err(|why| TlsError(format!("{section}.key: {key_name} {why}")))?;
     let certified = CertifiedKey::from_der(chain, der, provider).map_err(|error| match error {
-        Error::InconsistentKeys(_) => TlsError(format!("{section}.key: {key_name} is not the key of {cert_name}")),
+        Error::InconsistentKeys(_) => {
+            TlsError(format!("{section}.key: {key_name} is not the key of {cert_name}"))
+        }
         Error::General(_) => TlsError(format!("{section}.key: {key_name} {UNSUPPORTED_KEY}")),
         other => TlsError(format!("{section}.key: {key_name} cannot be used: {other}")),
     })?;
@@ -128,7 +145,11 @@ pub(super) fn pair(
 }
 
 /// Returns the CAs in a file.
-pub(super) fn roots(section: &str, path: &Path, pem: &[u8]) -> Result<Arc<RootCertStore>, TlsError> {
+pub(super) fn roots(
+    section: &str,
+    path: &Path,
+    pem: &[u8],
+) -> Result<Arc<RootCertStore>, TlsError> {
     let name = format!("{section}.ca");
     let mut roots = RootCertStore::empty();
     for certificate in certificates(&name, path, pem)? {
@@ -150,7 +171,10 @@ pub(super) fn revoked(
 ) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
     let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(pem).collect();
     let wrong = |why: String| {
-        TlsError(format!("{section}.crl: {} holds no list of revoked certificates in PEM{why}", path.display()))
+        TlsError(format!(
+            "{section}.crl: {} holds no list of revoked certificates in PEM{why}",
+            path.display()
+        ))
     };
     match lists {
         Ok(lists) if lists.is_empty() && !path.as_os_str().is_empty() => Err(wrong(String::new())),
@@ -172,11 +196,19 @@ pub(super) fn check_peer(
             "tls.peer.cert: the certificate of {subject} names no member; make one with `quorate cert node --id N`"
         )));
     }
-    let [own, intermediates @ ..] = &*pair.certified.cert else { unreachable!("a pair has a certificate") };
+    let [own, intermediates @ ..] = &*pair.certified.cert else {
+        unreachable!("a pair has a certificate")
+    };
     let parsed = ParsedCertificate::try_from(own);
     let algorithms = provider.signature_verification_algorithms.all;
     let verified = parsed.and_then(|parsed| {
-        verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, UnixTime::now(), algorithms)
+        verify_server_cert_signed_by_trust_anchor(
+            &parsed,
+            roots,
+            intermediates,
+            UnixTime::now(),
+            algorithms,
+        )
     });
     verified.map_err(|error| match error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => TlsError(format!(

@@ -1,18 +1,20 @@
-//! Creates certificates, for `quorate cert` and for tests: a CA, and the certificates that it signs.
+//! Creates certificates, for `quorate cert` and for tests: a CA, and the certificates that it
+//! signs.
 //!
-//! Keys are ECDSA P-256, which every client supports. Each certificate is limited to its purpose: a client's
-//! certificate is not valid for a node, and a node's certificate for clients is not valid for a client. Not here: files
-//! (`server/src/cli/cert.rs`), signing requests for other CAs.
+//! Keys are ECDSA P-256, which every client supports. Each certificate is limited to its purpose: a
+//! client's certificate is not valid for a node, and a node's certificate for clients is not valid
+//! for a client. Not here: files (`server/src/cli/cert.rs`), signing requests for other CAs.
 
 use std::time::Duration;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SanType,
-    SerialNumber,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName,
+    DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
+    RevokedCertParams, SanType, SerialNumber,
 };
 use x509_parser::{
-    parse_x509_certificate, parse_x509_crl, pem::parse_x509_pem, revocation_list::RevokedCertificate, time::ASN1Time,
+    parse_x509_certificate, parse_x509_crl, pem::parse_x509_pem,
+    revocation_list::RevokedCertificate, time::ASN1Time,
 };
 
 use super::subject::member_uri;
@@ -54,7 +56,8 @@ impl Authority {
     ///
     /// Errors: what is wrong with them.
     pub fn read(cert: &str, key: &str) -> Result<Self, String> {
-        let key = KeyPair::from_pem(key).map_err(|error| format!("its key cannot be read: {error}"))?;
+        let key =
+            KeyPair::from_pem(key).map_err(|error| format!("its key cannot be read: {error}"))?;
         let issuer = Issuer::from_ca_cert_pem(cert, key).map_err(error_text)?;
         Ok(Self { issuer })
     }
@@ -64,8 +67,13 @@ impl Authority {
     /// Errors: an invalid host.
     pub fn peer(&self, member: u64, hosts: &[String], valid: Duration) -> Result<Issued, String> {
         let mut params = named_hosts(&format!("quorate node {member}"), hosts, valid)?;
-        params.subject_alt_names.push(SanType::URI(member_uri(member).try_into().map_err(error_text)?));
-        self.sign(params, &[ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth])
+        params
+            .subject_alt_names
+            .push(SanType::URI(member_uri(member).try_into().map_err(error_text)?));
+        self.sign(
+            params,
+            &[ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
+        )
     }
 
     /// Issues a node's certificate for its clients.
@@ -83,23 +91,30 @@ impl Authority {
         self.sign(params(name, valid), &[ExtendedKeyUsagePurpose::ClientAuth])
     }
 
-    /// Returns a list of revoked certificates, in PEM: those of an earlier list, and these certificates (DER).
+    /// Returns a list of revoked certificates, in PEM: those of an earlier list, and these
+    /// certificates (DER).
     ///
     /// Errors: an argument is not a certificate or list.
-    pub fn revoked(&self, before: Option<&str>, certificates: &[Vec<u8>]) -> Result<String, String> {
+    pub fn revoked(
+        &self,
+        before: Option<&str>,
+        certificates: &[Vec<u8>],
+    ) -> Result<String, String> {
         let now = ASN1Time::now().to_datetime();
         let mut serials: Vec<(Vec<u8>, i64)> = Vec::new();
         if let Some(before) = before {
-            let (_, pem) = parse_x509_pem(before.as_bytes()).map_err(|error| format!("the list isn't PEM: {error}"))?;
-            let (_, list) =
-                parse_x509_crl(&pem.contents).map_err(|error| format!("the list can't be read: {error}"))?;
+            let (_, pem) = parse_x509_pem(before.as_bytes())
+                .map_err(|error| format!("the list isn't PEM: {error}"))?;
+            let (_, list) = parse_x509_crl(&pem.contents)
+                .map_err(|error| format!("the list can't be read: {error}"))?;
             let known = |params_of: &RevokedCertificate<'_>| {
                 (params_of.raw_serial().to_vec(), params_of.revocation_date.timestamp())
             };
             serials.extend(list.iter_revoked_certificates().map(known));
         }
         for der in certificates {
-            let (_, found) = parse_x509_certificate(der).map_err(|error| format!("is no certificate: {error}"))?;
+            let (_, found) = parse_x509_certificate(der)
+                .map_err(|error| format!("is no certificate: {error}"))?;
             if !serials.iter().any(|(serial, _)| *serial == found.raw_serial()) {
                 serials.push((found.raw_serial().to_vec(), now.unix_timestamp()));
             }
@@ -122,7 +137,11 @@ impl Authority {
         params.signed_by(&self.issuer).and_then(|list| list.pem()).map_err(error_text)
     }
 
-    fn sign(&self, mut params: CertificateParams, purposes: &[ExtendedKeyUsagePurpose]) -> Result<Issued, String> {
+    fn sign(
+        &self,
+        mut params: CertificateParams,
+        purposes: &[ExtendedKeyUsagePurpose],
+    ) -> Result<Issued, String> {
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -144,7 +163,8 @@ fn params(name: &str, valid: Duration) -> CertificateParams {
 }
 
 fn named_hosts(name: &str, hosts: &[String], valid: Duration) -> Result<CertificateParams, String> {
-    let with_hosts = CertificateParams::new(hosts).map_err(|error| format!("a host name is invalid: {error}"))?;
+    let with_hosts = CertificateParams::new(hosts)
+        .map_err(|error| format!("a host name is invalid: {error}"))?;
     let mut params = params(name, valid);
     params.subject_alt_names = with_hosts.subject_alt_names;
     Ok(params)

@@ -1,25 +1,29 @@
 //! [`Tls`]: encrypted connections, and the certificate of the other side.
 //!
-//! There are two endpoints, each with its own certificate and CA: clients (`[tls.client]`: the native port, the
-//! ZooKeeper port, and optionally the HTTP port) and peers (`[tls.peer]`). Between peers both sides always show a
-//! certificate of the peers' CA, and it must name the member that its holder claims to be
-//! ([`Certificate::is_valid_for`]). A client's certificate, if it shows one, becomes an identity of scheme `x509`
-//! (`auth.rs`).
+//! There are two endpoints, each with its own certificate and CA: clients (`[tls.client]`: the
+//! native port, the ZooKeeper port, and optionally the HTTP port) and peers (`[tls.peer]`). Between
+//! peers both sides always show a certificate of the peers' CA, and it must name the member that
+//! its holder claims to be ([`Certificate::is_valid_for`]). A client's certificate, if it shows
+//! one, becomes an identity of scheme `x509` (`auth.rs`).
 //!
-//! Files are read again every `tls.reload_ms` and on SIGHUP. If they changed and are valid, new connections use the new
-//! files, and open connections continue. If they are invalid, the old ones stay in use, and log and `cluster status`
-//! say why. The remaining validity is a metric, and a warning from 30 days on.
+//! Files are read again every `tls.reload_ms` and on SIGHUP. If they changed and are valid, new
+//! connections use the new files, and open connections continue. If they are invalid, the old ones
+//! stay in use, and log and `cluster status` say why. The remaining validity is a metric, and a
+//! warning from 30 days on.
 //!
-//! The first byte of a connection shows whether it uses TLS: TLS begins with 0x16, HTTP/2 with `P`, ZooKeeper's
-//! requests with the high byte of a length, which is 0, and its four-letter words with a letter. So one port serves
-//! both while clients are moved to TLS (`tls.client.plain_too`), as with ZooKeeper's own port unification. A second,
-//! secure port would have to be configured in every client and opened in every firewall.
+//! The first byte of a connection shows whether it uses TLS: TLS begins with 0x16, HTTP/2 with `P`,
+//! ZooKeeper's requests with the high byte of a length, which is 0, and its four-letter words with
+//! a letter. So one port serves both while clients are moved to TLS (`tls.client.plain_too`), as
+//! with ZooKeeper's own port unification. A second, secure port would have to be configured in
+//! every client and opened in every firewall.
 //!
-//! A list of revoked certificates (`tls.client.crl`, `tls.peer.crl`) applies to new connections, and to clients that
-//! are already connected: [`TlsEndpoint::trusts`] checks them again when the files change.
+//! A list of revoked certificates (`tls.client.crl`, `tls.peer.crl`) applies to new connections,
+//! and to clients that are already connected: [`TlsEndpoint::trusts`] checks them again when the
+//! files change.
 //!
-//! Not here: permissions (`auth.rs`, and the state machine), deadlines of connections (`listener.rs`). TLS uses the
-//! system's randomness, wall clock and file system directly: simulations run without it.
+//! Not here: permissions (`auth.rs`, and the state machine), deadlines of connections
+//! (`listener.rs`). TLS uses the system's randomness, wall clock and file system directly:
+//! simulations run without it.
 
 use std::{
     collections::BTreeSet,
@@ -79,8 +83,8 @@ const TRUSTED_MAX: usize = 20_000;
 /// The first byte of a TLS connection.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// A TLS record with the alert "unexpected message", so that a client without TLS can show why the connection was
-/// closed.
+/// A TLS record with the alert "unexpected message", so that a client without TLS can show why the
+/// connection was closed.
 const ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 10];
 
 /// Maximum time for a handshake.
@@ -121,7 +125,8 @@ pub enum ApplicationProtocol {
 pub struct Secured {
     /// The decrypted stream.
     pub stream: Stream,
-    /// The other side's certificate; `None` for an unencrypted connection and for a client without a certificate.
+    /// The other side's certificate; `None` for an unencrypted connection and for a client without
+    /// a certificate.
     pub certificate: Option<Arc<Certificate>>,
 }
 
@@ -156,7 +161,8 @@ struct Loaded {
     plain: Arc<ServerConfig>,
     /// Verifies certificates of clients, if they are requested.
     clients: Option<Arc<dyn ClientCertVerifier>>,
-    /// Hashes of the chains that `clients` has accepted, so that a request needs no verification of signatures.
+    /// Hashes of the chains that `clients` has accepted, so that a request needs no verification of
+    /// signatures.
     trusted: Mutex<BTreeSet<files::Print>>,
     /// The configuration for connections to other nodes; only for peers.
     dial: Option<Arc<ClientConfig>>,
@@ -174,10 +180,22 @@ impl Tls {
     ///
     /// Errors: the first file that cannot be used, in one sentence.
     pub fn load(config: &config::Tls) -> Result<Self, TlsError> {
-        let client =
-            config.client.is_on().then(|| TlsEndpoint::open(Files::Client(config.client.clone()))).transpose()?;
-        let peer = config.peer.is_on().then(|| TlsEndpoint::open(Files::Peer(config.peer.clone()))).transpose()?;
-        Ok(Self { client, peer, http: config.http, reload: Duration::from_millis(config.reload_ms) })
+        let client = config
+            .client
+            .is_on()
+            .then(|| TlsEndpoint::open(Files::Client(config.client.clone())))
+            .transpose()?;
+        let peer = config
+            .peer
+            .is_on()
+            .then(|| TlsEndpoint::open(Files::Peer(config.peer.clone())))
+            .transpose()?;
+        Ok(Self {
+            client,
+            peer,
+            http: config.http,
+            reload: Duration::from_millis(config.reload_ms),
+        })
     }
 
     /// Returns the endpoint for native and ZooKeeper clients; `None`: they connect without TLS.
@@ -224,7 +242,8 @@ impl Tls {
             .collect()
     }
 
-    /// Returns warnings for operators: certificates about to expire, invalid new files, keys that other users may read.
+    /// Returns warnings for operators: certificates about to expire, invalid new files, keys that
+    /// other users may read.
     pub fn warnings(&self) -> Vec<String> {
         self.endpoints().flat_map(|endpoint| endpoint.warnings(files::now())).collect()
     }
@@ -259,8 +278,9 @@ impl Files {
     fn read(&self) -> Result<[Vec<u8>; 4], TlsError> {
         let [cert, key, ca, crl] = self.paths();
         let read = |key: &str, path: &Path| files::read(&format!("{}.{key}", self.name()), path);
-        let optional =
-            |key: &str, path: &Path| if path.as_os_str().is_empty() { Ok(Vec::new()) } else { read(key, path) };
+        let optional = |key: &str, path: &Path| {
+            if path.as_os_str().is_empty() { Ok(Vec::new()) } else { read(key, path) }
+        };
         Ok([read("cert", cert)?, read("key", key)?, optional("ca", ca)?, optional("crl", crl)?])
     }
 
@@ -269,7 +289,8 @@ impl Files {
         let [cert_path, key_path, ca_path, crl_path] = self.paths();
         let [cert, key, ca, crl] = contents;
         let pair = files::pair(self.name(), (cert_path, cert), (key_path, key), &provider)?;
-        let roots = if ca.is_empty() { None } else { Some(files::roots(self.name(), ca_path, ca)?) };
+        let roots =
+            if ca.is_empty() { None } else { Some(files::roots(self.name(), ca_path, ca)?) };
         let versions: &[_] = match self {
             Self::Client(files) if files.min_version == "1.2" => &[&TLS13, &TLS12],
             _ => &[&TLS13],
@@ -282,14 +303,16 @@ impl Files {
         let builder = match &roots {
             None => builder.with_no_client_auth(),
             Some(roots) => {
-                let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
-                    .with_crls(files::revoked(self.name(), crl_path, crl)?)
-                    // Without a list, no certificate of a CA counts as revoked. An outdated list is still used.
-                    .allow_unknown_revocation_status();
+                let verifier =
+                    WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
+                        .with_crls(files::revoked(self.name(), crl_path, crl)?)
+                        // Without a list, no certificate of a CA counts as revoked. An outdated
+                        // list is still used.
+                        .allow_unknown_revocation_status();
                 let verifier = if optional { verifier.allow_unauthenticated() } else { verifier };
-                let verifier = verifier
-                    .build()
-                    .map_err(|error| TlsError(format!("{}.ca: {}: {error}", self.name(), ca_path.display())))?;
+                let verifier = verifier.build().map_err(|error| {
+                    TlsError(format!("{}.ca: {}: {error}", self.name(), ca_path.display()))
+                })?;
                 clients = Some(verifier.clone());
                 builder.with_client_cert_verifier(verifier)
             }
@@ -301,8 +324,13 @@ impl Files {
                     .with_protocol_versions(&[&TLS13])
                     .map_err(|error| TlsError(format!("tls.peer: {error}")))?
                     .dangerous()
-                    .with_custom_certificate_verifier(verify::ByAuthority::new(roots.clone(), provider))
-                    .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(pair.certified.clone())));
+                    .with_custom_certificate_verifier(verify::ByAuthority::new(
+                        roots.clone(),
+                        provider,
+                    ))
+                    .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(
+                        pair.certified.clone(),
+                    )));
                 dial.alpn_protocols = vec![b"h2".to_vec()];
                 Some(Arc::new(dial))
             }
@@ -345,7 +373,8 @@ impl TlsEndpoint {
         Ok(Arc::new(endpoint))
     }
 
-    /// Returns a number that increases when new files are loaded: a certificate that was trusted may no longer be.
+    /// Returns a number that increases when new files are loaded: a certificate that was trusted
+    /// may no longer be.
     pub fn generation(&self) -> u64 {
         self.generation.load(Ordering::Relaxed)
     }
@@ -355,7 +384,9 @@ impl TlsEndpoint {
     /// Errors: why not.
     pub fn trusts(&self, certificate: &Certificate) -> Result<(), String> {
         let loaded = self.loaded.load();
-        let (Some(verifier), [own, others @ ..]) = (&loaded.clients, &*certificate.chain) else { return Ok(()) };
+        let (Some(verifier), [own, others @ ..]) = (&loaded.clients, &*certificate.chain) else {
+            return Ok(());
+        };
         let print = files::print(&certificate.chain.iter().map(Vec::as_slice).collect::<Vec<_>>());
         if files::now() < certificate.not_after && loaded.trusted.lock().contains(&print) {
             return Ok(());
@@ -364,7 +395,9 @@ impl TlsEndpoint {
         let der = |bytes: &Vec<u8>| CertificateDer::from(bytes.clone());
         let others: Vec<_> = others.iter().map(der).collect();
         let verified = verifier.verify_client_cert(&der(own), &others, UnixTime::now());
-        verified.map_err(|error| explained(io::Error::new(io::ErrorKind::InvalidData, error)).to_string())?;
+        verified.map_err(|error| {
+            explained(io::Error::new(io::ErrorKind::InvalidData, error)).to_string()
+        })?;
 
         let mut trusted = loaded.trusted.lock();
         if trusted.len() >= TRUSTED_MAX {
@@ -382,7 +415,11 @@ impl TlsEndpoint {
     fn reload(&self) {
         let fresh = self.files.read().and_then(|contents| {
             let print = files::print(&contents.each_ref().map(Vec::as_slice));
-            if print == self.loaded.load().print { Ok(None) } else { self.files.load(&contents).map(Some) }
+            if print == self.loaded.load().print {
+                Ok(None)
+            } else {
+                self.files.load(&contents).map(Some)
+            }
         });
         let trouble = match fresh {
             Ok(None) => None,
@@ -400,7 +437,9 @@ impl TlsEndpoint {
                 self.generation.fetch_add(1, Ordering::Relaxed);
                 None
             }
-            Err(error) => Some(format!("{error}; the certificate that was read before stays in use")),
+            Err(error) => {
+                Some(format!("{error}; the certificate that was read before stays in use"))
+            }
         };
         let mut before = self.trouble.lock();
         if let Some(text) = &trouble
@@ -413,7 +452,8 @@ impl TlsEndpoint {
         self.log_expiry();
     }
 
-    /// Logs the remaining validity of the certificate when it reaches another value of [`WARN_DAYS`].
+    /// Logs the remaining validity of the certificate when it reaches another value of
+    /// [`WARN_DAYS`].
     fn log_expiry(&self) {
         let now = files::now();
         let left = self.loaded.load().certificate.days_left(now);
@@ -430,7 +470,9 @@ impl TlsEndpoint {
         let ends = date(loaded.certificate.not_after);
         let path = self.files.paths()[0].display();
         match loaded.certificate.days_left(now) {
-            left if left < 0 => Some(format!("the certificate {path} expired on {ends}: nobody accepts it; renew it")),
+            left if left < 0 => Some(format!(
+                "the certificate {path} expired on {ends}: nobody accepts it; renew it"
+            )),
             left if left < WARN_DAYS[0] => Some(format!(
                 "the certificate {path} expires in {left} days, on {ends}; write a new one there, it is taken without a \
                  restart"
@@ -444,10 +486,15 @@ impl TlsEndpoint {
         self.expiry_warning(now).into_iter().chain(key).chain(self.trouble.lock().clone()).collect()
     }
 
-    /// Does the handshake on an accepted connection. Has no deadline of its own; [`Handshakes`] has one.
+    /// Does the handshake on an accepted connection. Has no deadline of its own; [`Handshakes`] has
+    /// one.
     ///
     /// Errors: a sentence that says why the other side is refused.
-    pub async fn accept(&self, mut stream: Stream, protocol: ApplicationProtocol) -> io::Result<Secured> {
+    pub async fn accept(
+        &self,
+        mut stream: Stream,
+        protocol: ApplicationProtocol,
+    ) -> io::Result<Secured> {
         let mut first = [0];
         if stream.read(&mut first).await? == 0 {
             return Err(io::Error::new(
@@ -462,11 +509,15 @@ impl TlsEndpoint {
             if plain_too && protocol != ApplicationProtocol::Http1 {
                 return Ok(Secured { stream, certificate: None });
             }
-            // A client that speaks HTTP/2 or ZooKeeper's protocol cannot mistake this for an answer, and closes.
+            // A client that speaks HTTP/2 or ZooKeeper's protocol cannot mistake this for an
+            // answer, and closes.
             if stream.write_all(&ALERT).await.is_ok() {
                 linger(stream).await;
             }
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "it speaks plain text, and this port speaks TLS"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "it speaks plain text, and this port speaks TLS",
+            ));
         }
         let loaded = self.loaded.load_full();
         let config = match protocol {
@@ -483,30 +534,41 @@ impl TlsEndpoint {
         };
         let session = stream.get_ref().1;
         let certificate = read_chain(session.peer_certificates())?;
-        // rustls doesn't verify it again when a session is resumed: it may have expired or been revoked since then.
+        // rustls doesn't verify it again when a session is resumed: it may have expired or been
+        // revoked since then.
         if let Some(certificate) = &certificate
             && session.handshake_kind() == Some(HandshakeKind::Resumed)
         {
-            self.trusts(certificate).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
+            self.trusts(certificate)
+                .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
         }
         Ok(Secured { stream: Box::new(stream), certificate: certificate.map(Arc::new) })
     }
 
-    /// Does the handshake with a peer on a connection to `address`. The certificate must be valid for `node`, or, if no
-    /// certain node is expected, for the address's host.
+    /// Does the handshake with a peer on a connection to `address`. The certificate must be valid
+    /// for `node`, or, if no certain node is expected, for the address's host.
     ///
     /// Errors: a sentence that says why the peer is not trusted.
-    pub async fn dial(&self, stream: Stream, address: &str, node: Option<NodeId>) -> io::Result<(Stream, Certificate)> {
+    pub async fn dial(
+        &self,
+        stream: Stream,
+        address: &str,
+        node: Option<NodeId>,
+    ) -> io::Result<(Stream, Certificate)> {
         let Some(config) = self.loaded.load().dial.clone() else {
             return Err(io::Error::other("only peers are dialled"));
         };
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+        let host =
+            address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| io::Error::other(format!("{host} is no name of a host")))?;
-        let stream = TlsConnector::from(config).connect(name.clone(), stream).await.map_err(explained)?;
+        let stream =
+            TlsConnector::from(config).connect(name.clone(), stream).await.map_err(explained)?;
         let chain = stream.get_ref().1.peer_certificates();
-        let certificate = read_chain(chain)?.ok_or_else(|| io::Error::other("it showed no certificate"))?;
-        // A peer whose certificate was revoked is refused. Peers use one certificate as client and as server.
+        let certificate =
+            read_chain(chain)?.ok_or_else(|| io::Error::other("it showed no certificate"))?;
+        // A peer whose certificate was revoked is refused. Peers use one certificate as client and
+        // as server.
         self.trusts(&certificate).map_err(io::Error::other)?;
         match node {
             Some(node) if !certificate.is_valid_for(node) => {
@@ -519,7 +581,9 @@ impl TlsEndpoint {
             None => {
                 let parsed = ParsedCertificate::try_from(&chain.expect("one was shown")[0]);
                 let verified = parsed.and_then(|parsed| verify_server_name(&parsed, &name));
-                verified.map_err(|error| explained(io::Error::new(io::ErrorKind::InvalidData, error)))?;
+                verified.map_err(|error| {
+                    explained(io::Error::new(io::ErrorKind::InvalidData, error))
+                })?;
             }
         }
         Ok((Box::new(stream), certificate))
@@ -538,12 +602,13 @@ pub fn members(certificate: &Certificate) -> String {
 
 fn read_chain(chain: Option<&[CertificateDer<'_>]>) -> io::Result<Option<Certificate>> {
     let Some(chain @ [own, ..]) = chain else { return Ok(None) };
-    let read = Certificate::read(own).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
+    let read =
+        Certificate::read(own).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
     Ok(Some(Certificate { chain: chain.iter().map(|one| one.to_vec()).collect(), ..read }))
 }
 
-/// Runs handshakes beside an accept loop, so that a slow client delays no other. `T` is data that belongs to a
-/// connection, such as its count for its source; it is dropped with the connection.
+/// Runs handshakes beside an accept loop, so that a slow client delays no other. `T` is data that
+/// belongs to a connection, such as its count for its source; it is dropped with the connection.
 pub struct Handshakes<T> {
     endpoint: Arc<TlsEndpoint>,
     protocol: ApplicationProtocol,
@@ -558,7 +623,8 @@ impl<T: Send + 'static> Handshakes<T> {
         Self { endpoint, protocol, done, ready }
     }
 
-    /// Starts a handshake that may take at most ten seconds. If it fails, that is logged and the connection is closed.
+    /// Starts a handshake that may take at most ten seconds. If it fails, that is logged and the
+    /// connection is closed.
     pub fn begin(&self, stream: Stream, peer: String, with: T) {
         let endpoint = self.endpoint.clone();
         let protocol = self.protocol;
@@ -603,8 +669,11 @@ impl<T: Send + 'static> Handshakes<T> {
     }
 }
 
-/// Returns the next connection after its handshake; `None` at once without [`Handshakes`]. Cancel safe.
-pub async fn next<T: Send + 'static>(handshakes: &mut Option<Handshakes<T>>) -> Option<(Secured, T)> {
+/// Returns the next connection after its handshake; `None` at once without [`Handshakes`]. Cancel
+/// safe.
+pub async fn next<T: Send + 'static>(
+    handshakes: &mut Option<Handshakes<T>>,
+) -> Option<(Secured, T)> {
     match handshakes {
         Some(handshakes) => Some(handshakes.next().await),
         None => None,
@@ -628,7 +697,11 @@ struct Rewound {
 }
 
 impl AsyncRead for Rewound {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         if buf.remaining() > 0
             && let Some(first) = self.first.take()
         {
@@ -640,7 +713,11 @@ impl AsyncRead for Rewound {
 }
 
 impl AsyncWrite for Rewound {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
     fn poll_write_vectored(

@@ -1,13 +1,13 @@
 //! [`Certificate`]: the content of a certificate: subject, member, hosts, and validity.
 //!
-//! Subjects are written exactly as ZooKeeper writes them (`X500Principal.getName()`, RFC 2253 with Java's choices),
-//! since ACLs compare them letter by letter: `CN=app,O=Example`. Attributes that RFC 2253 does not name are written as
-//! an object identifier and the bytes of their value.
+//! Subjects are written exactly as ZooKeeper writes them (`X500Principal.getName()`, RFC 2253 with
+//! Java's choices), since ACLs compare them letter by letter: `CN=app,O=Example`. Attributes that
+//! RFC 2253 does not name are written as an object identifier and the bytes of their value.
 //!
 //! Not here: whether a certificate is trusted (rustls decides that before it is read here).
 //!
-//! Source: ZooKeeper server/auth/X509AuthenticationProvider.java `getClientId`; OpenJDK sun/security/x509/AVA.java
-//! `toRFC2253String`.
+//! Source: ZooKeeper server/auth/X509AuthenticationProvider.java `getClientId`; OpenJDK
+//! sun/security/x509/AVA.java `toRFC2253String`.
 
 use std::{fmt::Write, net::IpAddr};
 
@@ -22,11 +22,12 @@ use x509_parser::{
     x509::X509Name,
 };
 
-/// Prefix of the URI that names a member among the alternative names of its certificate: `quorate://member/3`.
+/// Prefix of the URI that names a member among the alternative names of its certificate:
+/// `quorate://member/3`.
 const MEMBER_URI: &str = "quorate://member/";
 
-/// Member numbers in certificates are below this. A node that is added again gets an id that is its number plus a
-/// multiple of this, so that its certificate stays valid for it.
+/// Member numbers in certificates are below this. A node that is added again gets an id that is its
+/// number plus a multiple of this, so that its certificate stays valid for it.
 pub const MEMBERS_MAX: u64 = 1 << 10;
 
 /// The content of a certificate.
@@ -36,7 +37,8 @@ pub struct Certificate {
     pub subject: String,
     /// The issuer.
     pub issuer: String,
-    /// Numbers of the members for which it is valid: 1 to [`MEMBERS_MAX`] - 1. Usually one, or none.
+    /// Numbers of the members for which it is valid: 1 to [`MEMBERS_MAX`] - 1. Usually one, or
+    /// none.
     pub members: Vec<u64>,
     /// Names and addresses of the hosts for which it is valid.
     pub hosts: Vec<String>,
@@ -46,7 +48,8 @@ pub struct Certificate {
     pub not_after: i64,
     /// Whether it is the certificate of a CA.
     pub authority: bool,
-    /// Its own DER bytes, then those of the certificates that were sent with it; empty if only this one was read.
+    /// Its own DER bytes, then those of the certificates that were sent with it; empty if only this
+    /// one was read.
     pub chain: Vec<Vec<u8>>,
 }
 
@@ -55,18 +58,24 @@ impl Certificate {
     ///
     /// Errors: what is wrong with it, as text for people.
     pub fn read(der: &[u8]) -> Result<Self, String> {
-        let (_, found) = X509Certificate::from_der(der).map_err(|error| format!("is no certificate: {error}"))?;
+        let (_, found) = X509Certificate::from_der(der)
+            .map_err(|error| format!("is no certificate: {error}"))?;
         let mut members = Vec::new();
         let mut hosts = Vec::new();
-        let names = found.subject_alternative_name().map_err(|error| format!("has bad alternative names: {error}"))?;
+        let names = found
+            .subject_alternative_name()
+            .map_err(|error| format!("has bad alternative names: {error}"))?;
         for name in names.iter().flat_map(|names| &names.value.general_names) {
             match name {
                 GeneralName::URI(uri) => {
-                    let number = uri.strip_prefix(MEMBER_URI).and_then(|number| number.parse::<u64>().ok());
+                    let number =
+                        uri.strip_prefix(MEMBER_URI).and_then(|number| number.parse::<u64>().ok());
                     members.extend(number.filter(|number| (1..MEMBERS_MAX).contains(number)));
                 }
                 GeneralName::DNSName(name) => hosts.push((*name).to_owned()),
-                GeneralName::IPAddress(bytes) => hosts.extend(address(bytes).map(|address| address.to_string())),
+                GeneralName::IPAddress(bytes) => {
+                    hosts.extend(address(bytes).map(|address| address.to_string()))
+                }
                 _ => {}
             }
         }
@@ -82,13 +91,14 @@ impl Certificate {
         })
     }
 
-    /// Whether the certificate is valid for that node: the node's id is one of its member numbers plus a multiple of
-    /// [`MEMBERS_MAX`].
+    /// Whether the certificate is valid for that node: the node's id is one of its member numbers
+    /// plus a multiple of [`MEMBERS_MAX`].
     pub fn is_valid_for(&self, node: NodeId) -> bool {
         self.members.contains(&(node.0 % MEMBERS_MAX))
     }
 
-    /// Returns the whole days from `now` (seconds since 1970) until it expires; negative afterwards.
+    /// Returns the whole days from `now` (seconds since 1970) until it expires; negative
+    /// afterwards.
     pub fn days_left(&self, now: i64) -> i64 {
         (self.not_after - now).div_euclid(86_400)
     }
@@ -101,13 +111,18 @@ pub(super) fn member_uri(member: u64) -> String {
 
 /// Formats a time as `2027-01-31 12:00 UTC`.
 pub fn date(seconds: i64) -> String {
-    let Ok(time) = ASN1Time::from_timestamp(seconds) else { return format!("{seconds} s after 1970") };
+    let Ok(time) = ASN1Time::from_timestamp(seconds) else {
+        return format!("{seconds} s after 1970");
+    };
     let time = time.to_datetime();
     format!("{} {:02}:{:02} UTC", time.date(), time.hour(), time.minute())
 }
 
 fn address(bytes: &[u8]) -> Option<IpAddr> {
-    <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
+    <[u8; 4]>::try_from(bytes)
+        .map(IpAddr::from)
+        .or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))
+        .ok()
 }
 
 /// Formats a name as Java's `X500Principal.getName()` does: last part first.
@@ -149,7 +164,8 @@ fn written(oid: &Oid<'_>, value: &Any<'_>) -> String {
     }
 }
 
-/// Returns the text of a value, if it has a text type. Java always decodes the bytes as UTF-8, whatever the type is.
+/// Returns the text of a value, if it has a text type. Java always decodes the bytes as UTF-8,
+/// whatever the type is.
 fn text(value: &Any<'_>) -> Option<String> {
     let is_text = matches!(
         value.tag(),
@@ -189,7 +205,9 @@ fn escaped(text: &str) -> String {
 /// Returns the whole DER value, including tag and length, in hex.
 fn hex(value: &Any<'_>) -> String {
     let head = &value.header;
-    let mut bytes = vec![(head.class() as u8) << 6 | u8::from(head.constructed()) << 5 | (head.tag().0 & 0x1f) as u8];
+    let mut bytes = vec![
+        (head.class() as u8) << 6 | u8::from(head.constructed()) << 5 | (head.tag().0 & 0x1f) as u8,
+    ];
     match value.data.len() {
         length @ 0..128 => bytes.push(length as u8),
         length @ 128..256 => bytes.extend([0x81, length as u8]),

@@ -9,7 +9,8 @@ use crate::{
     tls::{self, Authority, Issued},
 };
 
-/// Two CAs and the certificates that they sign, as files in a directory that is removed when this is dropped.
+/// Two CAs and the certificates that they sign, as files in a directory that is removed when this
+/// is dropped.
 pub struct Certificates {
     dir: TempDir,
     peers: Authority,
@@ -38,12 +39,25 @@ impl Certificates {
     /// Returns the certificates of a node, valid for this machine.
     pub fn node(&self, member: u64) -> config::Tls {
         let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
-        let (cert, key) = self.issue(&format!("node-{member}-peer"), |peers, _| peers.peer(member, &hosts, VALID));
-        let peer = config::TlsPeer { cert, key, ca: self.dir.path().join("peer-ca.crt"), crl: PathBuf::new() };
-        let (cert, key) =
-            self.issue(&format!("node-{member}-client"), |_, clients| clients.server(member, &hosts, VALID));
+        let (cert, key) = self
+            .issue(&format!("node-{member}-peer"), |peers, _| peers.peer(member, &hosts, VALID));
+        let peer = config::TlsPeer {
+            cert,
+            key,
+            ca: self.dir.path().join("peer-ca.crt"),
+            crl: PathBuf::new(),
+        };
+        let (cert, key) = self.issue(&format!("node-{member}-client"), |_, clients| {
+            clients.server(member, &hosts, VALID)
+        });
         let crl = self.dir.path().join("client-ca.crl");
-        let client = config::TlsClient { cert, key, ca: self.client_ca(), crl, ..config::TlsClient::default() };
+        let client = config::TlsClient {
+            cert,
+            key,
+            ca: self.client_ca(),
+            crl,
+            ..config::TlsClient::default()
+        };
         config::Tls { peer, client, ..config::Tls::default() }
     }
 
@@ -65,8 +79,8 @@ impl Certificates {
         self.dir.path().join("client-ca.crt")
     }
 
-    /// Writes the certificate that `request` gets from the CAs (of nodes, of clients), and returns the files of
-    /// certificate and key.
+    /// Writes the certificate that `request` gets from the CAs (of nodes, of clients), and returns
+    /// the files of certificate and key.
     pub fn issue(
         &self,
         name: &str,

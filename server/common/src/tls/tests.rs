@@ -47,7 +47,10 @@ fn files_are_read_as_editors_save_them() {
     let text = |path: &PathBuf| fs::read_to_string(path).expect("made");
     tls.client.cert = put(&dir, "marked.crt", &format!("\u{feff}{}", text(&tls.client.cert)));
     tls.client.key = put(&dir, "windows.key", &text(&tls.client.key).replace('\n', "\r\n"));
-    let wide: Vec<u8> = format!("\u{feff}{}", text(&tls.client.ca)).encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let wide: Vec<u8> = format!("\u{feff}{}", text(&tls.client.ca))
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
     tls.client.ca = dir.path().join("wide.crt");
     fs::write(&tls.client.ca, wide).expect("a file");
     Tls::load(&tls).expect("the same certificates");
@@ -58,9 +61,15 @@ fn a_certificate_speaks_for_its_member_under_every_id_that_it_gets() {
     let made = Certificates::new();
     let tls = Tls::load(&made.node(3)).expect("good");
     let certificate = tls.peer().expect("is on").certificate();
-    assert_eq!((certificate.members.as_slice(), certificate.subject.as_str()), (&[3][..], "CN=quorate node 3"));
+    assert_eq!(
+        (certificate.members.as_slice(), certificate.subject.as_str()),
+        (&[3][..], "CN=quorate node 3")
+    );
     assert!(certificate.hosts.contains(&"127.0.0.1".to_owned()));
-    assert!(certificate.is_valid_for(NodeId(3)) && certificate.is_valid_for(NodeId(7 * MEMBERS_MAX + 3)));
+    assert!(
+        certificate.is_valid_for(NodeId(3))
+            && certificate.is_valid_for(NodeId(7 * MEMBERS_MAX + 3))
+    );
     assert!(
         !certificate.is_valid_for(NodeId(2))
             && !certificate.is_valid_for(NodeId(0))
@@ -68,7 +77,10 @@ fn a_certificate_speaks_for_its_member_under_every_id_that_it_gets() {
     );
     let client = tls.client().expect("is on").certificate();
     assert!(!client.is_valid_for(NodeId(3)), "what clients see is of no use among peers");
-    assert_eq!(tls.expiries().iter().map(|(endpoint, _)| *endpoint).collect::<Vec<_>>(), ["client", "peer"]);
+    assert_eq!(
+        tls.expiries().iter().map(|(endpoint, _)| *endpoint).collect::<Vec<_>>(),
+        ["client", "peer"]
+    );
 }
 
 #[test]
@@ -87,7 +99,10 @@ fn files_that_are_wrong_are_named_with_what_is_wrong() {
         error(tls)
     };
     let missing = peer(&|peer| peer.key = "/nowhere/x.key".into());
-    assert!(missing.starts_with("tls.peer.key is /nowhere/x.key, which cannot be read"), "{missing}");
+    assert!(
+        missing.starts_with("tls.peer.key is /nowhere/x.key, which cannot be read"),
+        "{missing}"
+    );
     let swapped = peer(&|peer| peer.cert.clone_from(&peer.key));
     assert!(swapped.contains("holds a private key, and no certificate"), "{swapped}");
     let no_key = peer(&|peer| peer.key.clone_from(&peer.cert));
@@ -145,18 +160,28 @@ fn files_are_taken_again_when_they_changed_and_are_good() {
     let before = endpoint.certificate();
     tls.reload();
     assert_eq!(endpoint.certificate(), before);
-    // The new certificate without its key: the old pair stays in use, and there is a warning for the operator.
-    let fresh = made.issue("fresh", |_, clients| clients.server(9, &["fresh.example".into()], HOUR));
+    // The new certificate without its key: the old pair stays in use, and there is a warning for
+    // the operator.
+    let fresh =
+        made.issue("fresh", |_, clients| clients.server(9, &["fresh.example".into()], HOUR));
     let cert = fs::read_to_string(&fresh.0).expect("made");
     let key = fs::read_to_string(&fresh.1).expect("made");
     fs::write(&config.client.cert, cert).expect("ours");
     tls.reload();
     assert_eq!(endpoint.certificate(), before);
-    assert!(tls.warnings().iter().any(|text| text.contains("is not the key of")), "{:?}", tls.warnings());
+    assert!(
+        tls.warnings().iter().any(|text| text.contains("is not the key of")),
+        "{:?}",
+        tls.warnings()
+    );
     fs::write(&config.client.key, key).expect("ours");
     tls.reload();
     assert_eq!(endpoint.certificate().hosts, ["fresh.example"]);
-    assert!(tls.warnings().iter().all(|text| !text.contains("is not the key of")), "{:?}", tls.warnings());
+    assert!(
+        tls.warnings().iter().all(|text| !text.contains("is not the key of")),
+        "{:?}",
+        tls.warnings()
+    );
 }
 
 /// Connects one endpoint to the other in memory, and returns the result of each.
@@ -167,8 +192,10 @@ async fn meet(
 ) -> (io::Result<Secured>, io::Result<Certificate>) {
     let (client_end, server_end) = tokio::io::duplex(1 << 16);
     let dial = async {
-        let (mut stream, certificate) = client.dial(Box::new(client_end), "127.0.0.1:1", node.map(NodeId)).await?;
-        // In TLS 1.3 a client learns only with the first answer that its own certificate was refused.
+        let (mut stream, certificate) =
+            client.dial(Box::new(client_end), "127.0.0.1:1", node.map(NodeId)).await?;
+        // In TLS 1.3 a client learns only with the first answer that its own certificate was
+        // refused.
         stream.write_all(b"?").await?;
         stream.read_u8().await.map_err(explained)?;
         Ok(certificate)
@@ -186,7 +213,8 @@ async fn meet(
 async fn peers_trust_only_their_ca_and_the_member_that_they_expect() {
     let made = Certificates::new();
     let other = Certificates::new();
-    let endpoint = |made: &Certificates, id| Tls::load(&made.node(id)).expect("good").peer().expect("is on");
+    let endpoint =
+        |made: &Certificates, id| Tls::load(&made.node(id)).expect("good").peer().expect("is on");
     let one = endpoint(&made, 1);
     let two = endpoint(&made, 2);
     let stranger = endpoint(&other, 2);
@@ -216,7 +244,9 @@ async fn plain_text_is_answered_with_an_alert_or_let_in() {
     for plain_too in [false, true] {
         config.client.plain_too = plain_too;
         let endpoint = Tls::load(&config).expect("good").client().expect("is on");
-        for protocol in [ApplicationProtocol::Http2, ApplicationProtocol::ZooKeeper, ApplicationProtocol::Http1] {
+        for protocol in
+            [ApplicationProtocol::Http2, ApplicationProtocol::ZooKeeper, ApplicationProtocol::Http1]
+        {
             let (mut client, server) = tokio::io::duplex(1 << 10);
             client.write_all(b"ruok").await.expect("room");
             client.shutdown().await.expect("is open");

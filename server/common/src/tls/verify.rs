@@ -1,8 +1,9 @@
 //! [`ByAuthority`]: trusts a peer whose certificate was signed by the peers' CA; its member is checked afterwards.
 //!
-//! rustls checks a server's certificate against one host name, but members are identified by their number, on any host.
-//! So rustls' own functions check chain, validity, purpose and signature here, and `TlsEndpoint::dial` checks the names
-//! before a byte is sent on the connection. None of these checks is skipped.
+//! rustls checks a server's certificate against one host name, but members are identified by their
+//! number, on any host. So rustls' own functions check chain, validity, purpose and signature here,
+//! and `TlsEndpoint::dial` checks the names before a byte is sent on the connection. None of these
+//! checks is skipped.
 
 use std::sync::Arc;
 
@@ -40,7 +41,13 @@ impl ServerCertVerifier for ByAuthority {
     ) -> Result<ServerCertVerified, Error> {
         let parsed = ParsedCertificate::try_from(end_entity)?;
         let algorithms = self.provider.signature_verification_algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, algorithms)?;
+        verify_server_cert_signed_by_trust_anchor(
+            &parsed,
+            &self.roots,
+            intermediates,
+            now,
+            algorithms,
+        )?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -50,7 +57,12 @@ impl ServerCertVerifier for ByAuthority {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
+        verify_tls12_signature(
+            message,
+            certificate,
+            signed,
+            &self.provider.signature_verification_algorithms,
+        )
     }
 
     fn verify_tls13_signature(
@@ -59,7 +71,12 @@ impl ServerCertVerifier for ByAuthority {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
+        verify_tls13_signature(
+            message,
+            certificate,
+            signed,
+            &self.provider.signature_verification_algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

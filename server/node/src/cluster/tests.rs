@@ -1,6 +1,8 @@
-//! Tests clusters of whole nodes over loopback and real files: one test for each rule that this module keeps.
+//! Tests clusters of whole nodes over loopback and real files: one test for each rule that this
+//! module keeps.
 //!
-//! Not here: consensus itself (`server/raft`), sessions and protocols (`server/tests/cluster/node.rs`).
+//! Not here: consensus itself (`server/raft`), sessions and protocols
+//! (`server/tests/cluster/node.rs`).
 
 mod moving;
 
@@ -16,7 +18,9 @@ use quorate_client::{Client, Consistency};
 use quorate_model::{Acl, Answer, Code, Create, CreateMode, NodeId, PluginId, Read, Write, Zxid};
 use quorate_proto::{PROTOCOL, v1};
 use quorate_raft::Member;
-use quorate_seam::{Disk, FaultyDisk, SystemClock, SystemDisk, SystemNet, SystemRandom, WorkerKind};
+use quorate_seam::{
+    Disk, FaultyDisk, SystemClock, SystemDisk, SystemNet, SystemRandom, WorkerKind,
+};
 use quorate_tree::{RecipeCommand, State};
 use tokio::time::{Instant, sleep};
 
@@ -80,9 +84,13 @@ impl Cluster {
         cluster.leader().await;
         // A majority elects the leader, so the other nodes may not have heard of it yet.
         let has_joined = |active: Arc<Active>| {
-            active.peers.members().len() == count && active.handle.leadership().borrow().leader.is_some()
+            active.peers.members().len() == count
+                && active.handle.leadership().borrow().leader.is_some()
         };
-        wait("all nodes", || (0..count).all(|at| cluster.active(at).is_some_and(has_joined)).then_some(())).await;
+        wait("all nodes", || {
+            (0..count).all(|at| cluster.active(at).is_some_and(has_joined)).then_some(())
+        })
+        .await;
         cluster
     }
 
@@ -134,7 +142,8 @@ impl Cluster {
     fn wipe(&self, at: usize) {
         for entry in std::fs::read_dir(self.places[at].dir.path()).expect("lists") {
             let path = entry.expect("lists").path();
-            if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) }.expect("removes");
+            if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) }
+                .expect("removes");
         }
     }
 
@@ -218,8 +227,12 @@ async fn rule_24_a_newer_build_changes_no_standard_recipe_by_itself() {
     let active = wait("rooms", || cluster.active(0).filter(|_| cluster.leads(0))).await;
     let older = recipes::admit(Bytes::from_static(OLDER_LOCK)).await.expect("admitted");
     recipes::install(&active, &older, &Bytes::new()).await.expect("logged");
-    let activate =
-        |plugin| RecipeCommand::Activate { instance: "lock".into(), plugin, config: Bytes::new(), new: false };
+    let activate = |plugin| RecipeCommand::Activate {
+        instance: "lock".into(),
+        plugin,
+        config: Bytes::new(),
+        new: false,
+    };
     recipes::order(&active, activate(older.plugin)).await.expect("made");
     recipes::order(&active, RecipeCommand::SetEpoch { epoch: 1 }).await.expect("all are there");
     drop(active);
@@ -235,7 +248,10 @@ async fn rule_24_a_newer_build_changes_no_standard_recipe_by_itself() {
     let admin = quorate_client::admin::Admin::new(&target).expect("well formed");
     let listed = admin.list_recipes(None).await.expect("listed");
     let [lock] = &listed.instances[..] else { panic!("{:?}", listed.instances) };
-    assert_eq!((lock.plugin.as_str(), lock.name.as_str()), (older.plugin.to_string().as_str(), "lock"));
+    assert_eq!(
+        (lock.plugin.as_str(), lock.name.as_str()),
+        (older.plugin.to_string().as_str(), "lock")
+    );
     let (_, bytes) = STANDARD.iter().find(|(name, _)| *name == "lock").expect("it is one");
     let newer = recipes::admit(Bytes::from_static(bytes)).await.expect("admitted");
     assert_eq!(lock.shipped, PluginId(newer.author).to_string(), "it says that it has another one");
@@ -266,7 +282,9 @@ async fn a_component_that_went_past_its_node_s_check_is_refused_where_it_is_appl
     // The leader adds the keys to the state when all configurations have them.
     for at in 0..3 {
         let active = wait("rooms", || cluster.active(at)).await;
-        while read_state(&active.handle, |state| state.trusted_keys()).await != Some(vec![key.bytes()]) {
+        while read_state(&active.handle, |state| state.trusted_keys()).await
+            != Some(vec![key.bytes()])
+        {
             assert!(Instant::now() < deadline, "node {at} never had the keys");
             sleep(Duration::from_millis(20)).await;
         }
@@ -275,7 +293,9 @@ async fn a_component_that_went_past_its_node_s_check_is_refused_where_it_is_appl
     let admitted = recipes::admit(Bytes::from_static(OLDER_LOCK)).await.expect("admitted");
     let of_stranger = signature::sign(&stranger, &admitted).expect("signed").encode();
     for signature in [Vec::new(), of_stranger] {
-        let refused = recipes::install(&active, &admitted, &signature.into()).await.expect_err("nobody trusts it");
+        let refused = recipes::install(&active, &admitted, &signature.into())
+            .await
+            .expect_err("nobody trusts it");
         assert_eq!(refused.code, Code::PluginRefused, "{refused}");
     }
     assert_eq!(read_state(&active.handle, |state| state.view().plugins().count()).await, Some(0));
@@ -299,20 +319,29 @@ async fn rule_01_a_wiped_voter_is_a_new_node() {
     cluster.down(a).await;
     cluster.up(c).await;
     cluster.up(b).await;
-    // C requests votes and B asks to be added, for some election timeouts: the two must not form a quorum.
+    // C requests votes and B asks to be added, for some election timeouts: the two must not form a
+    // quorum.
     let b_waits = || {
-        cluster.node(b).context().notice().filter(|notice| notice.contains("last answer") && notice.contains("recover"))
+        cluster
+            .node(b)
+            .context()
+            .notice()
+            .filter(|notice| notice.contains("last answer") && notice.contains("recover"))
     };
     let notice = wait("what B waits for", b_waits).await;
     assert!(notice.contains("quorate recover"), "{notice}");
     let until = Instant::now() + Duration::from_secs(4);
     while Instant::now() < until {
         assert!(cluster.active(b).is_none(), "the wiped node serves");
-        let leader = cluster.active(c).and_then(|active| active.handle.leadership().borrow().leader);
+        let leader =
+            cluster.active(c).and_then(|active| active.handle.leadership().borrow().leader);
         assert!(!cluster.leads(c), "C leads without what A and B acknowledged: {leader:?}");
         sleep(Duration::from_millis(20)).await;
     }
-    assert!(cluster.active(c).expect("active").handle.read_index().await.is_err(), "C confirms reads");
+    assert!(
+        cluster.active(c).expect("active").handle.read_index().await.is_err(),
+        "C confirms reads"
+    );
     // With A there is a majority without B, and B is added under a new id.
     cluster.up(a).await;
     let fresh = wait("a new id for B", || cluster.id(b)).await;
@@ -345,8 +374,11 @@ async fn rule_01_a_node_without_its_log_is_replaced_by_itself() {
     cluster.up(b).await;
     let fresh = wait("a new id", || cluster.id(b)).await;
     assert_ne!(fresh, old);
-    let joined =
-        || cluster.active(b).filter(|active| crate::cluster::membership::joining::settled(active, fresh, Some(old)));
+    let joined = || {
+        cluster
+            .active(b)
+            .filter(|active| crate::cluster::membership::joining::settled(active, fresh, Some(old)))
+    };
     wait("its vote", joined).await;
     assert!(cluster.reads(b, "/acked").await);
     assert!(cluster.places[b].dir.path().join("damaged-1").exists(), "what was left is kept");
@@ -356,9 +388,13 @@ async fn rule_01_a_node_without_its_log_is_replaced_by_itself() {
 async fn rule_06_a_cluster_is_born_of_fresh_nodes_with_one_list() {
     let mut cluster = Cluster::places(3, 1, |_| Arc::new(SystemDisk));
     let refused = async |cluster: &Cluster, at: usize, expected: &[&str]| {
-        let trouble = init::init(cluster.node(at).context(), false).await.expect_err("must be refused");
+        let trouble =
+            init::init(cluster.node(at).context(), false).await.expect_err("must be refused");
         assert_eq!(trouble.code, Code::BadArguments, "{trouble}");
-        assert!(expected.iter().all(|text| trouble.detail.contains(text)), "not {expected:?}: {trouble}");
+        assert!(
+            expected.iter().all(|text| trouble.detail.contains(text)),
+            "not {expected:?}: {trouble}"
+        );
     };
     let join = cluster.join.clone();
     cluster.up(0).await;
@@ -370,10 +406,13 @@ async fn rule_06_a_cluster_is_born_of_fresh_nodes_with_one_list() {
     refused(&cluster, 0, &[&join[2], &other.join(","), &join.join(","), "the same list"]).await;
     cluster.down(2).await;
     cluster.up(2).await;
-    // The two nodes have promised to belong to other clusters, as if other inits had reached them first.
-    let members: Vec<_> = (0..3).map(|at| (NodeId(at as u64 + 1), cluster.node(at).context().address())).collect();
+    // The two nodes have promised to belong to other clusters, as if other inits had reached them
+    // first.
+    let members: Vec<_> =
+        (0..3).map(|at| (NodeId(at as u64 + 1), cluster.node(at).context().address())).collect();
     for (at, id) in [(1, 0xa), (2, 0xb)] {
-        let promise = Promise { cluster: id, node: NodeId(at as u64 + 1), members: members.clone() };
+        let promise =
+            Promise { cluster: id, node: NodeId(at as u64 + 1), members: members.clone() };
         init::promise(cluster.node(at).context(), promise).await.expect("it is free");
     }
     refused(&cluster, 0, &[&join[2], &format!("agreed to join cluster {:032x}", 0xb)]).await;
@@ -383,7 +422,8 @@ async fn rule_06_a_cluster_is_born_of_fresh_nodes_with_one_list() {
         cluster.up(at).await;
     }
     // The failed attempts have changed nothing.
-    let identity = init::init(cluster.node(0).context(), false).await.expect("all are fresh and agree");
+    let identity =
+        init::init(cluster.node(0).context(), false).await.expect("all are fresh and agree");
     cluster.leader().await;
     let name = format!("{:032x}", identity.cluster);
     refused(&cluster, 0, &["belongs to cluster", &name]).await;
@@ -409,11 +449,16 @@ async fn rule_06_a_later_joiner_needs_a_token_and_uses_it_up() {
     cluster.up_with(1, with_token(&cluster, 1, &minted)).await;
     let id = wait("an id", || cluster.id(1)).await;
     wait("its vote", || {
-        cluster.active(1).filter(|active| crate::cluster::membership::joining::settled(active, id, None))
+        cluster
+            .active(1)
+            .filter(|active| crate::cluster::membership::joining::settled(active, id, None))
     })
     .await;
     cluster.up_with(2, with_token(&cluster, 2, &minted)).await;
-    wait("a refusal", || cluster.node(2).context().notice().filter(|notice| notice.contains("used"))).await;
+    wait("a refusal", || {
+        cluster.node(2).context().notice().filter(|notice| notice.contains("used"))
+    })
+    .await;
     assert!(cluster.active(2).is_none());
 }
 
@@ -422,23 +467,31 @@ async fn members_are_added_promoted_replaced_and_removed_from_any_node() {
     let mut cluster = Cluster::start(1, 3).await;
     let first = cluster.id(0).expect("has an id");
     let context = |cluster: &Cluster, at: usize| cluster.node(at).context().clone();
-    let refused = carry_out(&context(&cluster, 0), MembershipChange::Remove(first)).await.expect_err("the last voter");
+    let refused = carry_out(&context(&cluster, 0), MembershipChange::Remove(first))
+        .await
+        .expect_err("the last voter");
     assert_eq!(refused.code, Code::NewConfigNoQuorum, "{refused}");
     cluster.write(0, "/a").await;
     for at in 1..=3 {
         // Without `join`, the node has no address to ask: only the administrator's request adds it.
         cluster.up_with(at, NodeOptions { join: Vec::new(), ..cluster.options(at) }).await;
     }
-    let add = |at: usize, voter| MembershipChange::Add { peer: cluster.places[at].peer.clone(), voter };
+    let add =
+        |at: usize, voter| MembershipChange::Add { peer: cluster.places[at].peer.clone(), voter };
     carry_out(&context(&cluster, 0), add(1, true)).await.expect("adds a voter");
     let second = cluster.id(1).expect("has an id");
     assert_eq!(cluster.voters().await, [first, second]);
-    let again = carry_out(&context(&cluster, 1), add(1, true)).await.expect_err("it is one already");
+    let again =
+        carry_out(&context(&cluster, 1), add(1, true)).await.expect_err("it is one already");
     assert!(again.detail.contains("already"), "{again}");
-    carry_out(&context(&cluster, 1), add(2, false)).await.expect("adds a learner, told to a follower");
+    carry_out(&context(&cluster, 1), add(2, false))
+        .await
+        .expect("adds a learner, told to a follower");
     let third = wait("an id", || cluster.id(2)).await;
     assert_eq!(cluster.voters().await, [first, second]);
-    carry_out(&context(&cluster, 2), MembershipChange::Promote(third)).await.expect("promotes, told to the learner");
+    carry_out(&context(&cluster, 2), MembershipChange::Promote(third))
+        .await
+        .expect("promotes, told to the learner");
     assert_eq!(cluster.voters().await.len(), 3);
     carry_out(&context(&cluster, 0), MembershipChange::Transfer(second)).await.expect("hands over");
     wait("the second to lead", || cluster.leads(1).then_some(())).await;
@@ -454,12 +507,17 @@ async fn members_are_added_promoted_replaced_and_removed_from_any_node() {
     cluster.down(1).await;
     cluster.down(2).await;
     cluster.leader().await;
-    let refused =
-        carry_out(&context(&cluster, 0), MembershipChange::Remove(first)).await.expect_err("one of two would be left");
+    let refused = carry_out(&context(&cluster, 0), MembershipChange::Remove(first))
+        .await
+        .expect_err("one of two would be left");
     assert_eq!(refused.code, Code::NewConfigNoQuorum, "{refused}");
-    carry_out(&context(&cluster, 0), MembershipChange::Remove(third)).await.expect("removes the dead one");
+    carry_out(&context(&cluster, 0), MembershipChange::Remove(third))
+        .await
+        .expect("removes the dead one");
     assert_eq!(cluster.voters().await.len(), 2);
-    let refused = carry_out(&context(&cluster, 0), MembershipChange::Promote(NodeId(99))).await.expect_err("nobody");
+    let refused = carry_out(&context(&cluster, 0), MembershipChange::Promote(NodeId(99)))
+        .await
+        .expect_err("nobody");
     assert!(refused.detail.contains("the members are"), "{refused}");
 }
 
@@ -490,7 +548,9 @@ async fn a_leader_that_has_not_heard_from_all_yet_waits_for_them() {
     let id = |at: usize| cluster.id(at).expect("has an id");
     // Its acknowledgement arrives long after the other two have agreed on the new leader.
     disks[slow].sync_ms.store(300, Ordering::Relaxed);
-    carry_out(&cluster.node(old).context().clone(), MembershipChange::Transfer(id(new))).await.expect("hands over");
+    carry_out(&cluster.node(old).context().clone(), MembershipChange::Transfer(id(new)))
+        .await
+        .expect("hands over");
     wait("the other to lead", || cluster.leads(new).then_some(())).await;
     carry_out(&cluster.node(new).context().clone(), MembershipChange::Remove(id(old)))
         .await
@@ -504,9 +564,13 @@ async fn a_removed_member_finds_out_also_after_a_restart() {
     let leader = cluster.leader().await;
     let removed = (leader + 1) % 3;
     let id = cluster.id(removed).expect("has an id");
-    carry_out(&cluster.node(leader).context().clone(), MembershipChange::Remove(id)).await.expect("removes");
+    carry_out(&cluster.node(leader).context().clone(), MembershipChange::Remove(id))
+        .await
+        .expect("removes");
     for _ in 0..2 {
-        let reason = tokio::time::timeout(PATIENCE, cluster.node(removed).removed()).await.expect("hears of it");
+        let reason = tokio::time::timeout(PATIENCE, cluster.node(removed).removed())
+            .await
+            .expect("hears of it");
         assert!(reason.contains(&format!("node {id} is no member")), "{reason}");
         cluster.down(removed).await;
         cluster.up(removed).await;
@@ -523,9 +587,16 @@ async fn rule_03_what_a_peer_forwards_and_is_no_command_is_dropped() {
     let proposal = postcard::to_stdvec(&ToLeader::Propose(garbage.into())).expect("fits").into();
     let barrier = postcard::to_stdvec(&ToLeader::Barrier(1)).expect("fits").into();
     let messages = futures::stream::iter([proposal, barrier]).chain(futures::stream::pending());
-    let mut answers = follower.peers.forward(cluster.id(leader).expect("an id"), messages).await.expect("takes words");
+    let mut answers = follower
+        .peers
+        .forward(cluster.id(leader).expect("an id"), messages)
+        .await
+        .expect("takes words");
     // The barrier is answered, so the messages before it were handled.
-    tokio::time::timeout(PATIENCE, answers.next()).await.expect("in time").expect("the line lives on");
+    tokio::time::timeout(PATIENCE, answers.next())
+        .await
+        .expect("in time")
+        .expect("the line lives on");
     cluster.write(leader, "/a").await;
     assert!(cluster.reads((leader + 1) % 3, "/a").await);
 }
@@ -533,16 +604,32 @@ async fn rule_03_what_a_peer_forwards_and_is_no_command_is_dropped() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_goes_while_its_session_is_opened_leaves_nothing() {
     let mut cluster = Cluster::start(2, 0).await;
-    // Without a quorum nothing can be committed, so the session can't be opened before the client disconnects.
+    // Without a quorum nothing can be committed, so the session can't be opened before the client
+    // disconnects.
     cluster.down(1).await;
     let active = cluster.active(0).expect("active");
-    let open = v1::OpenSession { nonce: vec![7; 16].into(), secret: vec![8; 32].into(), timeout_ms: 5_000 };
-    let hello = v1::Hello { protocol: PROTOCOL, kind: Some(v1::hello::Kind::Open(open)), ..Default::default() };
-    let frames = futures::stream::iter([v1::ClientFrame { hello: Some(hello), ..Default::default() }]);
+    let open = v1::OpenSession {
+        nonce: vec![7; 16].into(),
+        secret: vec![8; 32].into(),
+        timeout_ms: 5_000,
+    };
+    let hello = v1::Hello {
+        protocol: PROTOCOL,
+        kind: Some(v1::hello::Kind::Open(open)),
+        ..Default::default()
+    };
+    let frames =
+        futures::stream::iter([v1::ClientFrame { hello: Some(hello), ..Default::default() }]);
     let at = format!("http://{}", cluster.node(0).context().address().client);
-    let channel = tonic::transport::Endpoint::from_shared(at).expect("an address").connect().await.expect("connects");
+    let channel = tonic::transport::Endpoint::from_shared(at)
+        .expect("an address")
+        .connect()
+        .await
+        .expect("connects");
     let mut client = v1::session_client::SessionClient::new(channel);
-    let asking = tokio::spawn(async move { client.attach(frames.chain(futures::stream::pending())).await.map(drop) });
+    let asking = tokio::spawn(async move {
+        client.attach(frames.chain(futures::stream::pending())).await.map(drop)
+    });
     wait("its place", || (active.registry.count() == 1).then_some(())).await;
     asking.abort();
     wait("its place to be free", || (active.registry.count() == 0).then_some(())).await;
@@ -552,7 +639,8 @@ async fn a_client_that_goes_while_its_session_is_opened_leaves_nothing() {
 async fn a_join_that_failed_leaves_an_empty_node() {
     let mut cluster = Cluster::start(1, 1).await;
     cluster.up_with(1, NodeOptions { join: Vec::new(), ..cluster.options(1) }).await;
-    // As if the leader had cancelled the join while its request was still on the way: the node is not a member.
+    // As if the leader had cancelled the join while its request was still on the way: the node is
+    // not a member.
     let members = vec![(cluster.id(0).expect("an id"), cluster.node(0).context().address())];
     let join = Join {
         cluster: cluster.active(0).expect("active").identity.cluster,
@@ -565,8 +653,10 @@ async fn a_join_that_failed_leaves_an_empty_node() {
     crate::cluster::membership::joining::join(&context, join).await.expect("is told to join");
     assert_eq!(cluster.id(1), Some(NodeId(77)));
     wait("it to withdraw", || cluster.active(1).is_none().then_some(())).await;
-    let info =
-        wait("it to be empty again", || futures::FutureExt::now_or_never(context.info()).filter(|i| i.dormant)).await;
+    let info = wait("it to be empty again", || {
+        futures::FutureExt::now_or_never(context.info()).filter(|i| i.dormant)
+    })
+    .await;
     assert!(!info.alive);
     let add = MembershipChange::Add { peer: cluster.places[1].peer.clone(), voter: true };
     carry_out(&cluster.node(0).context().clone(), add).await.expect("is taken in");
@@ -594,16 +684,23 @@ async fn rule_26_an_odd_node_is_taken_in_anew_and_stops_the_second_time() {
     cluster.write(well, "/after").await;
     let fresh = wait("a new id", || cluster.id(outvoted).filter(|id| *id != old)).await;
     wait("its vote", || {
-        cluster.active(outvoted).filter(|active| crate::cluster::membership::joining::settled(active, fresh, Some(old)))
+        cluster
+            .active(outvoted)
+            .filter(|active| crate::cluster::membership::joining::settled(active, fresh, Some(old)))
     })
     .await;
     assert!(cluster.reads(outvoted, "/before").await && cluster.reads(outvoted, "/after").await);
     let files = std::fs::read_dir(cluster.places[outvoted].dir.path()).expect("lists");
-    let names: Vec<String> = files.map(|entry| entry.expect("lists").file_name().to_string_lossy().into()).collect();
-    assert!(names.iter().any(|name| name.starts_with("dump-")) && names.iter().any(|name| name == "damaged-1"));
+    let names: Vec<String> =
+        files.map(|entry| entry.expect("lists").file_name().to_string_lossy().into()).collect();
+    assert!(
+        names.iter().any(|name| name.starts_with("dump-"))
+            && names.iter().any(|name| name == "damaged-1")
+    );
     tamper(&cluster.active(outvoted).expect("active"));
     cluster.write(well, "/again").await;
-    let failure = tokio::time::timeout(PATIENCE, cluster.node(outvoted).failed()).await.expect("stops");
+    let failure =
+        tokio::time::timeout(PATIENCE, cluster.node(outvoted).failed()).await.expect("stops");
     assert!(failure.contains("was replaced before"), "{failure}");
 }
 
@@ -616,14 +713,20 @@ async fn rule_26_without_a_majority_writes_stop() {
     let client = cluster.client(leader).await;
     let refused = refusal(&client, Code::DigestSplit).await;
     assert!(refused.contains("no majority"), "{refused}");
-    wait("the alarm on both", || (alarmed_at(&cluster, 0) && alarmed_at(&cluster, 1)).then_some(())).await;
+    wait("the alarm on both", || {
+        (alarmed_at(&cluster, 0) && alarmed_at(&cluster, 1)).then_some(())
+    })
+    .await;
     assert!(cluster.reads(leader, "/before").await, "reads go on");
     drop(client);
     // A restart does not help: writes stay refused until a majority agrees again.
     cluster.down(leader).await;
     cluster.up(leader).await;
-    let refuses_writes =
-        |at: usize| cluster.active(at).is_some_and(|active| active.registry.proposer().write_refusal().is_some());
+    let refuses_writes = |at: usize| {
+        cluster
+            .active(at)
+            .is_some_and(|active| active.registry.proposer().write_refusal().is_some())
+    };
     assert!(refuses_writes(leader), "held before it has heard of anybody");
     wait("still held after a comparison", || {
         (refuses_writes(0) && refuses_writes(1) && alarmed_at(&cluster, leader)).then_some(())
@@ -632,8 +735,11 @@ async fn rule_26_without_a_majority_writes_stop() {
     // The changed node restores its state from the log, and the nodes agree.
     cluster.down(1 - leader).await;
     cluster.up(1 - leader).await;
-    let refuses_writes =
-        |at: usize| cluster.active(at).is_some_and(|active| active.registry.proposer().write_refusal().is_some());
+    let refuses_writes = |at: usize| {
+        cluster
+            .active(at)
+            .is_some_and(|active| active.registry.proposer().write_refusal().is_some())
+    };
     wait("writes to go on", || (!refuses_writes(0) && !refuses_writes(1)).then_some(())).await;
     cluster.write(leader, "/after").await;
 }
@@ -648,7 +754,9 @@ async fn refusal(client: &Client, code: Code) -> String {
     for number in 0.. {
         match client.submit_write(create(&format!("/n{number}"))).await {
             Err(error) if error.code() == code => return error.to_string(),
-            outcome => assert!(Instant::now() < deadline, "not refused with {code:?}, but {outcome:?}"),
+            outcome => {
+                assert!(Instant::now() < deadline, "not refused with {code:?}, but {outcome:?}")
+            }
         }
         sleep(Duration::from_millis(50)).await;
     }
@@ -663,7 +771,8 @@ async fn rule_04_writes_are_refused_while_a_majority_is_low_and_come_back() {
     client.submit_write(create("/old")).await.expect("writes");
     // One of three: it is reported, but writes continue.
     disks[2].free.store(1, Ordering::Relaxed);
-    wait("the low disk", || cluster.active(2)?.disk_low.load(Ordering::Relaxed).then_some(())).await;
+    wait("the low disk", || cluster.active(2)?.disk_low.load(Ordering::Relaxed).then_some(()))
+        .await;
     client.submit_write(create("/one-low")).await.expect("writes while one is low");
     disks[1].free.store(1, Ordering::Relaxed);
     refusal(&client, Code::DiskLow).await;
@@ -671,7 +780,10 @@ async fn rule_04_writes_are_refused_while_a_majority_is_low_and_come_back() {
     client.submit_write(delete).await.expect("a delete makes room");
     assert!(cluster.reads(0, "/one-low").await, "reads go on");
     disks[1].free.store(1 << 40, Ordering::Relaxed);
-    wait("writes", || cluster.active(0)?.registry.proposer().write_refusal().is_none().then_some(())).await;
+    wait("writes", || {
+        cluster.active(0)?.registry.proposer().write_refusal().is_none().then_some(())
+    })
+    .await;
     client.submit_write(create("/again")).await.expect("writes again");
 }
 
@@ -698,9 +810,12 @@ async fn rule_07_a_restored_backup_is_a_new_cluster_above_the_old_one() {
     open.submit_write(ephemeral).await.expect("an ephemeral");
     let old = cluster.active(0).expect("active");
     let backup = cluster.places[1].dir.path().with_extension("backup");
-    std::fs::copy(old.handle.snapshot_now().await.expect("a snapshot").path(), &backup).expect("copies");
+    std::fs::copy(old.handle.snapshot_now().await.expect("a snapshot").path(), &backup)
+        .expect("copies");
     let sessions: Vec<_> =
-        read_state(&old.handle, |state| state.sessions().map(|(id, _)| id).collect()).await.expect("asks");
+        read_state(&old.handle, |state| state.sessions().map(|(id, _)| id).collect())
+            .await
+            .expect("asks");
     assert!(!sessions.is_empty());
     let after = cluster.write(0, "/after-the-backup").await;
     let place = &cluster.places[1];
@@ -754,12 +869,16 @@ async fn rule_07_a_survivor_becomes_a_new_cluster_with_all_it_has() {
         sleep(Duration::from_millis(20)).await;
     };
     assert_ne!(identity.cluster, old);
-    assert!(cluster.places[0].dir.path().join("before-recover-1/log").exists(), "the old data are kept");
+    assert!(
+        cluster.places[0].dir.path().join("before-recover-1/log").exists(),
+        "the old data are kept"
+    );
     cluster.up(0).await;
     cluster.leader().await;
     assert!(cluster.reads(0, "/acked").await);
     assert!(cluster.write(0, "/new").await > before);
-    // One of the others joins without data, and gets a state that does not come from this cluster's log.
+    // One of the others joins without data, and gets a state that does not come from this cluster's
+    // log.
     cluster.wipe(1);
     cluster.up(1).await;
     let add = MembershipChange::Add { peer: cluster.places[1].peer.clone(), voter: true };

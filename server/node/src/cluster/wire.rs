@@ -1,4 +1,5 @@
-//! The calls between nodes besides consensus, as versioned postcard structs with one call kind each.
+//! The calls between nodes besides consensus, as versioned postcard structs with one call kind
+//! each.
 //!
 //! Fields are only added with a new kind. Not here: the handlers (`init.rs`, `service.rs`).
 
@@ -28,24 +29,26 @@ pub const MEMBERS: u32 = 105;
 /// Asks whether the node has compiled a component. Answered with a `bool`.
 pub const COMPILED: u32 = 106;
 
-/// Asks where ZooKeeper's clients reach the node. Answered with `Option<String>`, `host:port`; `None`: they can't.
+/// Asks where ZooKeeper's clients reach the node. Answered with `Option<String>`, `host:port`;
+/// `None`: they can't.
 pub const ZOOKEEPER: u32 = 107;
 
 /// Asks what the node's build can run, and which signing keys its configuration trusts.
 pub const ABILITIES: u32 = 108;
 
-/// Reports that a member's addresses differ from the membership. Answered with `Result<(), Refused>`.
+/// Reports that a member's addresses differ from the membership. Answered with
+/// `Result<(), Refused>`.
 pub const ADDRESS_REPORT: u32 = 109;
 
-/// Asks whether the node's configuration requires grants for reading, writing and calling. Answered with
-/// `Option<bool>`.
+/// Asks whether the node's configuration requires grants for reading, writing and calling. Answered
+/// with `Option<bool>`.
 pub const GRANTS_REQUIRED: u32 = 110;
 
 /// Asks for the node's name in its configuration. Answered with a `String`.
 pub const NAME: u32 = 111;
 
-/// Asks for the addresses of the clients of these sessions that are connected to the node. `Vec<SessionId>`, answered
-/// with `Vec<(SessionId, String)>`.
+/// Asks for the addresses of the clients of these sessions that are connected to the node.
+/// `Vec<SessionId>`, answered with `Vec<(SessionId, String)>`.
 pub const CLIENT_ADDRESSES: u32 = 112;
 
 /// Asks the leader for its warnings about groups without a plan. Answered with a `Vec<String>`.
@@ -189,7 +192,10 @@ impl From<RequestError> for Refused {
 
 impl From<Refused> for RequestError {
     fn from(refused: Refused) -> Self {
-        RequestError::new(Code::from_number(refused.code).unwrap_or(Code::DataInconsistency), refused.detail)
+        RequestError::new(
+            Code::from_number(refused.code).unwrap_or(Code::DataInconsistency),
+            refused.detail,
+        )
     }
 }
 
@@ -203,6 +209,9 @@ pub fn encode<T: Serialize>(message: &T) -> Bytes {
 /// Errors: `MarshallingError`; usually the peer has another version.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RequestError> {
     postcard::from_bytes(bytes).map_err(|_| {
-        RequestError::new(Code::MarshallingError, "a peer's message does not decode; do the versions match?")
+        RequestError::new(
+            Code::MarshallingError,
+            "a peer's message does not decode; do the versions match?",
+        )
     })
 }

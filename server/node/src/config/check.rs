@@ -1,4 +1,5 @@
-//! Checks a configuration for contradictions, and for unsafe settings that the operator has not explicitly allowed.
+//! Checks a configuration for contradictions, and for unsafe settings that the operator has not
+//! explicitly allowed.
 
 use std::net::SocketAddr;
 
@@ -42,21 +43,29 @@ impl Config {
             return fail(format!("log.level: {why}"));
         }
         let known = |word: &str| word == "*" || words::WORDS.contains(&word);
-        if let Some(word) = self.zookeeper.words.split(',').map(str::trim).find(|word| !word.is_empty() && !known(word))
+        if let Some(word) = self
+            .zookeeper
+            .words
+            .split(',')
+            .map(str::trim)
+            .find(|word| !word.is_empty() && !known(word))
         {
             return fail(format!(
                 "zookeeper.words has {word:?}, which is no four-letter word here; there are {}",
                 words::WORDS.join(", ")
             ));
         }
-        let ZooKeeper { min_session_timeout_ms: min, max_session_timeout_ms: max, .. } = self.zookeeper;
+        let ZooKeeper { min_session_timeout_ms: min, max_session_timeout_ms: max, .. } =
+            self.zookeeper;
         if min > max {
             return fail(format!(
                 "zookeeper.min_session_timeout_ms is {min}, above zookeeper.max_session_timeout_ms ({max}); raise the latter"
             ));
         }
         let superuser = &self.auth.super_digest;
-        let hashed = |who: &str| who.split_once(':').is_some_and(|(user, hash)| !user.is_empty() && hash.len() == 28);
+        let hashed = |who: &str| {
+            who.split_once(':').is_some_and(|(user, hash)| !user.is_empty() && hash.len() == 28)
+        };
         if !superuser.is_empty() && !hashed(superuser) {
             return fail(
                 "auth.super_digest is not user:hash, where the hash is the base64 of a SHA-1; `quorate whoami --auth \
@@ -68,8 +77,11 @@ impl Config {
             return fail(format!("recipes.trusted_keys: {why}; `quorate recipe keygen` shows one"));
         }
         let listen = &self.listen;
-        let mut listeners =
-            vec![("listen.client", &listen.client), ("listen.peer", &listen.peer), ("listen.http", &listen.http)];
+        let mut listeners = vec![
+            ("listen.client", &listen.client),
+            ("listen.peer", &listen.peer),
+            ("listen.http", &listen.http),
+        ];
         if !listen.zookeeper.is_empty() {
             listeners.push(("listen.zookeeper", &listen.zookeeper));
         }
@@ -89,7 +101,9 @@ impl Config {
             if let Some((other, _)) =
                 listeners[..at].iter().find(|(_, seen)| seen == address && !address.ends_with(":0"))
             {
-                return fail(format!("{other} and {name} are both {address}; give each its own port"));
+                return fail(format!(
+                    "{other} and {name} are both {address}; give each its own port"
+                ));
             }
         }
         let advertised = [
@@ -97,7 +111,8 @@ impl Config {
             ("listen.peer", &listen.peer, "listen.advertise_peer", &listen.advertise_peer),
         ];
         for (name, address, key, advertised_address) in advertised {
-            let every = address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
+            let every =
+                address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
             if every && advertised_address.is_empty() {
                 return fail(format!(
                     "{name} is {address}, to which other machines cannot connect; set {key} to a name or address of \
@@ -110,17 +125,22 @@ impl Config {
 }
 
 impl Config {
-    /// Returns the clients that may administrate without a grant. These are all clients if only this machine reaches
-    /// the node and `access.trust_loopback` is on, or if `listen.insecure` says that the network is trusted.
+    /// Returns the clients that may administrate without a grant. These are all clients if only
+    /// this machine reaches the node and `access.trust_loopback` is on, or if `listen.insecure`
+    /// says that the network is trusted.
     pub fn administrators(&self) -> Administrators {
         let listen = &self.listen;
         let reached = [&listen.client, &listen.peer, &listen.zookeeper, &listen.http];
         let is_local = reached.iter().all(|address| address.is_empty() || is_loopback(address));
-        let superuser = (!self.auth.super_digest.is_empty()).then(|| Identity::new("digest", &self.auth.super_digest));
+        let superuser = (!self.auth.super_digest.is_empty())
+            .then(|| Identity::new("digest", &self.auth.super_digest));
         let listed = self.access.admins.iter().filter_map(|text| text.split_once(':'));
         Administrators {
             everybody: listen.insecure || is_local && self.access.trust_loopback,
-            identities: listed.map(|(scheme, id)| Identity::new(scheme, id)).chain(superuser).collect(),
+            identities: listed
+                .map(|(scheme, id)| Identity::new(scheme, id))
+                .chain(superuser)
+                .collect(),
             socket: self.node.data.join(access::SOCKET),
         }
     }

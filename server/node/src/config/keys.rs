@@ -1,7 +1,7 @@
 //! [`KEYS`]: every key of the configuration, with its type, unit, default and limits, and why one would change it.
 //!
-//! The configuration file, the environment, the flags, `quorate options` and docs/reference/configuration.md use this
-//! table. Not here: reading values (`values.rs`).
+//! The configuration file, the environment, the flags, `quorate options` and
+//! docs/reference/configuration.md use this table. Not here: reading values (`values.rs`).
 
 use quorate_model::limits;
 
@@ -18,13 +18,13 @@ pub enum Kind {
     Advertised,
     /// A list of `host:port`; separated by commas in the environment and in flags.
     Addresses,
-    /// A list of `scheme:id`; separated by semicolons in the environment and in flags, because names in certificates
-    /// have commas.
+    /// A list of `scheme:id`; separated by semicolons in the environment and in flags, because
+    /// names in certificates have commas.
     Identities,
     /// A list of IP addresses and blocks; separated by commas in the environment and in flags.
     Blocks,
-    /// A list of origins of web pages (`https://app.example`), or `*`; separated by commas in the environment and in
-    /// flags.
+    /// A list of origins of web pages (`https://app.example`), or `*`; separated by commas in the
+    /// environment and in flags.
     Origins,
     /// true or false.
     Flag,
@@ -60,7 +60,12 @@ pub(super) const MIB: u64 = 1024 * KIB;
 
 pub(super) const GIB: u64 = 1024 * MIB;
 
-pub(super) const fn key(name: &'static str, kind: Kind, default: &'static str, about: &'static str) -> Key {
+pub(super) const fn key(
+    name: &'static str,
+    kind: Kind,
+    default: &'static str,
+    about: &'static str,
+) -> Key {
     Key { name, kind, default, about }
 }
 
@@ -78,7 +83,12 @@ const fn count(unit: &'static str, min: u64, max: u64) -> Kind {
 
 /// All keys, in the order of the documentation.
 pub const KEYS: &[Key] = &[
-    key("node.data", Kind::Text, "quorate-data", "data directory, created with mode 0700; one node, one directory"),
+    key(
+        "node.data",
+        Kind::Text,
+        "quorate-data",
+        "data directory, created with mode 0700; one node, one directory",
+    ),
     key("node.name", Kind::Text, "", "name in logs and status; empty: the id"),
     key(
         "node.drain_timeout_ms",
@@ -93,8 +103,18 @@ pub const KEYS: &[Key] = &[
         "127.0.0.1:2381",
         "consensus between nodes; keep it inside the cluster's network",
     ),
-    key("listen.zookeeper", Kind::Advertised, "127.0.0.1:2181", "port for ZooKeeper's clients; empty: off"),
-    key("listen.http", Kind::Address, "127.0.0.1:9181", "health, metrics, the JSON read API and the web console"),
+    key(
+        "listen.zookeeper",
+        Kind::Advertised,
+        "127.0.0.1:2181",
+        "port for ZooKeeper's clients; empty: off",
+    ),
+    key(
+        "listen.http",
+        Kind::Address,
+        "127.0.0.1:9181",
+        "health, metrics, the JSON read API and the web console",
+    ),
     key(
         "listen.console",
         Kind::Flag,
@@ -156,7 +176,12 @@ pub const KEYS: &[Key] = &[
         "",
         "list of revoked clients' certificates (PEM), as `quorate cert revoke` writes it; also ends open connections",
     ),
-    key("tls.client.require_client_cert", Kind::Flag, "false", "accept only clients with a certificate of that CA"),
+    key(
+        "tls.client.require_client_cert",
+        Kind::Flag,
+        "false",
+        "accept only clients with a certificate of that CA",
+    ),
     key(
         "tls.client.min_version",
         Kind::OneOf(&["1.2", "1.3"]),
@@ -176,9 +201,19 @@ pub const KEYS: &[Key] = &[
         "this node's certificate for the other nodes, with its member number (PEM); empty: plain text",
     ),
     key("tls.peer.key", Kind::Text, "", "its private key (PEM, mode 0600)"),
-    key("tls.peer.ca", Kind::Text, "", "CA of the nodes' certificates (PEM), not the one of the clients"),
+    key(
+        "tls.peer.ca",
+        Kind::Text,
+        "",
+        "CA of the nodes' certificates (PEM), not the one of the clients",
+    ),
     key("tls.peer.crl", Kind::Text, "", "list of revoked peers' certificates (PEM)"),
-    key("tls.http", Kind::Flag, "false", "use TLS on the HTTP port, too, with the certificate of tls.client"),
+    key(
+        "tls.http",
+        Kind::Flag,
+        "false",
+        "use TLS on the HTTP port, too, with the certificate of tls.client",
+    ),
     key(
         "tls.reload_ms",
         ms(100, 86_400_000),
@@ -197,7 +232,12 @@ pub const KEYS: &[Key] = &[
         "false",
         "create a cluster of this one node when it starts on an empty data directory; for several nodes use cluster.join",
     ),
-    key("raft.heartbeat_ms", ms(10, 10_000), "150", "leader's heartbeat; raise on links slower than 50 ms"),
+    key(
+        "raft.heartbeat_ms",
+        ms(10, 10_000),
+        "150",
+        "leader's heartbeat; raise on links slower than 50 ms",
+    ),
     key(
         "raft.election_min_ms",
         ms(50, 60_000),
@@ -370,7 +410,12 @@ pub const KEYS: &[Key] = &[
         "64MiB",
         "size of a file that is deleted when the disk is full, so that deletes and a clean stop still work",
     ),
-    key("disk.low_bytes", bytes(MIB, 1024 * GIB), "256MiB", "free space below which this node reports its disk as low"),
+    key(
+        "disk.low_bytes",
+        bytes(MIB, 1024 * GIB),
+        "256MiB",
+        "free space below which this node reports its disk as low",
+    ),
     key(
         "log.level",
         Kind::Text,

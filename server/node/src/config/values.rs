@@ -1,5 +1,5 @@
-//! Reads single values: from TOML, or from text in the environment and flags. An error names the place and the expected
-//! value.
+//! Reads single values: from TOML, or from text in the environment and flags. An error names the
+//! place and the expected value.
 //!
 //! Not here: contradictions between values (`check.rs`).
 
@@ -19,7 +19,11 @@ pub(super) fn variable(key: &str) -> String {
 }
 
 /// Returns the key with that name, or an error that suggests the nearest one.
-pub(super) fn find(name: &str, place: &str, show: impl Fn(&str) -> String) -> Result<&'static Key, ConfigError> {
+pub(super) fn find(
+    name: &str,
+    place: &str,
+    show: impl Fn(&str) -> String,
+) -> Result<&'static Key, ConfigError> {
     if let Some(key) = KEYS.iter().find(|key| key.name == name) {
         return Ok(key);
     }
@@ -37,7 +41,11 @@ pub(super) fn find(name: &str, place: &str, show: impl Fn(&str) -> String) -> Re
         Some((_, key)) => format!("did you mean {}?", show(key)),
         None => "see `quorate options` for all keys".into(),
     };
-    let prefix = if place == show(name) || !name.contains('.') { String::new() } else { format!("{place}: ") };
+    let prefix = if place == show(name) || !name.contains('.') {
+        String::new()
+    } else {
+        format!("{place}: ")
+    };
     Err(ConfigError(format!("{prefix}unknown key {}; {advice}", show(name))))
 }
 
@@ -53,28 +61,32 @@ pub(super) fn read_file(
         let message = error.message().replace('\n', ", ");
         ConfigError(format!("{name}:{}: not TOML: {message}{}", line(at), seen(wrong)))
     })?;
-    let values: Table =
-        toml::from_str(text).map_err(|error| ConfigError(format!("{name}: not TOML: {}", error.message())))?;
+    let values: Table = toml::from_str(text)
+        .map_err(|error| ConfigError(format!("{name}: not TOML: {}", error.message())))?;
     let values = Value::Table(values);
     let place = |at: usize| format!("{name}:{}", line(at));
     read_section("", table.get_ref(), &values, &place, settings)
 }
 
-/// Describes what is wrong with a line that is not TOML, if it is hard to see. The value isn't repeated: it may be a
-/// secret.
+/// Describes what is wrong with a line that is not TOML, if it is hard to see. The value isn't
+/// repeated: it may be a secret.
 pub(super) fn seen(line: &str) -> String {
     if line.trim_start().starts_with("```") {
         return "; remove the Markdown fence".into();
     }
-    // Text from a web page or a word processor may have blanks, quotes and full-width letters that only look like
-    // ASCII.
+    // Text from a web page or a word processor may have blanks, quotes and full-width letters that
+    // only look like ASCII.
     let looks_usual = |c: &char| {
         !c.is_ascii()
-            && (c.is_whitespace() || matches!(c, '\u{2018}'..='\u{201f}' | '\u{200b}' | '\u{ff01}'..='\u{ff5e}'))
+            && (c.is_whitespace()
+                || matches!(c, '\u{2018}'..='\u{201f}' | '\u{200b}' | '\u{ff01}'..='\u{ff5e}'))
     };
     match line.chars().find(looks_usual) {
         Some(letter) => {
-            format!("; the line has the character U+{:04X}, which only looks usual: type it again", letter as u32)
+            format!(
+                "; the line has the character U+{:04X}, which only looks usual: type it again",
+                letter as u32
+            )
         }
         None => format!(", at {:?}", line.split('=').next().unwrap_or_default().trim()),
     }
@@ -100,7 +112,8 @@ fn read_section(
             "" => ConfigError(format!("{origin}: {error}")),
             _ => error,
         })?;
-        settings.insert(found.name, Setting { value: checked(found, value.clone(), &origin)?, origin });
+        settings
+            .insert(found.name, Setting { value: checked(found, value.clone(), &origin)?, origin });
     }
     Ok(())
 }
@@ -144,9 +157,9 @@ fn checked(key: &Key, value: Value, origin: &str) -> Result<Value, ConfigError> 
                 _ => None,
             };
             match number {
-                Some(number) if (min..=max).contains(&number) => {
-                    Ok(Value::Integer(i64::try_from(number).expect("no limit of the table is that large")))
-                }
+                Some(number) if (min..=max).contains(&number) => Ok(Value::Integer(
+                    i64::try_from(number).expect("no limit of the table is that large"),
+                )),
                 _ => wrong(format!("a number of {unit} from {min} to {max}")),
             }
         }
@@ -156,23 +169,35 @@ fn checked(key: &Key, value: Value, origin: &str) -> Result<Value, ConfigError> 
         (Kind::Advertised, Value::String(text)) if text.is_empty() => Ok(value),
         (Kind::Address | Kind::Advertised, Value::String(text)) if is_address(text) => Ok(value),
         (Kind::Address | Kind::Advertised, _) => wrong("host:port".into()),
-        (Kind::Addresses, Value::Array(parts)) if parts.iter().all(|part| part.as_str().is_some_and(is_address)) => {
+        (Kind::Addresses, Value::Array(parts))
+            if parts.iter().all(|part| part.as_str().is_some_and(is_address)) =>
+        {
             Ok(value)
         }
         (Kind::Addresses, _) => wrong("a list of host:port".into()),
-        (Kind::Blocks, Value::Array(parts)) if parts.iter().all(|part| part.as_str().is_some_and(is_block)) => {
+        (Kind::Blocks, Value::Array(parts))
+            if parts.iter().all(|part| part.as_str().is_some_and(is_block)) =>
+        {
             Ok(value)
         }
         (Kind::Blocks, _) => wrong("a list of IP addresses and blocks, such as 10.0.1.0/24".into()),
-        (Kind::Identities, Value::Array(parts)) if parts.iter().all(|part| part.as_str().is_some_and(is_identity)) => {
+        (Kind::Identities, Value::Array(parts))
+            if parts.iter().all(|part| part.as_str().is_some_and(is_identity)) =>
+        {
             Ok(value)
         }
-        (Kind::Identities, _) => wrong("a list of x509:SUBJECT, digest:USER:HASH or ip:ADDRESS".into()),
-        (Kind::Origins, Value::Array(parts)) if parts.iter().all(|part| part.as_str().is_some_and(is_origin)) => {
+        (Kind::Identities, _) => {
+            wrong("a list of x509:SUBJECT, digest:USER:HASH or ip:ADDRESS".into())
+        }
+        (Kind::Origins, Value::Array(parts))
+            if parts.iter().all(|part| part.as_str().is_some_and(is_origin)) =>
+        {
             Ok(value)
         }
         (Kind::Origins, _) => wrong("a list of origins, such as https://app.example, or *".into()),
-        (Kind::OneOf(choices), Value::String(text)) if choices.contains(&text.as_str()) => Ok(value),
+        (Kind::OneOf(choices), Value::String(text)) if choices.contains(&text.as_str()) => {
+            Ok(value)
+        }
         (Kind::OneOf(choices), _) => wrong(choices.join(" or ")),
         (Kind::Text, _) => wrong("text".into()),
     }
@@ -182,7 +207,9 @@ fn checked(key: &Key, value: Value, origin: &str) -> Result<Value, ConfigError> 
 fn is_identity(text: &str) -> bool {
     match text.split_once(':') {
         Some(("x509" | "ip", id)) => !id.is_empty(),
-        Some(("digest", id)) => id.split_once(':').is_some_and(|(user, hash)| !user.is_empty() && hash.len() == 28),
+        Some(("digest", id)) => {
+            id.split_once(':').is_some_and(|(user, hash)| !user.is_empty() && hash.len() == 28)
+        }
         _ => false,
     }
 }
@@ -192,13 +219,16 @@ fn is_origin(text: &str) -> bool {
     let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "+-.:[]".contains(c);
     let host = text.split_once("://").map(|(_, host)| host);
     text == "*"
-        || text.matches("://").count() == 1 && host.is_some_and(|host| !host.is_empty() && host.chars().all(good))
+        || text.matches("://").count() == 1
+            && host.is_some_and(|host| !host.is_empty() && host.chars().all(good))
 }
 
 fn is_block(text: &str) -> bool {
     let (host, bits) = text.split_once('/').map_or((text, None), |(host, bits)| (host, Some(bits)));
     let Ok(host) = host.parse::<std::net::IpAddr>() else { return false };
-    bits.is_none_or(|bits| bits.parse().is_ok_and(|bits: u32| bits <= if host.is_ipv4() { 32 } else { 128 }))
+    bits.is_none_or(|bits| {
+        bits.parse().is_ok_and(|bits: u32| bits <= if host.is_ipv4() { 32 } else { 128 })
+    })
 }
 
 fn is_address(text: &str) -> bool {

@@ -1,16 +1,17 @@
 //! HTTP for monitoring: health, metrics and a JSON read API.
 //!
-//! `/livez`: the process serves, also while it reads its data. `/readyz?verbose`: a read that arrives now will be
-//! answered. `/metrics`: Prometheus. `/commands/*`: the answers of ZooKeeper's AdminServer, for its monitors.
-//! `/`: the web console for browsers, otherwise the state of the node. `/v1/status`, `/v1/znode?path=`,
-//! `/v1/children?path=`: reads with the permissions of the header `Authorization` (a
-//! token, or user and password), the certificate and the address, linearizable unless `local=true`. Except for the
-//! first three, only requests whose Host header has an IP address or a name of this node are answered, so that no web
-//! page can reach it by DNS rebinding. Ids and zxids are strings in JSON.
+//! `/livez`: the process serves, also while it reads its data. `/readyz?verbose`: a read that
+//! arrives now will be answered. `/metrics`: Prometheus. `/commands/*`: the answers of ZooKeeper's
+//! AdminServer, for its monitors. `/`: the web console for browsers, otherwise the state of the
+//! node. `/v1/status`, `/v1/znode?path=`, `/v1/children?path=`: reads with the permissions of the
+//! header `Authorization` (a token, or user and password), the certificate and the address,
+//! linearizable unless `local=true`. Except for the first three, only requests whose Host header
+//! has an IP address or a name of this node are answered, so that no web page can reach it by DNS
+//! rebinding. Ids and zxids are strings in JSON.
 //!
-//! Not here: feature flags, which are the only part that other web pages may use (`flags/ofrep.rs`), the console with its
-//! own reads and its changes (`console/`), certificates (`server/common/src/tls/`), the connections themselves
-//! (`http/server.rs`).
+//! Not here: feature flags, which are the only part that other web pages may use
+//! (`flags/ofrep.rs`), the console with its own reads and its changes (`console/`), certificates
+//! (`server/common/src/tls/`), the connections themselves (`http/server.rs`).
 
 mod console;
 pub mod flags;
@@ -33,7 +34,9 @@ use quorate_common::{
     error::RequestError,
     json::{data, id, stat, status_value},
 };
-use quorate_model::{Answer, Code, Identity, ListChildren, Read, Refusal, Zxid, access::Permission};
+use quorate_model::{
+    Answer, Code, Identity, ListChildren, Read, Refusal, Zxid, access::Permission,
+};
 use quorate_tree::{Subject, access::needs_of_read};
 use serde::Deserialize;
 use serde_json::json;
@@ -51,7 +54,8 @@ use server::Port;
 /// Maximum time that a read waits for its barrier.
 const READ_DEADLINE: Duration = Duration::from_secs(5);
 
-/// A node that cannot answer a read within this time is not ready. Probes wait for one second by default.
+/// A node that cannot answer a read within this time is not ready. Probes wait for one second by
+/// default.
 const READY_DEADLINE: Duration = Duration::from_millis(900);
 
 #[derive(Clone)]
@@ -60,11 +64,15 @@ struct HttpService {
     names: Arc<[String]>,
 }
 
-/// Serves until the node closes. `names` are hosts that are accepted in the Host header, besides loopback and the
-/// address that was bound.
+/// Serves until the node closes. `names` are hosts that are accepted in the Host header, besides
+/// loopback and the address that was bound.
 ///
 /// Errors: the listener failed.
-pub async fn serve(listener: TcpListener, context: Arc<NodeContext>, names: Vec<String>) -> io::Result<()> {
+pub async fn serve(
+    listener: TcpListener,
+    context: Arc<NodeContext>,
+    names: Vec<String>,
+) -> io::Result<()> {
     let closing = context.closing().clone();
     let mut names = names;
     names.push(listener.local_addr()?.ip().to_string());
@@ -79,7 +87,8 @@ pub async fn serve(listener: TcpListener, context: Arc<NodeContext>, names: Vec<
 
 fn router(context: Arc<NodeContext>, names: Vec<String>) -> Router {
     let service = HttpService { context: context.clone(), names: names.into() };
-    // Probes and Prometheus may use any name of the node. These answers hold nothing that a web page could use.
+    // Probes and Prometheus may use any name of the node. These answers hold nothing that a web
+    // page could use.
     let for_machines = Router::new()
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readyz))
@@ -105,13 +114,17 @@ fn router(context: Arc<NodeContext>, names: Vec<String>) -> Router {
 }
 
 /// Replaces the connection's caller by that of the request, which may be a proxy's client.
-async fn mark_forwarded(ConnectInfo(connection): ConnectInfo<Caller>, mut request: Request) -> Request {
+async fn mark_forwarded(
+    ConnectInfo(connection): ConnectInfo<Caller>,
+    mut request: Request,
+) -> Request {
     let caller = connection.of_request(request.uri(), request.headers());
     request.extensions_mut().insert(ConnectInfo(caller));
     request
 }
 
-/// Refuses a request and closes its connection if the certificate has expired or was revoked since the handshake.
+/// Refuses a request and closes its connection if the certificate has expired or was revoked since
+/// the handshake.
 async fn check_certificate(
     State(service): State<HttpService>,
     ConnectInfo(caller): ConnectInfo<Caller>,
@@ -130,16 +143,20 @@ async fn check_host(State(service): State<HttpService>, request: Request, next: 
     if host.is_some_and(|host| is_own_host(host, &service.names)) {
         return next.run(request).await;
     }
-    let text =
-        "the Host header does not name this node; set listen.advertise_http to the name by which it is reached\n";
+    let text = "the Host header does not name this node; set listen.advertise_http to the name by which it is reached\n";
     (StatusCode::MISDIRECTED_REQUEST, text).into_response()
 }
 
-/// Whether a Host header (with or without a port) is an IP address or one of the names. An IP address is safe, because
-/// no web page can have it under another name. A name without its domain means the same host.
+/// Whether a Host header (with or without a port) is an IP address or one of the names. An IP
+/// address is safe, because no web page can have it under another name. A name without its domain
+/// means the same host.
 fn is_own_host(host: &str, names: &[String]) -> bool {
     let name = match host.rsplit_once(':') {
-        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) && !name.ends_with(':') => name,
+        Some((name, port))
+            if port.bytes().all(|byte| byte.is_ascii_digit()) && !name.ends_with(':') =>
+        {
+            name
+        }
         _ => host,
     };
     let name = name.trim_matches(['[', ']']);
@@ -159,14 +176,15 @@ struct Verbose {
 
 async fn readyz(State(service): State<HttpService>, Query(query): Query<Verbose>) -> Response {
     let active = service.context.active();
-    let known = active
-        .as_ref()
-        .is_some_and(|active| active.handle.leadership().borrow().leader.is_some() && active.reader.in_service());
+    let known = active.as_ref().is_some_and(|active| {
+        active.handle.leadership().borrow().leader.is_some() && active.reader.in_service()
+    });
     let answers = match &active {
         Some(active) => active.reader.would_answer(Instant::now() + READY_DEADLINE).await,
         None => false,
     };
-    // Whether the node has applied all that it knows to be committed, except for entries in progress.
+    // Whether the node has applied all that it knows to be committed, except for entries in
+    // progress.
     let caught_up = active.as_ref().is_some_and(|active| {
         let now = active.handle.metrics();
         now.committed.saturating_sub(now.applied) < 10_000
@@ -217,7 +235,8 @@ async fn command(
     }
     let Some(active) = service.context.active() else {
         let error = "this node belongs to no cluster yet";
-        return (StatusCode::SERVICE_UNAVAILABLE, Json(json!({"command": name, "error": error}))).into_response();
+        return (StatusCode::SERVICE_UNAVAILABLE, Json(json!({"command": name, "error": error})))
+            .into_response();
     };
     match zookeeper::commands::answer(&active.zookeeper, &name, permitted.is_ok()).await {
         Some(answer) => Json(answer).into_response(),
@@ -228,11 +247,15 @@ async fn command(
     }
 }
 
-/// OpenMetrics for clients that accept it, else Prometheus' older text format, which every collector reads.
+/// OpenMetrics for clients that accept it, else Prometheus' older text format, which every
+/// collector reads.
 async fn metrics_text(State(service): State<HttpService>, headers: HeaderMap) -> Response {
     let accepted = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
     let is_open = accepted.into_iter().any(|value| value.contains("application/openmetrics-text"));
-    let text = metrics::encode(health::numbers::numbers(&service.context).await, service.context.meters().clone());
+    let text = metrics::encode(
+        health::numbers::numbers(&service.context).await,
+        service.context.meters().clone(),
+    );
     let (kind, text) = if is_open {
         ("application/openmetrics-text; version=1.0.0; charset=utf-8", text)
     } else {
@@ -243,7 +266,8 @@ async fn metrics_text(State(service): State<HttpService>, headers: HeaderMap) ->
 
 /// Leads browsers to the console. Other clients get the state of the node as text.
 async fn index(State(service): State<HttpService>, headers: HeaderMap) -> Response {
-    let accepted = headers.get(header::ACCEPT).and_then(|accepted| accepted.to_str().ok()).unwrap_or_default();
+    let accepted =
+        headers.get(header::ACCEPT).and_then(|accepted| accepted.to_str().ok()).unwrap_or_default();
     if service.context.options().console && accepted.contains("text/html") {
         return Redirect::to("/console/cluster").into_response();
     }
@@ -255,7 +279,8 @@ async fn index(State(service): State<HttpService>, headers: HeaderMap) -> Respon
     };
     let paths = "/v1/status\n/readyz?verbose\n/metrics\n/commands\n";
     let console = if service.context.options().console { "/console\n" } else { "" };
-    format!("Quorate {}\nThis node is {state}.\n\n{console}{paths}", env!("CARGO_PKG_VERSION")).into_response()
+    format!("Quorate {}\nThis node is {state}.\n\n{console}{paths}", env!("CARGO_PKG_VERSION"))
+        .into_response()
 }
 
 async fn status(State(service): State<HttpService>) -> Response {
@@ -263,7 +288,9 @@ async fn status(State(service): State<HttpService>) -> Response {
         Ok(status) => {
             let mut value = status_value(&status);
             // Two members have the same data if their digests at the same zxid are equal.
-            for (row, member) in value["members"].as_array_mut().into_iter().flatten().zip(&status.members) {
+            for (row, member) in
+                value["members"].as_array_mut().into_iter().flatten().zip(&status.members)
+            {
                 row["digest"] = member.digest.as_str().into();
                 row["digest_zxid"] = id(member.digest_zxid);
             }
@@ -293,8 +320,7 @@ async fn znode(
     match read(&service, (caller, headers), &query, Read::Get(path.clone())).await {
         Ok((Answer::Node { data: found, stat: about }, zxid)) => {
             let (value, encoding) = data(found.as_deref());
-            let body =
-                json!({"path": path, "data": value, "encoding": encoding, "stat": stat(&about), "zxid": id(zxid)});
+            let body = json!({"path": path, "data": value, "encoding": encoding, "stat": stat(&about), "zxid": id(zxid)});
             Json(body).into_response()
         }
         other => refuse(unfit(other)),
@@ -319,8 +345,7 @@ async fn children(
     match read(&service, (caller, headers), &query, Read::Children(list.clone())).await {
         Ok((Answer::Children { entries, stat: about, more }, zxid)) => {
             let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
-            let mut body =
-                json!({"path": path, "children": names, "more": more, "stat": stat(&about), "zxid": id(zxid)});
+            let mut body = json!({"path": path, "children": names, "more": more, "stat": stat(&about), "zxid": id(zxid)});
             if list.with_stat {
                 // In the same order; null for a child that the caller may not read.
                 body["stats"] = entries.iter().map(|entry| entry.stat.as_ref().map(stat)).collect();
@@ -331,7 +356,8 @@ async fn children(
     }
 }
 
-/// Reads with the identities that the client's address, its certificate and the credentials in the headers give.
+/// Reads with the identities that the client's address, its certificate and the credentials in the
+/// headers give.
 async fn read(
     service: &HttpService,
     (caller, headers): (Caller, HeaderMap),
@@ -361,7 +387,13 @@ async fn read(
 }
 
 /// Writes a refused read to the audit log.
-fn log_refusal(service: &HttpService, caller: &Caller, identities: &[Identity], path: &str, code: Code) {
+fn log_refusal(
+    service: &HttpService,
+    caller: &Caller,
+    identities: &[Identity],
+    path: &str,
+    code: Code,
+) {
     let event = if code == Code::NoAuth { audit::Event::Denied } else { audit::Event::AuthFailed };
     let address = &*caller.address;
     let refused = Some(code);
@@ -382,9 +414,11 @@ fn unfit(result: Result<(Answer, u64), RequestError>) -> RequestError {
 
 fn http_status(code: Code) -> StatusCode {
     match code {
-        Code::NoNode | Code::NotFound | Code::UnknownInstance | Code::UnknownMethod | Code::UnknownSession => {
-            StatusCode::NOT_FOUND
-        }
+        Code::NoNode
+        | Code::NotFound
+        | Code::UnknownInstance
+        | Code::UnknownMethod
+        | Code::UnknownSession => StatusCode::NOT_FOUND,
         Code::NoAuth | Code::AuthFailed => StatusCode::FORBIDDEN,
         Code::BadArguments | Code::TooLarge | Code::RecipeFailed => StatusCode::BAD_REQUEST,
         Code::BadVersion | Code::Conflict | Code::StaleFence => StatusCode::CONFLICT,
@@ -401,8 +435,7 @@ fn http_status(code: Code) -> StatusCode {
 
 /// Returns the response for a request that was not carried out.
 pub(crate) fn refuse(trouble: RequestError) -> Response {
-    let body =
-        json!({"error": {"code": trouble.code.name(), "number": trouble.code.number(), "detail": trouble.detail}});
+    let body = json!({"error": {"code": trouble.code.name(), "number": trouble.code.number(), "detail": trouble.detail}});
     (http_status(trouble.code), Json(body)).into_response()
 }
 
@@ -413,10 +446,19 @@ mod tests {
     #[test]
     fn only_our_own_names_are_answered() {
         let names = ["db1.example".to_owned(), "10.0.0.5".to_owned()];
-        for host in ["localhost:9181", "127.0.0.1", "[::1]:9181", "DB1.example:80", "db1:9181", "10.0.0.6:9181"] {
+        for host in [
+            "localhost:9181",
+            "127.0.0.1",
+            "[::1]:9181",
+            "DB1.example:80",
+            "db1:9181",
+            "10.0.0.6:9181",
+        ] {
             assert!(is_own_host(host, &names), "{host}");
         }
-        for host in ["evil.example:9181", "localhost.evil.example", "10.0.0.6.evil.example", "", ":9181"] {
+        for host in
+            ["evil.example:9181", "localhost.evil.example", "10.0.0.6.evil.example", "", ":9181"]
+        {
             assert!(!is_own_host(host, &names), "{host}");
         }
     }

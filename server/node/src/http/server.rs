@@ -1,8 +1,9 @@
 //! The connections of the HTTP port: how many there may be, and how long each may take.
 //!
-//! A connection that sends no complete request headers within ten seconds is closed, whether it is new or was used
-//! before, and so is one that doesn't read its answer. The number of connections of one source and of all sources is
-//! bounded, as on the client ports. Not here: the answers (`http/mod.rs`).
+//! A connection that sends no complete request headers within ten seconds is closed, whether it is
+//! new or was used before, and so is one that doesn't read its answer. The number of connections of
+//! one source and of all sources is bounded, as on the client ports. Not here: the answers
+//! (`http/mod.rs`).
 
 use std::{
     io,
@@ -36,13 +37,15 @@ use tower::ServiceExt;
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::http_server";
 
-/// The time for the headers of a request; also how long a connection may be idle between two requests.
+/// The time for the headers of a request; also how long a connection may be idle between two
+/// requests.
 const HEADERS_DEADLINE: Duration = Duration::from_secs(10);
 
 /// A connection is closed if the client reads nothing of its answer for this long.
 const STUCK: Duration = Duration::from_secs(30);
 
-/// Connections of all sources together. Few programs use this port, and one that leaks connections has its own limit.
+/// Connections of all sources together. Few programs use this port, and one that leaks connections
+/// has its own limit.
 const CONNECTIONS_MAX: usize = 4_000;
 
 /// A port's listener and the limits of its connections.
@@ -55,8 +58,8 @@ pub(crate) struct Port {
     pub(crate) reserved: u64,
 }
 
-/// Serves `app` until `closing` fires; requests in progress are still answered. `info` converts the [`Caller`] for the
-/// handlers.
+/// Serves `app` until `closing` fires; requests in progress are still answered. `info` converts the
+/// [`Caller`] for the handlers.
 ///
 /// Errors: the listener failed.
 pub(crate) async fn serve<I: Clone + Send + Sync + 'static>(
@@ -67,8 +70,13 @@ pub(crate) async fn serve<I: Clone + Send + Sync + 'static>(
 ) -> io::Result<()> {
     let Port { listener, tls_endpoint, meters, reserved } = port;
     let listener = Box::new(SystemListener::new(listener)?);
-    let mut accepted =
-        pin!(listener::connections(listener, tls_endpoint, ApplicationProtocol::Http1, meters.clone(), reserved));
+    let mut accepted = pin!(listener::connections(
+        listener,
+        tls_endpoint,
+        ApplicationProtocol::Http1,
+        meters.clone(),
+        reserved
+    ));
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut tasks = JoinSet::new();
     loop {
@@ -129,12 +137,17 @@ struct WriteTimeout<S> {
 }
 
 impl<S> WriteTimeout<S> {
-    fn check<T>(&mut self, cx: &mut Context<'_>, polled: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    fn check<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        polled: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
         if polled.is_ready() {
             self.deadline = None;
             return polled;
         }
-        let deadline = self.deadline.get_or_insert_with(|| Box::pin(sleep_until(Instant::now() + STUCK)));
+        let deadline =
+            self.deadline.get_or_insert_with(|| Box::pin(sleep_until(Instant::now() + STUCK)));
         match deadline.as_mut().poll(cx) {
             Poll::Ready(()) => Poll::Ready(Err(io::ErrorKind::TimedOut.into())),
             Poll::Pending => Poll::Pending,
@@ -143,13 +156,21 @@ impl<S> WriteTimeout<S> {
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for WriteTimeout<S> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.io).poll_read(cx, buf)
     }
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.io).poll_write(cx, buf);
         self.check(cx, polled)
     }
@@ -192,7 +213,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("bound");
         let port = Port { listener, tls_endpoint: None, meters: Arc::default(), reserved: 0 };
-        let app = Router::new().route("/who", get(async |ConnectInfo(who): ConnectInfo<String>| who));
+        let app =
+            Router::new().route("/who", get(async |ConnectInfo(who): ConnectInfo<String>| who));
         let closing = CancellationToken::new();
         let serving = tokio::spawn(serve(port, app, closing.clone(), |caller| caller.address));
         let connect = || async { TcpStream::connect(address).await.expect("connects") };
@@ -205,12 +227,19 @@ mod tests {
             good.write_all(b"GET /who HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("sends");
             let mut answer = Vec::new();
             while !answer.ends_with(own.as_bytes()) {
-                assert!(timeout(PATIENCE, good.read_buf(&mut answer)).await.expect("in time").expect("reads") > 0);
+                assert!(
+                    timeout(PATIENCE, good.read_buf(&mut answer))
+                        .await
+                        .expect("in time")
+                        .expect("reads")
+                        > 0
+                );
             }
         }
         let mut rest = Vec::new();
         for idle in [&mut silent, &mut half, &mut good] {
-            let ended = timeout(PATIENCE, idle.read_to_end(&mut rest)).await.expect("closed in time");
+            let ended =
+                timeout(PATIENCE, idle.read_to_end(&mut rest)).await.expect("closed in time");
             ended.expect("closed with a word, if any");
         }
         closing.cancel();

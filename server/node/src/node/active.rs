@@ -102,26 +102,36 @@ pub struct Active {
 pub struct Neighbours {
     /// The members that answered, and how long each took.
     pub answered: Vec<(NodeId, Duration)>,
-    /// How many voters, this node included, may still be lost before writes stop; negative: they have stopped.
+    /// How many voters, this node included, may still be lost before writes stop; negative: they
+    /// have stopped.
     pub fault_margin: i64,
 }
 
 impl NodeContext {
     /// Opens log and state and starts the subsystems, in the order in which a write passes them.
-    pub(super) async fn activate(self: Arc<Self>, mut identity: Identity) -> Result<(), StartError> {
+    pub(super) async fn activate(
+        self: Arc<Self>,
+        mut identity: Identity,
+    ) -> Result<(), StartError> {
         let refused = |error: raft::OpenError| match error {
             raft::OpenError::Damaged(why) => StartError::Damaged(why),
             other => StartError::Unusable(other.to_string()),
         };
         if !identity.opened {
-            let prepared = self.on_disk(|Self { seams: Seams { disk, random, .. }, options, .. }| {
-                raft::prepare(disk.clone(), &options.data, random.clone(), options.log_segment_bytes)
-            });
+            let prepared =
+                self.on_disk(|Self { seams: Seams { disk, random, .. }, options, .. }| {
+                    raft::prepare(
+                        disk.clone(),
+                        &options.data,
+                        random.clone(),
+                        options.log_segment_bytes,
+                    )
+                });
             prepared.await.map_err(refused)?;
             identity.opened = true;
-            self.save(&identity)
-                .await
-                .map_err(|error| StartError::Unusable(format!("the identity cannot be stored: {error}")))?;
+            self.save(&identity).await.map_err(|error| {
+                StartError::Unusable(format!("the identity cannot be stored: {error}"))
+            })?;
         }
         self.meters.audit.set_node(identity.node.0);
         let closing = self.closing.child_token();
@@ -132,7 +142,10 @@ impl NodeContext {
         let (route_changes, routes) = watch::channel(Route::default());
         let (proposer, queue) = Proposer::new(routes.clone(), self.options.outstanding_bytes);
         let split = self.store.split();
-        if split.map_err(|error| StartError::Unusable(format!("the identity cannot be read: {error}")))?.is_some() {
+        if split
+            .map_err(|error| StartError::Unusable(format!("the identity cannot be read: {error}")))?
+            .is_some()
+        {
             proposer.refuse_writes(Some(Code::DigestSplit));
         }
         let ticks = Arc::new(Ticks::new(clock.clone()));
@@ -141,8 +154,14 @@ impl NodeContext {
         let first = self.seams.random.next_u64() >> 16;
         let meters = &self.meters;
         let superuser = self.options.superuser.clone();
-        let (registry, gaps) =
-            Registry::new(node, proposer.clone(), superuser, first, self.options.connections_max, meters.clone());
+        let (registry, gaps) = Registry::new(
+            node,
+            proposer.clone(),
+            superuser,
+            first,
+            self.options.connections_max,
+            meters.clone(),
+        );
         let watches = Arc::new(Mutex::new(Watches::new(meters.clone())));
         let lease = Duration::from_millis(self.options.timing.election_max_ms);
         let expiry = Arc::new(Expiry::new(clock.clone(), self.options.timing.election_max_ms));
@@ -190,19 +209,30 @@ impl NodeContext {
                 // `Refused`: this founder has restarted, and has created the cluster before.
                 Ok(()) | Err(raft::Error::Refused(_)) => {}
                 Err(error) => {
-                    return Err(StartError::Unusable(format!("the cluster cannot be initialised: {error}")));
+                    return Err(StartError::Unusable(format!(
+                        "the cluster cannot be initialised: {error}"
+                    )));
                 }
             }
         }
         let contact = Arc::new(Contact::new(clock));
         let reader = Reader::new(node, handle.clone(), proposer.clone(), contact.clone());
         let planners = recipes.clone();
-        let queries = Queries::spawn(&self.seams.lanes, recipes)
-            .map_err(|error| StartError::Unusable(format!("the query thread cannot be started: {error}")))?;
+        let queries = Queries::spawn(&self.seams.lanes, recipes).map_err(|error| {
+            StartError::Unusable(format!("the query thread cannot be started: {error}"))
+        })?;
         let (reads, read_queues) = Reads::new(reader.clone(), queries);
-        let planner = Planner::spawn(&self.seams.lanes, planners)
-            .map_err(|error| StartError::Unusable(format!("the planner's thread cannot be started: {error}")))?;
-        let relay = Arc::new(Relay::new(node, handle.clone(), expiry.clone(), registry.clone(), contact, lease));
+        let planner = Planner::spawn(&self.seams.lanes, planners).map_err(|error| {
+            StartError::Unusable(format!("the planner's thread cannot be started: {error}"))
+        })?;
+        let relay = Arc::new(Relay::new(
+            node,
+            handle.clone(),
+            expiry.clone(),
+            registry.clone(),
+            contact,
+            lease,
+        ));
         // Steps 3 and 11: the protocol adapters.
         let services = AdapterServices {
             registry: registry.clone(),
@@ -225,7 +255,13 @@ impl NodeContext {
             },
             Box::new(membership::reconfig::ReconfigForwarder::new(Arc::downgrade(&self))),
         ));
-        tasks.spawn(self.fail_on_panic(propose::run(node, handle.clone(), stamper.clone(), routes, queue)));
+        tasks.spawn(self.fail_on_panic(propose::run(
+            node,
+            handle.clone(),
+            stamper.clone(),
+            routes,
+            queue,
+        )));
         tasks.spawn(self.fail_on_panic(peer::run_link(
             node,
             handle.clone(),
@@ -237,10 +273,19 @@ impl NodeContext {
         tasks.spawn(self.fail_on_panic(registry.clone().run(gaps, handle.lost())));
         tasks.spawn(self.fail_on_panic(reads.run(read_queues)));
         tasks.spawn(self.fail_on_panic(deliver::wake_writers(to_wake)));
-        tasks.spawn(self.fail_on_panic(leader::run(handle.clone(), expiry, stamper.clone(), identity.cluster)));
+        tasks.spawn(self.fail_on_panic(leader::run(
+            handle.clone(),
+            expiry,
+            stamper.clone(),
+            identity.cluster,
+        )));
         tasks.spawn(self.fail_on_panic(health::rounds::run(Arc::downgrade(&self))));
         tasks.spawn(self.fail_on_panic(membership::moving::run(Arc::downgrade(&self))));
-        tasks.spawn(self.fail_on_panic(planning::run(Arc::downgrade(&self), planner, self.options.planning_every)));
+        tasks.spawn(self.fail_on_panic(planning::run(
+            Arc::downgrade(&self),
+            planner,
+            self.options.planning_every,
+        )));
         if self.options.standard_recipes {
             tasks.spawn(self.fail_on_panic(admin::recipes::standard(Arc::downgrade(&self))));
         }
@@ -257,7 +302,8 @@ impl NodeContext {
         let failing = handle.clone();
         tasks.spawn(async move {
             let mut fatal = failing.fatal();
-            let sentence = fatal.wait_for(Option::is_some).await.ok().and_then(|sentence| sentence.clone());
+            let sentence =
+                fatal.wait_for(Option::is_some).await.ok().and_then(|sentence| sentence.clone());
             if let (Some(context), Some(sentence)) = (context.upgrade(), sentence) {
                 context.fail(sentence);
             }

@@ -1,8 +1,10 @@
-//! File descriptors: how many this process may open, and how many of them are reserved from clients.
+//! File descriptors: how many this process may open, and how many of them are reserved from
+//! clients.
 //!
-//! Every connection uses one, and so does every file of the log. A node without a free one cannot open the next segment
-//! of its log, so all listeners close new connections before that point (`quorate_seam::Listener::keep_free`). Not
-//! here: the limit of connections itself (`session/registry.rs`).
+//! Every connection uses one, and so does every file of the log. A node without a free one cannot
+//! open the next segment of its log, so all listeners close new connections before that point
+//! (`quorate_seam::Listener::keep_free`). Not here: the limit of connections itself
+//! (`session/registry.rs`).
 
 use quorate_seam::raise_open_files_max;
 
@@ -14,7 +16,8 @@ const RESERVED_ALWAYS: u64 = 96;
 /// Connections between nodes may use most of the reserve, but not the part that files need.
 const RESERVED_FROM_PEERS: u64 = 48;
 
-/// Returns how many descriptors client connections must leave free: more where the log may have more files.
+/// Returns how many descriptors client connections must leave free: more where the log may have
+/// more files.
 pub fn reserved_from_clients(options: &NodeOptions) -> u64 {
     let log_bytes = options.snapshots.bytes.saturating_add(options.snapshots.keep_bytes);
     // The log may double in size while a snapshot is written.
@@ -26,8 +29,8 @@ pub fn reserved_from_peers(options: &NodeOptions) -> u64 {
     reserved_from_clients(options) - RESERVED_FROM_PEERS
 }
 
-/// Raises the limit of open files as far as possible, and lowers `limits.connections` to what fits below it. Returns a
-/// warning if it had to lower them.
+/// Raises the limit of open files as far as possible, and lowers `limits.connections` to what fits
+/// below it. Returns a warning if it had to lower them.
 pub fn limit_connections(config: &mut Config) -> Option<String> {
     let limit = raise_open_files_max();
     let configured = config.limits.connections;
@@ -56,7 +59,11 @@ mod tests {
         assert_eq!(connections_below(20_000, u64::MAX, 100), 20_000);
         assert_eq!(connections_below(20_000, 1024, 100), 924);
         assert_eq!(connections_below(500, 1024, 100), 500);
-        assert_eq!(connections_below(20_000, 64, 100), 32, "half of a small limit is for connections");
+        assert_eq!(
+            connections_below(20_000, 64, 100),
+            32,
+            "half of a small limit is for connections"
+        );
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! [`Directory`]: the data directory of a node at its start.
 //!
-//! The directory is created durably and locked, and the node's identity is read from it. If the identity is damaged, or
-//! is missing although there is a log, the node must not guess it (rules.md 1): all data are set aside and the node
-//! starts empty, provided that there are other members that can add it again. Blocking. Not here: log and state
-//! (`server/raft/src/`), joining (`cluster/membership/joining.rs`).
+//! The directory is created durably and locked, and the node's identity is read from it. If the
+//! identity is damaged, or is missing although there is a log, the node must not guess it (rules.md
+//! 1): all data are set aside and the node starts empty, provided that there are other members that
+//! can add it again. Blocking. Not here: log and state (`server/raft/src/`), joining
+//! (`cluster/membership/joining.rs`).
 
 use std::{io, path::Path};
 
@@ -17,7 +18,8 @@ use crate::node::{
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::directory";
 
-/// The files and folders with a node's data. Without the first, the identity, the others can't be assigned to a node.
+/// The files and folders with a node's data. Without the first, the identity, the others can't be
+/// assigned to a node.
 pub const DATA: [&str; 3] = [identity::FILE, "log", "snapshots"];
 
 /// A data directory that is locked by this process.
@@ -31,11 +33,11 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Locks a directory for this process, and creates it if it doesn't exist. `others`: the node was started with the
-    /// addresses of other members.
+    /// Locks a directory for this process, and creates it if it doesn't exist. `others`: the node
+    /// was started with the addresses of other members.
     ///
-    /// Errors: `Damaged` if the identity is damaged and no other member is known that could add the node again;
-    /// `Unusable` for errors that say nothing about the data.
+    /// Errors: `Damaged` if the identity is damaged and no other member is known that could add the
+    /// node again; `Unusable` for errors that say nothing about the data.
     pub fn open(disk: &dyn Disk, dir: &Path, others: bool) -> Result<Self, StartError> {
         make(disk, dir)?;
         let lock = disk.lock(&dir.join("lock")).map_err(|error| {
@@ -45,13 +47,17 @@ impl Directory {
                 }
                 _ => "is another node running on it?",
             };
-            StartError::Unusable(format!("data directory {} cannot be locked: {error}; {why}", dir.display()))
+            StartError::Unusable(format!(
+                "data directory {} cannot be locked: {error}; {why}",
+                dir.display()
+            ))
         })?;
         let file = dir.join(identity::FILE);
         let refused = unusable(format!("{} cannot be opened", file.display()));
         let why = match read(disk, dir) {
             Ok((store, identity)) => {
-                let orphaned = identity.is_none() && disk.exists(&dir.join("log")).map_err(&refused)?;
+                let orphaned =
+                    identity.is_none() && disk.exists(&dir.join("log")).map_err(&refused)?;
                 if !orphaned {
                     return Ok(Self { lock, store, identity });
                 }
@@ -73,8 +79,10 @@ impl Directory {
                 dir.display()
             )));
         }
-        let aside = set_aside(disk, dir, "damaged", &DATA)
-            .map_err(unusable(format!("{why}, and what is left in {} cannot be set aside", dir.display())))?;
+        let aside = set_aside(disk, dir, "damaged", &DATA).map_err(unusable(format!(
+            "{why}, and what is left in {} cannot be set aside",
+            dir.display()
+        )))?;
         let aside = aside.unwrap_or_default();
         tracing::error!(
             target: LOG_TARGET,
@@ -94,9 +102,11 @@ fn read(disk: &dyn Disk, dir: &Path) -> io::Result<(IdentityStore, Option<Identi
 }
 
 fn make(disk: &dyn Disk, dir: &Path) -> Result<(), StartError> {
-    disk.create_dir_all(dir).map_err(unusable(format!("data directory {} cannot be made", dir.display())))?;
-    // The directory's own name must survive a power cut, too, even if an earlier start created it and crashed before
-    // this point: a node that lost its directory would come back as one that never promised anything (rules.md 1).
+    disk.create_dir_all(dir)
+        .map_err(unusable(format!("data directory {} cannot be made", dir.display())))?;
+    // The directory's own name must survive a power cut, too, even if an earlier start created it
+    // and crashed before this point: a node that lost its directory would come back as one that
+    // never promised anything (rules.md 1).
     for made in dir.ancestors() {
         let parent = match made.parent() {
             Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
@@ -107,7 +117,11 @@ fn make(disk: &dyn Disk, dir: &Path) -> Result<(), StartError> {
             Ok(()) => {}
             // A directory that this user may not read existed before.
             Err(error) if made != dir && error.kind() == io::ErrorKind::PermissionDenied => break,
-            Err(error) => return Err(unusable(format!("directory {} cannot be synced", parent.display()))(error)),
+            Err(error) => {
+                return Err(unusable(format!("directory {} cannot be synced", parent.display()))(
+                    error,
+                ));
+            }
         }
     }
     Ok(())

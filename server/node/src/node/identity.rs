@@ -1,13 +1,15 @@
 //! [`IdentityStore`]: the node's identity in redb, synced with two-phase commit before any other node learns of it.
 //!
-//! An identity is created once, when the node promises to belong to a cluster (rules.md 6). It is replaced only when
-//! the node becomes a new one after damage (rules.md 1): first it is marked as lost, then its files are set aside, so
-//! that a crash in between never leaves a node that votes without its log. redb holds only this small record; log and
-//! vote are in the write-ahead log (docs/log-format.md).
+//! An identity is created once, when the node promises to belong to a cluster (rules.md 6). It is
+//! replaced only when the node becomes a new one after damage (rules.md 1): first it is marked as
+//! lost, then its files are set aside, so that a crash in between never leaves a node that votes
+//! without its log. redb holds only this small record; log and vote are in the write-ahead log
+//! (docs/log-format.md).
 //!
-//! Damage is found before the identity is used: the record ends with a checksum, and redb compares the pages of the
-//! file with its own checksums each time the file is opened, which covers records that were written without one. A node
-//! whose identity is damaged must not guess which member it was.
+//! Damage is found before the identity is used: the record ends with a checksum, and redb compares
+//! the pages of the file with its own checksums each time the file is opened, which covers records
+//! that were written without one. A node whose identity is damaged must not guess which member it
+//! was.
 //!
 //! Not here: what the other nodes know of this one (that is the membership, in the log).
 
@@ -21,7 +23,9 @@ use std::{
 use quorate_model::NodeId;
 use quorate_raft::Member;
 use quorate_seam::{Disk, File, Open};
-use redb::{Database, Durability, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition};
+use redb::{
+    Database, Durability, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition,
+};
 use serde::{Deserialize, Serialize};
 
 const TABLE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("identity");
@@ -29,9 +33,10 @@ const KEY: &str = "self";
 const SPLIT_KEY: &str = "digest-split";
 const FORMAT: u8 = 1;
 
-/// Every record ends with these two bytes and the CRC-32C of everything before them. A build without checksums reads
-/// such a record too, since it ignores what follows the last field, and writes one without it. Neither byte can be part
-/// of a text or a flag, so a damaged length cannot make the end look like fields.
+/// Every record ends with these two bytes and the CRC-32C of everything before them. A build
+/// without checksums reads such a record too, since it ignores what follows the last field, and
+/// writes one without it. Neither byte can be part of a text or a flag, so a damaged length cannot
+/// make the end look like fields.
 const CHECKSUM_MARK: [u8; 2] = [0xff, 0xff];
 const CHECKSUM_BYTES: usize = CHECKSUM_MARK.len() + size_of::<u32>();
 
@@ -60,17 +65,24 @@ pub struct Identity {
     pub replaces: Option<NodeId>,
     /// Whether its log was created: from then on a missing log is damage (rules.md 1).
     pub opened: bool,
-    /// Why this node must not use this identity again: it waits until the cluster adds it under a new id.
+    /// Why this node must not use this identity again: it waits until the cluster adds it under a
+    /// new id.
     pub lost: Option<String>,
-    /// How often its state differed from the majority's (rules.md 26); after the second time it stops for good.
+    /// How often its state differed from the majority's (rules.md 26); after the second time it
+    /// stops for good.
     pub mismatches: u8,
 }
 
-/// Moves the files with these names into the first free `<reason>-<n>` of the directory, durably. Returns `None` if
-/// none of them exists.
+/// Moves the files with these names into the first free `<reason>-<n>` of the directory, durably.
+/// Returns `None` if none of them exists.
 ///
 /// Errors: disk I/O; then some of them may have moved.
-pub fn set_aside(disk: &dyn Disk, dir: &Path, reason: &str, names: &[&str]) -> io::Result<Option<PathBuf>> {
+pub fn set_aside(
+    disk: &dyn Disk,
+    dir: &Path,
+    reason: &str,
+    names: &[&str],
+) -> io::Result<Option<PathBuf>> {
     let mut found = Vec::new();
     for name in names {
         if disk.exists(&dir.join(name))? {
@@ -103,7 +115,8 @@ pub struct IdentityStore {
     database: Database,
 }
 
-/// Lets redb use the server's own file interface, so that the simulation sees its writes and syncs too.
+/// Lets redb use the server's own file interface, so that the simulation sees its writes and syncs
+/// too.
 #[derive(Debug)]
 struct Backend(Arc<dyn File>);
 
@@ -138,12 +151,15 @@ impl IdentityStore {
     }
 
     fn checked(file: Backend) -> io::Result<Self> {
-        let database = Database::builder().set_cache_size(CACHE_BYTES).create_with_backend(file).map_err(failed)?;
+        let database = Database::builder()
+            .set_cache_size(CACHE_BYTES)
+            .create_with_backend(file)
+            .map_err(failed)?;
         let mut store = Self { database };
         let before = store.records()?;
         let clean = store.database.check_integrity().map_err(failed)?;
-        // A repair falls back to an earlier commit, which may hold another identity. If the records are the same, only
-        // redb's own lists were repaired.
+        // A repair falls back to an earlier commit, which may hold another identity. If the records
+        // are the same, only redb's own lists were repaired.
         if !clean && store.records()? != before {
             return Err(damaged("a page does not match its checksum"));
         }
@@ -157,7 +173,8 @@ impl IdentityStore {
         self.read(KEY)?.map(|record| decode(&record).map(|(identity, _)| identity)).transpose()
     }
 
-    /// Adds the checksum to a record that an older build wrote without one; on return it is on disk.
+    /// Adds the checksum to a record that an older build wrote without one; on return it is on
+    /// disk.
     ///
     /// Errors: as [`IdentityStore::load`]; disk I/O.
     pub fn add_checksum(&self) -> io::Result<()> {
@@ -172,14 +189,15 @@ impl IdentityStore {
         self.write(KEY, |_| Some(Some(encode(identity))))
     }
 
-    /// Stores the current members, in case the log is lost later; on return they are on disk. Does nothing if the node
-    /// has another identity by now, or has lost its data.
+    /// Stores the current members, in case the log is lost later; on return they are on disk. Does
+    /// nothing if the node has another identity by now, or has lost its data.
     ///
     /// Errors: as [`IdentityStore::load`]; disk I/O.
     pub fn keep_members(&self, node: NodeId, members: Vec<(NodeId, Member)>) -> io::Result<()> {
         self.write(KEY, |record| {
             let (identity, _) = decode(record?).ok()?;
-            let current = identity.node == node && identity.lost.is_none() && identity.members != members;
+            let current =
+                identity.node == node && identity.lost.is_none() && identity.members != members;
             current.then(|| Some(encode(&Identity { members, ..identity })))
         })
     }
@@ -192,8 +210,8 @@ impl IdentityStore {
         Ok(self.read(SPLIT_KEY)?.map(|bytes| bytes.try_into().map_or(u64::MAX, u64::from_le_bytes)))
     }
 
-    /// Stores the zxid at which the nodes' states differed without a majority, or removes it; on return the change is
-    /// on disk.
+    /// Stores the zxid at which the nodes' states differed without a majority, or removes it; on
+    /// return the change is on disk.
     ///
     /// Errors: disk I/O.
     pub fn note_split(&self, zxid: Option<u64>) -> io::Result<()> {
@@ -214,10 +232,16 @@ impl IdentityStore {
         Ok(table.get(key).map_err(failed)?.map(|found| found.value().to_vec()))
     }
 
-    /// Replaces a record by the result of `change`; `None` leaves it as it is, `Some(None)` removes it.
-    fn write(&self, key: &str, change: impl FnOnce(Option<&[u8]>) -> Option<Option<Vec<u8>>>) -> io::Result<()> {
+    /// Replaces a record by the result of `change`; `None` leaves it as it is, `Some(None)` removes
+    /// it.
+    fn write(
+        &self,
+        key: &str,
+        change: impl FnOnce(Option<&[u8]>) -> Option<Option<Vec<u8>>>,
+    ) -> io::Result<()> {
         let mut write = self.database.begin_write().map_err(failed)?;
-        // After an unclean stop, one-phase commit can silently fall back to the previous commit (rules.md 2).
+        // After an unclean stop, one-phase commit can silently fall back to the previous commit
+        // (rules.md 2).
         write.set_two_phase_commit(true);
         write.set_durability(Durability::Immediate).map_err(failed)?;
         {
@@ -273,7 +297,9 @@ fn failed(error: impl Into<redb::Error>) -> io::Error {
     match error.into() {
         redb::Error::Corrupted(why) => damaged(&why),
         // The file ends where redb expects a page.
-        redb::Error::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => damaged("the file is cut off"),
+        redb::Error::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+            damaged("the file is cut off")
+        }
         redb::Error::Io(error) => error,
         other => io::Error::other(other.to_string()),
     }
@@ -316,7 +342,9 @@ mod tests {
             cluster: 0x0123_4567_89ab_cdef_0123_4567_89ab_cdef,
             node: NodeId(2),
             members: (1..4)
-                .map(|id| (NodeId(id), Member { peer: format!("10.0.0.{id}:2381"), ..Member::default() }))
+                .map(|id| {
+                    (NodeId(id), Member { peer: format!("10.0.0.{id}:2381"), ..Member::default() })
+                })
                 .collect(),
             founder: true,
             opened: true,
@@ -326,7 +354,11 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_and_every_cut_of_a_record_is_noticed() {
-        let waiting = Identity { lost: Some("its log is gone".into()), replaces: Some(NodeId(300)), ..sample() };
+        let waiting = Identity {
+            lost: Some("its log is gone".into()),
+            replaces: Some(NodeId(300)),
+            ..sample()
+        };
         for identity in [sample(), waiting, Identity::default()] {
             let whole = encode(&identity);
             assert_eq!(decode(&whole).expect("whole"), (identity, true));
@@ -337,7 +369,8 @@ mod tests {
                 assert_eq!(kind, io::ErrorKind::InvalidData, "bit {bit}");
             }
             // Without its whole checksum, it looks like a record of a build that knew none.
-            for length in (0..whole.len()).filter(|length| *length != whole.len() - CHECKSUM_BYTES) {
+            for length in (0..whole.len()).filter(|length| *length != whole.len() - CHECKSUM_BYTES)
+            {
                 assert!(decode(&whole[..length]).is_err(), "{length} bytes of {}", whole.len());
             }
         }
@@ -384,14 +417,16 @@ mod tests {
 
     fn open(bytes: Vec<u8>) -> io::Result<Option<Identity>> {
         let file = Backend(Arc::new(Memory(parking_lot::Mutex::new(bytes))));
-        catch_unwind(AssertUnwindSafe(|| IdentityStore::checked(file)?.load())).unwrap_or_else(|_| Err(damaged("")))
+        catch_unwind(AssertUnwindSafe(|| IdentityStore::checked(file)?.load()))
+            .unwrap_or_else(|_| Err(damaged("")))
     }
 
     #[test]
     fn no_flipped_bit_of_the_file_makes_another_node_of_it() {
         let dir = tempfile::tempdir().expect("a directory");
         let store = IdentityStore::open(&SystemDisk, dir.path()).expect("opens");
-        // A record without a checksum, as an older build wrote it: only redb's own checksums protect it.
+        // A record without a checksum, as an older build wrote it: only redb's own checksums
+        // protect it.
         let mut record = encode(&sample());
         record.truncate(record.len() - CHECKSUM_BYTES);
         store.write(KEY, |_| Some(Some(record))).expect("writes");
@@ -411,7 +446,10 @@ mod tests {
         for length in [0, 1, 4_096, 5_000, whole.len() / 2, whole.len() - 1] {
             let cut = open(whole[..length].to_vec());
             let kind = cut.as_ref().map_err(io::Error::kind);
-            assert!(matches!(kind, Ok(None) | Err(io::ErrorKind::InvalidData)), "{length} bytes: {cut:?}");
+            assert!(
+                matches!(kind, Ok(None) | Err(io::ErrorKind::InvalidData)),
+                "{length} bytes: {cut:?}"
+            );
         }
     }
 
@@ -421,8 +459,12 @@ mod tests {
 
     #[test]
     fn a_record_without_a_checksum_is_read_and_gets_one() {
-        let digits = WITHOUT_CHECKSUM.as_bytes().chunks(2).map(|pair| std::str::from_utf8(pair).expect("text"));
-        let record: Vec<u8> = digits.map(|pair| u8::from_str_radix(pair, 16).expect("a number")).collect();
+        let digits = WITHOUT_CHECKSUM
+            .as_bytes()
+            .chunks(2)
+            .map(|pair| std::str::from_utf8(pair).expect("text"));
+        let record: Vec<u8> =
+            digits.map(|pair| u8::from_str_radix(pair, 16).expect("a number")).collect();
         let dir = tempfile::tempdir().expect("a directory");
         let store = IdentityStore::open(&SystemDisk, dir.path()).expect("opens");
         store.write(KEY, |_| Some(Some(record.clone()))).expect("writes");
@@ -443,7 +485,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let store = IdentityStore::open(&SystemDisk, dir.path()).expect("opens");
         let now = vec![(NodeId(9), Member { peer: "n9:1".into(), ..Member::default() })];
-        let stored_members = |store: &IdentityStore| store.load().expect("reads").map(|identity| identity.members);
+        let stored_members =
+            |store: &IdentityStore| store.load().expect("reads").map(|identity| identity.members);
         store.keep_members(NodeId(2), now.clone()).expect("writes");
         assert_eq!(stored_members(&store), None);
         store.save(&sample()).expect("writes");

@@ -1,9 +1,9 @@
 //! Commands for data directories and backups that no node is using: verify, restore, recover.
 //!
-//! A restore and a recovery both create a cluster of one node with a new id. Its zxids begin above all that were ever
-//! used (rules.md 7), so that no version and no fencing token goes backwards. The directory is locked meanwhile, and
-//! the identity is written last: before that, no node can start with the directory; after that, it is complete. Not
-//! here: network access.
+//! A restore and a recovery both create a cluster of one node with a new id. Its zxids begin above
+//! all that were ever used (rules.md 7), so that no version and no fencing token goes backwards.
+//! The directory is locked meanwhile, and the identity is written last: before that, no node can
+//! start with the directory; after that, it is complete. Not here: network access.
 
 use std::{
     io,
@@ -35,7 +35,8 @@ pub struct Renewed {
     pub cluster: u128,
     /// Id of its only node.
     pub node: NodeId,
-    /// Addresses of the node, as far as they are known. The node records its current ones when it starts.
+    /// Addresses of the node, as far as they are known. The node records its current ones when it
+    /// starts.
     pub member: Member,
     /// The last change that the new cluster has.
     pub zxid: u64,
@@ -57,14 +58,15 @@ const LOST_FOUND: &str = "lost+found";
 
 /// Creates a data directory of a new cluster of one node from a backup.
 ///
-/// Before:  the directory is absent or empty, but for `lost+found` (refused otherwise). Errors: as [`verify`]; disk
-/// I/O.
+/// Before:  the directory is absent or empty, but for `lost+found` (refused otherwise). Errors: as
+/// [`verify`]; disk I/O.
 pub fn restore(file: &Path, dir: &Path, member: Member) -> Result<Renewed, OfflineError> {
     let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
     let (state, _) = read(file)?;
     let used = |error| unusable(dir, error);
     if disk.exists(dir).map_err(used)?
-        && let Some(other) = disk.list(dir).map_err(used)?.iter().find(|path| !path.ends_with(LOST_FOUND))
+        && let Some(other) =
+            disk.list(dir).map_err(used)?.iter().find(|path| !path.ends_with(LOST_FOUND))
     {
         let text = format!(
             "data directory {} is not empty: it has {}; name another one with --data",
@@ -78,11 +80,12 @@ pub fn restore(file: &Path, dir: &Path, member: Member) -> Result<Renewed, Offli
     renew(&disk, dir, NodeId(1), member, state).map_err(used)
 }
 
-/// Creates a cluster of one node from the data of a stopped node; the old data are moved into `before-recover-<n>`
-/// beside the new. Log and snapshot are enough: a node whose identity is damaged becomes node 1.
+/// Creates a cluster of one node from the data of a stopped node; the old data are moved into
+/// `before-recover-<n>` beside the new. Log and snapshot are enough: a node whose identity is
+/// damaged becomes node 1.
 ///
-/// Errors: `Unusable` if a node is using the directory or it belongs to no cluster; `Damaged` if log and snapshot are
-/// incomplete.
+/// Errors: `Unusable` if a node is using the directory or it belongs to no cluster; `Damaged` if
+/// log and snapshot are incomplete.
 pub fn recover(dir: &Path, member: Option<Member>) -> Result<(Renewed, PathBuf), OfflineError> {
     recover_with(dir, member, &Omissions::default())
 }
@@ -98,7 +101,8 @@ pub struct Omissions {
 
 /// As [`recover`], with omissions.
 ///
-/// Errors: as [`recover`]; `Unusable` for an entry or an instance that doesn't exist. Nothing has changed then.
+/// Errors: as [`recover`]; `Unusable` for an entry or an instance that doesn't exist. Nothing has
+/// changed then.
 pub fn recover_with(
     dir: &Path,
     member: Option<Member>,
@@ -110,11 +114,15 @@ pub fn recover_with(
     let named = identity.map_err(used)?;
     let logged = log.map_err(used)?;
     if !named && !logged {
-        let text = format!("{} is no data directory of a node: it has no {}", dir.display(), DATA[0]);
+        let text =
+            format!("{} is no data directory of a node: it has no {}", dir.display(), DATA[0]);
         return Err(OfflineError::Unusable(text));
     }
     let _lock = disk.lock(&dir.join("lock")).map_err(|_| {
-        OfflineError::Unusable(format!("data directory {} is locked: a node runs on it; stop it first", dir.display()))
+        OfflineError::Unusable(format!(
+            "data directory {} is locked: a node runs on it; stop it first",
+            dir.display()
+        ))
     })?;
     let identity = match IdentityStore::open(&*disk, dir).and_then(|store| store.load()) {
         Err(error) if error.kind() == io::ErrorKind::InvalidData && logged => None,
@@ -126,8 +134,11 @@ pub fn recover_with(
         }
         read => read.map_err(used)?,
     };
-    if let Some((node, why)) = identity.as_ref().and_then(|identity| Some((identity.node, identity.lost.as_ref()?))) {
-        let text = format!("node {node} has lost its own data ({why}); recover another one that survived");
+    if let Some((node, why)) =
+        identity.as_ref().and_then(|identity| Some((identity.node, identity.lost.as_ref()?)))
+    {
+        let text =
+            format!("node {node} has lost its own data ({why}); recover another one that survived");
         return Err(OfflineError::Unusable(text));
     }
 
@@ -136,7 +147,13 @@ pub fn recover_with(
         _ => OfflineError::Damaged(format!("{}: {error}", dir.display())),
     };
     let recipes = crate::recipes::engine::host().map_err(OfflineError::Unusable)?;
-    let state = raft::read_state_before(&disk, dir, Arc::new(SystemRandom), &recipes, omissions.stop_before);
+    let state = raft::read_state_before(
+        &disk,
+        dir,
+        Arc::new(SystemRandom),
+        &recipes,
+        omissions.stop_before,
+    );
     let mut state = state.map_err(unreadable)?;
     for instance in &omissions.suspend {
         suspend(&mut state, instance)?;
@@ -144,7 +161,9 @@ pub fn recover_with(
 
     let node = identity.as_ref().map_or(NodeId(1), |identity| identity.node);
     let mut known = identity.into_iter().flat_map(|identity| identity.members);
-    let member = member.or_else(|| known.find(|(id, _)| *id == node).map(|(_, member)| member)).unwrap_or_default();
+    let member = member
+        .or_else(|| known.find(|(id, _)| *id == node).map(|(_, member)| member))
+        .unwrap_or_default();
     // The identity is moved first: without it, no node uses the other files.
     let aside = set_aside(&*disk, dir, "before-recover", &DATA).map_err(used)?.unwrap_or_default();
     let renewed = renew(&disk, dir, node, member, state).map_err(used)?;
@@ -154,18 +173,27 @@ pub fn recover_with(
 /// Suspends an instance, as a further entry of the old cluster's log would.
 fn suspend(state: &mut State, instance: &str) -> Result<(), OfflineError> {
     let order = RecipeCommand::Suspend { instance: instance.to_owned() };
-    let command = Command { stamp: Stamp::default(), body: Body::Recipe { order, origin: Origin::default() } };
+    let command = Command {
+        stamp: Stamp::default(),
+        body: Body::Recipe { order, origin: Origin::default() },
+    };
     let applied = state.apply(Zxid(state.last_zxid().0 + 1), 0, &command, &NoRecipes);
 
     match applied.origins.first() {
-        Some((_, OriginReply::Failed(failure))) => {
-            Err(OfflineError::Unusable(format!("the recipe instance {instance} can't be suspended: {failure}")))
-        }
+        Some((_, OriginReply::Failed(failure))) => Err(OfflineError::Unusable(format!(
+            "the recipe instance {instance} can't be suspended: {failure}"
+        ))),
         _ => Ok(()),
     }
 }
 
-fn renew(disk: &Arc<dyn Disk>, dir: &Path, node: NodeId, member: Member, mut state: State) -> io::Result<Renewed> {
+fn renew(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    node: NodeId,
+    member: Member,
+    mut state: State,
+) -> io::Result<Renewed> {
     let mut id = [0; 16];
     SystemRandom.fill(&mut id);
     let cluster = u128::from_be_bytes(id);
@@ -177,7 +205,13 @@ fn renew(disk: &Arc<dyn Disk>, dir: &Path, node: NodeId, member: Member, mut sta
     let link = raft::Identity { cluster, id: node };
     raft::write_data_dir(disk, dir, Arc::new(SystemRandom), link, member.clone(), state)?;
     // The log was just created: if it is missing at the first start, that is damage.
-    let identity = Identity { cluster, node, members: vec![(node, member)], opened: true, ..Identity::default() };
+    let identity = Identity {
+        cluster,
+        node,
+        members: vec![(node, member)],
+        opened: true,
+        ..Identity::default()
+    };
     IdentityStore::open(&**disk, dir)?.save(&identity)?;
     Ok(renewed)
 }
@@ -186,8 +220,11 @@ fn renew(disk: &Arc<dyn Disk>, dir: &Path, node: NodeId, member: Member, mut sta
 ///
 /// Errors: disk I/O.
 pub fn open(file: &Path) -> io::Result<impl io::Read + use<>> {
-    let opened: Box<dyn io::Read> =
-        if file.as_os_str() == "-" { Box::new(io::stdin()) } else { Box::new(std::fs::File::open(file)?) };
+    let opened: Box<dyn io::Read> = if file.as_os_str() == "-" {
+        Box::new(io::stdin())
+    } else {
+        Box::new(std::fs::File::open(file)?)
+    };
     Ok(io::BufReader::with_capacity(256 * 1024, opened))
 }
 
@@ -247,7 +284,10 @@ mod tests {
         bytes[middle] ^= 1;
         fs::write(&file, bytes).expect("written");
         assert!(matches!(verify(&file), Err(OfflineError::Damaged(_))));
-        assert!(matches!(restore(&file, &dir.path().join("d"), Member::default()), Err(OfflineError::Damaged(_))));
+        assert!(matches!(
+            restore(&file, &dir.path().join("d"), Member::default()),
+            Err(OfflineError::Damaged(_))
+        ));
         assert!(!dir.path().join("d").exists(), "nothing is made of a damaged backup");
         assert!(matches!(recover(dir.path(), None), Err(OfflineError::Unusable(_))));
     }

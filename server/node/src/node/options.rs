@@ -14,8 +14,9 @@ use crate::{
     recipes::signature,
 };
 
-/// Clock, randomness, network and disk: the four traits through which the node uses the system, so that a simulation
-/// can replace them (rules.md 28). Also says whether workers are threads or tasks.
+/// Clock, randomness, network and disk: the four traits through which the node uses the system, so
+/// that a simulation can replace them (rules.md 28). Also says whether workers are threads or
+/// tasks.
 #[derive(Clone, Debug)]
 pub struct Seams {
     /// Time.
@@ -60,9 +61,11 @@ pub struct NodeOptions {
     pub superuser: Option<quorate_model::Identity>,
     /// The clients that may administrate through this node without a grant.
     pub administrators: Administrators,
-    /// Whether the network is trusted (`listen.insecure`), so that forwarded requests may administrate, too.
+    /// Whether the network is trusted (`listen.insecure`), so that forwarded requests may
+    /// administrate, too.
     pub insecure: bool,
-    /// Whether reading, writing and calling need a grant; `None`: the mode that is set in the cluster.
+    /// Whether reading, writing and calling need a grant; `None`: the mode that is set in the
+    /// cluster.
     pub grants_required: Option<bool>,
     /// Settings of the audit log.
     pub audit: audit::Settings,
@@ -72,8 +75,8 @@ pub struct NodeOptions {
     pub peer_sources: Vec<String>,
     /// Addresses that other nodes and clients are given; an empty field means the bound address.
     pub advertise: Member,
-    /// Address that `/zookeeper/config` shows; empty: the bound address, with the host of the peer address if it is
-    /// bound to all addresses.
+    /// Address that `/zookeeper/config` shows; empty: the bound address, with the host of the peer
+    /// address if it is bound to all addresses.
     pub advertise_zookeeper: String,
     /// Peer addresses of all founding nodes, this one included; the same list on each.
     pub join: Vec<String>,
@@ -81,15 +84,18 @@ pub struct NodeOptions {
     pub timing: raft::Timing,
     /// When snapshots are taken and how much log is kept.
     pub snapshots: raft::SnapshotPolicy,
-    /// Size of a log segment, in bytes. It limits the size of a command; smaller only in tests and simulations.
+    /// Size of a log segment, in bytes. It limits the size of a command; smaller only in tests and
+    /// simulations.
     pub log_segment_bytes: u64,
-    /// Maximum size of unanswered writes on this node, in bytes; beyond it, writes get `Overloaded`.
+    /// Maximum size of unanswered writes on this node, in bytes; beyond it, writes get
+    /// `Overloaded`.
     pub outstanding_bytes: usize,
     /// Maximum number of client connections.
     pub connections_max: usize,
     /// Maximum memory for the watches and queues of all connections, in bytes.
     pub connection_bytes: usize,
-    /// Memory for znodes, in bytes, beyond which writes other than deletes are refused; 0: no limit.
+    /// Memory for znodes, in bytes, beyond which writes other than deletes are refused; 0: no
+    /// limit.
     pub data_bytes_max: u64,
     /// Certificate files; none: all connections are unencrypted.
     pub tls: config::Tls,
@@ -105,23 +111,25 @@ pub struct NodeOptions {
     pub planning_every: Duration,
     /// Directory of compiled components; `None`: they are compiled at each start.
     pub compiled: Option<PathBuf>,
-    /// Keys of which one must have signed a component that is installed through this node; empty: no signature is
-    /// needed.
+    /// Keys of which one must have signed a component that is installed through this node; empty:
+    /// no signature is needed.
     pub trusted_keys: Vec<signature::PublicKey>,
     /// Origins of web pages that may read feature flags, besides those on this machine; `*`: all.
     pub flag_origins: Vec<String>,
-    /// Every key of the configuration with its value and origin, for `quorate debug bundle`. Secrets are left out.
+    /// Every key of the configuration with its value and origin, for `quorate debug bundle`.
+    /// Secrets are left out.
     pub settings: Vec<SettingText>,
     /// Whether the HTTP port has the web console, with its changes.
     pub console: bool,
-    /// Size of the reserve file, in bytes; 0: none. It is removed when the disk is full, so that deletes can still be
-    /// logged.
+    /// Size of the reserve file, in bytes; 0: none. It is removed when the disk is full, so that
+    /// deletes can still be logged.
     pub disk_reserve_bytes: u64,
 }
 
 impl NodeOptions {
-    /// Creates the options of a node on loopback, on ports that the system chooses, without a disk reserve, without the
-    /// ZooKeeper port and without the standard recipes; everything else has its default.
+    /// Creates the options of a node on loopback, on ports that the system chooses, without a disk
+    /// reserve, without the ZooKeeper port and without the standard recipes; everything else has
+    /// its default.
     pub fn new(data: impl Into<PathBuf>) -> Self {
         Self {
             name: String::new(),
@@ -131,7 +139,11 @@ impl NodeOptions {
             listen_zookeeper: String::new(),
             zookeeper: zookeeper::Settings::default(),
             superuser: None,
-            administrators: Administrators { everybody: true, identities: Vec::new(), socket: PathBuf::new() },
+            administrators: Administrators {
+                everybody: true,
+                identities: Vec::new(),
+                socket: PathBuf::new(),
+            },
             insecure: false,
             grants_required: None,
             audit: audit::Settings::default(),
@@ -166,7 +178,18 @@ impl NodeOptions {
 /// Converts the configuration to options.
 impl From<&Config> for NodeOptions {
     fn from(config: &Config) -> Self {
-        let Config { node, listen, cluster, raft: consensus, limits, disk, zookeeper: old, auth, recipes, .. } = config;
+        let Config {
+            node,
+            listen,
+            cluster,
+            raft: consensus,
+            limits,
+            disk,
+            zookeeper: old,
+            auth,
+            recipes,
+            ..
+        } = config;
         let mut warnings = Vec::new();
         let listeners = [
             ("client", &listen.client),
@@ -175,8 +198,12 @@ impl From<&Config> for NodeOptions {
             ("http", &listen.http),
         ];
         for (name, address) in listeners {
-            if !address.is_empty() && !is_loopback(address) && !config.encrypted(&format!("listen.{name}")) {
-                warnings.push(format!("insecure: {name} connections on {address} are not encrypted"));
+            if !address.is_empty()
+                && !is_loopback(address)
+                && !config.encrypted(&format!("listen.{name}"))
+            {
+                warnings
+                    .push(format!("insecure: {name} connections on {address} are not encrypted"));
             }
         }
         Self {
@@ -197,9 +224,13 @@ impl From<&Config> for NodeOptions {
                 .then(|| quorate_model::Identity::new("digest", &auth.super_digest)),
             administrators: config.administrators(),
             insecure: listen.insecure,
-            grants_required: (!config.access.mode.is_empty()).then(|| config.access.mode == "granted"),
+            grants_required: (!config.access.mode.is_empty())
+                .then(|| config.access.mode == "granted"),
             peer_sources: listen.peer_sources.clone(),
-            traces: traces::Settings { endpoint: config.traces.endpoint.clone(), percent: config.traces.percent },
+            traces: traces::Settings {
+                endpoint: config.traces.endpoint.clone(),
+                percent: config.traces.percent,
+            },
             audit: audit::Settings {
                 sink: match config.audit.file.as_str() {
                     "" => audit::Sink::None,

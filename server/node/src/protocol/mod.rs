@@ -1,8 +1,9 @@
 //! Protocol adapters: they convert bytes to requests and answers to bytes, and decide nothing.
 //!
-//! An adapter reads frames, passes requests to `session/`, and writes the messages of the outbox. It has no retries,
-//! order or permissions of its own (ARCHITECTURE.md, invariant 5). This file has what all adapters share: it opens and
-//! attaches sessions through the log, and waits until this node has applied what a client has seen.
+//! An adapter reads frames, passes requests to `session/`, and writes the messages of the outbox.
+//! It has no retries, order or permissions of its own (ARCHITECTURE.md, invariant 5). This file has
+//! what all adapters share: it opens and attaches sessions through the log, and waits until this
+//! node has applied what a client has seen.
 
 pub mod native;
 pub mod zookeeper;
@@ -22,7 +23,9 @@ use sha2::{Digest, Sha256};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::session::{expiry::Expiry, handle::Connection, reads::Reads, registry::Registry, watches::Watches};
+use crate::session::{
+    expiry::Expiry, handle::Connection, reads::Reads, registry::Registry, watches::Watches,
+};
 
 /// Maximum time for opening or attaching a session, including elections.
 const ATTACH_DEADLINE: Duration = Duration::from_secs(10);
@@ -67,19 +70,22 @@ impl AdapterServices {
         client: String,
         identities: Vec<Identity>,
     ) -> Result<RegisteredConnection, RequestError> {
-        let connection = self.registry.connect(proto, caller.address.clone(), client, identities)?;
+        let connection =
+            self.registry.connect(proto, caller.address.clone(), client, identities)?;
         if let Some(certificate) = &caller.certificate {
             connection.show(certificate);
         }
         let registered = RegisteredConnection { services: self.clone(), connection };
-        // Checked after the registration: if the node closes all connections later, this one is among them.
+        // Checked after the registration: if the node closes all connections later, this one is
+        // among them.
         if self.closing.is_cancelled() { Err(Code::Closing.into()) } else { Ok(registered) }
     }
 
     /// Opens a session for a connection, through the log.
     ///
-    /// Errors: `BadArguments` for a secret of another length than 16 to 64 bytes or a timeout beyond its limits,
-    /// `AuthFailed` for a known nonce with another secret, `NoLeader` after ten seconds.
+    /// Errors: `BadArguments` for a secret of another length than 16 to 64 bytes or a timeout
+    /// beyond its limits, `AuthFailed` for a known nonce with another secret, `NoLeader` after ten
+    /// seconds.
     pub async fn open(
         &self,
         connection: &Arc<Connection>,
@@ -92,14 +98,18 @@ impl AdapterServices {
         self.through_the_log(connection, make).await
     }
 
-    /// Proposes a command that opens or attaches a session. It fails early if this node is out of service and no
-    /// election ends that in time: the client can then connect to another node.
+    /// Proposes a command that opens or attaches a session. It fails early if this node is out of
+    /// service and no election ends that in time: the client can then connect to another node.
     async fn through_the_log(
         &self,
         connection: &Arc<Connection>,
         make: impl Fn(Origin) -> Command,
     ) -> Result<(), RequestError> {
-        let attached = self.registry.propose_and_wait(Some(connection), Instant::now() + ATTACH_DEADLINE, make);
+        let attached = self.registry.propose_and_wait(
+            Some(connection),
+            Instant::now() + ATTACH_DEADLINE,
+            make,
+        );
         tokio::select! {
             biased;
             reply = attached => check_attached(reply?),
@@ -107,7 +117,8 @@ impl AdapterServices {
         }
     }
 
-    /// Attaches a connection to a session, through the log; the session's previous connection is closed.
+    /// Attaches a connection to a session, through the log; the session's previous connection is
+    /// closed.
     ///
     /// Errors: `SessionExpired`, `AuthFailed` for the wrong secret, `NoLeader` after ten seconds.
     pub async fn attach(
@@ -132,13 +143,22 @@ impl AdapterServices {
             let address = &*caller.address;
             let action = "connect";
             let zxid = Zxid(0);
-            let entry = audit::Entry { event, identities: &identities, address, action, path: "", refused, zxid };
+            let entry = audit::Entry {
+                event,
+                identities: &identities,
+                address,
+                action,
+                path: "",
+                refused,
+                zxid,
+            };
             self.registry.meters().audit.log(entry);
         }
     }
 }
 
-/// A registered connection. Dropping this removes it, even if the client disconnects while its session is being opened.
+/// A registered connection. Dropping this removes it, even if the client disconnects while its
+/// session is being opened.
 struct RegisteredConnection {
     services: AdapterServices,
     connection: Arc<Connection>,
@@ -155,7 +175,8 @@ impl Deref for RegisteredConnection {
 impl Drop for RegisteredConnection {
     fn drop(&mut self) {
         self.services.registry.disconnect(&self.connection);
-        // Queued on the apply thread, so that it runs after the watches that the client has just requested.
+        // Queued on the apply thread, so that it runs after the watches that the client has just
+        // requested.
         let watches = self.services.watches.clone();
         let id = self.connection.id;
         self.services.handle.on_state(Box::new(move |_| watches.lock().remove_connection(id)));
@@ -166,13 +187,18 @@ fn check_attached(reply: OriginReply) -> Result<(), RequestError> {
     match reply {
         OriginReply::Opened { .. } | OriginReply::Attached { .. } => Ok(()),
         OriginReply::Refused(code) => Err(RequestError::from(code)),
-        OriginReply::Done | OriginReply::Failed(_) => unreachable!("opening and attaching are never answered so"),
+        OriginReply::Done | OriginReply::Failed(_) => {
+            unreachable!("opening and attaching are never answered so")
+        }
     }
 }
 
 fn hash_secret(secret: &[u8]) -> Result<[u8; 32], RequestError> {
     if !(16..=64).contains(&secret.len()) {
-        return Err(RequestError::new(Code::BadArguments, "a session secret must have 16 to 64 bytes"));
+        return Err(RequestError::new(
+            Code::BadArguments,
+            "a session secret must have 16 to 64 bytes",
+        ));
     }
     Ok(Sha256::digest(secret).into())
 }
@@ -186,7 +212,10 @@ async fn reach(handle: &raft::Handle, zxid: Zxid, deadline: Instant) -> Result<(
         if timeout_at(deadline, applied.changed()).await.is_err() {
             return Err(RequestError::new(
                 Code::Behind,
-                format!("this node has applied zxid {}, the client has seen {zxid}; try another node", handle.zxid()),
+                format!(
+                    "this node has applied zxid {}, the client has seen {zxid}; try another node",
+                    handle.zxid()
+                ),
             ));
         }
     }

@@ -1,10 +1,11 @@
-//! The session service of the native protocol: one bidirectional stream per connection, over gRPC here and with plain
-//! frames in [`plain`].
+//! The session service of the native protocol: one bidirectional stream per connection, over gRPC
+//! here and with plain frames in [`plain`].
 //!
-//! Steps 3 and 11 in the path of a write. The first frame must be a Hello within ten seconds; a session is opened or
-//! attached through the log, and only then are requests admitted for it. Afterwards one task reads frames, and the
-//! response stream writes the messages of the outbox, one frame per wake. Malformed input closes the connection with a
-//! Goodbye that gives the reason; the session continues.
+//! Steps 3 and 11 in the path of a write. The first frame must be a Hello within ten seconds; a
+//! session is opened or attached through the log, and only then are requests admitted for it.
+//! Afterwards one task reads frames, and the response stream writes the messages of the outbox, one
+//! frame per wake. Malformed input closes the connection with a Goodbye that gives the reason; the
+//! session continues.
 //!
 //! Not here: any decision (see `session/`).
 
@@ -58,7 +59,8 @@ const CATCH_UP_DEADLINE: Duration = Duration::from_secs(5);
 /// Size of replies and events at which a frame is sent and the next one begins, in bytes.
 const FRAME_GOAL_BYTES: usize = 256 * 1024;
 
-/// Maximum encoded size of an answer, in bytes; a larger one is refused, because no client accepts such a frame.
+/// Maximum encoded size of an answer, in bytes; a larger one is refused, because no client accepts
+/// such a frame.
 const ANSWER_MAX_BYTES: usize = quorate_proto::FRAME_MAX_BYTES - 64 * 1024;
 
 /// The session service.
@@ -100,7 +102,10 @@ impl Native {
         let free = limits::IDENTITIES_MAX - identities.len();
         if hello.credentials.len() > free {
             let count = hello.credentials.len();
-            return Err(RequestError::new(Code::LimitExceeded, format!("too many credentials: {count}, limit {free}")));
+            return Err(RequestError::new(
+                Code::LimitExceeded,
+                format!("too many credentials: {count}, limit {free}"),
+            ));
         }
         let wait = Instant::now() + CATCH_UP_DEADLINE;
         // A restarted node must not show an older state than it showed before it stopped.
@@ -112,7 +117,12 @@ impl Native {
         for v1::Credential { scheme, auth } in &hello.credentials {
             let identity = match scheme.as_str() {
                 TOKEN => {
-                    let known = tokens::authenticate(services.reads.reader(), auth, services.clock.wall_ms()).await?;
+                    let known = tokens::authenticate(
+                        services.reads.reader(),
+                        auth,
+                        services.clock.wall_ms(),
+                    )
+                    .await?;
                     expires_ms = expires_ms.min(known.expires_ms);
                     known.identity
                 }
@@ -130,18 +140,26 @@ impl Native {
         Ok((connection, welcome))
     }
 
-    async fn open(&self, connection: &Arc<Connection>, kind: Option<v1::hello::Kind>) -> Result<(), RequestError> {
+    async fn open(
+        &self,
+        connection: &Arc<Connection>,
+        kind: Option<v1::hello::Kind>,
+    ) -> Result<(), RequestError> {
         match kind {
             None => Err(RequestError::new(Code::MarshallingError, "Hello.kind is missing")),
             Some(v1::hello::Kind::Sessionless(_)) => Ok(()),
             Some(v1::hello::Kind::Open(open)) => {
-                let nonce = <[u8; 16]>::try_from(&open.nonce[..])
-                    .map_err(|_| RequestError::new(Code::BadArguments, "OpenSession.nonce must have 16 bytes"))?;
+                let nonce = <[u8; 16]>::try_from(&open.nonce[..]).map_err(|_| {
+                    RequestError::new(Code::BadArguments, "OpenSession.nonce must have 16 bytes")
+                })?;
                 let timeout_ms = match open.timeout_ms {
                     0 => limits::SESSION_TIMEOUT_DEFAULT_MS,
-                    requested => requested.clamp(limits::SESSION_TIMEOUT_MIN_MS, limits::SESSION_TIMEOUT_MAX_MS),
+                    requested => requested
+                        .clamp(limits::SESSION_TIMEOUT_MIN_MS, limits::SESSION_TIMEOUT_MAX_MS),
                 };
-                self.services.open(connection, u128::from_be_bytes(nonce), &open.secret, timeout_ms).await
+                self.services
+                    .open(connection, u128::from_be_bytes(nonce), &open.secret, timeout_ms)
+                    .await
             }
             Some(v1::hello::Kind::Attach(attach)) => {
                 self.services.attach(connection, SessionId(attach.session), &attach.secret).await
@@ -188,12 +206,16 @@ impl Native {
                 }
                 Ok(None) => break,
                 Err(status) => {
-                    connection.outbox.close(Code::MarshallingError, format!("frame refused: {}", status.message()));
+                    connection.outbox.close(
+                        Code::MarshallingError,
+                        format!("frame refused: {}", status.message()),
+                    );
                     break;
                 }
             }
         }
-        // The response stream still sends the goodbye; the connection is removed when that stream is dropped.
+        // The response stream still sends the goodbye; the connection is removed when that stream
+        // is dropped.
         over.cancelled().await;
     }
 
@@ -209,7 +231,8 @@ impl Native {
         };
         match welcomed {
             Ok((connection, welcome)) => {
-                let outgoing = Outgoing::new(connection.clone(), self.services.clone(), Some(welcome));
+                let outgoing =
+                    Outgoing::new(connection.clone(), self.services.clone(), Some(welcome));
                 (Some(connection), outgoing)
             }
             Err(trouble) => {
@@ -221,7 +244,15 @@ impl Native {
                 registry.meters().refuse_connection(trouble.code);
                 self.services.refused(caller, &trouble);
                 let meters = registry.meters().clone();
-                let refused = Connection::new(0, node, Proto::Native, peer, String::new(), Vec::new(), meters);
+                let refused = Connection::new(
+                    0,
+                    node,
+                    Proto::Native,
+                    peer,
+                    String::new(),
+                    Vec::new(),
+                    meters,
+                );
                 let closed_connection = Arc::new(refused);
                 closed_connection.outbox.close(trouble.code, trouble.detail);
                 (None, Outgoing::new(closed_connection, self.services.clone(), None))
@@ -229,11 +260,15 @@ impl Native {
         }
     }
 
-    /// Carries out the requests in a frame. Answers that are available at once are in the outbox afterwards; the caller
-    /// wakes its writer.
+    /// Carries out the requests in a frame. Answers that are available at once are in the outbox
+    /// afterwards; the caller wakes its writer.
     ///
     /// Errors: the reason why the connection has to be closed.
-    fn handle_frame(&self, connection: &Arc<Connection>, frame: Requested<'_>) -> Result<(), RequestError> {
+    fn handle_frame(
+        &self,
+        connection: &Arc<Connection>,
+        frame: Requested<'_>,
+    ) -> Result<(), RequestError> {
         let Requested { first_requests, rest: frame } = frame;
         let services = &self.services;
         let now = Instant::now();
@@ -241,7 +276,10 @@ impl Native {
             return Err(expired());
         }
         if frame.hello.is_some() {
-            return Err(RequestError::new(Code::MarshallingError, "a second Hello on one connection"));
+            return Err(RequestError::new(
+                Code::MarshallingError,
+                "a second Hello on one connection",
+            ));
         }
         if let Some(attached) = connection.attached() {
             services.expiry.record_activity(attached.session);
@@ -261,7 +299,8 @@ impl Native {
         requests.writes.flush();
         added?;
         for order in frame.watches {
-            let order = convert::Order::try_from(order).map_err(|m| RequestError::new(m.code(), m.to_string()))?;
+            let order = convert::Order::try_from(order)
+                .map_err(|m| RequestError::new(m.code(), m.to_string()))?;
             self.watch(connection, order);
         }
         for watch in frame.unwatch {
@@ -293,8 +332,8 @@ impl Native {
         };
         match order.after {
             Some((after, _)) if after > handle.zxid() => {
-                // The client has seen a newer state than this node's: wait for it. If it does not arrive, adding the
-                // watch fails with `Behind`.
+                // The client has seen a newer state than this node's: wait for it. If it does not
+                // arrive, adding the watch fails with `Behind`.
                 tokio::spawn(async move {
                     let _ = reach(&handle, after, Instant::now() + CATCH_UP_DEADLINE).await;
                     arm(&handle, order);
@@ -305,7 +344,8 @@ impl Native {
     }
 }
 
-/// The requests of one frame. At most one of the two batches has any, so that reads and writes keep their order.
+/// The requests of one frame. At most one of the two batches has any, so that reads and writes keep
+/// their order.
 struct Requests<'a> {
     reads: reads::Batch<'a>,
     writes: writes::Batch<'a>,
@@ -334,8 +374,8 @@ impl Requests<'_> {
             if !request.trace.is_empty() {
                 connection.trace(request.xid, &request.trace);
             }
-            let (Xid(xid), op) =
-                convert::decode_request(request).map_err(|m| RequestError::new(m.code(), m.to_string()))?;
+            let (Xid(xid), op) = convert::decode_request(request)
+                .map_err(|m| RequestError::new(m.code(), m.to_string()))?;
             self.add(xid, op)?;
         }
         Ok(())
@@ -369,7 +409,10 @@ async fn next_frame(
 impl v1::session_server::Session for Native {
     type AttachStream = ResponseStream;
 
-    async fn attach(&self, request: Request<Streaming<v1::ClientFrame>>) -> Result<Response<ResponseStream>, Status> {
+    async fn attach(
+        &self,
+        request: Request<Streaming<v1::ClientFrame>>,
+    ) -> Result<Response<ResponseStream>, Status> {
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();
         let mut inbound = request.into_inner();
         let hello = hello(&mut (&mut inbound).map_err(|status| status.message().to_owned())).await;
@@ -392,16 +435,19 @@ fn expired() -> RequestError {
 
 /// Reads the first frame.
 ///
-/// Errors: `MarshallingError` if it is not a Hello, `OperationTimeout` if it does not arrive in time.
+/// Errors: `MarshallingError` if it is not a Hello, `OperationTimeout` if it does not arrive in
+/// time.
 async fn hello(
     inbound: &mut (impl Stream<Item = Result<v1::ClientFrame, String>> + Unpin),
 ) -> Result<v1::Hello, RequestError> {
     match timeout(HELLO_DEADLINE, inbound.next()).await {
         Err(_) => Err(RequestError::new(Code::OperationTimeout, "no Hello within 10 s")),
-        Ok(Some(Err(reason))) => Err(RequestError::new(Code::MarshallingError, format!("frame refused: {reason}"))),
-        Ok(frame) => frame
-            .and_then(|frame| frame.ok()?.hello)
-            .ok_or_else(|| RequestError::new(Code::MarshallingError, "the first frame must carry a Hello")),
+        Ok(Some(Err(reason))) => {
+            Err(RequestError::new(Code::MarshallingError, format!("frame refused: {reason}")))
+        }
+        Ok(frame) => frame.and_then(|frame| frame.ok()?.hello).ok_or_else(|| {
+            RequestError::new(Code::MarshallingError, "the first frame must carry a Hello")
+        }),
     }
 }
 
@@ -429,7 +475,11 @@ struct Outgoing {
 }
 
 impl Outgoing {
-    fn new(connection: Arc<Connection>, services: AdapterServices, welcome: Option<v1::ServerFrame>) -> Self {
+    fn new(
+        connection: Arc<Connection>,
+        services: AdapterServices,
+        welcome: Option<v1::ServerFrame>,
+    ) -> Self {
         Self { connection, services, welcome, queue: VecDeque::new(), ended: false }
     }
 
@@ -453,8 +503,8 @@ impl Outgoing {
         Poll::Ready(has_more)
     }
 
-    /// Appends the next frame. If the queue begins with frequent replies, they are encoded directly, as a frame of their
-    /// own.
+    /// Appends the next frame. If the queue begins with frequent replies, they are encoded
+    /// directly, as a frame of their own.
     fn put_frame(&mut self, output: &mut BytesMut) {
         if self.queue.front().and_then(frequent).is_none() {
             return frame::put(&self.frame(), output);
@@ -481,14 +531,16 @@ impl Outgoing {
             bytes += weight;
             match out {
                 Out::Written { xid, zxid, result, detail } => {
-                    let result = result.map(Body::Write).map_err(|refusal| Refused { refusal, detail });
+                    let result =
+                        result.map(Body::Write).map_err(|refusal| Refused { refusal, detail });
                     frame.replies.push(Replied { xid: Xid(xid), zxid, result }.into());
                 }
                 Out::Answered { xid, zxid, result, detail } => {
-                    let result = result.map(Body::Read).map_err(|refusal| Refused { refusal, detail });
+                    let result =
+                        result.map(Body::Read).map_err(|refusal| Refused { refusal, detail });
                     let mut reply = v1::Reply::from(Replied { xid: Xid(xid), zxid, result });
-                    // No answer encodes to a multiple of its weight, so the exact size is computed only for the few
-                    // large ones.
+                    // No answer encodes to a multiple of its weight, so the exact size is computed
+                    // only for the few large ones.
                     if weight > ANSWER_MAX_BYTES / 4 {
                         let length = prost::Message::encoded_len(&reply);
                         if length > ANSWER_MAX_BYTES {
@@ -499,13 +551,21 @@ impl Outgoing {
                 }
                 Out::Nodes(nodes) => frame.replies.extend(nodes.iter().map(|(xid, data, stat)| {
                     let node = Answer::Node { data: data.map(Bytes::copy_from_slice), stat: *stat };
-                    v1::Reply::from(Replied { xid: Xid(xid), zxid: nodes.zxid, result: Ok(Body::Read(node)) })
+                    v1::Reply::from(Replied {
+                        xid: Xid(xid),
+                        zxid: nodes.zxid,
+                        result: Ok(Body::Read(node)),
+                    })
                 })),
                 Out::Watch { watch, message } => {
                     frame.events.push(convert::encode_event(watch, watch_message(message)));
                 }
                 Out::Completed { seq, zxid, answer } => {
-                    frame.completions.push(convert::encode_completion(Completed { seq, zxid, answer }));
+                    frame.completions.push(convert::encode_completion(Completed {
+                        seq,
+                        zxid,
+                        answer,
+                    }));
                 }
                 Out::Notice(notice) => {
                     frame.notices.push(notice.into());
@@ -563,7 +623,8 @@ fn frequent(out: &Out) -> Option<DirectReplies<'_>> {
 }
 
 fn too_large(xid: u64, zxid: Zxid, length: usize) -> v1::Reply {
-    let detail = format!("answer too large: {length} bytes, limit {ANSWER_MAX_BYTES}; request less at once");
+    let detail =
+        format!("answer too large: {length} bytes, limit {ANSWER_MAX_BYTES}; request less at once");
     let refusal = quorate_model::Refusal::from(Code::TooLarge);
     Replied { xid: Xid(xid), zxid, result: Err(Refused { refusal, detail }) }.into()
 }
@@ -582,7 +643,9 @@ fn watch_message(message: WatchMessage) -> convert::WatchMessage {
             };
             let value = match &change.payload {
                 Some(payload) => Some((Some(payload.clone()), change.stat)),
-                None => details.and_then(|details| details.value.clone()).map(|value| (value.data, value.stat)),
+                None => details
+                    .and_then(|details| details.value.clone())
+                    .map(|value| (value.data, value.stat)),
             };
             let event = Event { zxid: change.zxid, index: change.index, kind, path, stat };
             convert::WatchMessage::Changed { event, value }

@@ -1,5 +1,5 @@
-//! The engine that runs recipes, and the directory where a node keeps compiled components. There is one engine per
-//! process, so that nodes that share a process compile a component only once.
+//! The engine that runs recipes, and the directory where a node keeps compiled components. There is
+//! one engine per process, so that nodes that share a process compile a component only once.
 //!
 //! Not here: what is run and when (core/tree), and how (plugins/host).
 
@@ -26,11 +26,14 @@ const LOG_TARGET: &str = "quorate_server::engine";
 ///
 /// Errors: a sentence, if this machine cannot run one.
 pub fn host() -> Result<Host, String> {
-    let create = || Host::with_user_cache(Arc::new(log_line), user_cache()).map_err(|fault| fault.to_string());
+    let create = || {
+        Host::with_user_cache(Arc::new(log_line), user_cache()).map_err(|fault| fault.to_string())
+    };
     HOST.get_or_init(create).clone()
 }
 
-/// Opens the user's cache if the environment names one. `quorate dev` does that for its nodes; a service has none.
+/// Opens the user's cache if the environment names one. `quorate dev` does that for its nodes; a
+/// service has none.
 fn user_cache() -> Option<UserCache> {
     let folder = UserCache::configured_folder()?;
     let opened = UserCache::open(&folder).inspect_err(|error| {
@@ -51,7 +54,8 @@ pub fn is_compiling() -> bool {
 }
 
 /// The engine epochs that this build runs, lowest and highest (rules.md 25).
-pub const EPOCHS: (u32, u32) = (*quorate_plugin_host::EPOCHS.start(), *quorate_plugin_host::EPOCHS.end());
+pub const EPOCHS: (u32, u32) =
+    (*quorate_plugin_host::EPOCHS.start(), *quorate_plugin_host::EPOCHS.end());
 
 /// The longest line that a recipe can write into a node's log, in bytes.
 const LOG_LINE_MAX: usize = 4_096;
@@ -67,7 +71,8 @@ fn log_line(instance: &str, level: u8, text: &str) {
     }
 }
 
-/// Compiled components as files of a directory. A failure is only logged: the component is then compiled again.
+/// Compiled components as files of a directory. A failure is only logged: the component is then
+/// compiled again.
 pub(crate) struct Compiled {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
@@ -120,7 +125,10 @@ impl Cache for Compiled {
     }
 
     fn remove(&self, name: &str) {
-        self.log_failure("a compiled recipe cannot be removed", self.disk.remove(&self.dir.join(name)));
+        self.log_failure(
+            "a compiled recipe cannot be removed",
+            self.disk.remove(&self.dir.join(name)),
+        );
     }
 
     fn precompiled(&self, plugin: PluginId) -> Option<Vec<u8>> {
@@ -131,16 +139,22 @@ impl Cache for Compiled {
         for path in self.disk.list(&self.dir).unwrap_or_default() {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             if is_compiled(&name) && !name.ends_with(suffix) {
-                self.log_failure("the files of another build cannot be removed", self.disk.remove(&path));
+                self.log_failure(
+                    "the files of another build cannot be removed",
+                    self.disk.remove(&path),
+                );
             }
         }
     }
 }
 
-/// Whether a file name can be one of ours: an operator may have configured a directory that has other files, too.
+/// Whether a file name can be one of ours: an operator may have configured a directory that has
+/// other files, too.
 fn is_compiled(name: &str) -> bool {
     let hash = name.split('-').next().unwrap_or_default();
-    hash.len() == 64 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()) && name.contains(".compiled")
+    hash.len() == 64
+        && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
+        && name.contains(".compiled")
 }
 
 #[cfg(test)]

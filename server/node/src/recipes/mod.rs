@@ -1,7 +1,8 @@
-//! What a node does for recipes outside the state machine: the engine, the standard components, signatures,
-//! recordings and plans.
+//! What a node does for recipes outside the state machine: the engine, the standard components,
+//! signatures, recordings and plans.
 //!
-//! Not here: calls and hooks (`core/tree`), the sandbox (`plugins/host`), installation (`cluster/admin/recipes.rs`).
+//! Not here: calls and hooks (`core/tree`), the sandbox (`plugins/host`), installation
+//! (`cluster/admin/recipes.rs`).
 
 pub mod engine;
 pub mod partitions;

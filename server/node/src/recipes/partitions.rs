@@ -1,8 +1,8 @@
 //! [`groups`]: counts members and partitions of the assignment recipe's groups, for metrics and for the leader, which
 //! measures how long a group takes to settle.
 //!
-//! The counts are the same whether or not the cluster requires grants. Not here: who owns which partition; clients read
-//! that from the znodes.
+//! The counts are the same whether or not the cluster requires grants. Not here: who owns which
+//! partition; clients read that from the znodes.
 
 use quorate_planner::layout::{
     Entry, Group, PAGE_PARTITIONS, Presence, Proposal, SEAT_BYTES, Settings, entry_bytes, presence,
@@ -11,7 +11,8 @@ use quorate_tree::{View, recipe::InstanceInfo};
 
 use super::{plan_failures::GroupKey, planning::GroupLayout};
 
-/// Maximum number of groups that are counted, in the order of their names: each is a label of several metrics.
+/// Maximum number of groups that are counted, in the order of their names: each is a label of
+/// several metrics.
 const GROUPS_MAX: usize = 100;
 
 /// The counts of one group.
@@ -76,7 +77,9 @@ pub fn groups(view: &View) -> Vec<GroupCount> {
 pub fn groups_with_failing(view: &View, failing: &[(String, String)]) -> Vec<GroupCount> {
     let mut counts = groups(view);
     for (instance, name) in failing.iter().take(GROUPS_MAX) {
-        if let Some(known) = counts.iter_mut().find(|known| known.instance == *instance && known.group == *name) {
+        if let Some(known) =
+            counts.iter_mut().find(|known| known.instance == *instance && known.group == *name)
+        {
             known.is_plan_failing = true;
         } else {
             let counted = group(view, instance, name).unwrap_or_default();
@@ -99,7 +102,8 @@ pub fn group(view: &View, instance: &str, name: &str) -> Option<GroupCount> {
 fn count(view: &View, instance: &InstanceInfo, name: &str) -> Option<GroupCount> {
     let path = format!("{}/g/{name}", instance.facts.root);
     let resources = Group::decode(view.peek_data(&path)?).ok()?.resources;
-    let mut count = GroupCount { instance: instance.name.clone(), group: name.into(), ..GroupCount::default() };
+    let mut count =
+        GroupCount { instance: instance.name.clone(), group: name.into(), ..GroupCount::default() };
 
     let roster = view.peek_data(&format!("{path}/roster")).unwrap_or_default();
     for number in 1..roster.len() / SEAT_BYTES {

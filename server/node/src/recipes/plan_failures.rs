@@ -1,6 +1,7 @@
 //! [`PlanFailures`]: the groups for which the leader can't make a plan, and why.
 //!
-//! Only the leader knows them, so other nodes ask it for their status. Not here: planning (`planning.rs`).
+//! Only the leader knows them, so other nodes ask it for their status. Not here: planning
+//! (`planning.rs`).
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -44,15 +45,18 @@ pub(crate) fn reason_of(trouble: &RequestError) -> String {
 }
 
 impl PlanFailures {
-    /// Records that a plan has failed. Returns whether to log it: it is new, or wasn't logged for a long time.
+    /// Records that a plan has failed. Returns whether to log it: it is new, or wasn't logged for a
+    /// long time.
     pub(crate) fn record(&self, group: &GroupKey, reason: &str) -> bool {
         let mut failures = self.0.lock();
-        let is_known = |known: &Failure| known.reason == reason && known.logged.elapsed() < LOG_AGAIN_AFTER;
+        let is_known =
+            |known: &Failure| known.reason == reason && known.logged.elapsed() < LOG_AGAIN_AFTER;
         if failures.get(group).is_some_and(is_known) {
             return false;
         }
 
-        failures.insert(group.clone(), Failure { reason: reason.to_owned(), logged: Instant::now() });
+        failures
+            .insert(group.clone(), Failure { reason: reason.to_owned(), logged: Instant::now() });
         true
     }
 
@@ -89,13 +93,14 @@ impl PlanFailures {
     }
 }
 
-/// Returns the leader's warnings about groups without a plan. There are none if it doesn't answer within `deadline`, or
-/// has an older version.
+/// Returns the leader's warnings about groups without a plan. There are none if it doesn't answer
+/// within `deadline`, or has an older version.
 pub(crate) async fn warnings_of_leader(active: &Active, deadline: Duration) -> Vec<String> {
     let leader = active.handle.leadership().borrow().leader;
     match leader {
         Some(leader) if leader != active.identity.node => {
-            let answer = active.peers.call(leader, wire::PLAN_FAILURES, Bytes::new(), deadline).await;
+            let answer =
+                active.peers.call(leader, wire::PLAN_FAILURES, Bytes::new(), deadline).await;
             answer.ok().and_then(|warnings| wire::decode(&warnings).ok()).unwrap_or_default()
         }
         _ => active.plan_failures.warnings(),
@@ -109,14 +114,20 @@ mod tests {
     #[test]
     fn a_failure_has_a_reason_and_is_logged_once_for_each() {
         let trapped = reason_of(&RequestError::new(Code::Trapped, ""));
-        assert!(trapped.starts_with(Code::Trapped.text()) && trapped.contains("activate"), "{trapped}");
+        assert!(
+            trapped.starts_with(Code::Trapped.text()) && trapped.contains("activate"),
+            "{trapped}"
+        );
 
         let failures = PlanFailures::default();
         let group = ("assignment".to_owned(), "g".to_owned());
-        let logged =
-            [trapped.as_str(), trapped.as_str(), "another", "another"].map(|reason| failures.record(&group, reason));
+        let logged = [trapped.as_str(), trapped.as_str(), "another", "another"]
+            .map(|reason| failures.record(&group, reason));
         assert_eq!(logged, [true, false, true, false]);
-        assert_eq!(failures.warnings(), ["the group `g` of the recipe `assignment` has no plan: another"]);
+        assert_eq!(
+            failures.warnings(),
+            ["the group `g` of the recipe `assignment` has no plan: another"]
+        );
 
         assert_eq!([failures.remove(&group), failures.remove(&group)], [true, false]);
     }

@@ -1,9 +1,11 @@
-//! Creates plans for recipes that need them, such as the assignment: on the leader, outside the log.
+//! Creates plans for recipes that need them, such as the assignment: on the leader, outside the
+//! log.
 //!
-//! A recipe that has the query `plan` and the method `propose` requests a plan by writing a znode below `planning`. The
-//! leader then runs `plan` on a view of the state, on a thread of its own and with more fuel than a call has, and
-//! proposes the result piece by piece, each as one call of `propose`. Requests that are written within a short time
-//! lead to one plan. A plan that fails changes nothing, is reported (`plan_failures.rs`), and is tried again.
+//! A recipe that has the query `plan` and the method `propose` requests a plan by writing a znode
+//! below `planning`. The leader then runs `plan` on a view of the state, on a thread of its own and
+//! with more fuel than a call has, and proposes the result piece by piece, each as one call of
+//! `propose`. Requests that are written within a short time lead to one plan. A plan that fails
+//! changes nothing, is reported (`plan_failures.rs`), and is tried again.
 //!
 //! Not here: the content of a plan, and whether it is still valid; the recipe knows both.
 
@@ -34,14 +36,16 @@ use crate::{
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::cluster::planning";
 
-/// While members still join or are lost, only partitions without an owner are planned, and they wait no longer than this.
-/// Everything else waits until the changes stop, because the next plan would move it again.
+/// While members still join or are lost, only partitions without an owner are planned, and they
+/// wait no longer than this. Everything else waits until the changes stop, because the next plan
+/// would move it again.
 const UNOWNED_WAIT_MAX: Duration = Duration::from_millis(300);
 
 /// After this time everything is planned, even if changes keep coming.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// After this time the rest of a plan is dropped if other groups wait for one. The next plan contains it again.
+/// After this time the rest of a plan is dropped if other groups wait for one. The next plan
+/// contains it again.
 const TURN_MAX: Duration = Duration::from_secs(1);
 
 /// The first wait after a plan that failed; it doubles up to [`AGAIN_MAX`].
@@ -50,7 +54,8 @@ const AGAIN_FIRST: Duration = Duration::from_millis(500);
 /// The longest wait after a plan that failed.
 const AGAIN_MAX: Duration = Duration::from_secs(30);
 
-/// What the leader reads from a recipe's own znodes and proposals, to plan urgent work first and for its metrics.
+/// What the leader reads from a recipe's own znodes and proposals, to plan urgent work first and
+/// for its metrics.
 ///
 /// A recipe with an unknown layout still gets its plans, each as a whole.
 pub(super) trait GroupLayout: Sync {
@@ -94,10 +99,12 @@ struct Failed {
 }
 
 impl Failed {
-    /// Records a failure after the one before. `took`: how long the plan has kept other groups waiting.
+    /// Records a failure after the one before. `took`: how long the plan has kept other groups
+    /// waiting.
     fn after(before: Option<Failed>, requested: Zxid, took: Duration) -> Failed {
         let least_wait = (2 * took).clamp(AGAIN_FIRST, AGAIN_MAX);
-        let doubled = before.filter(|before| before.requested == requested).map(|before| 2 * before.wait);
+        let doubled =
+            before.filter(|before| before.requested == requested).map(|before| 2 * before.wait);
         let wait = doubled.unwrap_or_default().clamp(least_wait, AGAIN_MAX);
         Failed { requested, at: Instant::now(), wait, least_wait }
     }
@@ -113,7 +120,8 @@ struct Requests {
     failed: BTreeMap<GroupKey, Failed>,
     /// Since when groups have been changing.
     unsettled: BTreeMap<GroupKey, Instant>,
-    /// Requests that wait until changes stop: the last change that was seen, and since when they wait.
+    /// Requests that wait until changes stop: the last change that was seen, and since when they
+    /// wait.
     put_off: BTreeMap<GroupKey, (Zxid, Instant)>,
 }
 
@@ -126,7 +134,8 @@ enum Extent {
 }
 
 impl Requests {
-    /// Updates what is known about the groups from the current requests. Returns how long groups took to settle.
+    /// Updates what is known about the groups from the current requests. Returns how long groups
+    /// took to settle.
     fn update(&mut self, view: &View, wanted: &BTreeMap<GroupKey, Zxid>) -> Vec<Duration> {
         self.failed.retain(|key, _| wanted.contains_key(key));
         // The urgent part may have been the whole plan.
@@ -155,7 +164,8 @@ impl Requests {
             return Some(Extent::Whole);
         }
         self.put_off.insert(key.clone(), (requested, since));
-        (since.elapsed() >= UNOWNED_WAIT_MAX && LAYOUT.has_unowned(view, key)).then_some(Extent::Urgent)
+        (since.elapsed() >= UNOWNED_WAIT_MAX && LAYOUT.has_unowned(view, key))
+            .then_some(Extent::Urgent)
     }
 }
 
@@ -168,7 +178,9 @@ impl Planner {
             for Job { view, instance, args, reply } in jobs.drain(..) {
                 let answer = view.plan(&*recipes, &instance, args);
                 // The receiver is gone if the node closes.
-                let _ = reply.send(answer.map_err(|fault| RequestError::new(Code::Overloaded, fault.to_string())));
+                let _ = reply.send(
+                    answer.map_err(|fault| RequestError::new(Code::Overloaded, fault.to_string())),
+                );
             }
         })?;
         Ok(Self(lane))
@@ -202,7 +214,10 @@ pub async fn run(context: Weak<NodeContext>, planner: Planner, every: Duration) 
         let Some(view) = read_state(&active.handle, State::view).await else { return };
         let wanted = wanted_plans(&view);
         active.plan_failures.retain(|key| wanted.contains_key(key));
-        requests.update(&view, &wanted).into_iter().for_each(|took| context.meters().part_settle.time(took));
+        requests
+            .update(&view, &wanted)
+            .into_iter()
+            .for_each(|took| context.meters().part_settle.time(took));
 
         for (key, requested) in wanted {
             let Some(extent) = requests.due_extent(&view, &key, requested) else { continue };
@@ -215,7 +230,11 @@ pub async fn run(context: Weak<NodeContext>, planner: Planner, every: Duration) 
                     context.meters().part_moves.fetch_add(*moves, Relaxed);
                     context.meters().plan.time(begun.elapsed());
                 }
-                Err(_) => drop(requests.failed.insert(key.clone(), Failed::after(before, requested, begun.elapsed()))),
+                Err(_) => drop(
+                    requests
+                        .failed
+                        .insert(key.clone(), Failed::after(before, requested, begun.elapsed())),
+                ),
             }
             report(&active, &key, result.err(), extent);
         }
@@ -224,7 +243,10 @@ pub async fn run(context: Weak<NodeContext>, planner: Planner, every: Duration) 
 
 /// Returns the groups that request a plan, each with the zxid of its request.
 fn wanted_plans(view: &View) -> BTreeMap<GroupKey, Zxid> {
-    view.planning_requests().into_iter().map(|(instance, name, zxid)| ((instance, name), zxid)).collect()
+    view.planning_requests()
+        .into_iter()
+        .map(|(instance, name, zxid)| ((instance, name), zxid))
+        .collect()
 }
 
 /// Records the result of a plan for the status and the metrics, and logs it if it is news.
@@ -249,8 +271,8 @@ fn report(active: &Active, key: &GroupKey, trouble: Option<RequestError>, extent
     }
 }
 
-/// Creates a plan and proposes it. Returns how many partitions it moves to other members. `requested` is the zxid of the
-/// request.
+/// Creates a plan and proposes it. Returns how many partitions it moves to other members.
+/// `requested` is the zxid of the request.
 async fn carry_out(
     active: &Active,
     planner: &Planner,
@@ -264,7 +286,8 @@ async fn carry_out(
     let begun = Instant::now();
     let plan = planner.plan(view, instance, name).await?;
 
-    // Proposing gets at least as long as planning took, so that a large group doesn't spend its turns on planning.
+    // Proposing gets at least as long as planning took, so that a large group doesn't spend its
+    // turns on planning.
     let turn_ends = Instant::now() + TURN_MAX.max(begun.elapsed());
     let mut moves = 0;
     for args in pieces(&plan)? {
@@ -274,16 +297,23 @@ async fn carry_out(
         if extent == Extent::Urgent {
             break;
         }
-        if begun.elapsed() > UNOWNED_WAIT_MAX && is_superseded(active, key, requested, turn_ends).await {
+        if begun.elapsed() > UNOWNED_WAIT_MAX
+            && is_superseded(active, key, requested, turn_ends).await
+        {
             break;
         }
     }
     Ok(moves)
 }
 
-/// Returns whether the rest of a plan is left to the next one: because there is a newer request and some partitions have
-/// no owner, or because its turn has ended and another group waits.
-async fn is_superseded(active: &Active, key: &GroupKey, requested: Zxid, turn_ends: Instant) -> bool {
+/// Returns whether the rest of a plan is left to the next one: because there is a newer request and
+/// some partitions have no owner, or because its turn has ended and another group waits.
+async fn is_superseded(
+    active: &Active,
+    key: &GroupKey,
+    requested: Zxid,
+    turn_ends: Instant,
+) -> bool {
     let Some(view) = read_state(&active.handle, State::view).await else { return true };
     let wanted = wanted_plans(&view);
 
@@ -292,7 +322,8 @@ async fn is_superseded(active: &Active, key: &GroupKey, requested: Zxid, turn_en
         let failing = active.plan_failures.groups();
         wanted.keys().any(|other| other != key && !failing.contains(other))
     };
-    (has_newer_request && LAYOUT.has_unowned(&view, key)) || (Instant::now() >= turn_ends && is_another_waiting())
+    (has_newer_request && LAYOUT.has_unowned(&view, key))
+        || (Instant::now() >= turn_ends && is_another_waiting())
 }
 
 /// Splits a plan into the arguments of `propose`; each comes after its length.
@@ -301,7 +332,11 @@ fn pieces(plan: &Bytes) -> Result<Vec<Bytes>, RequestError> {
     let mut rest = plan.clone();
     let mut pieces = Vec::new();
     while !rest.is_empty() {
-        let length = rest.get(..4).and_then(|four| four.try_into().ok()).map(u32::from_le_bytes).ok_or_else(wrong)?;
+        let length = rest
+            .get(..4)
+            .and_then(|four| four.try_into().ok())
+            .map(u32::from_le_bytes)
+            .ok_or_else(wrong)?;
         let end = 4 + length as usize;
         if end > rest.len() {
             return Err(wrong());
@@ -320,7 +355,10 @@ mod tests {
     fn a_plan_is_taken_apart_or_refused() {
         let plan = Bytes::from_static(b"\x02\0\0\0ab\0\0\0\0\x01\0\0\0c");
         let pieces_of = |plan: &Bytes| pieces(plan).map_err(|trouble| trouble.code);
-        assert_eq!(pieces_of(&plan), Ok(vec![Bytes::from_static(b"ab"), Bytes::new(), Bytes::from_static(b"c")]));
+        assert_eq!(
+            pieces_of(&plan),
+            Ok(vec![Bytes::from_static(b"ab"), Bytes::new(), Bytes::from_static(b"c")])
+        );
         assert_eq!(pieces_of(&Bytes::new()), Ok(Vec::new()));
         for cut in [plan.slice(..5), plan.slice(..3), plan.slice(..plan.len() - 1)] {
             assert_eq!(pieces_of(&cut), Err(Code::RecipeFailed));

@@ -1,11 +1,14 @@
-//! Recordings: a snapshot and the entries applied since, in one stream of bytes that is checked before it is used.
+//! Recordings: a snapshot and the entries applied since, in one stream of bytes that is checked
+//! before it is used.
 //!
 //! A node writes one (`cluster/admin/recorder.rs`), a replay reads it (`server/src/replay.rs`);
-//! docs/recording-format.md has the byte tables. [`Reader`] is safe to use on hostile bytes: every length is checked
-//! against its limit before memory is allocated, every part has its checksum, entries have no gaps, and nothing follows
-//! the last one. The content of a snapshot is checked by core/tree; commands are decoded by the caller.
+//! docs/recording-format.md has the byte tables. [`Reader`] is safe to use on hostile bytes: every
+//! length is checked against its limit before memory is allocated, every part has its checksum,
+//! entries have no gaps, and nothing follows the last one. The content of a snapshot is checked by
+//! core/tree; commands are decoded by the caller.
 //!
-//! Not here: files and sockets. Membership entries are included without their content, because only consensus uses it.
+//! Not here: files and sockets. Membership entries are included without their content, because only
+//! consensus uses it.
 
 use std::io::{self, Read};
 
@@ -37,8 +40,8 @@ const COMMAND_MAX_BYTES: usize = 8 << 20;
 pub struct Head {
     /// Id of the recorded cluster.
     pub cluster: u128,
-    /// Length of the snapshot, in bytes; 0: there is none, because the recording begins before the first entry of the
-    /// cluster.
+    /// Length of the snapshot, in bytes; 0: there is none, because the recording begins before the
+    /// first entry of the cluster.
     pub snapshot_bytes: u64,
     /// Log index of the first entry.
     pub first: u64,
@@ -115,7 +118,9 @@ pub enum RecordingError {
     #[error("not a recording; `quorate recipe record FILE` makes one")]
     Magic,
     /// The format has another version.
-    #[error("recording version {0} is not known, this build reads {VERSION}; use the build that wrote it")]
+    #[error(
+        "recording version {0} is not known, this build reads {VERSION}; use the build that wrote it"
+    )]
     Version(u32),
     /// The data end too early.
     #[error("the recording is cut off in {0}; record it again")]
@@ -282,7 +287,14 @@ mod tests {
 
     #[test]
     fn header_and_entry_are_frozen() {
-        let head = Head { cluster: 1, snapshot_bytes: 2, first: 3, entries: 4, zxid: Zxid(5), digest: Digest(6, 7) };
+        let head = Head {
+            cluster: 1,
+            snapshot_bytes: 2,
+            first: 3,
+            entries: 4,
+            zxid: Zxid(5),
+            digest: Digest(6, 7),
+        };
         let mut out = BytesMut::from(&head.encode()[..]);
         put(&mut out, &entry(8, b"ab"));
         let hex: String = out.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -312,7 +324,14 @@ mod tests {
 
     #[test]
     fn entries_have_no_gaps() {
-        let head = Head { cluster: 1, snapshot_bytes: 0, first: 5, entries: 2, zxid: Zxid(7), digest: Digest(0, 0) };
+        let head = Head {
+            cluster: 1,
+            snapshot_bytes: 0,
+            first: 5,
+            entries: 2,
+            zxid: Zxid(7),
+            digest: Digest(0, 0),
+        };
         let mut out = BytesMut::from(&head.encode()[..]);
         put(&mut out, &entry(5, b""));
         put(&mut out, &entry(7, b""));

@@ -1,10 +1,11 @@
 //! Signatures of components in ed25519: they show which key holder approves a component.
 //!
-//! The state machine defines what is signed and checks signatures (`core/tree/src/types/trust.rs`), again wherever a
-//! component is applied. A signature is a small file beside the component, and is sent with its installation.
+//! The state machine defines what is signed and checks signatures (`core/tree/src/types/trust.rs`),
+//! again wherever a component is applied. A signature is a small file beside the component, and is
+//! sent with its installation.
 //!
-//! Not here: which keys a node trusts (that is in its configuration). There is no expiry and no revocation: a key is
-//! trusted as long as it is listed, and installed components stay.
+//! Not here: which keys a node trusts (that is in its configuration). There is no expiry and no
+//! revocation: a key is trusted as long as it is listed, and installed components stay.
 
 use quorate_tree::trust::{self, SignatureError};
 use rcgen::{KeyPair, PKCS_ED25519, SigningKey as _};
@@ -45,7 +46,11 @@ impl std::fmt::Debug for PublicKey {
 pub fn keys(text: &str) -> Result<Vec<PublicKey>, String> {
     let texts = text.split(',').map(str::trim).filter(|text| !text.is_empty());
     let keys: Vec<PublicKey> = texts
-        .map(|text| bytes_of(text).map(PublicKey).ok_or_else(|| format!("{text:?} is no public key: 64 hex digits")))
+        .map(|text| {
+            bytes_of(text)
+                .map(PublicKey)
+                .ok_or_else(|| format!("{text:?} is no public key: 64 hex digits"))
+        })
         .collect::<Result<_, _>>()?;
     match keys.len() {
         0..=trust::KEYS_MAX => Ok(keys),
@@ -81,10 +86,14 @@ impl Signature {
             [FILE_MARK, key, signature] => {
                 let key = bytes_of(key);
                 let signature = bytes_of(signature);
-                let both = key.zip(signature).ok_or("the signature is damaged; sign the component again")?;
+                let both = key
+                    .zip(signature)
+                    .ok_or("the signature is damaged; sign the component again")?;
                 Ok(Self { key: PublicKey(both.0), signature: both.1 })
             }
-            _ => Err(format!("no signature: it does not begin with {FILE_MARK}; `quorate recipe sign` makes one")),
+            _ => Err(format!(
+                "no signature: it does not begin with {FILE_MARK}; `quorate recipe sign` makes one"
+            )),
         }
     }
 }
@@ -99,21 +108,26 @@ pub fn generate() -> Result<(String, PublicKey), String> {
 
 fn public_key(pair: &KeyPair) -> Result<PublicKey, String> {
     let raw = pair.public_key_raw();
-    raw.try_into().map(PublicKey).map_err(|_| "it is no ed25519 key; `quorate recipe keygen` makes one".to_owned())
+    raw.try_into()
+        .map(PublicKey)
+        .map_err(|_| "it is no ed25519 key; `quorate recipe keygen` makes one".to_owned())
 }
 
 /// Signs a component that a node would accept.
 ///
 /// Errors: the PEM holds no ed25519 key.
 pub fn sign(pem: &str, admitted: &Admitted) -> Result<Signature, String> {
-    let pair = KeyPair::from_pem(pem).map_err(|error| format!("it holds no private key: {error}"))?;
+    let pair =
+        KeyPair::from_pem(pem).map_err(|error| format!("it holds no private key: {error}"))?;
     let key = public_key(&pair)?;
     let signature_bytes = pair.sign(&message(admitted)).map_err(|error| error.to_string())?;
-    let signature = signature_bytes.try_into().map_err(|_| "the signature has another length".to_owned())?;
+    let signature =
+        signature_bytes.try_into().map_err(|_| "the signature has another length".to_owned())?;
     Ok(Signature { key, signature })
 }
 
-/// Checks whether this node's configuration allows the installation of a component ([`trust::check`]).
+/// Checks whether this node's configuration allows the installation of a component
+/// ([`trust::check`]).
 ///
 /// Errors: a sentence that says why not, with the next step.
 pub fn check(trusted: &[PublicKey], admitted: &Admitted, signature: &[u8]) -> Result<(), String> {
@@ -164,8 +178,14 @@ mod tests {
     use super::*;
 
     fn admitted(author: u8) -> Admitted {
-        let descriptor = Descriptor { name: "it".into(), version: "1".into(), ..Descriptor::default() };
-        Admitted { plugin: PluginId([1; 32]), author: [author; 32], component: Arc::from([0; 4]), descriptor }
+        let descriptor =
+            Descriptor { name: "it".into(), version: "1".into(), ..Descriptor::default() };
+        Admitted {
+            plugin: PluginId([1; 32]),
+            author: [author; 32],
+            component: Arc::from([0; 4]),
+            descriptor,
+        }
     }
 
     #[test]
@@ -184,13 +204,19 @@ mod tests {
         };
         assert!(why(&[key], &admitted(1), &[]).contains("is not signed"));
         let of_stranger = sign(&stranger, &admitted(1)).expect("signed").encode();
-        assert!(why(&[key], &admitted(1), &of_stranger).contains("not in this node's recipes.trusted_keys"));
+        assert!(
+            why(&[key], &admitted(1), &of_stranger)
+                .contains("not in this node's recipes.trusted_keys")
+        );
         assert!(why(&[key], &admitted(2), &bytes).contains("not of this component"));
         let mut changed = admitted(1);
         changed.descriptor.version = "2".into();
         assert!(why(&[key], &changed, &bytes).contains("not of this component"));
         let injected = Admitted { plugin: PluginId([2; 32]), ..admitted(1) };
-        assert!(why(&[key], &injected, &bytes).contains("not of this component"), "other bytes under its signature");
+        assert!(
+            why(&[key], &injected, &bytes).contains("not of this component"),
+            "other bytes under its signature"
+        );
         for at in 0..bytes.len() {
             let mut broken = bytes.clone();
             broken[at] ^= 1;

@@ -1,7 +1,8 @@
-//! The standard recipes that this build contains: name of the instance, and the component as its author built it.
+//! The standard recipes that this build contains: name of the instance, and the component as its
+//! author built it.
 //!
-//! They are written to the log when the cluster is created, and are replicated from then on (rules.md 24): the cluster
-//! runs what is in the log, not what this build contains.
+//! They are written to the log when the cluster is created, and are replicated from then on
+//! (rules.md 24): the cluster runs what is in the log, not what this build contains.
 
 /// Name and bytes of each standard recipe.
 pub const STANDARD: &[(&str, &[u8])] = &[

@@ -1,9 +1,10 @@
-//! The tasks of the leader: it writes the first entry of a new cluster, expires sessions, removes expired znodes, and
-//! wakes recipes whose timers are due.
+//! The tasks of the leader: it writes the first entry of a new cluster, expires sessions, removes
+//! expired znodes, and wakes recipes whose timers are due.
 //!
-//! All of them are ordinary commands, checked again at apply. An expiry is proposed only after a quorum has just
-//! confirmed the leadership, carries the term in which it was decided, and is never forwarded (rules.md 15). Replicated
-//! time advances with any command; a tick is logged only if timed znodes wait for it.
+//! All of them are ordinary commands, checked again at apply. An expiry is proposed only after a
+//! quorum has just confirmed the leadership, carries the term in which it was decided, and is never
+//! forwarded (rules.md 15). Replicated time advances with any command; a tick is logged only if
+//! timed znodes wait for it.
 //!
 //! Not here: the deadlines themselves (`session/expiry.rs`).
 
@@ -63,8 +64,8 @@ pub async fn run(handle: raft::Handle, expiry: Arc<Expiry>, stamper: Arc<Stamper
         }
         let now_ms = stamper.tick_ms();
         let Some(next) = read_state(&handle, |state| state.next_wake()).await else { return };
-        // If this command is lost, it is proposed again in the next round; a wake without anything to do changes
-        // nothing.
+        // If this command is lost, it is proposed again in the next round; a wake without anything
+        // to do changes nothing.
         if next.is_some_and(|at| at <= now_ms) {
             propose(&handle, &stamper, now.term, &Body::Wake);
         }
@@ -77,7 +78,8 @@ pub async fn run(handle: raft::Handle, expiry: Arc<Expiry>, stamper: Arc<Stamper
             propose(&handle, &stamper, now.term, &Body::Expire { term: now.term, sessions: due });
         }
         if rounds.is_multiple_of(SWEEP_EVERY) {
-            let Some((timed, due)) = read_state(&handle, |state| (state.has_timed(), state.due(REAP_BATCH))).await
+            let Some((timed, due)) =
+                read_state(&handle, |state| (state.has_timed(), state.due(REAP_BATCH))).await
             else {
                 return;
             };

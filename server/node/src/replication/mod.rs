@@ -1,4 +1,5 @@
-//! The way from a session to consensus: proposals, read barriers, the link to the leader, and the leader's duties.
+//! The way from a session to consensus: proposals, read barriers, the link to the leader, and the
+//! leader's duties.
 //!
 //! Not here: elections, the log and snapshots (`quorate_raft`).
 

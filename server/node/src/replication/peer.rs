@@ -1,11 +1,12 @@
 //! The forward link between a follower and the leader, both ends of it.
 //!
-//! A follower keeps one stream to the leader and sends it proposals, requests for read barriers, and the sessions that
-//! were active. The leader answers barriers and active sessions, but not proposals: the follower answers those when it
-//! applies them itself. When a link breaks, the [`Route`] changes, and the waiting requests propose again what was in
-//! flight.
+//! A follower keeps one stream to the leader and sends it proposals, requests for read barriers,
+//! and the sessions that were active. The leader answers barriers and active sessions, but not
+//! proposals: the follower answers those when it applies them itself. When a link breaks, the
+//! [`Route`] changes, and the waiting requests propose again what was in flight.
 //!
-//! Not here: replication and votes (`server/raft/src/network.rs`), the queue of proposals (`propose.rs`).
+//! Not here: replication and votes (`server/raft/src/network.rs`), the queue of proposals
+//! (`propose.rs`).
 
 use std::{
     collections::HashMap,
@@ -40,13 +41,13 @@ use crate::{
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::peer";
 
-/// Maximum size of the proposals in one frame, in bytes. More are sent in further frames, so that a frame stays far
-/// below the decode limit.
+/// Maximum size of the proposals in one frame, in bytes. More are sent in further frames, so that a
+/// frame stays far below the decode limit.
 const FRAME_MAX_BYTES: usize = 1024 * 1024;
 
-/// Either end closes a link on which nothing has arrived for this long: the follower sends active sessions ten times a
-/// second, and the leader answers them. Proposals that were delayed for longer are proposed again, and must not arrive
-/// late.
+/// Either end closes a link on which nothing has arrived for this long: the follower sends active
+/// sessions ten times a second, and the leader answers them. Proposals that were delayed for longer
+/// are proposed again, and must not arrive late.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Pause between two attempts to reach the same leader.
@@ -75,7 +76,8 @@ pub enum FromLeader {
     Barrier {
         /// The number of the request.
         id: u64,
-        /// The log index that the follower has to apply before it reads; `None` if this node does not lead.
+        /// The log index that the follower has to apply before it reads; `None` if this node does
+        /// not lead.
         index: Option<u64>,
     },
     /// The leader has received a relay, and its leadership is confirmed.
@@ -136,7 +138,8 @@ fn encode<T: Serialize>(message: &T) -> Bytes {
     Bytes::from(postcard::to_stdvec(message).expect("writing into memory cannot fail"))
 }
 
-/// Keeps the route to the leader up to date until the node closes, with a link if another node leads.
+/// Keeps the route to the leader up to date until the node closes, with a link if another node
+/// leads.
 pub async fn run_link(
     node: NodeId,
     handle: raft::Handle,
@@ -209,7 +212,8 @@ fn open_link(
     Box::pin(async move { peers.forward(leader, UnboundedReceiverStream::new(outbound)).await })
 }
 
-/// Reports active sessions to the leader, and lets connections acknowledge their clients' pings (rules.md 13).
+/// Reports active sessions to the leader, and lets connections acknowledge their clients' pings
+/// (rules.md 13).
 #[derive(Debug)]
 pub struct Relay {
     node: NodeId,
@@ -233,8 +237,8 @@ impl Relay {
         Self { node, handle, expiry, registry, contact, lease }
     }
 
-    /// Records active sessions as the leader. Returns `true` if the leadership is confirmed, so that the pings may be
-    /// acknowledged.
+    /// Records active sessions as the leader. Returns `true` if the leadership is confirmed, so
+    /// that the pings may be acknowledged.
     pub fn touch_sessions(&self, sessions: &[SessionId]) -> bool {
         if self.expiry.term().is_none() {
             return false;
@@ -296,8 +300,9 @@ pub fn serve(
             match postcard::from_bytes(&frame) {
                 Ok(ToLeader::Propose(bodies)) => {
                     for body in bodies {
-                        // A command that does not decode would stop every node at apply, so it must not enter the log
-                        // (rules.md 3). A follower admitted it before, so the peer is broken, not a client.
+                        // A command that does not decode would stop every node at apply, so it must
+                        // not enter the log (rules.md 3). A follower admitted it before, so the
+                        // peer is broken, not a client.
                         let admitted = decoder.decode(&body).map_err(|error| error.to_string());
                         match admitted.and_then(|command| command::check_limits(&command.body)) {
                             Ok(()) => proposer.send(body),

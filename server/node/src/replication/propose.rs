@@ -1,9 +1,10 @@
 //! [`Proposer`]: takes admitted commands to the leader's log, on every node.
 //!
-//! One task per node drains the queue: on the leader it stamps and proposes the commands, elsewhere it sends them in
-//! one frame on the forward link. There is no timer and no task per request. Nothing is answered here: replies come
-//! when the node itself applies the command. When the [`Route`] changes, the waiting requests propose again (rules.md
-//! 11). Admission is bounded by bytes.
+//! One task per node drains the queue: on the leader it stamps and proposes the commands, elsewhere
+//! it sends them in one frame on the forward link. There is no timer and no task per request.
+//! Nothing is answered here: replies come when the node itself applies the command. When the
+//! [`Route`] changes, the waiting requests propose again (rules.md 11). Admission is bounded by
+//! bytes.
 //!
 //! Step 5 in the path of a write. Not here: retries, replies, the order of a session's writes.
 
@@ -67,9 +68,12 @@ impl fmt::Debug for Proposer {
 }
 
 impl Proposer {
-    /// Returns a proposer and the queue that [`run`] drains. `limit`: maximum size of unanswered commands of this node,
-    /// in bytes.
-    pub fn new(routes: watch::Receiver<Route>, limit: usize) -> (Self, mpsc::UnboundedReceiver<Bytes>) {
+    /// Returns a proposer and the queue that [`run`] drains. `limit`: maximum size of unanswered
+    /// commands of this node, in bytes.
+    pub fn new(
+        routes: watch::Receiver<Route>,
+        limit: usize,
+    ) -> (Self, mpsc::UnboundedReceiver<Bytes>) {
         let (queue, receiver) = mpsc::unbounded_channel();
         let inner = Inner {
             queue,
@@ -83,14 +87,16 @@ impl Proposer {
         (Self { inner: Arc::new(inner) }, receiver)
     }
 
-    /// Queues an encoded, unstamped command. [`Proposer::reserve`] bounds its size, unless it is of a rare kind.
+    /// Queues an encoded, unstamped command. [`Proposer::reserve`] bounds its size, unless it is of
+    /// a rare kind.
     pub fn send(&self, body: Bytes) {
         // Fails only while the node closes; the waiting request then ends at its own deadline.
         let _ = self.inner.queue.send(body);
     }
 
-    /// Refuses writes from now on: with `DiskLow` all but deletes and the closing of sessions, with another code all
-    /// but the closing of sessions. `None` accepts them again. Writes that were admitted before are not affected.
+    /// Refuses writes from now on: with `DiskLow` all but deletes and the closing of sessions, with
+    /// another code all but the closing of sessions. `None` accepts them again. Writes that were
+    /// admitted before are not affected.
     pub fn refuse_writes(&self, code: Option<Code>) {
         *self.inner.write_refusal.lock() = code;
     }
@@ -105,22 +111,27 @@ impl Proposer {
         self.inner.full.lock().is_some()
     }
 
-    /// Returns the code with which writes are refused, if they are; see [`Proposer::refuse_writes`].
+    /// Returns the code with which writes are refused, if they are; see
+    /// [`Proposer::refuse_writes`].
     pub fn write_refusal(&self) -> Option<Code> {
         *self.inner.write_refusal.lock()
     }
 
-    /// Checks whether a write may be admitted now. A refused write has not happened and does not use up its number.
+    /// Checks whether a write may be admitted now. A refused write has not happened and does not
+    /// use up its number.
     ///
     /// Errors: `DiskLow`, `DigestSplit`; `LimitExceeded` beyond `limits.data_bytes`.
     pub fn admits(&self, effect: Effect) -> Result<(), RequestError> {
         if let Some(code) = self.write_refusal() {
-            let passes = effect == Effect::Closes || code == Code::DiskLow && effect == Effect::Frees;
+            let passes =
+                effect == Effect::Closes || code == Code::DiskLow && effect == Effect::Frees;
             return if passes { Ok(()) } else { Err(code.into()) };
         }
         let full = self.inner.full.lock();
         match &*full {
-            Some(reason) if effect == Effect::MayAdd => Err(RequestError::new(Code::LimitExceeded, reason.clone())),
+            Some(reason) if effect == Effect::MayAdd => {
+                Err(RequestError::new(Code::LimitExceeded, reason.clone()))
+            }
             _ => Ok(()),
         }
     }
@@ -136,7 +147,10 @@ impl Proposer {
         self.inner.outstanding.fetch_sub(bytes, Ordering::Relaxed);
         Err(RequestError::new(
             Code::Overloaded,
-            format!("too many unanswered writes on this node: {before} bytes, limit {}; try again", self.inner.limit),
+            format!(
+                "too many unanswered writes on this node: {before} bytes, limit {}; try again",
+                self.inner.limit
+            ),
         ))
     }
 
@@ -167,7 +181,8 @@ impl Proposer {
     }
 }
 
-/// What a write can do to the size of the state. If one effect is refused, all later ones in this list are refused too.
+/// What a write can do to the size of the state. If one effect is refused, all later ones in this
+/// list are refused too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Effect {
     /// It closes its session.
@@ -203,8 +218,8 @@ fn only_frees(step: &Step) -> bool {
     )
 }
 
-/// Replicated time as this node knows it: the last applied tick plus the time that the boot clock has advanced since.
-/// It may be behind the leader's time, but never ahead of it (rules.md 8).
+/// Replicated time as this node knows it: the last applied tick plus the time that the boot clock
+/// has advanced since. It may be behind the leader's time, but never ahead of it (rules.md 8).
 #[derive(Debug)]
 pub struct Ticks {
     clock: Arc<dyn Clock>,
@@ -261,11 +276,15 @@ impl Stamper {
         let mut mixed = *seed;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        Stamp { wall_ms: self.clock.wall_ms(), tick_ms: self.ticks.now(), seed: mixed ^ (mixed >> 31) }
+        Stamp {
+            wall_ms: self.clock.wall_ms(),
+            tick_ms: self.ticks.now(),
+            seed: mixed ^ (mixed >> 31),
+        }
     }
 
-    /// Returns a stamped copy of an unstamped command. The copy also frees memory: forwarded bytes keep the whole
-    /// receive buffer alive.
+    /// Returns a stamped copy of an unstamped command. The copy also frees memory: forwarded bytes
+    /// keep the whole receive buffer alive.
     pub fn stamped(&self, body: &Bytes) -> Bytes {
         let mut bytes = BytesMut::from(&body[..]);
         command::stamp(&mut bytes, self.stamp());

@@ -1,9 +1,10 @@
 //! [`Reader`]: the read barrier. After it, this node's own state has everything that was committed when the barrier
 //! began.
 //!
-//! On the leader, a quorum confirms the leadership (ReadIndex); other nodes ask the leader on the forward link. The
-//! caller starts a barrier only for reads that have already arrived, so a read never joins a round that had already
-//! begun (rules.md 14). Leases are not used: a leader that was paused must not answer with old data.
+//! On the leader, a quorum confirms the leadership (ReadIndex); other nodes ask the leader on the
+//! forward link. The caller starts a barrier only for reads that have already arrived, so a read
+//! never joins a round that had already begun (rules.md 14). Leases are not used: a leader that was
+//! paused must not answer with old data.
 //!
 //! Not here: batching (`session/reads.rs`), the read itself (core/tree).
 
@@ -29,8 +30,8 @@ use crate::replication::propose::Proposer;
 /// A round that takes longer is repeated: a lost forward frame must not block reads for ever.
 const ROUND_MAX: Duration = Duration::from_millis(2_000);
 
-/// A node that has had no contact with a leader that has a quorum for this long, or for the longest election timeout if
-/// that is more, is out of service. A successful election takes less time.
+/// A node that has had no contact with a leader that has a quorum for this long, or for the longest
+/// election timeout if that is more, is out of service. A successful election takes less time.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// Time between two checks whether the node has gone out of service.
@@ -72,7 +73,12 @@ impl Contact {
 
 impl Reader {
     /// Creates the reader of one node.
-    pub fn new(node: NodeId, handle: raft::Handle, proposer: Proposer, contact: Arc<Contact>) -> Self {
+    pub fn new(
+        node: NodeId,
+        handle: raft::Handle,
+        proposer: Proposer,
+        contact: Arc<Contact>,
+    ) -> Self {
         Self { node, handle, proposer, contact }
     }
 
@@ -81,8 +87,8 @@ impl Reader {
         &self.contact
     }
 
-    /// Whether there was recent contact with a leader that has a quorum. A node that has just started counts as in
-    /// service until an election could have ended.
+    /// Whether there was recent contact with a leader that has a quorum. A node that has just
+    /// started counts as in service until an election could have ended.
     pub fn in_service(&self) -> bool {
         self.contact.age_ms() < self.silence_max().as_millis() as u64
     }
@@ -98,8 +104,8 @@ impl Reader {
         }
     }
 
-    /// Whether a linearizable read that arrives now would be answered by `deadline`. Returns `false` at once if this
-    /// node is out of service.
+    /// Whether a linearizable read that arrives now would be answered by `deadline`. Returns
+    /// `false` at once if this node is out of service.
     pub async fn would_answer(&self, deadline: Instant) -> bool {
         self.in_service() && self.barrier(deadline).await.is_ok()
     }
@@ -137,7 +143,8 @@ impl Reader {
             // Wait for another route, but not for long: the same leader may answer the next round.
             let pause = (Instant::now() + Duration::from_millis(20)).min(deadline);
             if let Ok(Err(_)) = timeout_at(pause, routes.changed()).await {
-                // Consensus has stopped, so there will be no leader, and trying again would loop without end.
+                // Consensus has stopped, so there will be no leader, and trying again would loop
+                // without end.
                 return Err(RequestError::from(Code::Closing));
             }
         }
@@ -153,7 +160,8 @@ impl Reader {
             Ok(Err(_)) => Err(RequestError::from(Code::Closing)),
             Err(_) => Err(RequestError::new(
                 Code::Behind,
-                "this node is behind the leader and did not catch up in time; try another node".to_owned(),
+                "this node is behind the leader and did not catch up in time; try another node"
+                    .to_owned(),
             )),
         }
     }
@@ -173,7 +181,8 @@ impl Reader {
         self.handle.zxid()
     }
 
-    /// Returns the state at `zxid` or later, if there is a view of it; otherwise wait for [`Reader::viewed`] to change.
+    /// Returns the state at `zxid` or later, if there is a view of it; otherwise wait for
+    /// [`Reader::viewed`] to change.
     pub fn view_at(&self, zxid: Zxid) -> Option<arc_swap::Guard<Arc<quorate_tree::View>>> {
         self.handle.view(zxid)
     }

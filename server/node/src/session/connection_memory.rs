@@ -1,9 +1,10 @@
-//! Limits the memory that all client connections of this node use together, for watches and for queued output.
+//! Limits the memory that all client connections of this node use together, for watches and for
+//! queued output.
 //!
-//! Each connection has limits of its own, but a thousand connections below them can use more memory than the machine
-//! has. Beyond the common limit, the connection that uses most is closed. Its session continues, and its client
-//! reconnects to this node or another. Not here: requests that are arriving (`server/common/src/partial.rs`),
-//! unanswered writes (`propose.rs`).
+//! Each connection has limits of its own, but a thousand connections below them can use more memory
+//! than the machine has. Beyond the common limit, the connection that uses most is closed. Its
+//! session continues, and its client reconnects to this node or another. Not here: requests that
+//! are arriving (`server/common/src/partial.rs`), unanswered writes (`propose.rs`).
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +16,8 @@ use super::{handle::Connection, registry::Registry, watches::Watches};
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::session::connection_memory";
 
-/// Time between two checks. Each queue has its own bound, and a million watches take longer than this to register.
+/// Time between two checks. Each queue has its own bound, and a million watches take longer than
+/// this to register.
 const EVERY: Duration = Duration::from_secs(1);
 
 /// Approximate memory of one watch with its path, in bytes.
@@ -37,7 +39,10 @@ pub async fn run(registry: Arc<Registry>, watches: Arc<Mutex<Watches>>, limit: u
             let memory_of = |connection: &Arc<Connection>| {
                 connection.outbox.bytes() + watches.registered_by(connection.id) * WATCH_BYTES
             };
-            connections.iter().map(|connection| (memory_of(connection), connection.clone())).collect()
+            connections
+                .iter()
+                .map(|connection| (memory_of(connection), connection.clone()))
+                .collect()
         };
         for (bytes, connection) in over_limit(usage, limit) {
             let node = connection.node;

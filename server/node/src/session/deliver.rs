@@ -1,11 +1,12 @@
 //! [`Delivery`]: sends the results of applied entries to the connections of this node, on the apply thread, in log
 //! order.
 //!
-//! Step 9 in the path of a write. For each entry, events come first, then the reply, then changes of sessions. After
-//! each batch, when the new view is published, [`wake_writers`] wakes all connections with something to send, once, on
-//! the network's thread. After an entry that answers a parked call they are woken at once. If a reply leaves before the
-//! view of its state is published, later reads wait for that view (`Outbox::delivered_up_to`). Space for replies was
-//! reserved at admission, so nothing here can fail or wait.
+//! Step 9 in the path of a write. For each entry, events come first, then the reply, then changes
+//! of sessions. After each batch, when the new view is published, [`wake_writers`] wakes all
+//! connections with something to send, once, on the network's thread. After an entry that answers a
+//! parked call they are woken at once. If a reply leaves before the view of its state is published,
+//! later reads wait for that view (`Outbox::delivered_up_to`). Space for replies was reserved at
+//! admission, so nothing here can fail or wait.
 //!
 //! Not here: decisions; the state machine has made all of them.
 
@@ -17,7 +18,9 @@ use quorate_raft::Deliver;
 use quorate_tree::{Applied, OriginReply, SessionNews, State, Verdict, access::TOKEN};
 use tokio::sync::{mpsc, watch};
 
-use super::{expiry::Expiry, handle::Connection, outbox::Out, registry::Registry, watches::Watches};
+use super::{
+    expiry::Expiry, handle::Connection, outbox::Out, registry::Registry, watches::Watches,
+};
 use crate::{replication::propose::Ticks, session::points::Points};
 
 /// The name of this module in the log and in `log.level`.
@@ -46,8 +49,8 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Creates the sink. `concerned` passes connections with something to send to [`wake_writers`]; `flags` notifies
-    /// the services for feature flags.
+    /// Creates the sink. `concerned` passes connections with something to send to [`wake_writers`];
+    /// `flags` notifies the services for feature flags.
     pub fn new(
         registry: Arc<Registry>,
         watches: Arc<Mutex<Watches>>,
@@ -80,7 +83,8 @@ impl Delivery {
         }
     }
 
-    /// Charges the fuel of a write to its client, and returns the session's connection if it is on this node.
+    /// Charges the fuel of a write to its client, and returns the session's connection if it is on
+    /// this node.
     fn charge(&self, session: SessionId, seq: u64, fuel: u64) -> Option<Arc<Connection>> {
         let connection = self.registry.holder(session);
         match &connection {
@@ -90,8 +94,9 @@ impl Delivery {
         connection
     }
 
-    /// Sends what a session must receive besides the replies to its writes: answers to parked calls, and notices. They
-    /// are sent again after each attach until the client acknowledges them (rules.md 18, 23).
+    /// Sends what a session must receive besides the replies to its writes: answers to parked
+    /// calls, and notices. They are sent again after each attach until the client acknowledges them
+    /// (rules.md 18, 23).
     fn send_pending(state: &State, session: SessionId, connection: &Connection) {
         let identities = connection.subject().identities;
         for (seq, zxid, answer) in state.answered(session) {
@@ -99,7 +104,10 @@ impl Delivery {
             let answer = if is_allowed { answer.clone() } else { Err(Code::NoAuth.into()) };
             connection.outbox.push(Out::Completed { seq, zxid, answer });
         }
-        for notice in state.notices(session).filter(|notice| state.may_receive_from(&identities, &notice.instance)) {
+        for notice in state
+            .notices(session)
+            .filter(|notice| state.may_receive_from(&identities, &notice.instance))
+        {
             connection.outbox.push(Out::Notice(notice));
         }
     }
@@ -115,7 +123,13 @@ impl Delivery {
         }
     }
 
-    fn answer_origin(&mut self, state: &State, zxid: Zxid, origin: quorate_tree::Origin, reply: OriginReply) {
+    fn answer_origin(
+        &mut self,
+        state: &State,
+        zxid: Zxid,
+        origin: quorate_tree::Origin,
+        reply: OriginReply,
+    ) {
         let Some(waiter) = self.registry.take_ticket(origin) else { return };
         if let (
             Some(connection),
@@ -190,9 +204,10 @@ impl Delivery {
                 if expired {
                     meters.sessions_expired.fetch_add(1, Ordering::Relaxed);
                 }
-                // Logged at `info` only on the node of the session and on the leader; the others would log thousands of
-                // them.
-                let concerned = self.expiry.term().is_some() || self.registry.holder(session).is_some();
+                // Logged at `info` only on the node of the session and on the leader; the others
+                // would log thousands of them.
+                let concerned =
+                    self.expiry.term().is_some() || self.registry.holder(session).is_some();
                 match (expired, concerned) {
                     (true, true) => {
                         tracing::info!(target: LOG_TARGET, node = %here, %session, %zxid, "session expired")
@@ -216,14 +231,19 @@ impl Deliver for Delivery {
         if Points::is_one(&applied) {
             self.points.pass(applied.zxid, state.digest());
         }
-        if applied.access_changed || applied.changes.iter().any(|change| change.path.starts_with("/flags/")) {
+        if applied.access_changed
+            || applied.changes.iter().any(|change| change.path.starts_with("/flags/"))
+        {
             self.report_flags(applied.zxid, applied.access_changed);
         }
         let mut granted = false;
-        let reply = applied.reply.and_then(|reply| Some((self.charge(reply.0, reply.1, applied.fuel)?, reply)));
+        let reply = applied
+            .reply
+            .and_then(|reply| Some((self.charge(reply.0, reply.1, applied.fuel)?, reply)));
         if let Some((connection, _)) = &reply {
-            // Added first, so that the client that waits for the reply is woken before a thousand watchers. Its own
-            // events still come before the reply. It is added again below, when the reply is in its outbox.
+            // Added first, so that the client that waits for the reply is woken before a thousand
+            // watchers. Its own events still come before the reply. It is added again below, when
+            // the reply is in its outbox.
             self.touch(connection.clone());
         }
         if !applied.changes.is_empty() {
@@ -233,7 +253,12 @@ impl Deliver for Delivery {
             }
         }
         if let Some((connection, (session, seq, verdict))) = reply {
-            if connection.answer(self.registry.proposer(), seq, verdict, (applied.zxid, state.access())) {
+            if connection.answer(
+                self.registry.proposer(),
+                seq,
+                verdict,
+                (applied.zxid, state.access()),
+            ) {
                 self.registry.report_gap(session);
             }
             self.touch(connection);
@@ -266,8 +291,8 @@ impl Deliver for Delivery {
             self.answer_origin(state, applied.zxid, origin, reply);
         }
         if granted {
-            // Other calls may be queued behind the one that was answered, and the rest of the batch may run recipes for
-            // long.
+            // Other calls may be queued behind the one that was answered, and the rest of the batch
+            // may run recipes for long.
             self.wake();
         }
     }
@@ -286,7 +311,8 @@ impl Deliver for Delivery {
         self.expiry.installed(state);
         self.close_revoked(state);
         self.report_flags(state.last_zxid(), true);
-        // Events first, as with an entry: no reply may leave before the events that the client has missed.
+        // Events first, as with an entry: no reply may leave before the events that the client has
+        // missed.
         self.watches.lock().installed(state, &mut self.dirty);
         for (session, connection) in self.registry.attached() {
             let generation = connection.attached().map_or(0, |attached| attached.generation);
@@ -296,9 +322,12 @@ impl Deliver for Delivery {
                     self.registry.detach(session, Code::SessionMoved);
                 }
                 Some(_) => {
-                    // The entries of these writes were skipped here, but the state has their recorded results.
+                    // The entries of these writes were skipped here, but the state has their
+                    // recorded results.
                     for seq in connection.unanswered() {
-                        if let Some(verdict @ Verdict::Answered { .. }) = state.recorded(session, seq) {
+                        if let Some(verdict @ Verdict::Answered { .. }) =
+                            state.recorded(session, seq)
+                        {
                             let seen = (state.last_zxid(), state.access());
                             connection.answer(self.registry.proposer(), seq, verdict, seen);
                         }
@@ -312,8 +341,8 @@ impl Deliver for Delivery {
     }
 }
 
-/// Wakes the writers of connections. Run it on the writers' own runtime: a wake from another thread is a system call,
-/// and one entry may concern thousands of connections.
+/// Wakes the writers of connections. Run it on the writers' own runtime: a wake from another thread
+/// is a system call, and one entry may concern thousands of connections.
 pub async fn wake_writers(mut concerned: mpsc::UnboundedReceiver<Vec<Arc<Connection>>>) {
     while let Some(connections) = concerned.recv().await {
         connections.iter().for_each(|connection| connection.wake());
@@ -329,7 +358,9 @@ mod tests {
 
     use quorate_model::{Acl, Create, NodeId, WatchKind, WatchMode, Write};
     use quorate_seam::SystemClock;
-    use quorate_tree::{Body, Caller, Command, Origin, Stamp, command::OpenSession, recipe::NoRecipes};
+    use quorate_tree::{
+        Body, Caller, Command, Origin, Stamp, command::OpenSession, recipe::NoRecipes,
+    };
     use tokio::sync::watch;
 
     use super::*;
@@ -339,12 +370,14 @@ mod tests {
     };
     use quorate_common::meters::{Meters, Proto};
 
-    /// A client of either protocol watches a znode and creates it; the node receives the entry as part of a snapshot.
+    /// A client of either protocol watches a znode and creates it; the node receives the entry as
+    /// part of a snapshot.
     #[test]
     fn rule_17_what_a_snapshot_skipped_is_told_before_the_reply_that_shows_it() {
         let meters = Arc::<Meters>::default();
         let (proposer, _queue) = Proposer::new(watch::channel(Default::default()).1, 1 << 20);
-        let (registry, _gaps) = Registry::new(NodeId(1), proposer.clone(), None, 1, 9, meters.clone());
+        let (registry, _gaps) =
+            Registry::new(NodeId(1), proposer.clone(), None, 1, 9, meters.clone());
         let watches = Arc::new(Mutex::new(Watches::new(meters)));
         let clock = Arc::new(SystemClock);
         let expiry = Expiry::new(clock.clone(), 0);
@@ -353,8 +386,15 @@ mod tests {
         let expiry = expiry.into();
         let ticks = ticks.into();
         let flags = watch::Sender::default();
-        let mut delivery =
-            Delivery::new(registry.clone(), watches.clone(), expiry, ticks, Arc::default(), concerned, flags);
+        let mut delivery = Delivery::new(
+            registry.clone(),
+            watches.clone(),
+            expiry,
+            ticks,
+            Arc::default(),
+            concerned,
+            flags,
+        );
         let mut state = State::new();
         let apply = |state: &mut State, body| {
             let command = Command { stamp: Stamp::default(), body };
@@ -362,9 +402,14 @@ mod tests {
         };
         for (nonce, proto, path) in [(1, Proto::Native, "/n"), (2, Proto::ZooKeeper, "/z")] {
             let origin = Origin { node: NodeId(1), ticket: 1 };
-            apply(&mut state, Body::Open(OpenSession { nonce, secret_hash: [0; 32], timeout_ms: 10_000, origin }));
+            apply(
+                &mut state,
+                Body::Open(OpenSession { nonce, secret_hash: [0; 32], timeout_ms: 10_000, origin }),
+            );
             let session = SessionId(state.last_zxid().0);
-            let connection = registry.connect(proto, String::new(), String::new(), Vec::new()).expect("there is room");
+            let connection = registry
+                .connect(proto, String::new(), String::new(), Vec::new())
+                .expect("there is room");
             connection.attach(session, 1, 10_000, 0);
             registry.attach(session, &connection);
             let mode = WatchMode::OneShot;
@@ -373,12 +418,17 @@ mod tests {
             if proto == Proto::Native {
                 let path = path.into();
                 let with_values = false;
-                let order = Order { id: 1, path, mode, kind, after: None, acl_events: false, with_values };
+                let order =
+                    Order { id: 1, path, mode, kind, after: None, acl_events: false, with_values };
                 watches.lock().add(&state, &connection, order);
             } else {
-                watches.lock().register(&connection, seen, path, mode, kind).expect("there is room");
+                watches
+                    .lock()
+                    .register(&connection, seen, path, mode, kind)
+                    .expect("there is room");
             }
-            let write = Write::Create(Create { path: path.into(), acl: Acl::open(), ..Create::default() });
+            let write =
+                Write::Create(Create { path: path.into(), acl: Acl::open(), ..Create::default() });
             connection.submit(&proposer, 1, 1, 0, &write).expect("admitted");
             let caller = Caller { session, generation: 1, seq: 1, acked: 0, identities: [].into() };
             apply(&mut state, Body::Write { caller, write });
@@ -396,7 +446,11 @@ mod tests {
             };
             out.into_iter().map(name).collect::<Vec<_>>()
         });
-        // ZooKeeper's client asks for missed events since the last zxid that it saw, so a reply would hide the event.
-        assert_eq!(messages.collect::<Vec<_>>(), [vec!["established", "created", "reply"], vec!["goodbye"]]);
+        // ZooKeeper's client asks for missed events since the last zxid that it saw, so a reply
+        // would hide the event.
+        assert_eq!(
+            messages.collect::<Vec<_>>(),
+            [vec!["established", "created", "reply"], vec!["goodbye"]]
+        );
     }
 }

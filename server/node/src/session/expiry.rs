@@ -1,14 +1,16 @@
 //! [`Expiry`]: records which sessions are active, and decides which of them expire.
 //!
-//! Expiry is decided by the leader but is an ordinary command (rules.md 15). Activity of sessions is not logged: each
-//! node collects its active sessions and relays them to the leader at most every 100 ms. The leader confirms a relay
-//! only while its own last quorum-acknowledged heartbeat is younger than a lease, and only then is a ping acknowledged
-//! (rules.md 13). So the client's deadline (sending of an acknowledged ping + timeout) always comes before the leader's
-//! (receipt + timeout).
+//! Expiry is decided by the leader but is an ordinary command (rules.md 15). Activity of sessions
+//! is not logged: each node collects its active sessions and relays them to the leader at most
+//! every 100 ms. The leader confirms a relay only while its own last quorum-acknowledged heartbeat
+//! is younger than a lease, and only then is a ping acknowledged (rules.md 13). So the client's
+//! deadline (sending of an acknowledged ping + timeout) always comes before the leader's (receipt +
+//! timeout).
 //!
-//! Time is the boot clock: it counts suspension, and wall clocks are not used. A new leader gives every session a lease
-//! and a full timeout: the previous leader may not know of it yet, and confirms relays until its own lease ends. A
-//! leader whose own tick was late adds the gap to all deadlines. So a session may expire late, but never early.
+//! Time is the boot clock: it counts suspension, and wall clocks are not used. A new leader gives
+//! every session a lease and a full timeout: the previous leader may not know of it yet, and
+//! confirms relays until its own lease ends. A leader whose own tick was late adds the gap to all
+//! deadlines. So a session may expire late, but never early.
 //!
 //! Not here: the relay itself (`peer.rs`), the log.
 
@@ -23,11 +25,12 @@ use quorate_seam::Clock;
 use quorate_tree::State;
 use tokio::sync::Notify;
 
-/// Time between two relays, and between two checks of the deadlines, in ms (rules.md 13: at most every 100 ms).
+/// Time between two relays, and between two checks of the deadlines, in ms (rules.md 13: at most
+/// every 100 ms).
 pub const RELAY_MS: u64 = 100;
 
-/// Maximum number of sessions that one entry expires; a mass expiry is spread over several, so that none of them is
-/// large.
+/// Maximum number of sessions that one entry expires; a mass expiry is spread over several, so that
+/// none of them is large.
 pub const EXPIRE_BATCH: usize = 500;
 
 /// A relay that the leader has not confirmed for this many rounds, one second, is sent again.
@@ -39,7 +42,8 @@ const ROUNDS_MAX: u64 = 64;
 /// Maximum number of pings that are kept while there is no leader.
 const PINGS_MAX: usize = 100_000;
 
-/// A tick that is later than this, in ms, shows that this process was delayed, and so perhaps every relay to it.
+/// A tick that is later than this, in ms, shows that this process was delayed, and so perhaps every
+/// relay to it.
 const LATE_TICK_MS: u64 = 3 * RELAY_MS;
 
 #[derive(Debug, Default)]
@@ -80,13 +84,14 @@ pub struct Expiry {
     deadlines: Mutex<Deadlines>,
     activity: Mutex<Activity>,
     relayed: Mutex<BTreeMap<u64, Vec<Ping>>>,
-    /// Fires when recipes have something to run, so that the leader need not wait for its next tick.
+    /// Fires when recipes have something to run, so that the leader need not wait for its next
+    /// tick.
     busy: Notify,
 }
 
 impl Expiry {
-    /// Starts without active sessions. `lease_ms`: how long a leader confirms relays after a quorum has last
-    /// acknowledged it.
+    /// Starts without active sessions. `lease_ms`: how long a leader confirms relays after a quorum
+    /// has last acknowledged it.
     pub fn new(clock: Arc<dyn Clock>, lease_ms: u64) -> Self {
         Self {
             clock,
@@ -108,7 +113,8 @@ impl Expiry {
         self.activity.lock().sessions.insert(session);
     }
 
-    /// Records a ping. Its number is returned by [`Expiry::confirmed`] when the leader has confirmed the relay.
+    /// Records a ping. Its number is returned by [`Expiry::confirmed`] when the leader has
+    /// confirmed the relay.
     pub fn pinged(&self, session: SessionId, connection: u64, number: u64) {
         let mut activity = self.activity.lock();
         activity.sessions.insert(session);
@@ -118,13 +124,18 @@ impl Expiry {
     /// Returns the sessions that were active since the last call, for relay number `round`.
     pub fn relay(&self, round: u64) -> Vec<SessionId> {
         let mut relayed = self.relayed.lock();
-        // An unconfirmed round may have been lost with its link, or the leader's lease had ended: its pings are sent
-        // again with this round. A client whose ping stays unanswered would close a working connection.
-        if let Some(unconfirmed) = round.checked_sub(ROUNDS_PATIENCE).and_then(|unconfirmed| relayed.get(&unconfirmed))
+        // An unconfirmed round may have been lost with its link, or the leader's lease had ended:
+        // its pings are sent again with this round. A client whose ping stays unanswered would
+        // close a working connection.
+        if let Some(unconfirmed) =
+            round.checked_sub(ROUNDS_PATIENCE).and_then(|unconfirmed| relayed.get(&unconfirmed))
         {
             self.keep_pings(unconfirmed.clone());
         }
-        while relayed.first_key_value().is_some_and(|(first, _)| first.saturating_add(ROUNDS_MAX) <= round) {
+        while relayed
+            .first_key_value()
+            .is_some_and(|(first, _)| first.saturating_add(ROUNDS_MAX) <= round)
+        {
             relayed.pop_first();
         }
         let activity = std::mem::take(&mut *self.activity.lock());
@@ -134,14 +145,15 @@ impl Expiry {
         activity.sessions.into_iter().collect()
     }
 
-    /// Called when the leader has confirmed a round. Returns the (connection, number) of pings that may be answered.
+    /// Called when the leader has confirmed a round. Returns the (connection, number) of pings that
+    /// may be answered.
     pub fn confirmed(&self, round: u64) -> Vec<(u64, u64)> {
         let confirmed = self.relayed.lock().remove(&round).unwrap_or_default();
         confirmed.into_iter().map(|ping| (ping.connection, ping.number)).collect()
     }
 
-    /// Called when a round could not be delivered; its pings are sent with a later one. That is safe: the leader then
-    /// counts the timeout from a later moment than the client does.
+    /// Called when a round could not be delivered; its pings are sent with a later one. That is
+    /// safe: the leader then counts the timeout from a later moment than the client does.
     pub fn undelivered(&self, round: u64) {
         let lost = self.relayed.lock().remove(&round);
         self.keep_pings(lost.unwrap_or_default());
@@ -193,8 +205,8 @@ impl Expiry {
         }
     }
 
-    /// Called when this node leads in `term` and has applied its own first entry. Every session gets a full timeout
-    /// from the end of the previous leader's lease.
+    /// Called when this node leads in `term` and has applied its own first entry. Every session
+    /// gets a full timeout from the end of the previous leader's lease.
     pub fn lead(&self, term: u64, state: &State) {
         let now = self.clock.boot_ms();
         let mut deadlines = self.deadlines.lock();
@@ -214,12 +226,16 @@ impl Expiry {
         self.deadlines.lock().term
     }
 
-    /// Returns the sessions whose timeout has passed; the leader calls this every [`RELAY_MS`]. A session is returned
-    /// again until it ends, because the proposal may have been lost.
+    /// Returns the sessions whose timeout has passed; the leader calls this every [`RELAY_MS`]. A
+    /// session is returned again until it ends, because the proposal may have been lost.
     pub fn due(&self) -> Vec<(SessionId, u32)> {
         let now = self.clock.boot_ms();
         #[cfg(feature = "mutants")]
-        let early = if quorate_tree::mutants::is_on(quorate_tree::mutants::Mutant::EarlyExpiry) { 700 } else { 0 };
+        let early = if quorate_tree::mutants::is_on(quorate_tree::mutants::Mutant::EarlyExpiry) {
+            700
+        } else {
+            0
+        };
         #[cfg(not(feature = "mutants"))]
         let early = 0;
         let mut deadlines = self.deadlines.lock();
@@ -234,7 +250,9 @@ impl Expiry {
             .iter()
             .take_while(|(deadline, _)| *deadline <= now + early)
             .take(EXPIRE_BATCH)
-            .filter_map(|(_, session)| Some((*session, deadlines.sessions.get(session)?.generation)))
+            .filter_map(|(_, session)| {
+                Some((*session, deadlines.sessions.get(session)?.generation))
+            })
             .collect()
     }
 }
@@ -242,7 +260,9 @@ impl Expiry {
 impl Deadlines {
     fn watch(&mut self, session: SessionId, generation: u32, timeout_ms: u32, now: u64) {
         let deadline = now + u64::from(timeout_ms);
-        if let Some(before) = self.sessions.insert(session, Watched { generation, timeout_ms, deadline }) {
+        if let Some(before) =
+            self.sessions.insert(session, Watched { generation, timeout_ms, deadline })
+        {
             self.order.remove(&(before.deadline, session));
         }
         self.order.insert((deadline, session));
@@ -256,7 +276,10 @@ impl Deadlines {
     }
 
     fn shift(&mut self, by_ms: u64) {
-        self.order = std::mem::take(&mut self.order).into_iter().map(|(at, session)| (at + by_ms, session)).collect();
+        self.order = std::mem::take(&mut self.order)
+            .into_iter()
+            .map(|(at, session)| (at + by_ms, session))
+            .collect();
         for (at, session) in &self.order {
             if let Some(watched) = self.sessions.get_mut(session) {
                 watched.deadline = *at;
@@ -309,7 +332,11 @@ mod tests {
         expiry.touched(&[SessionId(5)]);
         assert!(tick_to(&hand, &expiry, 1_800).is_empty());
         assert_eq!(tick_to(&hand, &expiry, 1_900), vec![(SessionId(5), 1)]);
-        assert_eq!(tick_to(&hand, &expiry, 2_000), vec![(SessionId(5), 1)], "proposed again until it has ended");
+        assert_eq!(
+            tick_to(&hand, &expiry, 2_000),
+            vec![(SessionId(5), 1)],
+            "proposed again until it has ended"
+        );
         expiry.ended(SessionId(5));
         assert!(tick_to(&hand, &expiry, 2_100).is_empty());
     }
@@ -319,7 +346,8 @@ mod tests {
         let (hand, expiry) = leader();
         let mut state = State::new();
         let origin = Origin { node: NodeId(1), ticket: 1 };
-        let open = Body::Open(OpenSession { nonce: 1, secret_hash: [0; 32], timeout_ms: 5_000, origin });
+        let open =
+            Body::Open(OpenSession { nonce: 1, secret_hash: [0; 32], timeout_ms: 5_000, origin });
         state.apply(Zxid(1), 1, &Command { stamp: Stamp::default(), body: open }, &NoRecipes);
         expiry.lead(2, &state);
         assert!(tick_to(&hand, &expiry, 5_200).is_empty());

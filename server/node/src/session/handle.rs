@@ -1,12 +1,13 @@
 //! [`Connection`] and [`Attached`]: one client as this node sees it, and its writes in order.
 //!
-//! Admission (step 4 in the path of a write): the client numbers its writes. A write is kept here as encoded bytes
-//! until this node has applied it and answers it, and is proposed again, in order, whenever it may have been lost
-//! (rules.md 11). A read waits for the writes that its session sent before it. The number of unanswered writes is
-//! bounded; beyond that, a write is refused with a code.
+//! Admission (step 4 in the path of a write): the client numbers its writes. A write is kept here
+//! as encoded bytes until this node has applied it and answers it, and is proposed again, in order,
+//! whenever it may have been lost (rules.md 11). A read waits for the writes that its session sent
+//! before it. The number of unanswered writes is bounded; beyond that, a write is refused with a
+//! code.
 //!
-//! Not here: what a write does (core/tree), when to propose again (`registry.rs`), how many calls are in the log at
-//! once (`pacing.rs`), the protocols.
+//! Not here: what a write does (core/tree), when to propose again (`registry.rs`), how many calls
+//! are in the log at once (`pacing.rs`), the protocols.
 
 use std::{
     sync::{
@@ -85,7 +86,8 @@ pub struct Connection {
 /// The identities of a client.
 #[derive(Clone, Debug)]
 struct Who {
-    /// For commands in the log, where a token's identity also names the entry that created the token.
+    /// For commands in the log, where a token's identity also names the entry that created the
+    /// token.
     logged: Arc<[Identity]>,
     /// For all other uses.
     named: Arc<[Identity]>,
@@ -186,11 +188,21 @@ impl Connection {
     }
 
     /// Counts a finished request, and logs it if it was slow. `code` is `None` for success.
-    pub fn ended(&self, xid: u64, zxid: Zxid, op: Op, outcome: Outcome, code: Option<Code>, took: Duration) {
+    pub fn ended(
+        &self,
+        xid: u64,
+        zxid: Zxid,
+        op: Op,
+        outcome: Outcome,
+        code: Option<Code>,
+        took: Duration,
+    ) {
         self.meters.request(self.proto, op, outcome, code, took);
         if self.meters.traces.is_on() {
             let session = self.attached().map_or(SessionId(0), |attached| attached.session);
-            self.meters.traces.record(&self.traced, traces::Request { xid, op, session, zxid, code, took });
+            self.meters
+                .traces
+                .record(&self.traced, traces::Request { xid, op, session, zxid, code, took });
         }
         if took >= SLOW {
             let node = self.node;
@@ -209,7 +221,8 @@ impl Connection {
 
     /// Sets the identity of the super user.
     pub fn superuser(mut self, superuser: Option<Identity>) -> Self {
-        let identities = with_super_identity(self.identities.get_mut().logged.to_vec(), superuser.as_ref());
+        let identities =
+            with_super_identity(self.identities.get_mut().logged.to_vec(), superuser.as_ref());
         *self.identities.get_mut() = identities.into();
         self.superuser = superuser;
         self
@@ -221,7 +234,8 @@ impl Connection {
         self
     }
 
-    /// Records the fuel that recipes have used for one of its writes. Call it before [`Connection::answer`].
+    /// Records the fuel that recipes have used for one of its writes. Call it before
+    /// [`Connection::answer`].
     pub(super) fn count_fuel(&self, fuel: u64) {
         if let Some(client) = &self.paced_as {
             client.count_fuel(fuel);
@@ -249,7 +263,10 @@ impl Connection {
 
     /// Returns session and identities, for permission checks of reads and watches.
     pub fn subject(&self) -> Subject {
-        Subject { session: self.attached().map(|a| a.session), identities: self.identities.read().named.clone() }
+        Subject {
+            session: self.attached().map(|a| a.session),
+            identities: self.identities.read().named.clone(),
+        }
     }
 
     /// Returns the identities for commands in the log.
@@ -269,7 +286,8 @@ impl Connection {
         self.certificate.get()
     }
 
-    /// Sets when a credential of the client expires, in ms since the Unix epoch. The earliest one counts.
+    /// Sets when a credential of the client expires, in ms since the Unix epoch. The earliest one
+    /// counts.
     pub fn expires_at(&self, ms: u64) {
         self.expires_ms.fetch_min(ms, Ordering::Relaxed);
     }
@@ -288,18 +306,35 @@ impl Connection {
     }
 
     /// Writes an action of this client to the audit log.
-    pub fn audit(&self, event: audit::Event, action: &str, path: &str, refused: Option<Code>, zxid: Zxid) {
+    pub fn audit(
+        &self,
+        event: audit::Event,
+        action: &str,
+        path: &str,
+        refused: Option<Code>,
+        zxid: Zxid,
+    ) {
         let identities = self.identities.read().named.clone();
         let identities = &*identities;
         let address = &*self.peer;
-        self.meters.audit.log(audit::Entry { event, identities, address, action, path, refused, zxid });
+        self.meters.audit.log(audit::Entry {
+            event,
+            identities,
+            address,
+            action,
+            path,
+            refused,
+            zxid,
+        });
     }
 
-    /// Returns why a request was refused: a missing grant, or else an ACL. Also writes the refusal to the audit log.
+    /// Returns why a request was refused: a missing grant, or else an ACL. Also writes the refusal
+    /// to the audit log.
     pub fn refused(&self, op: Op, needs: &[Need<'_>], granted: &Access, zxid: Zxid) -> String {
         let identities = self.identities.read().named.clone();
         let missing = granted.missing(&identities, needs);
-        let path = missing.as_ref().map(|grant| &*grant.path).or(needs.first().map(|need| &*need.path));
+        let path =
+            missing.as_ref().map(|grant| &*grant.path).or(needs.first().map(|need| &*need.path));
         let path = path.unwrap_or("/");
         self.audit(audit::Event::Denied, op.label(), path, Some(Code::NoAuth), zxid);
         explain(&identities, missing.as_ref(), path)
@@ -324,8 +359,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Marks the connection as having something to send; call it after filling the outbox. Returns `true` the first
-    /// time since [`Connection::wake`]: then the caller must call that.
+    /// Marks the connection as having something to send; call it after filling the outbox. Returns
+    /// `true` the first time since [`Connection::wake`]: then the caller must call that.
     pub fn mark_dirty(&self) -> bool {
         !self.dirty.swap(true, Ordering::Relaxed)
     }
@@ -338,9 +373,10 @@ impl Connection {
 
     /// Admits a write and proposes it.
     ///
-    /// Errors: `UnknownSession` without a session, `TooLarge` beyond a limit (the connection has to be closed: the
-    /// number is not used up, and the client is broken), `Overloaded` if too many writes of the session or the node are
-    /// unanswered, `DiskLow` or `DigestSplit` while the node refuses writes (none of these uses up the number).
+    /// Errors: `UnknownSession` without a session, `TooLarge` beyond a limit (the connection has to
+    /// be closed: the number is not used up, and the client is broken), `Overloaded` if too many
+    /// writes of the session or the node are unanswered, `DiskLow` or `DigestSplit` while the node
+    /// refuses writes (none of these uses up the number).
     pub fn submit(
         &self,
         proposer: &Proposer,
@@ -351,7 +387,14 @@ impl Connection {
     ) -> Result<(), RequestError> {
         let attached = self.attached().ok_or_else(no_session)?;
         write.check_limits().map_err(|what| RequestError::new(Code::TooLarge, what))?;
-        let body = command::encode_write(attached.session, attached.generation, seq, acked, &self.logged(), write);
+        let body = command::encode_write(
+            attached.session,
+            attached.generation,
+            seq,
+            acked,
+            &self.logged(),
+            write,
+        );
         self.admit(proposer, Encoded::new(xid, seq, write, body.len()), body, Instant::now())
     }
 
@@ -373,7 +416,8 @@ impl Connection {
         }
     }
 
-    /// Admits and proposes writes with consecutive numbers: all or none. `bodies` has their commands, one after another.
+    /// Admits and proposes writes with consecutive numbers: all or none. `bodies` has their
+    /// commands, one after another.
     pub(super) fn admit_all(
         &self,
         proposer: &Proposer,
@@ -388,7 +432,8 @@ impl Connection {
         if lane.unanswered().get(index).is_some_and(|pending| pending.seq <= last.seq) {
             return Err(NotAdmitted::Duplicate);
         }
-        // Checked before the order of numbers: writes after a refused one skip its number, and must get the same error.
+        // Checked before the order of numbers: writes after a refused one skip its number, and must
+        // get the same error.
         let effect = writes.iter().fold(first.effect, |effect, write| effect.max(write.effect));
         proposer.admits(effect).map_err(NotAdmitted::Refused)?;
         let next = lane.submitted.max(attached.last_seq) + 1;
@@ -398,9 +443,14 @@ impl Connection {
         }
         if lane.unanswered().len() + writes.len() > limits::SESSION_WINDOW {
             let detail = format!("too many unanswered writes: limit {}", limits::SESSION_WINDOW);
-            return Err(NotAdmitted::Throttled(Bound::Window, RequestError::new(Code::Overloaded, detail)));
+            return Err(NotAdmitted::Throttled(
+                Bound::Window,
+                RequestError::new(Code::Overloaded, detail),
+            ));
         }
-        proposer.reserve(bodies.len()).map_err(|trouble| NotAdmitted::Throttled(Bound::Bytes, trouble))?;
+        proposer
+            .reserve(bodies.len())
+            .map_err(|trouble| NotAdmitted::Throttled(Bound::Bytes, trouble))?;
         self.meters.write_bytes.add(bodies.len() as u64);
         if lane.unanswered().is_empty() {
             lane.progress = Some(since);
@@ -408,22 +458,30 @@ impl Connection {
         lane.submitted = lane.submitted.max(last.seq);
         for (index, &Encoded { xid, seq, op, bytes, .. }) in (index..).zip(writes) {
             let body = bodies.split_to(bytes);
-            // Under the lock, so that a concurrent re-proposal cannot put a later number in front of this one for good.
+            // Under the lock, so that a concurrent re-proposal cannot put a later number in front
+            // of this one for good.
             lane.insert(proposer, index, Pending { seq, xid, op, since, body, has_place: false });
         }
         Ok(())
     }
 
-    /// Handles the result of one of the session's writes, on the apply thread. Returns `true` if its writes have to be
-    /// proposed again.
-    pub fn answer(&self, proposer: &Proposer, seq: u64, verdict: Verdict, (applied, granted): (Zxid, &Access)) -> bool {
+    /// Handles the result of one of the session's writes, on the apply thread. Returns `true` if
+    /// its writes have to be proposed again.
+    pub fn answer(
+        &self,
+        proposer: &Proposer,
+        seq: u64,
+        verdict: Verdict,
+        (applied, granted): (Zxid, &Access),
+    ) -> bool {
         let Some(attached) = self.attached() else { return false };
         let mut lane = attached.lane.lock();
         let (zxid, result) = match verdict {
             Verdict::Answered { zxid, result } => (zxid, result.map_err(Ok)),
             Verdict::Ignored(Code::OutOfOrder) => return lane.index_of(seq).is_some(),
-            // A late copy of a write from the session's previous connection. If the session had been taken from this
-            // connection, the attach that took it would have closed the connection.
+            // A late copy of a write from the session's previous connection. If the session had
+            // been taken from this connection, the attach that took it would have closed the
+            // connection.
             Verdict::Ignored(Code::SessionMoved) => return false,
             Verdict::Ignored(code) => (applied, Err(Err(code))),
         };
@@ -449,21 +507,40 @@ impl Connection {
             detail = self.audited(&pending, zxid, code, granted);
         }
         match result {
-            Ok(reply) => self.outbox.push(Out::Written { xid, zxid, result: Ok(reply), detail: String::new() }),
-            Err(Ok(refusal)) => self.outbox.push(Out::Written { xid, zxid, result: Err(refusal), detail }),
+            Ok(reply) => self.outbox.push(Out::Written {
+                xid,
+                zxid,
+                result: Ok(reply),
+                detail: String::new(),
+            }),
+            Err(Ok(refusal)) => {
+                self.outbox.push(Out::Written { xid, zxid, result: Err(refusal), detail })
+            }
             Err(Err(code @ Code::SessionExpired)) => {
                 self.outbox.push(Out::Goodbye { code, message: code.text().into() });
             }
-            Err(Err(code)) => self.outbox.push(Out::Written { xid, zxid, result: Err(Refusal::from(code)), detail }),
+            Err(Err(code)) => self.outbox.push(Out::Written {
+                xid,
+                zxid,
+                result: Err(Refusal::from(code)),
+                detail,
+            }),
         }
         false
     }
 
-    /// Writes the result of a write to the audit log. Returns an explanation if it was refused for a missing
-    /// permission.
-    fn audited(&self, pending: &Pending, zxid: Zxid, code: Option<Code>, granted: &Access) -> String {
+    /// Writes the result of a write to the audit log. Returns an explanation if it was refused for
+    /// a missing permission.
+    fn audited(
+        &self,
+        pending: &Pending,
+        zxid: Zxid,
+        code: Option<Code>,
+        granted: &Access,
+    ) -> String {
         // This node encoded the command itself, so it decodes.
-        let Ok(Command { body: Body::Write { write, .. }, .. }) = Command::decode(&pending.body) else {
+        let Ok(Command { body: Body::Write { write, .. }, .. }) = Command::decode(&pending.body)
+        else {
             return String::new();
         };
         let needs = access::needs_of_write(&write);
@@ -488,16 +565,19 @@ impl Connection {
     /// Whether all writes up to a number are answered.
     pub fn answered_through(&self, seq: u64) -> bool {
         seq == 0
-            || self
-                .attached()
-                .is_none_or(|attached| attached.lane.lock().unanswered().front().is_none_or(|first| first.seq > seq))
+            || self.attached().is_none_or(|attached| {
+                attached.lane.lock().unanswered().front().is_none_or(|first| first.seq > seq)
+            })
     }
 
-    /// Proposes all unanswered writes again, in order. With `stale`, only if nothing was answered since then.
+    /// Proposes all unanswered writes again, in order. With `stale`, only if nothing was answered
+    /// since then.
     pub fn propose_again(&self, proposer: &Proposer, stale: Option<Instant>) {
         let Some(attached) = self.attached() else { return };
         let mut lane = attached.lane.lock();
-        if lane.unanswered().is_empty() || stale.is_some_and(|since| lane.progress.is_some_and(|last| last > since)) {
+        if lane.unanswered().is_empty()
+            || stale.is_some_and(|since| lane.progress.is_some_and(|last| last > since))
+        {
             return;
         }
         lane.progress = Some(Instant::now());
@@ -517,8 +597,8 @@ impl Connection {
         })
     }
 
-    /// Drops the unanswered writes of a closed connection. The state keeps their results for the client's next
-    /// connection.
+    /// Drops the unanswered writes of a closed connection. The state keeps their results for the
+    /// client's next connection.
     pub fn release(&self, proposer: &Proposer) {
         self.outbox.drop_all();
         if let Some(attached) = self.attached() {
@@ -529,11 +609,16 @@ impl Connection {
     }
 }
 
-/// Adds the identity that has every permission, if the super user's is among them. The super user's own identity stays,
-/// because `auth` in an ACL means that one; it is replaced only if there is no space for both.
-fn with_super_identity(mut identities: Vec<Identity>, superuser: Option<&Identity>) -> Vec<Identity> {
+/// Adds the identity that has every permission, if the super user's is among them. The super user's
+/// own identity stays, because `auth` in an ACL means that one; it is replaced only if there is no
+/// space for both.
+fn with_super_identity(
+    mut identities: Vec<Identity>,
+    superuser: Option<&Identity>,
+) -> Vec<Identity> {
     let highest = Identity::new("super", "");
-    let at = superuser.and_then(|superuser| identities.iter().position(|identity| identity == superuser));
+    let at = superuser
+        .and_then(|superuser| identities.iter().position(|identity| identity == superuser));
     match at.filter(|_| !identities.contains(&highest)) {
         Some(at) if identities.len() < limits::IDENTITIES_MAX => identities.insert(at, highest),
         Some(at) => identities[at] = highest,
@@ -552,24 +637,47 @@ mod tests {
     #[test]
     fn a_late_copy_of_another_connection_s_write_is_not_this_one_s() {
         let (proposer, _queue) = Proposer::new(watch::channel(Default::default()).1, 1 << 20);
-        let connection =
-            Connection::new(1, NodeId(1), Proto::Native, String::new(), String::new(), Vec::new(), Arc::default());
+        let connection = Connection::new(
+            1,
+            NodeId(1),
+            Proto::Native,
+            String::new(),
+            String::new(),
+            Vec::new(),
+            Arc::default(),
+        );
         connection.attach(SessionId(1), 2, 10_000, 4);
         let write = Write::Delete { path: "/a".into(), version: -1 };
         connection.submit(&proposer, 7, 5, 0, &write).expect("admitted");
-        assert!(!connection.answer(&proposer, 5, Verdict::Ignored(Code::SessionMoved), (Zxid(8), &Access::default())));
+        assert!(!connection.answer(
+            &proposer,
+            5,
+            Verdict::Ignored(Code::SessionMoved),
+            (Zxid(8), &Access::default())
+        ));
         assert_eq!((connection.unanswered(), connection.outbox.is_closed()), (vec![5], false));
         let verdict = Verdict::Answered { zxid: Zxid(9), result: Ok(Reply::Deleted) };
         assert!(!connection.answer(&proposer, 5, verdict, (Zxid(9), &Access::default())));
-        assert_eq!((connection.unanswered(), connection.outbox.delivered_up_to()), (vec![], Zxid(9)));
+        assert_eq!(
+            (connection.unanswered(), connection.outbox.delivered_up_to()),
+            (vec![], Zxid(9))
+        );
     }
 
-    /// With `OutOfOrder` instead, the client would send the second write again and again, and report the wrong error.
+    /// With `OutOfOrder` instead, the client would send the second write again and again, and
+    /// report the wrong error.
     #[test]
     fn while_writes_are_held_each_hears_why() {
         let (proposer, _queue) = Proposer::new(watch::channel(Default::default()).1, 1 << 20);
-        let connection =
-            Connection::new(1, NodeId(1), Proto::Native, String::new(), String::new(), Vec::new(), Arc::default());
+        let connection = Connection::new(
+            1,
+            NodeId(1),
+            Proto::Native,
+            String::new(),
+            String::new(),
+            Vec::new(),
+            Arc::default(),
+        );
         connection.attach(SessionId(1), 2, 10_000, 4);
         proposer.refuse_writes(Some(Code::DigestSplit));
         let write = Write::Delete { path: "/a".into(), version: -1 };
@@ -578,7 +686,10 @@ mod tests {
             assert_eq!(trouble.code, Code::DigestSplit, "{seq}");
         }
         proposer.refuse_writes(None);
-        assert_eq!(connection.submit(&proposer, 6, 6, 4, &write).expect_err("a gap").code, Code::OutOfOrder);
+        assert_eq!(
+            connection.submit(&proposer, 6, 6, 4, &write).expect_err("a gap").code,
+            Code::OutOfOrder
+        );
     }
 
     #[test]
@@ -587,19 +698,40 @@ mod tests {
         let ann = Identity::new("digest", "ann:h");
         let highest = Identity::new("super", "");
         let connection = |identities: Vec<Identity>, superuser: Option<&Identity>| {
-            Connection::new(1, NodeId(1), Proto::Native, String::new(), String::new(), identities, Arc::default())
-                .superuser(superuser.cloned())
+            Connection::new(
+                1,
+                NodeId(1),
+                Proto::Native,
+                String::new(),
+                String::new(),
+                identities,
+                Arc::default(),
+            )
+            .superuser(superuser.cloned())
         };
         let identities_of = |connection: &Connection| connection.subject().identities.to_vec();
-        assert_eq!(identities_of(&connection(vec![root.clone()], None)), std::slice::from_ref(&root));
-        assert_eq!(identities_of(&connection(vec![ann.clone()], Some(&root))), std::slice::from_ref(&ann));
-        assert_eq!(identities_of(&connection(vec![root.clone()], Some(&root))), [highest.clone(), root.clone()]);
+        assert_eq!(
+            identities_of(&connection(vec![root.clone()], None)),
+            std::slice::from_ref(&root)
+        );
+        assert_eq!(
+            identities_of(&connection(vec![ann.clone()], Some(&root))),
+            std::slice::from_ref(&ann)
+        );
+        assert_eq!(
+            identities_of(&connection(vec![root.clone()], Some(&root))),
+            [highest.clone(), root.clone()]
+        );
         let later = connection(vec![ann], Some(&root));
         later.authenticate(root.clone()).expect("there is room");
         later.authenticate(Identity::new("digest", "bob:h")).expect("there is room");
-        assert_eq!(identities_of(&later).iter().filter(|identity| **identity == highest).count(), 1);
-        let mut many: Vec<Identity> =
-            (1..limits::IDENTITIES_MAX).map(|number| Identity::new("digest", format!("{number}:h"))).collect();
+        assert_eq!(
+            identities_of(&later).iter().filter(|identity| **identity == highest).count(),
+            1
+        );
+        let mut many: Vec<Identity> = (1..limits::IDENTITIES_MAX)
+            .map(|number| Identity::new("digest", format!("{number}:h")))
+            .collect();
         many.push(root.clone());
         let full = identities_of(&connection(many, Some(&root)));
         assert!(full.len() == limits::IDENTITIES_MAX && full.contains(&highest));

@@ -1,8 +1,8 @@
 //! [`MissedChanges`]: finds the changes that a watch has missed, without reading the whole history for each watch.
 //!
-//! A client that connects again resumes all its watches at once, and each of them concerns few of the changes that it
-//! has missed. When that has cost as much as an index of the history by path, the index is built. It is local to this
-//! node, and is dropped when the burst is over.
+//! A client that connects again resumes all its watches at once, and each of them concerns few of
+//! the changes that it has missed. When that has cost as much as an index of the history by path,
+//! the index is built. It is local to this node, and is dropped when the burst is over.
 //!
 //! Not here: which of the changes at or below its path a watch gets (`watches.rs`).
 
@@ -37,8 +37,14 @@ pub(super) struct MissedChanges {
 }
 
 impl MissedChanges {
-    /// Returns changes after a cursor, among them all at or below a path. `None`: the history doesn't reach back to it.
-    pub(super) fn after<'a>(&'a mut self, state: &'a State, cursor: Cursor, path: &str) -> Option<Changes<'a>> {
+    /// Returns changes after a cursor, among them all at or below a path. `None`: the history
+    /// doesn't reach back to it.
+    pub(super) fn after<'a>(
+        &'a mut self,
+        state: &'a State,
+        cursor: Cursor,
+        path: &str,
+    ) -> Option<Changes<'a>> {
         let all = state.history().from_cursor(cursor.0, cursor.1)?;
         let count = all.size_hint().1.unwrap_or(HISTORY_MAX_CHANGES);
         if count <= FEW_CHANGES {
@@ -78,11 +84,13 @@ impl MissedChanges {
     fn find(&self, cursor: Cursor, path: &str) -> Option<Vec<&Arc<Change>>> {
         let prefix = format!("{}/", path.trim_end_matches('/'));
         let below = self.by_path.range::<str, _>((Bound::Excluded(&*prefix), Bound::Unbounded));
-        let below = below.take_while(|(other, _)| other.starts_with(&prefix)).map(|(_, changes)| changes);
+        let below =
+            below.take_while(|(other, _)| other.starts_with(&prefix)).map(|(_, changes)| changes);
 
         let mut found = Vec::new();
         for (visited, changes) in self.by_path.get(path).into_iter().chain(below).enumerate() {
-            let missed = &changes[changes.partition_point(|change| (change.zxid, change.index) <= cursor)..];
+            let missed =
+                &changes[changes.partition_point(|change| (change.zxid, change.index) <= cursor)..];
             if visited + found.len() + missed.len() > FOUND_MAX {
                 return None;
             }

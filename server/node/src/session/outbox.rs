@@ -1,10 +1,11 @@
 //! [`Outbox`]: the bounded queue of messages to one connection, in order.
 //!
-//! The apply thread and the read tasks push; the connection's writer drains. Events and write replies are pushed by
-//! apply in log order, and a read's answer is pushed only after the view it was read from was published, which is after
-//! the events of that view were pushed: so no reply overtakes an event that it shows (rules.md 16). A reply always
-//! fits, because the number of replies is bounded at admission. An event may not fit: then its watch falls behind, and
-//! gets the missing events from the history later.
+//! The apply thread and the read tasks push; the connection's writer drains. Events and write
+//! replies are pushed by apply in log order, and a read's answer is pushed only after the view it
+//! was read from was published, which is after the events of that view were pushed: so no reply
+//! overtakes an event that it shows (rules.md 16). A reply always fits, because the number of
+//! replies is bounded at admission. An event may not fit: then its watch falls behind, and gets the
+//! missing events from the history later.
 //!
 //! Step 10 in the path of a write. Not here: encoding.
 
@@ -23,8 +24,8 @@ use quorate_model::{Answer, CallAnswer, Code, EventKind, Notice, Refusal, Reply,
 use quorate_tree::{Change, Value};
 use tokio::{sync::Notify, time::Instant};
 
-/// Maximum size of the events that wait for one connection: 1 MiB, estimated. The history has the rest. A single event
-/// may be larger, as a znode's value can be.
+/// Maximum size of the events that wait for one connection: 1 MiB, estimated. The history has the
+/// rest. A single event may be larger, as a znode's value can be.
 pub const EVENTS_MAX_BYTES: usize = 1024 * 1024;
 
 /// Size of waiting replies at which no further request is read from the connection, in bytes.
@@ -67,7 +68,8 @@ pub struct EventDetails {
 /// Values above this size are not copied into [`Nodes`], in bytes.
 const NODES_VALUE_MAX_BYTES: usize = 1024;
 
-/// The answers to several `get`s of small values. The values share one buffer, so that none needs an allocation.
+/// The answers to several `get`s of small values. The values share one buffer, so that none needs
+/// an allocation.
 #[derive(Clone, Debug)]
 pub struct Nodes {
     /// Zxid of the state that was read.
@@ -109,9 +111,9 @@ impl Nodes {
     /// Returns the id of each request, with the value and the stat.
     pub fn iter(&self) -> impl Iterator<Item = (u64, Option<&[u8]>, &Stat)> {
         let mut values = &self.values[..];
-        self.answers
-            .iter()
-            .map(move |(xid, length, stat)| (*xid, length.and_then(|length| values.split_off(..length as usize)), stat))
+        self.answers.iter().map(move |(xid, length, stat)| {
+            (*xid, length.and_then(|length| values.split_off(..length as usize)), stat)
+        })
     }
 }
 
@@ -183,7 +185,8 @@ impl Out {
             Out::Completed { answer, .. } => answer.as_ref().map_or(0, |reply| reply.len()),
             Out::Notice(notice) => notice.payload.as_ref().map_or(0, |payload| payload.len()),
             Out::Watch { message: WatchMessage::Changed { change, details, .. }, .. } => {
-                let value = details.as_ref().and_then(|details| details.value.as_ref()?.data.as_ref());
+                let value =
+                    details.as_ref().and_then(|details| details.value.as_ref()?.data.as_ref());
                 let payload = change.payload.as_ref().map_or(0, |payload| payload.len());
                 change.path.len() + 64 + payload + value.map_or(0, |data| data.len())
             }
@@ -196,12 +199,15 @@ impl Out {
 fn answer_weight(answer: &Answer) -> usize {
     match answer {
         Answer::Node { data, .. } => data.as_ref().map_or(0, |data| data.len()),
-        Answer::Children { entries, .. } => {
-            entries.iter().map(|e| e.name.len() + 100 + e.data.as_ref().map_or(0, |d| d.len())).sum()
-        }
+        Answer::Children { entries, .. } => entries
+            .iter()
+            .map(|e| e.name.len() + 100 + e.data.as_ref().map_or(0, |d| d.len()))
+            .sum(),
         Answer::Queried(Ok(reply)) => reply.len(),
         Answer::Ephemerals(paths) => paths.iter().map(|path| path.len() + 24).sum(),
-        Answer::Multi(answers) => answers.iter().map(|answer| 32 + answer.as_ref().map_or(0, answer_weight)).sum(),
+        Answer::Multi(answers) => {
+            answers.iter().map(|answer| 32 + answer.as_ref().map_or(0, answer_weight)).sum()
+        }
         _ => 0,
     }
 }
@@ -224,7 +230,8 @@ struct Inner {
 #[derive(Debug, Default)]
 pub struct Outbox {
     inner: Mutex<Inner>,
-    /// Whether an event didn't fit, so that a watch fell behind; checked when the queue has been drained.
+    /// Whether an event didn't fit, so that a watch fell behind; checked when the queue has been
+    /// drained.
     pub behind: AtomicBool,
     /// Zxid of the newest state that a queued message shows.
     newest_delivered: AtomicU64,
@@ -238,13 +245,17 @@ impl Outbox {
         Self { meters, ..Self::default() }
     }
 
-    /// Queues a reply, pong or goodbye; it always fits. Call [`Outbox::wake`] after the last of a batch.
+    /// Queues a reply, pong or goodbye; it always fits. Call [`Outbox::wake`] after the last of a
+    /// batch.
     pub fn push(&self, out: Out) {
         let mut inner = self.inner.lock();
         if inner.closed || inner.dropped {
             return;
         }
-        if let Out::Written { zxid, .. } | Out::Completed { zxid, .. } | Out::Notice(Notice { zxid, .. }) = &out {
+        if let Out::Written { zxid, .. }
+        | Out::Completed { zxid, .. }
+        | Out::Notice(Notice { zxid, .. }) = &out
+        {
             self.newest_delivered.fetch_max(zxid.0, Ordering::Release);
         }
         inner.reply_bytes += out.weight();
@@ -283,7 +294,8 @@ impl Outbox {
         true
     }
 
-    /// Returns the zxid of the newest write or change that the client is sent: no later answer may show an older state.
+    /// Returns the zxid of the newest write or change that the client is sent: no later answer may
+    /// show an older state.
     pub fn delivered_up_to(&self) -> Zxid {
         Zxid(self.newest_delivered.load(Ordering::Acquire))
     }
@@ -396,16 +408,26 @@ mod tests {
         let items = drain(&outbox).expect("open");
         assert_eq!(items.len(), pushed + 1);
         assert!(matches!(items.back(), Some(Out::Pong(7))));
-        assert!(outbox.behind.load(Ordering::Relaxed), "whoever drains it is told that one found no room");
+        assert!(
+            outbox.behind.load(Ordering::Relaxed),
+            "whoever drains it is told that one found no room"
+        );
         assert!(outbox.push_event(1, WatchMessage::Progress(Zxid(2))), "draining makes room");
     }
 
     #[test]
     fn outbox_knows_the_newest_state_that_it_told_of() {
         let outbox = Outbox::default();
-        let notice = |zxid| Out::Notice(Notice { zxid: Zxid(zxid), index: 0, instance: "i".into(), payload: None });
+        let notice = |zxid| {
+            Out::Notice(Notice { zxid: Zxid(zxid), index: 0, instance: "i".into(), payload: None })
+        };
         let messages = [
-            Out::Written { xid: 1, zxid: Zxid(3), result: Ok(Reply::Deleted), detail: String::new() },
+            Out::Written {
+                xid: 1,
+                zxid: Zxid(3),
+                result: Ok(Reply::Deleted),
+                detail: String::new(),
+            },
             Out::Completed { seq: 1, zxid: Zxid(5), answer: Ok(Bytes::new()) },
             notice(7),
             notice(6),

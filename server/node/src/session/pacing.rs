@@ -1,12 +1,13 @@
 //! [`Pacing`]: limits how much work in recipes one client has in the log, so that others never wait for much of it.
 //!
-//! All writes share the apply thread, and a call that uses all its fuel holds that thread for some milliseconds. So a
-//! client has only as many calls in the log as fit into [`LOG_FUEL`], judged by the fuel of its latest calls. If its
-//! expensive calls take more than about a quarter of the apply thread, it has one call in the log at a time. Its other
-//! calls wait on this node (`lane.rs`), and its sessions take turns. Nothing is refused.
+//! All writes share the apply thread, and a call that uses all its fuel holds that thread for some
+//! milliseconds. So a client has only as many calls in the log as fit into [`LOG_FUEL`], judged by
+//! the fuel of its latest calls. If its expensive calls take more than about a quarter of the apply
+//! thread, it has one call in the log at a time. Its other calls wait on this node (`lane.rs`), and
+//! its sessions take turns. Nothing is refused.
 //!
-//! All sessions with the same address, token and certificate are one [`Client`], so more sessions get no more room.
-//! Calls of a closed connection count until they are applied.
+//! All sessions with the same address, token and certificate are one [`Client`], so more sessions
+//! get no more room. Calls of a closed connection count until they are applied.
 //!
 //! Not here: the fuel of one call, which is part of the replicated state machine.
 
@@ -39,13 +40,15 @@ const EXPENSIVE_FUEL: u64 = RUN_FUEL / 4;
 /// The debt for a call that uses all its fuel: about four times as long as it runs.
 const RUN_DEBT: Duration = Duration::from_millis(14);
 
-/// A client with more debt has one call in the log at a time. It allows a burst of eight calls that use all their fuel.
+/// A client with more debt has one call in the log at a time. It allows a burst of eight calls that
+/// use all their fuel.
 const DEBT_ALLOWED: Duration = RUN_DEBT.saturating_mul(8);
 
 /// A client is slowed down for at most this long after its last expensive call.
 const DEBT_MAX: Duration = Duration::from_secs(5);
 
-/// A call of a closed connection that is not applied within this time was lost, and counts no longer.
+/// A call of a closed connection that is not applied within this time was lost, and counts no
+/// longer.
 const ABANDONED_FOR: Duration = Duration::from_secs(2);
 
 /// The clients of this node.
@@ -63,7 +66,8 @@ struct Abandoned {
 }
 
 impl Pacing {
-    /// Returns the client of a connection. Digest identities don't count, because a client can invent any number.
+    /// Returns the client of a connection. Digest identities don't count, because a client can
+    /// invent any number.
     pub(super) fn client(&self, identities: &[Identity]) -> Arc<Client> {
         let counts = |who: &&Identity| matches!(who.scheme.as_str(), "ip" | "x509" | TOKEN);
         let mut key: Vec<Identity> = identities.iter().filter(counts).cloned().collect();
@@ -73,7 +77,13 @@ impl Pacing {
     }
 
     /// Takes over the calls that a closed connection has in the log.
-    pub(super) fn abandon(&self, proposer: &Proposer, client: &Arc<Client>, session: SessionId, calls: Vec<u64>) {
+    pub(super) fn abandon(
+        &self,
+        proposer: &Proposer,
+        client: &Arc<Client>,
+        session: SessionId,
+        calls: Vec<u64>,
+    ) {
         for seq in calls {
             let call = Abandoned { client: client.clone(), since: Instant::now() };
             // The session's previous connection may have left the same call.
@@ -85,7 +95,13 @@ impl Pacing {
     }
 
     /// Handles an applied write of a session that has no connection to this node.
-    pub(super) fn applied_without_connection(&self, proposer: &Proposer, session: SessionId, seq: u64, fuel: u64) {
+    pub(super) fn applied_without_connection(
+        &self,
+        proposer: &Proposer,
+        session: SessionId,
+        seq: u64,
+        fuel: u64,
+    ) {
         let call = self.abandoned.lock().remove(&(session, seq));
         if let Some(Abandoned { client, .. }) = call {
             client.count_fuel(fuel);
@@ -93,16 +109,20 @@ impl Pacing {
         }
     }
 
-    /// Forgets lost calls of closed connections, and clients that have neither a connection nor debt.
+    /// Forgets lost calls of closed connections, and clients that have neither a connection nor
+    /// debt.
     pub(super) fn sweep(&self, proposer: &Proposer) {
         let now = Instant::now();
-        let is_lost = |_: &(SessionId, u64), call: &mut Abandoned| now >= call.since + ABANDONED_FOR;
+        let is_lost =
+            |_: &(SessionId, u64), call: &mut Abandoned| now >= call.since + ABANDONED_FOR;
         let lost: Vec<_> = self.abandoned.lock().extract_if(.., is_lost).collect();
         for (_, call) in lost {
             call.client.leave(proposer);
         }
 
-        self.clients.lock().retain(|_, client| Arc::strong_count(client) > 1 || client.0.lock().paid_at > now);
+        self.clients
+            .lock()
+            .retain(|_, client| Arc::strong_count(client) > 1 || client.0.lock().paid_at > now);
     }
 }
 
@@ -135,10 +155,16 @@ impl Calls {
 impl Client {
     /// Creates a client whose calls are expected to be expensive until it has made some.
     fn new() -> Self {
-        Self(Mutex::new(Calls { in_log: 0, mean_fuel: RUN_FUEL, paid_at: Instant::now(), waiting: VecDeque::new() }))
+        Self(Mutex::new(Calls {
+            in_log: 0,
+            mean_fuel: RUN_FUEL,
+            paid_at: Instant::now(),
+            waiting: VecDeque::new(),
+        }))
     }
 
-    /// Takes a place in the log for a call. If there is none, returns `false`; the lane is then resumed at its turn.
+    /// Takes a place in the log for a call. If there is none, returns `false`; the lane is then
+    /// resumed at its turn.
     pub(super) fn enter_or_wait(&self, lane: &Weak<Mutex<PendingWrites>>) -> bool {
         let mut calls = self.0.lock();
         let enters = calls.waiting.is_empty() && calls.has_room();
@@ -150,13 +176,16 @@ impl Client {
         enters
     }
 
-    /// Frees the place of a call, and gives all free places to waiting lanes. The caller holds no lock of a lane.
+    /// Frees the place of a call, and gives all free places to waiting lanes. The caller holds no
+    /// lock of a lane.
     pub(super) fn leave(&self, proposer: &Proposer) {
         let mut calls = self.0.lock();
         calls.in_log -= 1;
 
         while !calls.waiting.is_empty() && calls.has_room() {
-            let Some(lane) = calls.waiting.pop_front().and_then(|lane| lane.upgrade()) else { continue };
+            let Some(lane) = calls.waiting.pop_front().and_then(|lane| lane.upgrade()) else {
+                continue;
+            };
             calls.in_log += 1;
             drop(calls);
 

@@ -1,4 +1,5 @@
-//! Tests which writes reach the log, with a node that applies them one by one and a clock that stands still.
+//! Tests which writes reach the log, with a node that applies them one by one and a clock that
+//! stands still.
 
 use bytes::Bytes;
 use quorate_common::meters::Proto;
@@ -26,8 +27,14 @@ impl Node {
     }
 
     fn connect(&self, address: &str, session: u64) -> Arc<Connection> {
-        let identities = vec![Identity::new("ip", address), Identity::new("digest", format!("user-{session}:hash"))];
-        let connection = self.registry.connect(Proto::Native, String::new(), String::new(), identities).expect("room");
+        let identities = vec![
+            Identity::new("ip", address),
+            Identity::new("digest", format!("user-{session}:hash")),
+        ];
+        let connection = self
+            .registry
+            .connect(Proto::Native, String::new(), String::new(), identities)
+            .expect("room");
         connection.attach(SessionId(session), 1, 10_000, 0);
         self.registry.attach(SessionId(session), &connection);
         connection
@@ -39,13 +46,19 @@ impl Node {
     }
 
     fn call(&self, connection: &Connection, count: usize) {
-        let call = Call { instance: "it".into(), method: "run".into(), args: Bytes::new(), acks: Acks::default() };
+        let call = Call {
+            instance: "it".into(),
+            method: "run".into(),
+            args: Bytes::new(),
+            acks: Acks::default(),
+        };
         (0..count).for_each(|_| self.submit(connection, &Write::Call(call.clone())));
     }
 
     fn in_log(&mut self) -> usize {
         while let Ok(body) = self.proposed.try_recv() {
-            let Ok(Command { body: Body::Write { caller, .. }, .. }) = Command::decode(&body) else {
+            let Ok(Command { body: Body::Write { caller, .. }, .. }) = Command::decode(&body)
+            else {
                 panic!("no write")
             };
             self.log.push_back((caller.session.0, caller.seq));
@@ -61,7 +74,12 @@ impl Node {
             Some(connection) => {
                 connection.count_fuel(fuel);
                 let verdict = Verdict::Answered { zxid: Zxid(1), result: Ok(Reply::Parked) };
-                connection.answer(self.registry.proposer(), seq, verdict, (Zxid(1), &Access::default()));
+                connection.answer(
+                    self.registry.proposer(),
+                    seq,
+                    verdict,
+                    (Zxid(1), &Access::default()),
+                );
             }
             None => self.registry.applied_without_connection(SessionId(session), seq, fuel),
         }
@@ -84,7 +102,10 @@ async fn expensive_calls_enter_the_log_one_at_a_time_until_they_are_paid_for() {
         let connection = node.connect("10.0.0.1", 1);
         node.call(&connection, 128);
         for applied in 0..128 {
-            assert!((1..=if applied < 40 { 16 } else { 1 }).contains(&node.in_log()), "after {applied} calls");
+            assert!(
+                (1..=if applied < 40 { 16 } else { 1 }).contains(&node.in_log()),
+                "after {applied} calls"
+            );
             node.apply(fuel);
         }
 

@@ -1,7 +1,8 @@
 //! [`PendingWrites`]: the unanswered writes of one attached session, in the order of their numbers.
 //!
-//! A write is proposed when it is added, unless it is a call for which its client has no room in the log. Such a call
-//! is held back, and so are all later writes of the session, so that they stay in order.
+//! A write is proposed when it is added, unless it is a call for which its client has no room in
+//! the log. Such a call is held back, and so are all later writes of the session, so that they stay
+//! in order.
 //!
 //! Not here: admission and answers (`handle.rs`), how much room a client has (`pacing.rs`).
 
@@ -74,7 +75,9 @@ impl PendingWrites {
         // Nearly always, a new write is the last one and an answered write is the first one.
         match (self.unanswered.front(), self.unanswered.back()) {
             (Some(first), _) if seq <= first.seq => 0,
-            (_, Some(last)) if seq <= last.seq => self.unanswered.partition_point(|pending| pending.seq < seq),
+            (_, Some(last)) if seq <= last.seq => {
+                self.unanswered.partition_point(|pending| pending.seq < seq)
+            }
             _ => self.unanswered.len(),
         }
     }
@@ -111,10 +114,12 @@ impl PendingWrites {
         self.unanswered.remove(index)
     }
 
-    /// Continues with a place in the log that the client has taken for this lane. Returns whether a call has used it.
+    /// Continues with a place in the log that the client has taken for this lane. Returns whether a
+    /// call has used it.
     pub(super) fn resume(&mut self, proposer: &Proposer) -> bool {
         if self.client.is_none() {
-            // The connection was closed while it waited. The session's next connection sends these writes again.
+            // The connection was closed while it waited. The session's next connection sends these
+            // writes again.
             return false;
         }
         self.is_waiting = false;
@@ -128,11 +133,12 @@ impl PendingWrites {
         }
     }
 
-    /// Ends the pacing of a connection that gets no more answers. Returns the numbers of the calls that have a place in
-    /// the log; the caller must free these.
+    /// Ends the pacing of a connection that gets no more answers. Returns the numbers of the calls
+    /// that have a place in the log; the caller must free these.
     pub(super) fn stop_pacing(&mut self) -> Vec<u64> {
         self.client = None;
-        let take_place = |pending: &mut Pending| std::mem::take(&mut pending.has_place).then_some(pending.seq);
+        let take_place =
+            |pending: &mut Pending| std::mem::take(&mut pending.has_place).then_some(pending.seq);
         self.unanswered.iter_mut().filter_map(take_place).collect()
     }
 
@@ -146,13 +152,15 @@ impl PendingWrites {
         self.unanswered.len() - self.held
     }
 
-    /// Proposes held writes up to the first call that gets no place. Returns whether the spare place is still unused.
+    /// Proposes held writes up to the first call that gets no place. Returns whether the spare
+    /// place is still unused.
     fn propose_held(&mut self, proposer: &Proposer, mut has_spare_place: bool) -> bool {
         while self.held > 0 {
             let index = self.first_held();
             let pending = &mut self.unanswered[index];
             if let Some(client) = self.client.as_ref().filter(|_| pending.op == Op::Call) {
-                pending.has_place = std::mem::take(&mut has_spare_place) || client.enter_or_wait(&self.this);
+                pending.has_place =
+                    std::mem::take(&mut has_spare_place) || client.enter_or_wait(&self.this);
                 if !pending.has_place {
                     self.is_waiting = true;
                     break;

@@ -1,8 +1,9 @@
 //! [`Points`]: the digests of the state at points of the log that all nodes choose alike (rules.md 26).
 //!
-//! A point is each zxid divisible by `EVERY_ZXID`, and each entry without any visible effect (a tick, an expiry that
-//! finds nothing). The leader logs a tick when entries follow the newest point, at most once a second. So a busy log has
-//! points by the first rule, a quiet one by the second, and an idle log does not grow.
+//! A point is each zxid divisible by `EVERY_ZXID`, and each entry without any visible effect (a
+//! tick, an expiry that finds nothing). The leader logs a tick when entries follow the newest
+//! point, at most once a second. So a busy log has points by the first rule, a quiet one by the
+//! second, and an idle log does not grow.
 //!
 //! Not here: comparing them with those of other nodes (`cluster/health/digests.rs`).
 

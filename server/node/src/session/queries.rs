@@ -1,7 +1,8 @@
 //! [`Queries`]: runs queries to recipes on a thread of their own, with the stack that a component needs.
 //!
-//! A query is a read that a component answers from a view. Fuel bounds each run, and the limit of unanswered reads per
-//! connection bounds the queue. Not here: barriers and views (`reads.rs`), the engine.
+//! A query is a read that a component answers from a view. Fuel bounds each run, and the limit of
+//! unanswered reads per connection bounds the queue. Not here: barriers and views (`reads.rs`), the
+//! engine.
 
 use std::{io, sync::Arc};
 
@@ -12,7 +13,8 @@ use quorate_tree::{Subject, View, recipe::Recipes};
 
 use crate::recipes::engine::STACK_BYTES;
 
-/// The result of a query: an answer or a refusal of the state, or an operational error of this node.
+/// The result of a query: an answer or a refusal of the state, or an operational error of this
+/// node.
 pub type QueryResult = Result<Result<Answer, Refusal>, RequestError>;
 
 struct Job {
@@ -50,7 +52,13 @@ impl Queries {
     }
 
     /// Runs a query; `reply` is called with its result on that thread.
-    pub fn submit(&self, view: View, subject: Subject, query: Query, reply: impl FnOnce(QueryResult) + Send + 'static) {
+    pub fn submit(
+        &self,
+        view: View,
+        subject: Subject,
+        query: Query,
+        reply: impl FnOnce(QueryResult) + Send + 'static,
+    ) {
         // Fails only while the node closes, and closing notifies the connection.
         let _ = self.0.send(Job { view, subject, query, reply: Box::new(reply) });
     }

@@ -1,9 +1,10 @@
 //! [`Reads`]: executes reads. They pass the barrier in batches, wait until the earlier writes of their session are
 //! answered, and are then served from the published view.
 //!
-//! One task takes all linearizable reads that wait, passes one barrier for them and serves them; those that arrive
-//! meanwhile form the next round. Another task keeps the reads that cannot be served yet. A `session` read is served at
-//! once if it doesn't have to wait for anything. Reads that arrive in one frame take these steps together ([`Batch`]).
+//! One task takes all linearizable reads that wait, passes one barrier for them and serves them;
+//! those that arrive meanwhile form the next round. Another task keeps the reads that cannot be
+//! served yet. A `session` read is served at once if it doesn't have to wait for anything. Reads
+//! that arrive in one frame take these steps together ([`Batch`]).
 //!
 //! Not here: permissions and semantics (core/tree `query.rs`), the barrier itself (`read.rs`).
 
@@ -88,8 +89,8 @@ impl Job {
         self.since + READ_DEADLINE
     }
 
-    /// Whether the session's earlier writes are answered. A reply may have been sent before the view of its state was
-    /// published, so the read then has to wait for that view, too.
+    /// Whether the session's earlier writes are answered. A reply may have been sent before the
+    /// view of its state was published, so the read then has to wait for that view, too.
     fn unblocked(&mut self) -> bool {
         if !self.connection.answered_through(self.after_seq) {
             return false;
@@ -121,7 +122,10 @@ impl Reads {
     pub fn new(reader: Reader, queries: Queries) -> (Self, Queues) {
         let (linear, linear_queue) = mpsc::unbounded_channel();
         let (waiting, waiting_queue) = mpsc::unbounded_channel();
-        (Self { reader, queries, linear, waiting }, Queues { linear: linear_queue, waiting: waiting_queue })
+        (
+            Self { reader, queries, linear, waiting },
+            Queues { linear: linear_queue, waiting: waiting_queue },
+        )
     }
 
     /// Returns the read barrier.
@@ -131,11 +135,18 @@ impl Reads {
 
     /// Begins to admit reads that have arrived together at `since`.
     pub fn batch<'a>(&'a self, connection: &'a Arc<Connection>, since: Instant) -> Batch<'a> {
-        Batch { reads: self, connection, since, requests: Requests::default(), consistency: (false, Zxid(0)) }
+        Batch {
+            reads: self,
+            connection,
+            since,
+            requests: Requests::default(),
+            consistency: (false, Zxid(0)),
+        }
     }
 
-    /// Admits a read; its answer is put into the connection's outbox. `local`: with `session` consistency instead of
-    /// linearizable. `since`: when the read arrived. The caller wakes the outbox after the last read of a batch.
+    /// Admits a read; its answer is put into the connection's outbox. `local`: with `session`
+    /// consistency instead of linearizable. `since`: when the read arrived. The caller wakes the
+    /// outbox after the last read of a batch.
     pub fn submit(
         &self,
         connection: &Arc<Connection>,
@@ -149,7 +160,13 @@ impl Reads {
     }
 
     #[inline]
-    fn admit(&self, connection: &Arc<Connection>, requests: Requests, (local, min_zxid): (bool, Zxid), since: Instant) {
+    fn admit(
+        &self,
+        connection: &Arc<Connection>,
+        requests: Requests,
+        (local, min_zxid): (bool, Zxid),
+        since: Instant,
+    ) {
         let count = requests.len() as u64;
         let mut job = Job {
             connection: connection.clone(),
@@ -182,8 +199,8 @@ impl Reads {
         let _ = queue.send(job);
     }
 
-    /// Returns an error if this node has had no contact with a leader for longer than the session's timeout: on other
-    /// nodes, the session may have ended and its locks may have new owners.
+    /// Returns an error if this node has had no contact with a leader for longer than the session's
+    /// timeout: on other nodes, the session may have ended and its locks may have new owners.
     fn out_of_contact(&self, connection: &Connection) -> Option<RequestError> {
         let timeout_ms = u64::from(connection.attached()?.timeout_ms);
         let age_ms = self.reader.contact().age_ms();
@@ -198,8 +215,8 @@ impl Reads {
         })
     }
 
-    /// Answers the reads of a job, and passes queries to their recipes. `now` is recorded as the end of all these
-    /// reads.
+    /// Answers the reads of a job, and passes queries to their recipes. `now` is recorded as the
+    /// end of all these reads.
     fn serve(&self, view: &View, job: &Job, now: Instant) {
         let Job { connection, requests, since, .. } = job;
         let subject = connection.subject();
@@ -208,8 +225,9 @@ impl Reads {
         for (xid, wanted) in &requests.reads {
             if let Wanted::Get(path) = wanted
                 && requests.len() > 1
-                && view.with_data(&subject, &requests.paths[path.clone()], |data, stat| nodes.add(*xid, data, stat))
-                    == Ok(true)
+                && view.with_data(&subject, &requests.paths[path.clone()], |data, stat| {
+                    nodes.add(*xid, data, stat)
+                }) == Ok(true)
             {
                 continue;
             }
@@ -217,9 +235,13 @@ impl Reads {
             answer_gets(connection, &mut nodes, took);
             match &*requests.read(wanted) {
                 Read::Query(query) => self.query(view, job, *xid, query),
-                read => {
-                    answer(connection, (*xid, read), (view.zxid(), view.access()), view.query(&subject, read), took)
-                }
+                read => answer(
+                    connection,
+                    (*xid, read),
+                    (view.zxid(), view.access()),
+                    view.query(&subject, read),
+                    took,
+                ),
             }
         }
         answer_gets(connection, &mut nodes, took);
@@ -231,22 +253,36 @@ impl Reads {
         let read = Read::Query(query.clone());
         let since = job.since;
         if let Err(what) = query.check_limits() {
-            return refuse_read(&connection, (xid, &read), RequestError::new(Code::TooLarge, what), since.elapsed());
+            return refuse_read(
+                &connection,
+                (xid, &read),
+                RequestError::new(Code::TooLarge, what),
+                since.elapsed(),
+            );
         }
         let zxid = view.zxid();
         let access = view.access().clone();
         self.queries.submit(view.clone(), connection.subject(), query.clone(), move |result| {
             match result {
-                Ok(result) => answer(&connection, (xid, &read), (zxid, &access), result, since.elapsed()),
+                Ok(result) => {
+                    answer(&connection, (xid, &read), (zxid, &access), result, since.elapsed())
+                }
                 Err(trouble) => refuse_read(&connection, (xid, &read), trouble, since.elapsed()),
             }
             connection.wake();
         });
     }
 
-    /// Answers a job and then marks its connection. The order matters: another thread may wake the connection and
-    /// clear its mark at any time. An answer that is queued after that would not be sent.
-    fn serve_and_mark(&self, view: &View, job: Job, now: Instant, dirty: &mut Vec<Arc<Connection>>) {
+    /// Answers a job and then marks its connection. The order matters: another thread may wake the
+    /// connection and clear its mark at any time. An answer that is queued after that would not be
+    /// sent.
+    fn serve_and_mark(
+        &self,
+        view: &View,
+        job: Job,
+        now: Instant,
+        dirty: &mut Vec<Arc<Connection>>,
+    ) {
         self.serve(view, &job, now);
         if job.connection.mark_dirty() {
             dirty.push(job.connection);
@@ -262,7 +298,8 @@ impl Reads {
         let mut jobs = Vec::new();
         let mut dirty = Vec::new();
         while queue.recv_many(&mut jobs, DRAIN_MAX).await > 0 {
-            // The round ends at the earliest deadline; reads with more time left join another round.
+            // The round ends at the earliest deadline; reads with more time left join another
+            // round.
             let deadline = jobs.iter().map(Job::deadline).min().expect("at least one");
             let view = match self.reader.barrier(deadline).await {
                 Ok(()) => self.reader.view(deadline).await,
@@ -302,8 +339,8 @@ impl Reads {
                 _ = tick.tick(), if !waiting.is_empty() => {}
             }
             let now = Instant::now();
-            // Requested before the checks: an entry that is applied later then ends with a new view, which wakes this
-            // task again.
+            // Requested before the checks: an entry that is applied later then ends with a new
+            // view, which wakes this task again.
             self.reader.want_view();
             for mut job in std::mem::take(&mut waiting) {
                 let unblocked = job.unblocked();
@@ -340,8 +377,9 @@ impl Reads {
     }
 }
 
-/// Collects the reads of one connection that have arrived together. Reads in a row with the same consistency share one
-/// view, the checks before it, and one place in the queues. Dropping the batch admits the reads that are left.
+/// Collects the reads of one connection that have arrived together. Reads in a row with the same
+/// consistency share one view, the checks before it, and one place in the queues. Dropping the
+/// batch admits the reads that are left.
 pub struct Batch<'a> {
     reads: &'a Reads,
     connection: &'a Arc<Connection>,
@@ -374,9 +412,14 @@ impl Batch<'_> {
     /// Prepares for one more read, and admits the earlier ones if it can't join them.
     #[inline]
     fn make_room(&mut self, local: bool, min_zxid: Zxid) {
-        // A job is admitted as a whole, so it ends at the connection's limit. Reads beyond that are refused one by one.
-        let is_at_limit = self.requests.len() as u64 + self.connection.reads.load(Ordering::Relaxed) >= READS_MAX;
-        if self.consistency != (local, min_zxid) || self.requests.len() == JOB_MAX_READS || is_at_limit {
+        // A job is admitted as a whole, so it ends at the connection's limit. Reads beyond that are
+        // refused one by one.
+        let is_at_limit =
+            self.requests.len() as u64 + self.connection.reads.load(Ordering::Relaxed) >= READS_MAX;
+        if self.consistency != (local, min_zxid)
+            || self.requests.len() == JOB_MAX_READS
+            || is_at_limit
+        {
             self.flush();
             self.consistency = (local, min_zxid);
         }
@@ -386,11 +429,16 @@ impl Batch<'_> {
         }
     }
 
-    /// Admits the reads that were added. Call it before a write of the session is admitted, because a read waits for
-    /// all writes that were admitted before it.
+    /// Admits the reads that were added. Call it before a write of the session is admitted, because
+    /// a read waits for all writes that were admitted before it.
     pub fn flush(&mut self) {
         if !self.requests.reads.is_empty() {
-            self.reads.admit(self.connection, std::mem::take(&mut self.requests), self.consistency, self.since);
+            self.reads.admit(
+                self.connection,
+                std::mem::take(&mut self.requests),
+                self.consistency,
+                self.since,
+            );
         }
     }
 }
@@ -416,7 +464,9 @@ fn answer(
     };
     connection.ended(xid, zxid, Op::from(read), outcome, code, took);
     let detail = match code {
-        Some(Code::NoAuth) => connection.refused(Op::from(read), &needs_of_read(read), access, zxid),
+        Some(Code::NoAuth) => {
+            connection.refused(Op::from(read), &needs_of_read(read), access, zxid)
+        }
         _ => String::new(),
     };
     connection.outbox.push(Out::Answered { xid, zxid, result, detail });
@@ -427,12 +477,19 @@ fn answer_gets(connection: &Connection, nodes: &mut Nodes, took: Duration) {
     if nodes.count() > 0 {
         let nodes = std::mem::replace(nodes, Nodes::new(nodes.zxid, 0));
         connection.reads.fetch_sub(nodes.count() as u64, Ordering::Relaxed);
-        nodes.iter().for_each(|(xid, ..)| connection.ended(xid, nodes.zxid, Op::Get, Outcome::Done, None, took));
+        nodes.iter().for_each(|(xid, ..)| {
+            connection.ended(xid, nodes.zxid, Op::Get, Outcome::Done, None, took)
+        });
         connection.outbox.push(Out::Nodes(nodes));
     }
 }
 
-fn refuse_read(connection: &Connection, (xid, read): (u64, &Read), trouble: RequestError, took: Duration) {
+fn refuse_read(
+    connection: &Connection,
+    (xid, read): (u64, &Read),
+    trouble: RequestError,
+    took: Duration,
+) {
     connection.reads.fetch_sub(1, Ordering::Relaxed);
     connection.ended(xid, Zxid(0), Op::from(read), Outcome::RequestError, Some(trouble.code), took);
     refuse(connection, xid, trouble);

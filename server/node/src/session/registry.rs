@@ -1,8 +1,9 @@
 //! [`Registry`]: all client connections of this node, and the commands without a session that wait for their result.
 //!
-//! Connections are opened and closed by the network tasks; sessions are attached and ended by the apply thread, so that
-//! a node admits nothing for a session before it has applied its own attach (rules.md 12). One task proposes unanswered
-//! writes again after a change of leader, a reported gap, or a second without progress.
+//! Connections are opened and closed by the network tasks; sessions are attached and ended by the
+//! apply thread, so that a node admits nothing for a session before it has applied its own attach
+//! (rules.md 12). One task proposes unanswered writes again after a change of leader, a reported
+//! gap, or a second without progress.
 //!
 //! Not here: the order of writes within a session (`handle.rs`).
 
@@ -33,11 +34,12 @@ use crate::replication::propose::Proposer;
 /// Unanswered writes are proposed again when their session has had no progress for this long.
 const PROPOSE_AGAIN_AFTER: Duration = Duration::from_millis(1_000);
 
-/// A command without a session is proposed again after this long, or at once when the route to the leader changes.
+/// A command without a session is proposed again after this long, or at once when the route to the
+/// leader changes.
 const REPEAT_AFTER: Duration = Duration::from_secs(4);
 
-/// Pause between two rounds of proposing again: the cause of the first has mostly ended by then, and one round handles
-/// many reported gaps.
+/// Pause between two rounds of proposing again: the cause of the first has mostly ended by then,
+/// and one round handles many reported gaps.
 const BREATHE: Duration = Duration::from_millis(5);
 
 /// The caller that waits for a command without a session.
@@ -67,9 +69,9 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Creates an empty registry and the receiver for [`Registry::run`]. `first` is the first ticket: draw it at
-    /// random, so that commands of an earlier run of this process are not mistaken for new ones. Connections beyond
-    /// `connections_max` are refused.
+    /// Creates an empty registry and the receiver for [`Registry::run`]. `first` is the first
+    /// ticket: draw it at random, so that commands of an earlier run of this process are not
+    /// mistaken for new ones. Connections beyond `connections_max` are refused.
     pub fn new(
         node: NodeId,
         proposer: Proposer,
@@ -134,7 +136,8 @@ impl Registry {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let meters = self.meters.clone();
         let connection = Connection::new(id, self.node, proto, peer, client, identities, meters);
-        let connection = Arc::new(connection.superuser(self.superuser.clone()).paced_by(&self.pacing));
+        let connection =
+            Arc::new(connection.superuser(self.superuser.clone()).paced_by(&self.pacing));
         connections.insert(id, connection.clone());
         Ok(connection)
     }
@@ -152,7 +155,8 @@ impl Registry {
         connection.release(&self.proposer);
     }
 
-    /// Handles an applied write of a session that has no connection to this node, and may have had one.
+    /// Handles an applied write of a session that has no connection to this node, and may have had
+    /// one.
     pub(super) fn applied_without_connection(&self, session: SessionId, seq: u64, fuel: u64) {
         self.pacing.applied_without_connection(&self.proposer, session, seq, fuel);
     }
@@ -167,10 +171,11 @@ impl Registry {
         self.sessions.lock().get(&session).cloned()
     }
 
-    /// Attaches a session to a connection, on the apply thread, unless the connection was closed. The session's
-    /// previous connection on this node is notified and detached.
+    /// Attaches a session to a connection, on the apply thread, unless the connection was closed.
+    /// The session's previous connection on this node is notified and detached.
     pub fn attach(&self, session: SessionId, connection: &Arc<Connection>) {
-        // Locked until the end, so that the connection cannot be removed in between and keep the session.
+        // Locked until the end, so that the connection cannot be removed in between and keep the
+        // session.
         let connections = self.connections.lock();
         if !connections.contains_key(&connection.id) {
             return;
@@ -178,7 +183,9 @@ impl Registry {
         let before = self.sessions.lock().insert(session, connection.clone());
         drop(connections);
         if let Some(before) = before.filter(|before| before.id != connection.id) {
-            before.outbox.close(Code::SessionMoved, "the session was attached to another connection");
+            before
+                .outbox
+                .close(Code::SessionMoved, "the session was attached to another connection");
             before.abandon_calls(&self.proposer, &self.pacing);
         }
     }
@@ -229,10 +236,12 @@ impl Registry {
         let _ = self.gaps.send(session);
     }
 
-    /// Proposes a command without a session, and waits until this node has applied it. `make` gets the command's
-    /// ticket. The command is proposed again when it may have been lost, so it must be harmless to repeat.
+    /// Proposes a command without a session, and waits until this node has applied it. `make` gets
+    /// the command's ticket. The command is proposed again when it may have been lost, so it must
+    /// be harmless to repeat.
     ///
-    /// Errors: `NoLeader` at the deadline (the result is then unknown for commands that are not repeatable).
+    /// Errors: `NoLeader` at the deadline (the result is then unknown for commands that are not
+    /// repeatable).
     pub async fn propose_and_wait(
         &self,
         connection: Option<&Arc<Connection>>,
@@ -241,9 +250,12 @@ impl Registry {
     ) -> Result<OriginReply, RequestError> {
         let origin = Origin { node: self.node, ticket: self.next.fetch_add(1, Ordering::Relaxed) };
         let (reply, mut result) = oneshot::channel();
-        self.tickets.lock().insert(origin.ticket, Waiter { connection: connection.cloned(), reply });
+        self.tickets
+            .lock()
+            .insert(origin.ticket, Waiter { connection: connection.cloned(), reply });
         // Removes the ticket even if the caller drops this future.
-        let _ticket = scopeguard::guard(origin.ticket, |ticket| drop(self.tickets.lock().remove(&ticket)));
+        let _ticket =
+            scopeguard::guard(origin.ticket, |ticket| drop(self.tickets.lock().remove(&ticket)));
         let body = quorate_tree::command::encode_body(&make(origin)).freeze();
         let mut routes = self.proposer.routes();
         loop {
@@ -270,9 +282,13 @@ impl Registry {
         }
     }
 
-    /// Proposes again what may have been lost: on each change of leadership, on reported gaps, and after a second
-    /// without progress. Runs until the node closes.
-    pub async fn run(self: Arc<Self>, mut gaps: mpsc::UnboundedReceiver<SessionId>, mut lost: watch::Receiver<u64>) {
+    /// Proposes again what may have been lost: on each change of leadership, on reported gaps, and
+    /// after a second without progress. Runs until the node closes.
+    pub async fn run(
+        self: Arc<Self>,
+        mut gaps: mpsc::UnboundedReceiver<SessionId>,
+        mut lost: watch::Receiver<u64>,
+    ) {
         let mut routes = self.proposer.routes();
         let mut sweep = tokio::time::interval(PROPOSE_AGAIN_AFTER / 2);
         sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

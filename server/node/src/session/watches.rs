@@ -1,13 +1,14 @@
 //! [`Watches`]: the watches of this node's connections, on the apply thread.
 //!
-//! One table (core/tree `watch.rs`) says which watches match a change; this file records how far each watch has got. A
-//! watch whose connection has a full queue falls behind: it remembers the last change that it was sent and gets nothing
-//! more. When the queue has drained, it gets the rest from the replicated history, or `Resync` if the history no longer
-//! goes back that far (rules.md 16). So a slow reader costs a bounded amount of memory and loses nothing silently.
+//! One table (core/tree `watch.rs`) says which watches match a change; this file records how far
+//! each watch has got. A watch whose connection has a full queue falls behind: it remembers the
+//! last change that it was sent and gets nothing more. When the queue has drained, it gets the rest
+//! from the replicated history, or `Resync` if the history no longer goes back that far (rules.md
+//! 16). So a slow reader costs a bounded amount of memory and loses nothing silently.
 //!
-//! ZooKeeper's watches belong to a connection as a whole. They are in the same table ([`Watches::register`]), and the
-//! caller passes the zxid at which it read. Such a connection cannot catch up: if it falls behind it is closed, and its
-//! client registers its watches again.
+//! ZooKeeper's watches belong to a connection as a whole. They are in the same table
+//! ([`Watches::register`]), and the caller passes the zxid at which it read. Such a connection
+//! cannot catch up: if it falls behind it is closed, and its client registers its watches again.
 //!
 //! Watches need no session. They are never in the log or in a snapshot.
 
@@ -17,7 +18,9 @@ use std::{
 };
 
 use quorate_common::{error::RequestError, meters::Meters};
-use quorate_model::{Code, EventKind, Stat, WatchKind, WatchMode, Zxid, path::is_under, path::parent_of};
+use quorate_model::{
+    Code, EventKind, Stat, WatchKind, WatchMode, Zxid, path::is_under, path::parent_of,
+};
 use quorate_tree::{
     Change, State, Subject,
     watch::{WatchCounts, WatchRequest, WatchTable, WatcherId, event_path, may_receive_event},
@@ -32,12 +35,13 @@ use super::{
 /// Maximum number of watches of one connection; each uses some 300 bytes here.
 pub const WATCHES_PER_CONNECTION_MAX: usize = 100_000;
 
-/// Maximum size of the events that wait for a connection that cannot catch up, in bytes, estimated. One entry may cause
-/// events for ten thousand ephemerals; the events share their memory with the history, so the true cost is a fraction.
+/// Maximum size of the events that wait for a connection that cannot catch up, in bytes, estimated.
+/// One entry may cause events for ten thousand ephemerals; the events share their memory with the
+/// history, so the true cost is a fraction.
 const ZOOKEEPER_EVENTS_MAX_BYTES: usize = 64 * 1024 * 1024;
 
-/// Maximum number of paths that a ZooKeeper connection may watch. ZooKeeper has no such limit; this one is about 200
-/// MB.
+/// Maximum number of paths that a ZooKeeper connection may watch. ZooKeeper has no such limit; this
+/// one is about 200 MB.
 pub const ZOOKEEPER_WATCHES_MAX: usize = 1_000_000;
 
 /// A client's request for a watch.
@@ -51,7 +55,8 @@ pub struct Order {
     pub mode: WatchMode,
     /// For one-shot watches: whether they watch data or children.
     pub kind: WatchKind,
-    /// The last change seen: (zxid, index within it); index `u32::MAX` means all of that entry. `None`: from now on.
+    /// The last change seen: (zxid, index within it); index `u32::MAX` means all of that entry.
+    /// `None`: from now on.
     pub after: Option<(Zxid, u32)>,
     /// Whether changes of ACLs are sent, too.
     pub acl_events: bool,
@@ -85,7 +90,8 @@ pub struct Watches {
     whole: BTreeMap<u64, Arc<Connection>>,
     /// Zxid of the last entry whose changes were sent.
     delivered: Zxid,
-    /// Connections whose view was too old to register a watch; woken when the next view is published.
+    /// Connections whose view was too old to register a watch; woken when the next view is
+    /// published.
     waiting: BTreeMap<u64, Arc<Connection>>,
     hits: Vec<(WatcherId, EventKind)>,
     meters: Arc<Meters>,
@@ -113,8 +119,8 @@ impl Watches {
         self.table.paths()
     }
 
-    /// Calls `show` with path and connection of every watch. For operators: it takes time in proportion to their
-    /// number.
+    /// Calls `show` with path and connection of every watch. For operators: it takes time in
+    /// proportion to their number.
     pub fn each(&self, show: &mut dyn FnMut(&str, u64)) {
         self.table.each(show);
     }
@@ -134,8 +140,8 @@ impl Watches {
         self.table.watches_of(connection)
     }
 
-    /// Returns the number of watches by kind. Those that fell behind, and have to catch up from the history, are
-    /// counted as a kind of their own.
+    /// Returns the number of watches by kind. Those that fell behind, and have to catch up from the
+    /// history, are counted as a kind of their own.
     pub fn by_kind(&self) -> Vec<(&'static str, u64)> {
         let WatchCounts { data, children, persistent, recursive } = self.table.counts();
         let behind = self.behind.len();
@@ -150,22 +156,23 @@ impl Watches {
         .into()
     }
 
-    /// Returns the zxid of the last entry whose changes were sent. To register a watch, a caller must have read at this
-    /// zxid or later, under the same lock.
+    /// Returns the zxid of the last entry whose changes were sent. To register a watch, a caller
+    /// must have read at this zxid or later, under the same lock.
     pub fn delivered_up_to(&self) -> Zxid {
         self.delivered
     }
 
-    /// Wakes a connection when the next view is published. The caller must check the view again after this call,
-    /// because a new one may just have been published.
+    /// Wakes a connection when the next view is published. The caller must check the view again
+    /// after this call, because a new one may just have been published.
     pub fn wait(&mut self, connection: &Arc<Connection>) {
         self.waiting.insert(connection.id, connection.clone());
     }
 
     /// Registers a watch for a connection as a whole; registering it twice has no effect.
     ///
-    /// Before: `seen` is not below [`Watches::delivered_up_to`], so that no change is lost between the read and the
-    /// watch. Errors: `LimitExceeded` beyond [`ZOOKEEPER_WATCHES_MAX`] paths; nothing was registered.
+    /// Before: `seen` is not below [`Watches::delivered_up_to`], so that no change is lost between
+    /// the read and the watch. Errors: `LimitExceeded` beyond [`ZOOKEEPER_WATCHES_MAX`] paths;
+    /// nothing was registered.
     pub fn register(
         &mut self,
         connection: &Arc<Connection>,
@@ -180,19 +187,36 @@ impl Watches {
                 format!("too many watched paths on one connection: limit {ZOOKEEPER_WATCHES_MAX}"),
             ));
         }
-        let request = WatchRequest { path: path.into(), mode, kind, acl_events: false, since: seen };
-        self.table.add(WatcherId { connection: connection.id, watch: 0 }, request, &connection.subject());
+        let request =
+            WatchRequest { path: path.into(), mode, kind, acl_events: false, since: seen };
+        self.table.add(
+            WatcherId { connection: connection.id, watch: 0 },
+            request,
+            &connection.subject(),
+        );
         self.whole.entry(connection.id).or_insert_with(|| connection.clone());
         Ok(())
     }
 
     /// Whether a connection as a whole has this watch on a path.
-    pub fn registered(&self, connection: u64, path: &str, mode: WatchMode, kind: WatchKind) -> bool {
+    pub fn registered(
+        &self,
+        connection: u64,
+        path: &str,
+        mode: WatchMode,
+        kind: WatchKind,
+    ) -> bool {
         self.table.contains(WatcherId { connection, watch: 0 }, path, mode, kind)
     }
 
     /// Removes this watch of a connection. Returns whether it existed.
-    pub fn unregister(&mut self, connection: u64, path: &str, mode: WatchMode, kind: WatchKind) -> bool {
+    pub fn unregister(
+        &mut self,
+        connection: u64,
+        path: &str,
+        mode: WatchMode,
+        kind: WatchKind,
+    ) -> bool {
         self.table.cancel(WatcherId { connection, watch: 0 }, path, mode, kind)
     }
 
@@ -210,8 +234,8 @@ impl Watches {
     /// Adds a watch: sends the changes that it missed, then all later ones.
     pub fn add(&mut self, state: &State, connection: &Arc<Connection>, order: Order) {
         if connection.outbox.is_closed() {
-            // The watch may have waited for this node to catch up while its connection was closed; it would never be
-            // removed.
+            // The watch may have waited for this node to catch up while its connection was closed;
+            // it would never be removed.
             return;
         }
         let key = (connection.id, order.id);
@@ -223,20 +247,29 @@ impl Watches {
         let now = state.last_zxid();
         let last_sent = order.after.unwrap_or((now, u32::MAX));
         let subject = connection.subject();
-        let mut armed = ActiveWatch { connection: connection.clone(), order, subject, last_sent, behind: false };
+        let mut armed = ActiveWatch {
+            connection: connection.clone(),
+            order,
+            subject,
+            last_sent,
+            behind: false,
+        };
         if last_sent.0 > now {
-            // The caller waits until the state has reached this zxid, so only a cluster that was restored to an older
-            // state gets here.
+            // The caller waits until the state has reached this zxid, so only a cluster that was
+            // restored to an older state gets here.
             end(connection, armed.order.id, Code::Behind);
             return;
         }
         if !connection.outbox.push_event(armed.order.id, WatchMessage::Established(now)) {
             // Even this event doesn't fit: the client requests more watches than it reads events.
-            connection.outbox.close(Code::Overloaded, "the client does not read the events of its watches");
+            connection
+                .outbox
+                .close(Code::Overloaded, "the client does not read the events of its watches");
             return;
         }
         if armed.order.after.is_some() {
-            let covered = state.history().from_cursor(armed.last_sent.0, armed.last_sent.1).is_some();
+            let covered =
+                state.history().from_cursor(armed.last_sent.0, armed.last_sent.1).is_some();
             let counter = if covered { &self.meters.resumed } else { &self.meters.resyncs };
             counter.fetch_add(1, Ordering::Relaxed);
         }
@@ -276,12 +309,19 @@ impl Watches {
         }
     }
 
-    /// Sends a change to all watches that match it; `dirty` gets the connections that have something to send.
-    pub fn deliver(&mut self, state: &State, change: &Arc<Change>, dirty: &mut Vec<Arc<Connection>>) {
+    /// Sends a change to all watches that match it; `dirty` gets the connections that have
+    /// something to send.
+    pub fn deliver(
+        &mut self,
+        state: &State,
+        change: &Arc<Change>,
+        dirty: &mut Vec<Arc<Connection>>,
+    ) {
         self.delivered = change.zxid;
         self.table.matches(change, state.access(), &mut self.hits);
         #[cfg(feature = "mutants")]
-        if quorate_tree::mutants::is_on(quorate_tree::mutants::Mutant::DroppedEvent) && change.zxid.0.is_multiple_of(61)
+        if quorate_tree::mutants::is_on(quorate_tree::mutants::Mutant::DroppedEvent)
+            && change.zxid.0.is_multiple_of(61)
         {
             self.hits.clear();
         }
@@ -292,7 +332,10 @@ impl Watches {
                 let Some(connection) = self.whole.get(&watcher.connection) else { continue };
                 let message = WatchMessage::Changed { change: change.clone(), kind, details: None };
                 if !connection.outbox.push_event_within(ZOOKEEPER_EVENTS_MAX_BYTES, 0, message) {
-                    connection.outbox.close(Code::Overloaded, "the client does not read the events of its watches");
+                    connection.outbox.close(
+                        Code::Overloaded,
+                        "the client does not read the events of its watches",
+                    );
                 }
                 if connection.mark_dirty() {
                     dirty.push(connection.clone());
@@ -315,8 +358,8 @@ impl Watches {
                     dirty.push(armed.connection.clone());
                 }
             }
-            // A one-shot that fell behind stays here until it has been sent its change; the table has already removed
-            // it.
+            // A one-shot that fell behind stays here until it has been sent its change; the table
+            // has already removed it.
             if one_shot && !armed.behind {
                 self.remove(watcher.connection, watcher.watch);
             }
@@ -327,7 +370,8 @@ impl Watches {
     /// Sends the watches of a drained connection the changes that they missed.
     pub fn drained(&mut self, state: &State, connection: u64) {
         while let Some(&key) = self.behind.range((connection, 0)..=(connection, u64::MAX)).next() {
-            let armed = self.armed.get_mut(&key).expect("a watch that is removed is no longer behind");
+            let armed =
+                self.armed.get_mut(&key).expect("a watch that is removed is no longer behind");
             if !catch_up(state, &mut self.missed, armed) {
                 self.remove(connection, key.1);
                 continue;
@@ -342,13 +386,16 @@ impl Watches {
         }
     }
 
-    /// Called when a snapshot replaced the state: each watch continues after the last change that it was sent, or gets
-    /// `Resync`. Connections with ZooKeeper's watches are closed: their clients connect and register again (rules.md
-    /// 17).
+    /// Called when a snapshot replaced the state: each watch continues after the last change that
+    /// it was sent, or gets `Resync`. Connections with ZooKeeper's watches are closed: their
+    /// clients connect and register again (rules.md 17).
     pub fn installed(&mut self, state: &State, dirty: &mut Vec<Arc<Connection>>) {
         self.delivered = state.last_zxid();
         for connection in self.whole.values() {
-            connection.outbox.close(Code::Closing, "this node was brought up to date by a snapshot; connect again");
+            connection.outbox.close(
+                Code::Closing,
+                "this node was brought up to date by a snapshot; connect again",
+            );
         }
 
         self.missed = MissedChanges::default();
@@ -372,8 +419,8 @@ impl Watches {
         }
     }
 
-    /// Sends watches without recent events the current zxid, so that the history still reaches back to it if they
-    /// resume after a long silence.
+    /// Sends watches without recent events the current zxid, so that the history still reaches back
+    /// to it if they resume after a long silence.
     pub fn progress(&mut self, state: &State, dirty: &mut Vec<Arc<Connection>>) {
         // Frees the index of a past burst of resumed watches.
         self.missed = MissedChanges::default();
@@ -399,8 +446,14 @@ fn end(connection: &Connection, watch: u64, code: Code) {
 }
 
 /// Returns the stat and value that an event includes; `None` for most events.
-fn event_details(state: &State, armed: &ActiveWatch, change: &Change, kind: EventKind) -> Option<Arc<EventDetails>> {
-    let with_value = armed.order.with_values && !matches!(kind, EventKind::Deleted | EventKind::Emitted);
+fn event_details(
+    state: &State,
+    armed: &ActiveWatch,
+    change: &Change,
+    kind: EventKind,
+) -> Option<Arc<EventDetails>> {
+    let with_value =
+        armed.order.with_values && !matches!(kind, EventKind::Deleted | EventKind::Emitted);
     if !with_value && kind != EventKind::ChildrenChanged {
         return None;
     }
@@ -413,16 +466,22 @@ fn event_details(state: &State, armed: &ActiveWatch, change: &Change, kind: Even
     Some(Arc::new(EventDetails { parent, value }))
 }
 
-/// Adds a watch to the table, if it isn't there. The table has already removed a one-shot watch that was sent `Resync`
-/// instead of its change; now it waits for the next change.
+/// Adds a watch to the table, if it isn't there. The table has already removed a one-shot watch
+/// that was sent `Resync` instead of its change; now it waits for the next change.
 fn add_to_table(table: &mut WatchTable, armed: &ActiveWatch, since: Zxid) {
     let Order { id, path, mode, kind, acl_events, .. } = &armed.order;
-    let request = WatchRequest { path: path.clone(), mode: *mode, kind: *kind, acl_events: *acl_events, since };
+    let request = WatchRequest {
+        path: path.clone(),
+        mode: *mode,
+        kind: *kind,
+        acl_events: *acl_events,
+        since,
+    };
     table.add(WatcherId { connection: armed.connection.id, watch: *id }, request, &armed.subject);
 }
 
-/// Sends a watch all changes in the history that it has not been sent. Returns `false` if it was a one-shot and has
-/// ended.
+/// Sends a watch all changes in the history that it has not been sent. Returns `false` if it was a
+/// one-shot and has ended.
 fn catch_up(state: &State, missed: &mut MissedChanges, armed: &mut ActiveWatch) -> bool {
     let now = state.last_zxid();
     armed.behind = true;
@@ -453,22 +512,28 @@ fn catch_up(state: &State, missed: &mut MissedChanges, armed: &mut ActiveWatch) 
     true
 }
 
-/// Returns the kind of event that a change is for a watch, if any: the same rule as in the table, for a single watch.
+/// Returns the kind of event that a change is for a watch, if any: the same rule as in the table,
+/// for a single watch.
 fn sees(order: &Order, change: &Change) -> Option<EventKind> {
     let same = *change.path == *order.path;
     let moves = matches!(change.kind, EventKind::Created | EventKind::Deleted);
     let child = moves && parent_of(&change.path) == Some(&order.path);
     let own = change.kind != EventKind::AclChanged || order.acl_events;
     match order.mode {
-        WatchMode::PersistentRecursive => (own && is_under(&change.path, &order.path)).then_some(change.kind),
+        WatchMode::PersistentRecursive => {
+            (own && is_under(&change.path, &order.path)).then_some(change.kind)
+        }
         WatchMode::Persistent if same => own.then_some(change.kind),
         WatchMode::Persistent => child.then_some(EventKind::ChildrenChanged),
         WatchMode::OneShot => match order.kind {
             WatchKind::Data => {
-                let is_data_event = !matches!(change.kind, EventKind::AclChanged | EventKind::Emitted);
+                let is_data_event =
+                    !matches!(change.kind, EventKind::AclChanged | EventKind::Emitted);
                 (same && is_data_event).then_some(change.kind)
             }
-            WatchKind::Children if same => (change.kind == EventKind::Deleted).then_some(EventKind::Deleted),
+            WatchKind::Children if same => {
+                (change.kind == EventKind::Deleted).then_some(EventKind::Deleted)
+            }
             WatchKind::Children => child.then_some(EventKind::ChildrenChanged),
         },
     }
@@ -507,18 +572,35 @@ mod tests {
     impl Bench {
         fn new() -> Self {
             let meters = Arc::new(Meters::default());
-            let connection =
-                Connection::new(1, NodeId(1), Proto::Native, String::new(), String::new(), Vec::new(), meters.clone());
-            let mut bench =
-                Self { state: State::new(), watches: Watches::new(meters), connection: connection.into(), writes: 0 };
+            let connection = Connection::new(
+                1,
+                NodeId(1),
+                Proto::Native,
+                String::new(),
+                String::new(),
+                Vec::new(),
+                meters.clone(),
+            );
+            let mut bench = Self {
+                state: State::new(),
+                watches: Watches::new(meters),
+                connection: connection.into(),
+                writes: 0,
+            };
             let origin = Origin { node: NodeId(1), ticket: 1 };
-            bench.apply(Body::Open(OpenSession { nonce: 1, secret_hash: [0; 32], timeout_ms: 10_000, origin }));
+            bench.apply(Body::Open(OpenSession {
+                nonce: 1,
+                secret_hash: [0; 32],
+                timeout_ms: 10_000,
+                origin,
+            }));
             bench
         }
 
         fn apply(&mut self, body: Body) {
             let zxid = self.state.last_zxid().next();
-            let applied = self.state.apply(zxid, 1, &Command { stamp: Stamp::default(), body }, &NoRecipes);
+            let applied =
+                self.state.apply(zxid, 1, &Command { stamp: Stamp::default(), body }, &NoRecipes);
             for change in &applied.changes {
                 self.watches.deliver(&self.state, change, &mut Vec::new());
             }
@@ -558,7 +640,11 @@ mod tests {
         /// Sends what is queued, and lets the watches catch up. Returns what each watch was sent.
         fn drain(&mut self) -> Vec<(u64, WatchMessage)> {
             let mut out = VecDeque::new();
-            match self.connection.outbox.poll_drain(&mut Context::from_waker(Waker::noop()), &mut out) {
+            match self
+                .connection
+                .outbox
+                .poll_drain(&mut Context::from_waker(Waker::noop()), &mut out)
+            {
                 Poll::Ready(true) => self.watches.drained(&self.state, 1),
                 _ => return Vec::new(),
             }
@@ -596,7 +682,8 @@ mod tests {
     #[test]
     fn adding_resuming_and_removing_watches_does_not_grow_with_their_number() {
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(120);
-        let in_time = || assert!(std::time::Instant::now() < deadline, "the work grows with the state");
+        let in_time =
+            || assert!(std::time::Instant::now() < deadline, "the work grows with the state");
         let mut bench = Bench::new();
         let start = (bench.state.last_zxid(), u32::MAX);
         (1..=30_000).for_each(|id| bench.make(&format!("/{id}"), CreateMode::Persistent));
@@ -605,8 +692,10 @@ mod tests {
         let mut changed = Vec::new();
         for id in 1..=limit {
             bench.resume(id, &format!("/{id}"), WatchMode::Persistent, Some(start));
-            let events =
-                bench.drain().into_iter().filter(|(_, message)| matches!(message, WatchMessage::Changed { .. }));
+            let events = bench
+                .drain()
+                .into_iter()
+                .filter(|(_, message)| matches!(message, WatchMessage::Changed { .. }));
             changed.extend(events.map(|(id, _)| id));
             // Another client disconnects.
             bench.watches.remove_connection(0);
@@ -623,7 +712,10 @@ mod tests {
         assert!(matches!(bench.drain().last(), Some((_, WatchMessage::Established(_)))));
 
         bench.watches.remove_connection(1);
-        assert_eq!((bench.watches.count(), bench.watches.armed.len(), bench.watches.counts.len()), (0, 0, 0));
+        assert_eq!(
+            (bench.watches.count(), bench.watches.armed.len(), bench.watches.counts.len()),
+            (0, 0, 0)
+        );
     }
 
     #[test]
@@ -638,13 +730,19 @@ mod tests {
         let missed = |bench: &mut Bench| {
             let mut seen = Vec::new();
             for path in paths.into_iter().chain(["/", "/early"]) {
-                for mode in [WatchMode::OneShot, WatchMode::Persistent, WatchMode::PersistentRecursive] {
+                for mode in
+                    [WatchMode::OneShot, WatchMode::Persistent, WatchMode::PersistentRecursive]
+                {
                     bench.resume(1, path, mode, start);
                     bench.watches.remove(1, 1);
-                    seen.extend(bench.drain().into_iter().filter_map(|(_, message)| match message {
-                        WatchMessage::Changed { change, kind, .. } => Some((path, mode, change.zxid, kind)),
-                        _ => None,
-                    }));
+                    seen.extend(bench.drain().into_iter().filter_map(
+                        |(_, message)| match message {
+                            WatchMessage::Changed { change, kind, .. } => {
+                                Some((path, mode, change.zxid, kind))
+                            }
+                            _ => None,
+                        },
+                    ));
                 }
             }
             seen
@@ -654,7 +752,10 @@ mod tests {
         }
         // The index has to take this change in.
         bench.write(Write::Delete { path: "/a/b".into(), version: -1 });
-        assert_eq!(bench.watches.missed.after(&bench.state, (Zxid(1), 0), "/a").map(Iterator::count), Some(5));
+        assert_eq!(
+            bench.watches.missed.after(&bench.state, (Zxid(1), 0), "/a").map(Iterator::count),
+            Some(5)
+        );
 
         let with_index = missed(&mut bench);
         bench.watches.missed = MissedChanges::default();
@@ -702,8 +803,11 @@ mod tests {
         bench.watch(1, "/a", WatchMode::OneShot);
         bench.drain();
         while bench.connection.outbox.push_event(2, WatchMessage::Progress(Zxid(1))) {}
-        let set =
-            |data: &'static [u8]| Write::Set { path: "/a".into(), data: Some(Bytes::from_static(data)), version: -1 };
+        let set = |data: &'static [u8]| Write::Set {
+            path: "/a".into(),
+            data: Some(Bytes::from_static(data)),
+            version: -1,
+        };
         bench.write(set(b"1"));
         for n in 0..=HISTORY_MAX_CHANGES {
             bench.make(&format!("/n{n}"), CreateMode::Persistent);
@@ -711,7 +815,10 @@ mod tests {
         assert!(bench.drain().len() > EVENTS_MAX_BYTES / 256);
         assert!(matches!(bench.drain()[..], [(1, WatchMessage::Resync(_))]));
         bench.write(set(b"2"));
-        assert!(matches!(bench.drain()[..], [(1, WatchMessage::Changed { kind: EventKind::DataChanged, .. })]));
+        assert!(matches!(
+            bench.drain()[..],
+            [(1, WatchMessage::Changed { kind: EventKind::DataChanged, .. })]
+        ));
         bench.write(set(b"3"));
         assert!(bench.drain().is_empty(), "it was told once");
         assert_eq!(bench.watches.count(), 0);

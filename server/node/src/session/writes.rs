@@ -1,9 +1,10 @@
 //! [`Batch`]: admits the writes of one frame together.
 //!
-//! Writes with consecutive numbers share one buffer and one check of the limits. If that check fails, they are admitted
-//! one by one, so each gets the result that it would get alone.
+//! Writes with consecutive numbers share one buffer and one check of the limits. If that check
+//! fails, they are admitted one by one, so each gets the result that it would get alone.
 //!
-//! Step 4 in the path of a write. Not here: the checks, and the writes that wait for their answers (`handle.rs`).
+//! Step 4 in the path of a write. Not here: the checks, and the writes that wait for their answers
+//! (`handle.rs`).
 
 use std::sync::Arc;
 
@@ -20,8 +21,9 @@ use super::{
 };
 use crate::replication::propose::Proposer;
 
-/// A batch is admitted when its commands have this many bytes. Its buffer is freed only when its last write is answered,
-/// so this also limits the memory that a connection holds for answered writes.
+/// A batch is admitted when its commands have this many bytes. Its buffer is freed only when its
+/// last write is answered, so this also limits the memory that a connection holds for answered
+/// writes.
 const FULL_BYTES: usize = 16 * 1024;
 
 /// Space for the commands of a typical frame, in bytes.
@@ -42,21 +44,38 @@ pub struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
-    /// Begins a batch for a frame that arrived at `since`. The client has the replies to all writes up to `acked`.
-    pub fn new(connection: &'a Connection, proposer: &'a Proposer, acked: u64, since: Instant) -> Self {
-        Self { connection, proposer, acked, since, identities: None, writes: SmallVec::new(), commands: Vec::new() }
+    /// Begins a batch for a frame that arrived at `since`. The client has the replies to all writes
+    /// up to `acked`.
+    pub fn new(
+        connection: &'a Connection,
+        proposer: &'a Proposer,
+        acked: u64,
+        since: Instant,
+    ) -> Self {
+        Self {
+            connection,
+            proposer,
+            acked,
+            since,
+            identities: None,
+            writes: SmallVec::new(),
+            commands: Vec::new(),
+        }
     }
 
     /// Adds a write. If it is refused, the refusal is put into the connection's outbox.
     ///
-    /// Errors: `TooLarge` beyond a limit. The connection has to be closed then, as after [`Connection::submit`].
+    /// Errors: `TooLarge` beyond a limit. The connection has to be closed then, as after
+    /// [`Connection::submit`].
     pub fn add(&mut self, xid: u64, seq: u64, write: &Write) -> Result<(), RequestError> {
         let Some(attached) = self.connection.attached() else {
             self.refuse(&Encoded::new(xid, seq, write, 0), no_session());
             return Ok(());
         };
         write.check_limits().map_err(|what| RequestError::new(Code::TooLarge, what))?;
-        if self.commands.len() >= FULL_BYTES || self.writes.last().is_some_and(|last| last.next_seq() != Some(seq)) {
+        if self.commands.len() >= FULL_BYTES
+            || self.writes.last().is_some_and(|last| last.next_seq() != Some(seq))
+        {
             self.flush();
         }
         let identities = self.identities.get_or_insert_with(|| {
@@ -92,14 +111,23 @@ impl<'a> Batch<'a> {
         let mut commands = &self.commands[..];
         // Each copy has the exact size, which is what the limit for unanswered bytes counts.
         if self.writes.len() > 1
-            && connection.admit_all(self.proposer, &self.writes, Bytes::copy_from_slice(commands), self.since).is_ok()
+            && connection
+                .admit_all(
+                    self.proposer,
+                    &self.writes,
+                    Bytes::copy_from_slice(commands),
+                    self.since,
+                )
+                .is_ok()
         {
             return;
         }
         for write in &self.writes {
             let command;
             (command, commands) = commands.split_at(write.bytes);
-            if let Err(trouble) = connection.admit(self.proposer, *write, Bytes::copy_from_slice(command), self.since) {
+            if let Err(trouble) =
+                connection.admit(self.proposer, *write, Bytes::copy_from_slice(command), self.since)
+            {
                 self.refuse(write, trouble);
             }
         }
@@ -150,10 +178,18 @@ mod tests {
 
     impl Node {
         fn new(limit_bytes: usize) -> Self {
-            let (proposer, queue) = Proposer::new(watch::channel(Default::default()).1, limit_bytes);
+            let (proposer, queue) =
+                Proposer::new(watch::channel(Default::default()).1, limit_bytes);
             let ann = vec![Identity::new("digest", "ann:hash")];
-            let connection =
-                Connection::new(1, NodeId(1), Proto::Native, String::new(), String::new(), ann, Arc::default());
+            let connection = Connection::new(
+                1,
+                NodeId(1),
+                Proto::Native,
+                String::new(),
+                String::new(),
+                ann,
+                Arc::default(),
+            );
             connection.attach(SessionId(1), 2, 10_000, APPLIED);
             Self { connection, proposer, queue }
         }
@@ -178,9 +214,14 @@ mod tests {
 
         fn admitted(&mut self) -> Admitted {
             let mut messages = VecDeque::new();
-            let _ = self.connection.outbox.poll_drain(&mut Context::from_waker(Waker::noop()), &mut messages);
+            let _ = self
+                .connection
+                .outbox
+                .poll_drain(&mut Context::from_waker(Waker::noop()), &mut messages);
             let refusal = |out| match out {
-                Out::Answered { xid, result: Err(refusal), detail, .. } => Some((xid, refusal.code, detail)),
+                Out::Answered { xid, result: Err(refusal), detail, .. } => {
+                    Some((xid, refusal.code, detail))
+                }
                 _ => None,
             };
             Admitted {
@@ -194,7 +235,14 @@ mod tests {
     }
 
     fn set(seq: u64, bytes: usize) -> (u64, Write) {
-        (seq, Write::Set { path: "/a".into(), data: Some(vec![seq as u8; bytes].into()), version: -1 })
+        (
+            seq,
+            Write::Set {
+                path: "/a".into(),
+                data: Some(vec![seq as u8; bytes].into()),
+                version: -1,
+            },
+        )
     }
 
     /// Checks that a batch has the same effect as single writes, and returns that effect.
@@ -211,13 +259,20 @@ mod tests {
     #[test]
     fn numbers_in_any_order_are_admitted_as_single_writes_would_be() {
         for combination in 0..6_u64.pow(4) {
-            let writes: Vec<_> = (0..4).map(|place| set(combination / 6_u64.pow(place) % 6 + 1, 3)).collect();
+            let writes: Vec<_> =
+                (0..4).map(|place| set(combination / 6_u64.pow(place) % 6 + 1, 3)).collect();
             let admitted = admitted_alike(|| Node::new(1 << 20), &writes);
             assert!(admitted.unanswered.is_sorted_by(|a, b| a < b), "{admitted:?}");
             assert_eq!(admitted.proposed.len(), admitted.unanswered.len());
         }
-        let admitted = admitted_alike(|| Node::new(1 << 20), &[3, 4, 1, 4, 5, u64::MAX, 0].map(|seq| set(seq, 3)));
-        assert_eq!((codes(&admitted), admitted.unanswered), (vec![(5, Code::OutOfOrder)], vec![0, 1, 3, 4, 5]));
+        let admitted = admitted_alike(
+            || Node::new(1 << 20),
+            &[3, 4, 1, 4, 5, u64::MAX, 0].map(|seq| set(seq, 3)),
+        );
+        assert_eq!(
+            (codes(&admitted), admitted.unanswered),
+            (vec![(5, Code::OutOfOrder)], vec![0, 1, 3, 4, 5])
+        );
     }
 
     #[test]
@@ -225,7 +280,10 @@ mod tests {
         let window = SESSION_WINDOW as u64;
         let writes: Vec<_> = (1..=window + 2).map(|more| set(APPLIED + more, 3)).collect();
         for count in [SESSION_WINDOW, SESSION_WINDOW + 1] {
-            assert_eq!(admitted_alike(|| Node::new(1 << 20), &writes[..count]).proposed.len(), SESSION_WINDOW);
+            assert_eq!(
+                admitted_alike(|| Node::new(1 << 20), &writes[..count]).proposed.len(),
+                SESSION_WINDOW
+            );
         }
         let admitted = admitted_alike(|| Node::new(1 << 20), &writes);
         assert_eq!(codes(&admitted), [(window, Code::Overloaded), (window + 1, Code::OutOfOrder)]);
@@ -236,7 +294,11 @@ mod tests {
 
     #[test]
     fn a_node_without_space_still_admits_the_deletes_of_a_batch() {
-        let writes = [(3, Write::Delete { path: "/a".into(), version: -1 }), set(4, 3), (5, Write::CloseSession)];
+        let writes = [
+            (3, Write::Delete { path: "/a".into(), version: -1 }),
+            set(4, 3),
+            (5, Write::CloseSession),
+        ];
         for (refusal, first_refused) in [
             (Some(Code::DiskLow), (1, Code::DiskLow)),
             (Some(Code::DigestSplit), (0, Code::DigestSplit)),
@@ -255,8 +317,13 @@ mod tests {
     #[test]
     fn answers_in_any_order_free_exactly_what_was_reserved() {
         let sizes = [0, 100, FULL_BYTES, 5, 3 * FULL_BYTES, FULL_BYTES - 200, 300, 1];
-        let writes_from = |first| Vec::from_iter((first..).zip(sizes).map(|(seq, bytes)| set(seq, bytes)));
-        let needed = admitted_alike(|| Node::new(1 << 20), &writes_from(3)).proposed.iter().map(Bytes::len).sum();
+        let writes_from =
+            |first| Vec::from_iter((first..).zip(sizes).map(|(seq, bytes)| set(seq, bytes)));
+        let needed = admitted_alike(|| Node::new(1 << 20), &writes_from(3))
+            .proposed
+            .iter()
+            .map(Bytes::len)
+            .sum();
         let mut node = Node::new(needed);
         assert_eq!(codes(&node.submit_together(&writes_from(3))), []);
         for seq in [6, 10, 3, 4, 9, 5, 8, 7] {

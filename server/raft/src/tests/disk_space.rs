@@ -1,4 +1,5 @@
-//! Tests disks without enough space for a snapshot: the node continues, and takes the snapshot when there is space.
+//! Tests disks without enough space for a snapshot: the node continues, and takes the snapshot when
+//! there is space.
 
 use super::*;
 
@@ -31,7 +32,10 @@ async fn a_snapshot_that_finds_no_room_costs_nothing() {
     // Less than the log's next segment needs.
     leave(&disk, (1 << 20) - 1);
     let refused = node.handle().snapshot_now().await.unwrap_err();
-    assert!(matches!(&refused, Error::Refused(why) if why.contains("no room for a snapshot")), "{refused}");
+    assert!(
+        matches!(&refused, Error::Refused(why) if why.contains("no room for a snapshot")),
+        "{refused}"
+    );
     let last = write(&node, 20..40).await;
     assert!(node.handle().fatal().borrow().is_none() && node.handle().latest_snapshot().is_none());
     let left_behind = disk.list("/data/snapshots".as_ref()).unwrap();
@@ -64,7 +68,9 @@ async fn a_follower_without_room_for_a_snapshot_waits_for_it() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, refused).await.expect("it is offered a snapshot, which counts as needed room");
+    timeout(PATIENCE, refused)
+        .await
+        .expect("it is offered a snapshot, which counts as needed room");
     assert!(second.handle().fatal().borrow().is_none());
     leave(&disks[1], 10 << 20);
     let last = write(&first, 50..55).await;

@@ -1,4 +1,5 @@
-//! Tests the log and the snapshots of a node: purged, damaged, missing, or interrupted while they are sent.
+//! Tests the log and the snapshots of a node: purged, damaged, missing, or interrupted while they
+//! are sent.
 
 use super::*;
 
@@ -81,8 +82,13 @@ async fn a_recording_is_the_longest_row_that_is_still_whole() {
 #[tokio::test]
 async fn the_log_is_purged_under_load_and_nobody_stumbles() {
     let dir = tempfile::tempdir().unwrap();
-    let policy =
-        SnapshotPolicy { entries: 500, bytes: 1 << 20, keep_entries: 100, keep_bytes: 1 << 20, keep_snapshots: 2 };
+    let policy = SnapshotPolicy {
+        entries: 500,
+        bytes: 1 << 20,
+        keep_entries: 100,
+        keep_bytes: 1 << 20,
+        keep_snapshots: 2,
+    };
     let mut nodes = cluster(&World { policy, ..World::real() }, 3, dir.path()).await;
     let first = leader(&nodes).await.id;
     let away = nodes.iter().position(|n| n.id != first).unwrap();
@@ -138,7 +144,8 @@ async fn a_node_whose_snapshots_are_gone_refuses_to_start() {
     write(&nodes[0], 10..11).await;
     nodes[0].stop().await;
     SystemDisk.remove(snapshot.path()).unwrap();
-    let refused = open(nodes[0].options(PeerService::new(Arc::new(Echo), None))).await.err().unwrap();
+    let refused =
+        open(nodes[0].options(PeerService::new(Arc::new(Echo), None))).await.err().unwrap();
     assert!(matches!(refused, OpenError::Damaged(_)), "{refused:?}");
 }
 
@@ -155,7 +162,8 @@ async fn a_log_that_cannot_be_synced_stops_the_node_and_acknowledges_nothing() {
     let mut fatal = node.handle().fatal();
     let outcome = timeout(PATIENCE, node.handle().propose_wait(open_session(9))).await.unwrap();
     assert!(matches!(outcome, Err(Error::Closed(_))), "{outcome:?}");
-    let sentence = timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    let sentence =
+        timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
     assert!(sentence.contains("the log cannot be written"), "{sentence}");
     assert_eq!(*node.handle().applied().borrow(), acknowledged);
 }
@@ -210,7 +218,10 @@ async fn the_place_of_snapshots_survives_a_power_cut() {
         let disk = SimDisk::new(seed);
         disk.create_dir_synced("/data".as_ref()).unwrap();
         let dir: std::path::PathBuf = "/data/snapshots".into();
-        drop(Store::open(Arc::new(disk.clone()), dir.clone(), CLUSTER, 2, &WorkerKind::task()).unwrap());
+        drop(
+            Store::open(Arc::new(disk.clone()), dir.clone(), CLUSTER, 2, &WorkerKind::task())
+                .unwrap(),
+        );
         disk.crash();
         assert!(disk.exists(&dir).unwrap(), "seed {seed}: the log may count on it");
     }

@@ -1,4 +1,5 @@
-//! A clock on tokio's time, which tests can pause and advance. Its wall clock can be wrong, and its rate can drift.
+//! A clock on tokio's time, which tests can pause and advance. Its wall clock can be wrong, and its
+//! rate can drift.
 //!
 //! Guarantees: `boot_ms` never goes back, even if the rate is changed. Not here: sleeping.
 
@@ -40,7 +41,8 @@ impl SimClock {
         }))
     }
 
-    /// Sets the error of the wall clock, in ms; it may jump in either direction at any time. Does not change `boot_ms`.
+    /// Sets the error of the wall clock, in ms; it may jump in either direction at any time. Does
+    /// not change `boot_ms`.
     pub fn set_wall_skew_ms(&self, skew_ms: i64) {
         self.0.lock().skew_ms = skew_ms;
     }

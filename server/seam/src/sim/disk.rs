@@ -1,9 +1,10 @@
 //! A disk in memory with the worst behaviour that POSIX allows.
 //!
-//! Guarantees: written bytes are pending until `sync_data`, names until `sync_dir`; a power cut keeps a seeded subset
-//! of the pending changes, bytes torn at 512, each name separately; after a failed sync the pages count as clean, so
-//! that a later sync succeeds and loses them (fsyncgate); handles and locks end with the process or a power cut. Not
-//! here: time (a lane reads `sync_delay`), permissions, torn renames, realistic performance.
+//! Guarantees: written bytes are pending until `sync_data`, names until `sync_dir`; a power cut
+//! keeps a seeded subset of the pending changes, bytes torn at 512, each name separately; after a
+//! failed sync the pages count as clean, so that a later sync succeeds and loses them (fsyncgate);
+//! handles and locks end with the process or a power cut. Not here: time (a lane reads
+//! `sync_delay`), permissions, torn renames, realistic performance.
 
 use super::SimRandom;
 use super::file::{SimFile, SimLock};
@@ -57,7 +58,11 @@ pub(super) fn eio() -> io::Error {
 
 impl Inner {
     pub(super) fn live(&self, process: Option<u64>) -> io::Result<()> {
-        if self.down || process.is_some_and(|process| process != self.generation) { Err(eio()) } else { Ok(()) }
+        if self.down || process.is_some_and(|process| process != self.generation) {
+            Err(eio())
+        } else {
+            Ok(())
+        }
     }
 
     fn inode(&mut self, path: &Path) -> io::Result<&mut Inode> {
@@ -84,7 +89,10 @@ impl Inner {
     }
 
     pub(super) fn used(&self) -> u64 {
-        self.names.values().map(|n| if let Node::File(id) = n { self.inodes[id].current.len() as u64 } else { 0 }).sum()
+        self.names
+            .values()
+            .map(|n| if let Node::File(id) = n { self.inodes[id].current.len() as u64 } else { 0 })
+            .sum()
     }
 
     /// Frees the files without a name, a pending name or an open handle.
@@ -92,7 +100,9 @@ impl Inner {
         let Inner { inodes, names, durable_names, pending_names, .. } = self;
         let named: BTreeSet<Node> = names.values().chain(durable_names.values()).copied().collect();
         inodes.retain(|id, inode| {
-            inode.handles > 0 || named.contains(&Node::File(*id)) || pending_names.iter().any(|op| op.is_of(*id))
+            inode.handles > 0
+                || named.contains(&Node::File(*id))
+                || pending_names.iter().any(|op| op.is_of(*id))
         });
     }
 
@@ -107,7 +117,8 @@ impl Inner {
                 op.apply(&mut self.durable_names);
             }
         }
-        // If a directory's name is lost, the names in it are lost, too; in sorted paths, parents come first.
+        // If a directory's name is lost, the names in it are lost, too; in sorted paths, parents
+        // come first.
         let mut surviving: BTreeMap<PathBuf, Node> = BTreeMap::new();
         for (path, node) in std::mem::take(&mut self.durable_names) {
             if path.parent().is_none_or(|p| is_root(p) || surviving.get(p) == Some(&Node::Dir)) {
@@ -157,26 +168,28 @@ impl SimDisk {
         SimDisk { inner: Arc::new(Mutex::new(inner)), process: None }
     }
 
-    /// Returns the disk for one process, valid until the next `kill` or `crash`. Give this to the code under test, so
-    /// that leftover tasks of an ended process cannot change the files of the next one.
+    /// Returns the disk for one process, valid until the next `kill` or `crash`. Give this to the
+    /// code under test, so that leftover tasks of an ended process cannot change the files of the
+    /// next one.
     pub fn attach(&self) -> SimDisk {
         SimDisk { inner: self.inner.clone(), process: Some(self.inner.lock().generation) }
     }
 
-    /// Simulates a power cut and a restart: a seeded subset of the pending changes is kept, all handles and locks
-    /// become invalid, and armed faults are removed. The disk can be used at once.
+    /// Simulates a power cut and a restart: a seeded subset of the pending changes is kept, all
+    /// handles and locks become invalid, and armed faults are removed. The disk can be used at
+    /// once.
     pub fn crash(&self) {
         self.inner.lock().lose_power();
     }
 
-    /// Ends the process but not the machine: handles and locks become invalid, armed faults are removed, and no written
-    /// data are lost.
+    /// Ends the process but not the machine: handles and locks become invalid, armed faults are
+    /// removed, and no written data are lost.
     pub fn kill(&self) {
         self.inner.lock().end_process();
     }
 
-    /// Restarts the disk after the crash that `crash_at_sync` has caused, as in `crash`. Otherwise only removes armed
-    /// faults.
+    /// Restarts the disk after the crash that `crash_at_sync` has caused, as in `crash`. Otherwise
+    /// only removes armed faults.
     pub fn restart(&self) {
         let mut inner = self.inner.lock();
         if inner.down {
@@ -186,14 +199,15 @@ impl SimDisk {
         }
     }
 
-    /// Lets the n-th sync from now (1 = the next, files and directories counted) fail with EIO, once. The seed decides
-    /// which of its data are kept, and later syncs succeed anyway.
+    /// Lets the n-th sync from now (1 = the next, files and directories counted) fail with EIO,
+    /// once. The seed decides which of its data are kept, and later syncs succeed anyway.
     pub fn fail_after_syncs(&self, n: u64) {
         let mut inner = self.inner.lock();
         inner.fail_sync = Some(inner.syncs + n);
     }
 
-    /// Lets the n-th write from now (1 = the next) fail with EIO, once, after half of its bytes are written.
+    /// Lets the n-th write from now (1 = the next) fail with EIO, once, after half of its bytes are
+    /// written.
     pub fn fail_after_writes(&self, n: u64) {
         let mut inner = self.inner.lock();
         inner.fail_write = Some(inner.writes + n);
@@ -205,12 +219,14 @@ impl SimDisk {
         inner.crash_sync = Some(inner.syncs + n);
     }
 
-    /// Sets the maximum size of all files together, in bytes; beyond it, writes fail with `StorageFull` (ENOSPC).
+    /// Sets the maximum size of all files together, in bytes; beyond it, writes fail with
+    /// `StorageFull` (ENOSPC).
     pub fn set_capacity(&self, bytes: u64) {
         self.inner.lock().capacity = bytes;
     }
 
-    /// Sets the duration of one sync. [`crate::WorkerKind::Task`] uses it; the disk itself never waits.
+    /// Sets the duration of one sync. [`crate::WorkerKind::Task`] uses it; the disk itself never
+    /// waits.
     pub fn set_sync_delay(&self, delay: Duration) {
         self.inner.lock().sync_delay = delay;
     }
@@ -220,8 +236,8 @@ impl SimDisk {
         self.inner.lock().sync_delay
     }
 
-    /// Sets whether syncs succeed without making anything durable, like a drive that lies about its cache. No log
-    /// survives that; it shows that a simulation detects it.
+    /// Sets whether syncs succeed without making anything durable, like a drive that lies about its
+    /// cache. No log survives that; it shows that a simulation detects it.
     pub fn set_lying(&self, lying: bool) {
         self.inner.lock().lying = lying;
     }
@@ -231,7 +247,8 @@ impl SimDisk {
         self.inner.lock().syncs
     }
 
-    /// Flips one bit of a file, in the page cache and on the disk. Bit 0 is the lowest of the first byte.
+    /// Flips one bit of a file, in the page cache and on the disk. Bit 0 is the lowest of the first
+    /// byte.
     pub fn flip_bit(&self, path: &Path, bit: u64) -> io::Result<()> {
         let mut inner = self.inner.lock();
         let inode = inner.inode(path)?;
@@ -262,15 +279,16 @@ impl SimDisk {
         inner.names.iter().filter_map(file).collect()
     }
 
-    /// Returns a second disk with the same durable content and no pending changes; for trying many kinds of damage on
-    /// the same data.
+    /// Returns a second disk with the same durable content and no pending changes; for trying many
+    /// kinds of damage on the same data.
     pub fn fork(&self, seed: u64) -> SimDisk {
         let fork = SimDisk::new(seed);
         let from = self.inner.lock();
         let mut to = fork.inner.lock();
         for (id, inode) in &from.inodes {
             let bytes = inode.durable.clone();
-            to.inodes.insert(*id, Inode { current: bytes.clone(), durable: bytes, ..Inode::default() });
+            to.inodes
+                .insert(*id, Inode { current: bytes.clone(), durable: bytes, ..Inode::default() });
         }
         to.next_inode = from.next_inode;
         to.names = from.durable_names.clone();
@@ -300,7 +318,8 @@ impl Disk for SimDisk {
             return Err(error(io::ErrorKind::AlreadyExists, "exists", path));
         }
         if !exists && matches!(how, Open::CreateNew | Open::CreateOrOpen) {
-            if path.parent().is_some_and(|p| !is_root(p) && inner.names.get(p) != Some(&Node::Dir)) {
+            if path.parent().is_some_and(|p| !is_root(p) && inner.names.get(p) != Some(&Node::Dir))
+            {
                 return Err(error(io::ErrorKind::NotFound, "no such directory", path));
             }
             let id = inner.next_inode;
@@ -335,7 +354,8 @@ impl Disk for SimDisk {
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         let mut inner = self.inner.lock();
         inner.live(self.process)?;
-        let removed: Vec<PathBuf> = inner.names.keys().filter(|p| p.starts_with(path)).cloned().collect();
+        let removed: Vec<PathBuf> =
+            inner.names.keys().filter(|p| p.starts_with(path)).cloned().collect();
         if removed.is_empty() {
             return Err(error(io::ErrorKind::NotFound, "no such directory", path));
         }

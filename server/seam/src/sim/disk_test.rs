@@ -157,7 +157,11 @@ fn lock_is_exclusive_until_dropped_or_killed() {
     disk.kill();
     let second = disk.lock(path).unwrap();
     drop(first);
-    assert_eq!(disk.lock(path).err().unwrap().kind(), io::ErrorKind::WouldBlock, "a dead guard frees nothing");
+    assert_eq!(
+        disk.lock(path).err().unwrap().kind(),
+        io::ErrorKind::WouldBlock,
+        "a dead guard frees nothing"
+    );
     drop(second);
     disk.lock(path).unwrap();
 }
@@ -184,7 +188,9 @@ fn attached_view_dies_with_its_process() {
     first.open(path, Open::CreateNew).unwrap();
     disk.kill();
     assert!(
-        first.open(path, Open::Read).is_err() && first.remove(path).is_err() && first.sync_dir(Path::new(DIR)).is_err()
+        first.open(path, Open::Read).is_err()
+            && first.remove(path).is_err()
+            && first.sync_dir(Path::new(DIR)).is_err()
     );
     disk.attach().open(path, Open::Read).unwrap();
     disk.open(path, Open::Read).unwrap();

@@ -1,6 +1,7 @@
 //! An open file and a lock of a simulated disk; both become invalid when their process ends.
 //!
-//! Guarantees: writes are pending until `sync_data`; armed faults take effect here. Not here: names.
+//! Guarantees: writes are pending until `sync_data`; armed faults take effect here. Not here:
+//! names.
 
 use super::disk::{Inner, SimDisk, eio};
 use super::platter::{Change, apply};
@@ -72,7 +73,8 @@ impl SimFile {
                 } else {
                     change = Change::SetLen(len);
                 }
-                result = Err(if fails { eio() } else { io::Error::from(io::ErrorKind::StorageFull) });
+                result =
+                    Err(if fails { eio() } else { io::Error::from(io::ErrorKind::StorageFull) });
             }
             let inode = inner.inodes.get_mut(&self.id).expect("checked by with");
             if !matches!(&change, Change::Write(_, data) if data.is_empty()) {

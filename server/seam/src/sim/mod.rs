@@ -1,8 +1,8 @@
-//! The simulated implementations: a seeded generator, clocks on tokio's time, a disk that loses and tears unsynced
-//! data, and a network with latency, partitions and failed hosts.
+//! The simulated implementations: a seeded generator, clocks on tokio's time, a disk that loses and
+//! tears unsynced data, and a network with latency, partitions and failed hosts.
 //!
-//! Guarantees: under a current-thread runtime with paused time, the same seed and the same calls give the same run.
-//! They use no threads, real time, real files or real sockets.
+//! Guarantees: under a current-thread runtime with paused time, the same seed and the same calls
+//! give the same run. They use no threads, real time, real files or real sockets.
 
 mod clock;
 mod disk;
@@ -20,8 +20,8 @@ pub use net::SimNet;
 use crate::Random;
 use parking_lot::Mutex;
 
-/// A seeded generator (splitmix64: Steele, Lea, Flood, "Fast splittable pseudorandom number generators", 2014). Must
-/// not be used for secrets.
+/// A seeded generator (splitmix64: Steele, Lea, Flood, "Fast splittable pseudorandom number
+/// generators", 2014). Must not be used for secrets.
 #[derive(Debug)]
 pub struct SimRandom(Mutex<u64>);
 
@@ -60,9 +60,13 @@ mod tests {
 
     #[test]
     fn sim_random_is_splitmix64_and_repeats() {
-        // The first outputs of splitmix64 for seed 1234567, as published with the reference implementation.
+        // The first outputs of splitmix64 for seed 1234567, as published with the reference
+        // implementation.
         let r = SimRandom::new(1_234_567);
-        assert_eq!([r.next_u64(), r.next_u64()], [6_457_827_717_110_365_317, 3_203_168_211_198_807_973]);
+        assert_eq!(
+            [r.next_u64(), r.next_u64()],
+            [6_457_827_717_110_365_317, 3_203_168_211_198_807_973]
+        );
         let a = SimRandom::new(9);
         let b = SimRandom::new(9);
         assert!((0..1000).all(|_| a.below(7) == b.below(7)));

@@ -1,12 +1,13 @@
 //! [`mutated`]: damages valid bytes, as an attacker or a broken disk could.
 //!
-//! For tests of decoders: each damages a committed corpus of valid inputs many times by seed. The decoder must return
-//! an error or a valid value, but never panic, and never allocate by a wrong length. Not here: knowledge of any format.
+//! For tests of decoders: each damages a committed corpus of valid inputs many times by seed. The
+//! decoder must return an error or a valid value, but never panic, and never allocate by a wrong
+//! length. Not here: knowledge of any format.
 
 use super::SimRandom;
 
-/// Returns a copy with one to four changes: bits flipped, bytes overwritten with extreme values, parts cut out,
-/// doubled, moved or inserted, the end cut off.
+/// Returns a copy with one to four changes: bits flipped, bytes overwritten with extreme values,
+/// parts cut out, doubled, moved or inserted, the end cut off.
 pub fn mutated(bytes: &[u8], random: &SimRandom) -> Vec<u8> {
     let mut out = bytes.to_vec();
     for _ in 0..=random.below(4) {
@@ -23,7 +24,8 @@ pub fn mutated(bytes: &[u8], random: &SimRandom) -> Vec<u8> {
             }
             4 => out.truncate(at),
             5 => {
-                let noise: Vec<u8> = (0..=random.below(8)).map(|_| random.below(256) as u8).collect();
+                let noise: Vec<u8> =
+                    (0..=random.below(8)).map(|_| random.below(256) as u8).collect();
                 out.splice(at..at, noise);
             }
             _ if at < out.len() => out[at] = random.below(256) as u8,

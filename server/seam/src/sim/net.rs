@@ -1,9 +1,11 @@
-//! A network in memory: hosts, listeners, connections with seeded latency, partitions, failed and paused hosts.
+//! A network in memory: hosts, listeners, connections with seeded latency, partitions, failed and
+//! paused hosts.
 //!
-//! Guarantees: if a direction between two hosts is cut, bytes and connects wait until it is healed, as with TCP's
-//! retransmission; connections of a failed host are reset, and its ports refuse; a paused host neither reads nor sends,
-//! while its kernel still accepts connections. Equal seeds and equal calls give equal runs under paused time. Not here:
-//! loss inside a stream, bandwidth, names other than the hosts', deadlines.
+//! Guarantees: if a direction between two hosts is cut, bytes and connects wait until it is healed,
+//! as with TCP's retransmission; connections of a failed host are reset, and its ports refuse; a
+//! paused host neither reads nor sends, while its kernel still accepts connections. Equal seeds and
+//! equal calls give equal runs under paused time. Not here: loss inside a stream, bandwidth, names
+//! other than the hosts', deadlines.
 
 use super::SimRandom;
 use super::pipe::{Pipe, WINDOW};
@@ -42,8 +44,8 @@ struct State {
     /// Directions that are cut: from and to.
     blocked: BTreeSet<(usize, usize)>,
     paused: BTreeSet<usize>,
-    /// By host and port: a serial number that distinguishes later listeners on the same port, and the channel to the
-    /// listener.
+    /// By host and port: a serial number that distinguishes later listeners on the same port, and
+    /// the channel to the listener.
     listeners: BTreeMap<(usize, u16), (u64, Backlog)>,
     next_listener: u64,
     next_port: u16,
@@ -61,7 +63,9 @@ impl State {
 
     fn latency(&self) -> Duration {
         let (min, max) = self.latency;
-        min + Duration::from_nanos(self.random.below((max.saturating_sub(min)).as_nanos() as u64 + 1))
+        min + Duration::from_nanos(
+            self.random.below((max.saturating_sub(min)).as_nanos() as u64 + 1),
+        )
     }
 
     fn is_blocked(&self, from: usize, to: usize) -> bool {
@@ -76,11 +80,14 @@ impl State {
 
 fn parse(addr: &str) -> io::Result<(&str, u16)> {
     let parts = addr.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
-    parts.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, format!("address is not host:port: {addr}")))
+    parts.ok_or_else(|| {
+        io::Error::new(io::ErrorKind::InvalidInput, format!("address is not host:port: {addr}"))
+    })
 }
 
 impl SimNet {
-    /// Creates a network without hosts; latency is 0.2 to 2 ms in each direction (tokio's timers round up to whole ms).
+    /// Creates a network without hosts; latency is 0.2 to 2 ms in each direction (tokio's timers
+    /// round up to whole ms).
     pub fn new(seed: u64) -> SimNet {
         let state = State {
             random: SimRandom::new(seed),
@@ -137,14 +144,18 @@ impl SimNet {
         self.change(|s| s.blocked.clear());
     }
 
-    /// Ends the process on a host: its listeners are closed, and its connections are reset at both ends (a peer behind
-    /// a cut notices it after the heal). New listeners with the same name work at once.
+    /// Ends the process on a host: its listeners are closed, and its connections are reset at both
+    /// ends (a peer behind a cut notices it after the heal). New listeners with the same name work
+    /// at once.
     pub fn kill_host(&self, name: &str) {
         self.change(|s| {
             let id = s.host(name);
             s.listeners.retain(|(host, _), _| *host != id);
             s.paused.remove(&id);
-            s.pipes.values_mut().filter(|p| p.from == id || p.to == id).for_each(|p| p.reset = true);
+            s.pipes
+                .values_mut()
+                .filter(|p| p.from == id || p.to == id)
+                .for_each(|p| p.reset = true);
         });
     }
 
@@ -203,14 +214,23 @@ impl Net for Host {
                 port = state.port();
             }
             if state.listeners.contains_key(&(self.id, port)) {
-                return Err(io::Error::new(io::ErrorKind::AddrInUse, format!("port is taken: {addr}")));
+                return Err(io::Error::new(
+                    io::ErrorKind::AddrInUse,
+                    format!("port is taken: {addr}"),
+                ));
             }
             let (sender, queue) = mpsc::unbounded_channel();
             let serial = state.next_listener;
             state.next_listener += 1;
             state.listeners.insert((self.id, port), (serial, sender));
             let addr = format!("{}:{port}", state.hosts[self.id]);
-            Ok(Box::new(SimListener { net: self.net.clone(), key: (self.id, port), serial, addr, queue }) as _)
+            Ok(Box::new(SimListener {
+                net: self.net.clone(),
+                key: (self.id, port),
+                serial,
+                addr,
+                queue,
+            }) as _)
         })
     }
 
@@ -236,7 +256,8 @@ impl Net for Host {
                     None => Err(remote),
                 };
                 drop(state);
-                // A stream locks the network when it is dropped, so never drop one while the lock is held.
+                // A stream locks the network when it is dropped, so never drop one while the lock
+                // is held.
                 let near = stream(there + 1, there);
                 sent.map(|()| near).map_err(drop)
             };
@@ -244,8 +265,12 @@ impl Net for Host {
             if !self.net.0.state.lock().paused.contains(&to) {
                 self.net.wait_for_delivery(to, self.id).await;
             }
-            connected
-                .map_err(|()| io::Error::new(io::ErrorKind::ConnectionRefused, format!("connection refused: {addr}")))
+            connected.map_err(|()| {
+                io::Error::new(
+                    io::ErrorKind::ConnectionRefused,
+                    format!("connection refused: {addr}"),
+                )
+            })
         })
     }
 }
@@ -299,13 +324,20 @@ struct SimStream {
 }
 
 impl AsyncRead for SimStream {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         loop {
             let now = Instant::now();
             let until = {
                 let mut state = self.net.0.state.lock();
-                let Some(pipe) = state.pipes.get(&self.incoming) else { return Poll::Ready(Ok(())) };
-                let is_blocked = state.is_blocked(pipe.from, pipe.to) || state.paused.contains(&pipe.to);
+                let Some(pipe) = state.pipes.get(&self.incoming) else {
+                    return Poll::Ready(Ok(()));
+                };
+                let is_blocked =
+                    state.is_blocked(pipe.from, pipe.to) || state.paused.contains(&pipe.to);
                 let pipe = state.pipes.get_mut(&self.incoming).expect("found above");
                 if is_blocked {
                     pipe.reader = Some(cx.waker().clone());
@@ -314,7 +346,9 @@ impl AsyncRead for SimStream {
                 if pipe.reset {
                     return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
                 }
-                if pipe.take(now, buf) > 0 || (pipe.chunks.is_empty() && pipe.end.is_some_and(|end| end <= now)) {
+                if pipe.take(now, buf) > 0
+                    || (pipe.chunks.is_empty() && pipe.end.is_some_and(|end| end <= now))
+                {
                     return Poll::Ready(Ok(()));
                 }
                 pipe.reader = Some(cx.waker().clone());
@@ -331,7 +365,11 @@ impl AsyncRead for SimStream {
 }
 
 impl AsyncWrite for SimStream {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let mut state = self.net.0.state.lock();
         let latency = state.latency();
         let Some(pipe) = state.pipes.get(&self.outgoing) else {

@@ -1,13 +1,15 @@
 //! One direction of a simulated connection: bytes with a time of arrival, in order, never lost.
 //!
-//! Guarantees, as with TCP: if the direction is cut, bytes wait and arrive after the heal; the end of the stream comes
-//! after all bytes; a reset is noticed at once, unless the direction is cut. Not here: which directions are cut.
+//! Guarantees, as with TCP: if the direction is cut, bytes wait and arrive after the heal; the end
+//! of the stream comes after all bytes; a reset is noticed at once, unless the direction is cut.
+//! Not here: which directions are cut.
 
 use std::collections::VecDeque;
 use std::task::Waker;
 use tokio::time::Instant;
 
-/// Maximum number of bytes on the way in one direction before the writer has to wait, like the size of socket buffers.
+/// Maximum number of bytes on the way in one direction before the writer has to wait, like the size
+/// of socket buffers.
 pub(super) const WINDOW: usize = 1 << 20;
 
 #[derive(Debug)]

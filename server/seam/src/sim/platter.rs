@@ -1,7 +1,8 @@
-//! The state of one file and one name on a simulated disk: current, durable, and the pending changes between them.
+//! The state of one file and one name on a simulated disk: current, durable, and the pending
+//! changes between them.
 //!
-//! Guarantees: a loss keeps a seeded subset of the pending changes, bytes torn at 512. Not here: faults, handles and
-//! locks, which belong to the disk.
+//! Guarantees: a loss keeps a seeded subset of the pending changes, bytes torn at 512. Not here:
+//! faults, handles and locks, which belong to the disk.
 
 use super::SimRandom;
 use std::collections::BTreeMap;
@@ -15,7 +16,8 @@ pub(super) struct Inode {
     pub(super) current: Vec<u8>,
     pub(super) durable: Vec<u8>,
     pub(super) pending: Vec<Change>,
-    /// Number of open handles, including invalid ones: an unlinked file exists as long as there is one.
+    /// Number of open handles, including invalid ones: an unlinked file exists as long as there is
+    /// one.
     pub(super) handles: u32,
 }
 
@@ -76,7 +78,8 @@ pub(super) fn apply(bytes: &mut Vec<u8>, change: &Change) {
 impl Inode {
     /// Applies a power cut or a failed sync: keeps only a part of the pending changes.
     pub(super) fn lose(&mut self, random: &SimRandom) {
-        // Four ways, so that a few seeds cover the extremes, too: nothing, everything, whole writes, sectors.
+        // Four ways, so that a few seeds cover the extremes, too: nothing, everything, whole
+        // writes, sectors.
         let manner = random.below(4);
         for change in std::mem::take(&mut self.pending) {
             match (manner, &change) {
@@ -88,7 +91,10 @@ impl Inode {
                         let start = at + done as u64;
                         let n = ((SECTOR - start % SECTOR) as usize).min(data.len() - done);
                         if random.below(2) == 0 {
-                            apply(&mut self.durable, &Change::Write(start, data[done..done + n].to_vec()));
+                            apply(
+                                &mut self.durable,
+                                &Change::Write(start, data[done..done + n].to_vec()),
+                            );
                         }
                         done += n;
                     }

@@ -1,7 +1,7 @@
 //! `sim`: simulations from the command line; `cargo xtask sim -- ...` builds and runs it.
 //!
-//! Prints a line per run, and for each violation the sentence, the faults before it and the command that repeats it.
-//! Exit code 1 if there was a violation. `RUST_LOG` shows the logs of the nodes.
+//! Prints a line per run, and for each violation the sentence, the faults before it and the command
+//! that repeats it. Exit code 1 if there was a violation. `RUST_LOG` shows the logs of the nodes.
 //!
 //! There are no parallel runs; start several with different ranges.
 
@@ -19,7 +19,8 @@ struct Args {
     /// A range of seeds, the last one excluded: `0..100`.
     #[arg(long, default_value = "0..8", value_parser = range)]
     seeds: std::ops::Range<u64>,
-    /// Only this mix of faults: none, partition, crash, pause, disk, clock, leader, all. By default the seed chooses.
+    /// Only this mix of faults: none, partition, crash, pause, disk, clock, leader, all. By default
+    /// the seed chooses.
     #[arg(long)]
     mix: Option<Mix>,
     /// Approximate number of operations in one run.
@@ -34,7 +35,8 @@ struct Args {
 }
 
 fn range(text: &str) -> Result<std::ops::Range<u64>, String> {
-    let ends = text.split_once("..").and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
+    let ends =
+        text.split_once("..").and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
     ends.ok_or_else(|| format!("`{text}` is no range of seeds; write 0..100"))
 }
 
@@ -65,7 +67,10 @@ fn main() -> ExitCode {
         );
         if args.twice {
             let again = simulate(&plan).trace;
-            println!("  again: {}", if again == verdict.trace { "the same trace" } else { "ANOTHER trace" });
+            println!(
+                "  again: {}",
+                if again == verdict.trace { "the same trace" } else { "ANOTHER trace" }
+            );
         }
         if args.verbose || !verdict.violations.is_empty() {
             verdict.faults.iter().for_each(|fault| println!("  fault: {fault}"));
@@ -73,7 +78,10 @@ fn main() -> ExitCode {
         if !verdict.violations.is_empty() {
             bad += 1;
             verdict.violations.iter().for_each(|violation| println!("  {violation}"));
-            println!("  replay: cargo xtask sim -- --seed {seed} --mix {} --ops {}", plan.mix, plan.ops);
+            println!(
+                "  replay: cargo xtask sim -- --seed {seed} --mix {} --ops {}",
+                plan.mix, plan.ops
+            );
         }
     }
     println!("{runs} runs, {bad} violated, {:.1} s", begun.elapsed().as_secs_f64());

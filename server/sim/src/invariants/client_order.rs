@@ -1,5 +1,5 @@
-//! One client's operations: writes are applied in the order of the calls; a read shows the client's own earlier writes
-//! and never a state older than one it has seen, on any node and in any session.
+//! One client's operations: writes are applied in the order of the calls; a read shows the client's
+//! own earlier writes and never a state older than one it has seen, on any node and in any session.
 //!
 //! Source: ZooKeeper's "single system image" and FIFO client order; core/client `lib.rs`.
 
@@ -16,7 +16,8 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
     }
     let mut found = Vec::new();
     for (client, records) in clients {
-        // Records are in the order of the calls; answers of parallel operations may come in another.
+        // Records are in the order of the calls; answers of parallel operations may come in
+        // another.
         let mut wrote: BTreeMap<Option<quorate_model::SessionId>, Zxid> = BTreeMap::new();
         let mut ends: Vec<(u64, Zxid, Option<quorate_model::SessionId>)> = Vec::new();
         for record in &records {
@@ -37,7 +38,8 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
             if let Some(seen) = ends.iter().filter(same).map(|end| end.1).max()
                 && zxid < seen
             {
-                found.push(format!("client {client} had seen {seen} and was then served at {zxid}"));
+                found
+                    .push(format!("client {client} had seen {seen} and was then served at {zxid}"));
             }
             if let Outcome::Wrote(..) = record.outcome {
                 wrote.insert(record.session, zxid.max(own));

@@ -1,8 +1,9 @@
-//! A session is not ended while its client may rely on it, and its ephemeral znodes are removed with it.
+//! A session is not ended while its client may rely on it, and its ephemeral znodes are removed
+//! with it.
 //!
-//! Source: rules.md 13 and 15. The client itself reports whether it may rely on its session: connected or suspended,
-//! with time left. That no ephemeral outlives its session is checked in every state of the replayed log, and by
-//! `State::invariants` on every node (`node_state`).
+//! Source: rules.md 13 and 15. The client itself reports whether it may rely on its session:
+//! connected or suspended, with time left. That no ephemeral outlives its session is checked in
+//! every state of the replayed log, and by `State::invariants` on every node (`node_state`).
 
 use crate::oracle::{Replay, Run};
 

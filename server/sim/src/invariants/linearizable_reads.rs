@@ -1,8 +1,8 @@
-//! A linearizable read shows everything that any client had been answered when it was sent: every acknowledged write,
-//! and every state that another linearizable read has shown.
+//! A linearizable read shows everything that any client had been answered when it was sent: every
+//! acknowledged write, and every state that another linearizable read has shown.
 //!
-//! Source: Herlihy and Wing, "Linearizability", 1990; rules.md 14. `recorded_results` checks that the answer is right
-//! for its zxid.
+//! Source: Herlihy and Wing, "Linearizability", 1990; rules.md 14. `recorded_results` checks that
+//! the answer is right for its zxid.
 
 use quorate_model::Zxid;
 
@@ -32,7 +32,9 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
             ended += 1;
         }
         if zxid < greatest {
-            found.push(format!("client {client} read at zxid {zxid} after {greatest} had been returned to a client"));
+            found.push(format!(
+                "client {client} read at zxid {zxid} after {greatest} had been returned to a client"
+            ));
         }
     }
     found

@@ -1,8 +1,9 @@
-//! Leader completeness: an entry that was committed at an index stays there, and the log has no gap.
+//! Leader completeness: an entry that was committed at an index stays there, and the log has no
+//! gap.
 //!
-//! Source: Ongaro, "Consensus: Bridging Theory and Practice", figure 3.2. Entries on a quorum of disks count as
-//! committed; this is checked during the run. `convergence` checks by digest that each node applies this log and no
-//! other.
+//! Source: Ongaro, "Consensus: Bridging Theory and Practice", figure 3.2. Entries on a quorum of
+//! disks count as committed; this is checked during the run. `convergence` checks by digest that
+//! each node applies this log and no other.
 
 use crate::oracle::{Replay, Run};
 

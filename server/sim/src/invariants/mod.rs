@@ -1,7 +1,7 @@
 //! The properties that every run must have: one per file, each with its source; [`ALL`] lists them.
 //!
-//! A property compares the observations with the replayed log, and returns a sentence for each violation, a few at
-//! most. Not here: when the checks run.
+//! A property compares the observations with the replayed log, and returns a sentence for each
+//! violation, a few at most. Not here: when the checks run.
 
 mod acknowledged_once;
 mod client_order;
@@ -45,7 +45,8 @@ pub fn check(run: &Run) -> Vec<String> {
     for (name, property) in ALL {
         let found = property(run, &replay);
         let more = found.len().saturating_sub(SHOWN);
-        violations.extend(found.into_iter().take(SHOWN).map(|sentence| format!("{name}: {sentence}")));
+        violations
+            .extend(found.into_iter().take(SHOWN).map(|sentence| format!("{name}: {sentence}")));
         if more > 0 {
             violations.push(format!("{name}: and {more} more"));
         }

@@ -1,4 +1,5 @@
-//! Every node's state is consistent at the end, and no node stopped or refused to start without a reason.
+//! Every node's state is consistent at the end, and no node stopped or refused to start without a
+//! reason.
 //!
 //! Source: core/tree `State::invariants`; rules.md 2 (only damaged data may be refused).
 

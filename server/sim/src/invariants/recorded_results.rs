@@ -1,5 +1,5 @@
-//! Each acknowledged write has the result that the state machine computes at its position in the log. Each read has the
-//! answer of the state at its zxid.
+//! Each acknowledged write has the result that the state machine computes at its position in the
+//! log. Each read has the answer of the state at its zxid.
 //!
 //! Source: replaying writes in zxid order is linearizability's sequential half, in O(n log n).
 

@@ -59,9 +59,9 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
     }
 }
 
-/// The answer to the first read's barrier is delayed on its way to the follower. Meanwhile a write is committed on
-/// another node, and a second read arrives. The second read must show the write, although the older round finishes
-/// first.
+/// The answer to the first read's barrier is delayed on its way to the follower. Meanwhile a write
+/// is committed on another node, and a second read arrives. The second read must show the write,
+/// although the older round finishes first.
 #[tokio::test(start_paused = true)]
 async fn rule_14_a_read_joins_only_a_round_that_starts_after_it() {
     for seed in 0..10 {
@@ -78,7 +78,8 @@ async fn rule_14_a_read_joins_only_a_round_that_starts_after_it() {
             let reader = reader.clone();
             async move { reader.get("/x").await }
         });
-        // The request reaches the leader, which confirms it with the other follower; only its answer is held back.
+        // The request reaches the leader, which confirms it with the other follower; only its
+        // answer is held back.
         sleep(Duration::from_millis(100)).await;
         writer.set("/x", "new").await.expect("commits with the other follower");
         let second = tokio::spawn({
@@ -88,14 +89,16 @@ async fn rule_14_a_read_joins_only_a_round_that_starts_after_it() {
         sleep(Duration::from_millis(50)).await;
         world.cluster.net.heal_all();
         first.await.expect("runs").expect("is answered");
-        let second = timeout(PATIENCE, second).await.expect("in time").expect("runs").expect("is answered");
+        let second =
+            timeout(PATIENCE, second).await.expect("in time").expect("runs").expect("is answered");
         assert_eq!(second.bytes(), b"new", "seed {seed}");
         end(&world).await;
     }
 }
 
-/// A follower is cut off for longer than a read may wait. Two more reads arrive while its barrier for the first one is
-/// pending, so they share the next round. The older of them gets `NoLeader`; the other has time left, and is answered.
+/// A follower is cut off for longer than a read may wait. Two more reads arrive while its barrier
+/// for the first one is pending, so they share the next round. The older of them gets `NoLeader`;
+/// the other has time left, and is answered.
 #[tokio::test(start_paused = true)]
 async fn a_read_waits_for_its_own_time_not_for_that_of_the_one_before() {
     let world = world(14).await;
@@ -130,7 +133,8 @@ async fn a_read_waits_for_its_own_time_not_for_that_of_the_one_before() {
     end(&world).await;
 }
 
-/// There is a write each millisecond, and it takes several: the log always has entries that are not committed yet.
+/// There is a write each millisecond, and it takes several: the log always has entries that are not
+/// committed yet.
 #[tokio::test(start_paused = true)]
 async fn clients_are_let_in_while_others_write() {
     let world = world(15).await;
@@ -154,8 +158,8 @@ async fn clients_are_let_in_while_others_write() {
     end(&world).await;
 }
 
-/// Both parts of rules.md 13: however the reports of the session's activity are lost, its client must give up the
-/// session before another client sees that its ephemeral znode is gone.
+/// Both parts of rules.md 13: however the reports of the session's activity are lost, its client
+/// must give up the session before another client sees that its ephemeral znode is gone.
 #[tokio::test(start_paused = true)]
 async fn rule_13_the_holder_gives_up_before_the_rival_is_told() {
     for (seed, deposed) in [(1, true), (2, false), (3, true), (4, false)] {
@@ -173,7 +177,8 @@ async fn rule_13_the_holder_gives_up_before_the_rival_is_told() {
         sleep(Duration::from_secs(3)).await;
         assert_eq!(holder.state(), State::Connected, "pings keep it");
         if deposed {
-            // The old leader still receives from its client, but from no other node, and continues to answer.
+            // The old leader still receives from its client, but from no other node, and continues
+            // to answer.
             for peer in [follower, rival] {
                 world.cluster.net.partition(world.cluster.name(leader), world.cluster.name(peer));
             }
@@ -181,16 +186,25 @@ async fn rule_13_the_holder_gives_up_before_the_rival_is_told() {
             // The follower has received the pings and fails before it has relayed them.
             world.cluster.end(follower, End::Kill).await;
         }
-        let item = timeout(PATIENCE, watch.next()).await.expect("in time").expect("goes on").expect("no error");
+        let item = timeout(PATIENCE, watch.next())
+            .await
+            .expect("in time")
+            .expect("goes on")
+            .expect("no error");
         let WatchItem::Event { event, .. } = item else { panic!("a resync") };
         assert_eq!(event.kind, EventKind::Deleted);
-        assert_eq!(holder.state(), State::Lost, "seed {seed}: the rival was told while the holder believed it holds");
+        assert_eq!(
+            holder.state(),
+            State::Lost,
+            "seed {seed}: the rival was told while the holder believed it holds"
+        );
         end(&world).await;
     }
 }
 
-/// A follower receives nothing until only a snapshot can bring it up to date. A write that was committed through it
-/// meanwhile gets the reply that the state recorded, and its watch gets every change, once and in order.
+/// A follower receives nothing until only a snapshot can bring it up to date. A write that was
+/// committed through it meanwhile gets the reply that the state recorded, and its watch gets every
+/// change, once and in order.
 #[tokio::test(start_paused = true)]
 async fn rule_17_a_snapshot_install_loses_nobody() {
     let world = world(7).await;
@@ -199,7 +213,8 @@ async fn rule_17_a_snapshot_install_loses_nobody() {
     let writer = client_of(&world, leader, "writer", Duration::from_secs(120)).await;
     writer.create("/w", "").await.expect("creates");
     let mut watch = cut_off.watch("/w").recursive().await.expect("is armed");
-    // It can still send, but receives nothing: its client's writes are committed without the follower learning of it.
+    // It can still send, but receives nothing: its client's writes are committed without the
+    // follower learning of it.
     for peer in [leader, other] {
         world.cluster.net.partition_one_way(world.cluster.name(peer), world.cluster.name(follower));
     }
@@ -213,21 +228,32 @@ async fn rule_17_a_snapshot_install_loses_nobody() {
     }
     let applied = world.cluster.active(follower).expect("runs").handle.metrics().applied;
     let lead = world.cluster.active(leader).expect("runs");
-    until("the log is purged beyond what the follower has", || lead.handle.metrics().purged > applied).await;
+    until("the log is purged beyond what the follower has", || {
+        lead.handle.metrics().purged > applied
+    })
+    .await;
     world.cluster.net.heal_all();
     for n in 0..count {
-        let item = timeout(PATIENCE, watch.next()).await.expect("in time").expect("goes on").expect("no error");
-        let WatchItem::Event { event, .. } = item else { panic!("a resync, though the history covers it") };
+        let item = timeout(PATIENCE, watch.next())
+            .await
+            .expect("in time")
+            .expect("goes on")
+            .expect("no error");
+        let WatchItem::Event { event, .. } = item else {
+            panic!("a resync, though the history covers it")
+        };
         assert_eq!((event.kind, event.path), (EventKind::Created, format!("/w/{n:04}")));
     }
-    let created = timeout(PATIENCE, pending).await.expect("in time").expect("runs").expect("is answered");
+    let created =
+        timeout(PATIENCE, pending).await.expect("in time").expect("runs").expect("is answered");
     assert_eq!(created.path, "/meanwhile");
     let behind = world.cluster.active(follower).expect("runs").handle.metrics();
     assert!(behind.snapshot > applied, "it came back by a snapshot");
     end(&world).await;
 }
 
-/// Installs the instance `basic`. It is compiled before, in real time: simulated time would advance too far meanwhile.
+/// Installs the instance `basic`. It is compiled before, in real time: simulated time would advance
+/// too far meanwhile.
 async fn basic(world: &World, leader: usize) {
     let host = quorate_node::recipes::engine::host().expect("an engine");
     let admitted = host.admit(BASIC).expect("a recipe");
@@ -239,11 +265,19 @@ async fn basic(world: &World, leader: usize) {
     }
     let admin = world.admin("admin", leader).expect("a node");
     let plugin = admin.install(BASIC).await.expect("it is admitted");
-    admin.activate("basic", PluginId::parse(&plugin.id).expect("a hash"), "").await.expect("all have compiled it");
+    admin
+        .activate("basic", PluginId::parse(&plugin.id).expect("a hash"), "")
+        .await
+        .expect("all have compiled it");
 }
 
 /// Starts a call that parks at a node, and waits until `count` calls are parked.
-async fn park(world: &World, client: &Client, leader: usize, count: u64) -> tokio::task::JoinHandle<Called> {
+async fn park(
+    world: &World,
+    client: &Client,
+    leader: usize,
+    count: u64,
+) -> tokio::task::JoinHandle<Called> {
     let call = client.call("basic", "park", "").timeout(2 * PATIENCE);
     let waiting = tokio::spawn(async move { call.await.expect("is answered") });
     let admin = world.admin("admin", leader).expect("a node");
@@ -255,9 +289,9 @@ async fn park(world: &World, client: &Client, leader: usize, count: u64) -> toki
     waiting
 }
 
-/// Two calls park through a follower. Then it receives nothing while both are answered, until only a snapshot can bring
-/// it up to date. One client moves to another node and gets its answer there; the other stays and gets it after the
-/// snapshot.
+/// Two calls park through a follower. Then it receives nothing while both are answered, until only
+/// a snapshot can bring it up to date. One client moves to another node and gets its answer there;
+/// the other stays and gets it after the snapshot.
 #[tokio::test(start_paused = true)]
 async fn rule_18_a_parked_call_is_answered_after_a_snapshot_install_and_elsewhere() {
     let world = world(18).await;
@@ -279,7 +313,8 @@ async fn rule_18_a_parked_call_is_answered_after_a_snapshot_install_and_elsewher
     for peer in [leader, other] {
         world.cluster.net.partition_one_way(world.cluster.name(peer), world.cluster.name(follower));
     }
-    // The network delivers held data when the direction is open again. These must not contain the answers.
+    // The network delivers held data when the direction is open again. These must not contain the
+    // answers.
     for n in 0..4 {
         writer.create(format!("/unheard-{n}"), "").await.expect("creates");
     }
@@ -293,7 +328,10 @@ async fn rule_18_a_parked_call_is_answered_after_a_snapshot_install_and_elsewher
     let behind = world.cluster.active(follower).expect("runs");
     let applied = behind.handle.metrics().applied;
     let lead = world.cluster.active(leader).expect("runs");
-    until("the log is purged beyond what the follower has", || lead.handle.metrics().purged > applied).await;
+    until("the log is purged beyond what the follower has", || {
+        lead.handle.metrics().purged > applied
+    })
+    .await;
     assert!(!first.is_finished(), "the follower cannot know of it");
     world.cluster.net.partition("moves", world.cluster.name(follower));
     let answer = timeout(PATIENCE, second).await.expect("in time").expect("runs");

@@ -68,14 +68,16 @@ fn promises_hold_under_everything() {
     seeds_of(Mix::All);
 }
 
-/// This seed found that the data directory's own name was never synced, so a power cut could remove a node's identity.
+/// This seed found that the data directory's own name was never synced, so a power cut could remove
+/// a node's identity.
 #[test]
 fn a_power_cut_takes_no_identity() {
     holds(&Plan { mix: Mix::Crash, ..Plan::of(18) });
     holds(&Plan { mix: Mix::Crash, ..Plan::of(26) });
 }
 
-/// This seed found a read barrier that looped for ever, without a pause, on a node whose log had failed.
+/// This seed found a read barrier that looped for ever, without a pause, on a node whose log had
+/// failed.
 #[test]
 fn a_failed_log_ends_the_reads_that_wait() {
     holds(&Plan { mix: Mix::Disk, ..Plan::of(36) });

@@ -1,8 +1,8 @@
 //! The commands of `recipe` for authors: create, build, check, inspect, test and simulate a recipe.
 //!
-//! They work on files and need no cluster. `build` and `test` run the cargo on the search path, in the recipe's folder.
-//! `check`, `inspect` and `sim` use the same host and state machine as nodes. Not here: installing a component (`recipe
-//! install`).
+//! They work on files and need no cluster. `build` and `test` run the cargo on the search path, in
+//! the recipe's folder. `check`, `inspect` and `sim` use the same host and state machine as nodes.
+//! Not here: installing a component (`recipe install`).
 
 use std::{
     fs,
@@ -79,8 +79,8 @@ pub enum Commands {
     },
     /// Run a component in simulated clusters with failures, one for each seed, and check its rules.
     ///
-    /// The rules are in sim.toml in the recipe's folder. A failure is reduced to a smaller one, and printed with the
-    /// flags that repeat it.
+    /// The rules are in sim.toml in the recipe's folder. A failure is reduced to a smaller one, and
+    /// printed with the flags that repeat it.
     ///
     /// Example: quorate recipe sim --seeds 10000
     Sim(SimArgs),
@@ -110,30 +110,39 @@ pub struct SimArgs {
     /// With --seed: number of calls to begin.
     #[arg(long, value_name = "N", requires = "seed", value_parser = clap::value_parser!(u32).range(..=10_000))]
     steps: Option<u32>,
-    /// With --seed: leave out these failures: leaders, connections, clients, pauses, cancels, nodes, lags, snapshots.
+    /// With --seed: leave out these failures: leaders, connections, clients, pauses, cancels,
+    /// nodes, lags, snapshots.
     #[arg(long, value_name = "FAULTS", requires = "seed", value_delimiter = ',')]
     without: Vec<String>,
 }
 
 /// Runs a command for authors.
 ///
-/// Errors: Usage for an invalid name, folder or file; Failed if a tool fails, a component is refused, or a seed fails.
+/// Errors: Usage for an invalid name, folder or file; Failed if a tool fails, a component is
+/// refused, or a seed fails.
 pub fn run(globals: &Globals, command: Commands) -> Outcome {
     match command {
         Commands::New { name } => new(globals, &name),
         Commands::Build { folder } => build(globals, &folder).map(drop),
-        Commands::Check { file } => check(globals, &file.map_or_else(|| component_of(Path::new(".")), Ok)?),
-        Commands::Inspect { file } => inspect(globals, &file.map_or_else(|| component_of(Path::new(".")), Ok)?),
+        Commands::Check { file } => {
+            check(globals, &file.map_or_else(|| component_of(Path::new(".")), Ok)?)
+        }
+        Commands::Inspect { file } => {
+            inspect(globals, &file.map_or_else(|| component_of(Path::new(".")), Ok)?)
+        }
         Commands::Test { folder } => test(globals, &folder),
         Commands::Sim(args) => sim(globals, &args),
     }
 }
 
 fn new(globals: &Globals, name: &str) -> Outcome {
-    let files = quorate_recipe_build::scaffold(name).map_err(|why| Failure::usage(why.to_string()))?;
+    let files =
+        quorate_recipe_build::scaffold(name).map_err(|why| Failure::usage(why.to_string()))?;
     let folder = Path::new(name);
     if folder.exists() {
-        return Err(Failure::usage(format!("{name} is there already; choose another name, or remove it")));
+        return Err(Failure::usage(format!(
+            "{name} is there already; choose another name, or remove it"
+        )));
     }
     for (path, text) in files {
         let path = folder.join(path);
@@ -153,10 +162,14 @@ fn package_of(folder: &Path) -> Outcome<String> {
             path.display()
         ))
     })?;
-    let manifest: toml::Table =
-        toml::from_str(&text).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
-    let name = manifest.get("package").and_then(|package| package.get("name")).and_then(toml::Value::as_str);
-    name.map(str::to_owned).ok_or_else(|| Failure::usage(format!("{}: it names no package", path.display())))
+    let manifest: toml::Table = toml::from_str(&text)
+        .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
+    let name = manifest
+        .get("package")
+        .and_then(|package| package.get("name"))
+        .and_then(toml::Value::as_str);
+    name.map(str::to_owned)
+        .ok_or_else(|| Failure::usage(format!("{}: it names no package", path.display())))
 }
 
 /// Returns the path of the component for the recipe in a folder. It may not exist yet.
@@ -174,19 +187,26 @@ fn cargo(folder: &Path) -> Command {
 }
 
 fn no_cargo(error: &std::io::Error) -> Failure {
-    Failure::failed(format!("cannot start cargo: {error}; a recipe in Rust needs a Rust toolchain, https://rustup.rs"))
+    Failure::failed(format!(
+        "cannot start cargo: {error}; a recipe in Rust needs a Rust toolchain, https://rustup.rs"
+    ))
 }
 
-/// Returns the folder with the compiler's libraries. Runs in the recipe's folder, which may select a toolchain.
+/// Returns the folder with the compiler's libraries. Runs in the recipe's folder, which may select
+/// a toolchain.
 fn libraries(folder: &Path, target: &[&str]) -> Option<PathBuf> {
     let mut rustc = Command::new("rustc");
-    let printed = rustc.args(["--print", "target-libdir"]).args(target).current_dir(folder).output().ok()?;
-    Some(PathBuf::from(String::from_utf8_lossy(&printed.stdout).trim())).filter(|folder| folder.is_dir())
+    let printed =
+        rustc.args(["--print", "target-libdir"]).args(target).current_dir(folder).output().ok()?;
+    Some(PathBuf::from(String::from_utf8_lossy(&printed.stdout).trim()))
+        .filter(|folder| folder.is_dir())
 }
 
-/// Uses the system's linker if the compiler has none of its own, as on Debian, and the user hasn't chosen one.
+/// Uses the system's linker if the compiler has none of its own, as on Debian, and the user hasn't
+/// chosen one.
 fn set_linker(build: &mut Command, folder: &Path) {
-    let own = libraries(folder, &[]).and_then(|libraries| Some(libraries.parent()?.join("bin/rust-lld")));
+    let own =
+        libraries(folder, &[]).and_then(|libraries| Some(libraries.parent()?.join("bin/rust-lld")));
     if std::env::var_os(LINKER).is_none() && !own.is_some_and(|linker| linker.exists()) {
         build.env(LINKER, "wasm-ld");
     }
@@ -202,10 +222,18 @@ fn build(globals: &Globals, folder: &Path) -> Outcome<PathBuf> {
     }
     let mut build = cargo(folder);
     set_linker(&mut build, folder);
-    build.args(["build", "--release", "--lib", "--target", TARGET, "--message-format=json-render-diagnostics"]);
+    build.args([
+        "build",
+        "--release",
+        "--lib",
+        "--target",
+        TARGET,
+        "--message-format=json-render-diagnostics",
+    ]);
     let mut child = build.stdout(Stdio::piped()).spawn().map_err(|error| no_cargo(&error))?;
     let mut module = None;
-    for line in child.stdout.take().into_iter().flat_map(|out| std::io::BufReader::new(out).lines()) {
+    for line in child.stdout.take().into_iter().flat_map(|out| std::io::BufReader::new(out).lines())
+    {
         let Ok(message) = serde_json::from_str::<Value>(&line?) else { continue };
         let files = message["filenames"].as_array().cloned().unwrap_or_default();
         let wasm = files.iter().filter_map(Value::as_str).find(|file| file.ends_with(".wasm"));
@@ -217,8 +245,8 @@ fn build(globals: &Globals, folder: &Path) -> Outcome<PathBuf> {
     let module = module.ok_or_else(|| {
         Failure::failed("cargo made no .wasm: the library wants `crate-type = [\"cdylib\", \"rlib\"]` in Cargo.toml")
     })?;
-    let bytes =
-        quorate_recipe_build::component(&fs::read(&module)?).map_err(|why| Failure::failed(format!("{why:#}")))?;
+    let bytes = quorate_recipe_build::component(&fs::read(&module)?)
+        .map_err(|why| Failure::failed(format!("{why:#}")))?;
     fs::write(&component, &bytes)?;
     globals.output().show(&json!({
         "component": component.display().to_string(),
@@ -230,18 +258,24 @@ fn build(globals: &Globals, folder: &Path) -> Outcome<PathBuf> {
 
 pub(super) fn read(file: &Path) -> Outcome<Vec<u8>> {
     fs::read(file).map_err(|error| {
-        Failure::usage(format!("{}: {error}; name a component, or make it with `quorate recipe build`", file.display()))
+        Failure::usage(format!(
+            "{}: {error}; name a component, or make it with `quorate recipe build`",
+            file.display()
+        ))
     })
 }
 
 pub(super) fn admit(bytes: &[u8]) -> Outcome<Admitted> {
-    let host = Host::new(Arc::new(|_, _, _| {})).map_err(|fault| Failure::failed(fault.to_string()))?;
-    host.admit(bytes).map_err(|refused| Failure::failed(format!("a node would refuse it: {refused}")))
+    let host =
+        Host::new(Arc::new(|_, _, _| {})).map_err(|fault| Failure::failed(fault.to_string()))?;
+    host.admit(bytes)
+        .map_err(|refused| Failure::failed(format!("a node would refuse it: {refused}")))
 }
 
 fn rights(rights: u8) -> String {
     let names = [(1, "read"), (2, "create"), (4, "write"), (8, "delete")];
-    let named: Vec<&str> = names.iter().filter(|(bit, _)| rights & bit != 0).map(|(_, name)| *name).collect();
+    let named: Vec<&str> =
+        names.iter().filter(|(bit, _)| rights & bit != 0).map(|(_, name)| *name).collect();
     named.join(" ")
 }
 
@@ -306,7 +340,8 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
             bytes.len()
         ));
     }
-    let floats = quorate_recipe_build::float_functions(&bytes).map_err(|why| Failure::failed(format!("{why:#}")))?;
+    let floats = quorate_recipe_build::float_functions(&bytes)
+        .map_err(|why| Failure::failed(format!("{why:#}")))?;
     if floats > 0 {
         warnings.push(format!(
             "{floats} functions compute with floats: the same everywhere, but integers say what they round"
@@ -314,16 +349,28 @@ fn check(globals: &Globals, file: &Path) -> Outcome {
     }
     let descriptor = &admitted.descriptor;
     for requirement in &descriptor.wants {
-        warnings.push(format!("it wants @{} ({}): {}", requirement.name, rights(requirement.rights), requirement.doc));
+        warnings.push(format!(
+            "it wants @{} ({}): {}",
+            requirement.name,
+            rights(requirement.rights),
+            requirement.doc
+        ));
     }
     for method in descriptor.methods.iter().filter(|method| method.doc.is_empty()) {
         warnings.push(format!("method {} says nothing of itself", method.name));
     }
     for method in descriptor.methods.iter().filter(|method| method.read_only && method.may_park) {
-        warnings.push(format!("method {} is read-only and cannot wait, but says that it may", method.name));
+        warnings.push(format!(
+            "method {} is read-only and cannot wait, but says that it may",
+            method.name
+        ));
     }
     if descriptor.name != file.file_stem().unwrap_or_default().to_string_lossy() {
-        warnings.push(format!("its file is {}, but it calls itself {}", file.display(), descriptor.name));
+        warnings.push(format!(
+            "its file is {}, but it calls itself {}",
+            file.display(),
+            descriptor.name
+        ));
     }
     let output = globals.output();
     if output.is_json() {
@@ -376,7 +423,10 @@ fn test(globals: &Globals, folder: &Path) -> Outcome {
 fn sim(globals: &Globals, args: &SimArgs) -> Outcome {
     let path = args.folder.join("sim.toml");
     let text = fs::read_to_string(&path).map_err(|error| {
-        Failure::usage(format!("{}: {error}; it says what is simulated, see docs/recipes/simulator.md", path.display()))
+        Failure::usage(format!(
+            "{}: {error}; it says what is simulated, see docs/recipes/simulator.md",
+            path.display()
+        ))
     })?;
     let wrong = |error: quorate_recipe_sim::SimError| Failure::failed(error.to_string());
     let plan = Plan::parse(&text).map_err(wrong)?;
@@ -401,9 +451,13 @@ fn sim(globals: &Globals, args: &SimArgs) -> Outcome {
     let seconds = since.elapsed().as_secs_f64();
     if output.is_json() {
         let cost = costs(&subject.card());
-        return output.show(&json!({"seeds": args.seeds, "calls": calls, "entries": entries, "cost": cost}));
+        return output
+            .show(&json!({"seeds": args.seeds, "calls": calls, "entries": entries, "cost": cost}));
     }
-    output.line(&format!("{} seeds hold: {calls} calls, {entries} entries, {seconds:.1} s", args.seeds))?;
+    output.line(&format!(
+        "{} seeds hold: {calls} calls, {entries} entries, {seconds:.1} s",
+        args.seeds
+    ))?;
     output.line(subject.card().to_string().trim_end())
 }
 
@@ -412,7 +466,8 @@ fn simulate_one(globals: &Globals, subject: &Subject, args: &SimArgs, seed: u64)
     scenario.clients = args.clients.unwrap_or(scenario.clients);
     scenario.steps = args.steps.unwrap_or(scenario.steps);
     for name in &args.without {
-        let known = || Failure::usage(format!("no fault {name:?}; there are {}", Faults::NAMES.join(", ")));
+        let known =
+            || Failure::usage(format!("no fault {name:?}; there are {}", Faults::NAMES.join(", ")));
         *scenario.faults.by_name(name).ok_or_else(known)? = false;
     }
     let run = subject.run(scenario, true);
@@ -422,7 +477,8 @@ fn simulate_one(globals: &Globals, subject: &Subject, args: &SimArgs, seed: u64)
     let output = globals.output();
     if output.is_json() {
         let cost = costs(&subject.card());
-        return output.show(&json!({"digest": run.digest.to_string(), "log": run.trace, "cost": cost}));
+        return output
+            .show(&json!({"digest": run.digest.to_string(), "log": run.trace, "cost": cost}));
     }
     run.trace.iter().try_for_each(|line| output.line(line))?;
     output.line(&format!("holds; digest {}", run.digest))?;

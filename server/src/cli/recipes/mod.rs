@@ -1,6 +1,7 @@
 //! The commands of `recipe`: writing, signing, installing and replaying recipes.
 //!
-//! Not here: the commands that use recipes, such as `lock` (`quorate_cli::recipes`). They are exported here, too.
+//! Not here: the commands that use recipes, such as `lock` (`quorate_cli::recipes`). They are
+//! exported here, too.
 
 pub mod author;
 pub mod recipe;

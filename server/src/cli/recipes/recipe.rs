@@ -1,7 +1,7 @@
 //! `recipe`: manages the components and instances of a cluster.
 //!
-//! A component is identified by the hash of its bytes in the log, or by the first digits of the hash if they are
-//! unique. Not here: building components (`author.rs`).
+//! A component is identified by the hash of its bytes in the log, or by the first digits of the
+//! hash if they are unique. Not here: building components (`author.rs`).
 
 use std::{path::PathBuf, time::Duration};
 
@@ -21,7 +21,8 @@ use serde_json::{Value, json};
 
 use super::sign;
 
-/// Default time limit. Every voter compiles a component before it is activated, which can take long.
+/// Default time limit. Every voter compiles a component before it is activated, which can take
+/// long.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(120);
 
 /// How often to report the progress of a migration.
@@ -48,7 +49,8 @@ pub enum Commands {
         /// Name of the instance.
         instance: String,
     },
-    /// Install a component: check it, and replicate it to all nodes. Installing it again changes nothing.
+    /// Install a component: check it, and replicate it to all nodes. Installing it again changes
+    /// nothing.
     ///
     /// Example: quorate recipe install ./my-recipe.wasm
     Install {
@@ -62,9 +64,11 @@ pub enum Commands {
         #[arg(long, value_name = "FILE")]
         signature: Option<PathBuf>,
     },
-    /// Create an instance of an installed component, or upgrade or downgrade an existing instance to it.
+    /// Create an instance of an installed component, or upgrade or downgrade an existing instance
+    /// to it.
     ///
-    /// Without --component, it is the component with the instance's name that the instance doesn't have yet.
+    /// Without --component, it is the component with the instance's name that the instance doesn't
+    /// have yet.
     ///
     /// Example: quorate recipe activate my-recipe
     Activate {
@@ -133,7 +137,8 @@ pub enum InstanceCommands {
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
     },
-    /// Remove an instance with its znodes. Everything that is held in it is released, and waiting calls are removed.
+    /// Remove an instance with its znodes. Everything that is held in it is released, and waiting
+    /// calls are removed.
     ///
     /// Example: quorate recipe instance rm team-locks
     Rm {
@@ -151,20 +156,30 @@ pub enum InstanceCommands {
 
 /// Runs a command for components and instances.
 ///
-/// Errors: Usage for a file that isn't a component or is refused, with the reason; NotFound; Conflict.
+/// Errors: Usage for a file that isn't a component or is refused, with the reason; NotFound;
+/// Conflict.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     let timeout = globals.timeout.unwrap_or(TIMEOUT_DEFAULT);
-    let admin = with_credentials(globals, Admin::new(&context::endpoints(globals)?)?.timeout(timeout))?;
+    let admin =
+        with_credentials(globals, Admin::new(&context::endpoints(globals)?)?.timeout(timeout))?;
     match command {
         Commands::List { components } => {
             let listed = admin.list_recipes(None).await?;
-            let short = |hash: &str| if output.is_json() { hash.to_owned() } else { shortened(hash).to_owned() };
+            let short = |hash: &str| {
+                if output.is_json() { hash.to_owned() } else { shortened(hash).to_owned() }
+            };
             let rows: Vec<Value> = if components {
                 listed.plugins.iter().map(|plugin| component(plugin, &short)).collect()
             } else {
-                let of = |instance: &Instance| listed.plugins.iter().find(|plugin| plugin.id == instance.plugin);
-                listed.instances.iter().map(|instance| line(instance, of(instance), &short)).collect()
+                let of = |instance: &Instance| {
+                    listed.plugins.iter().find(|plugin| plugin.id == instance.plugin)
+                };
+                listed
+                    .instances
+                    .iter()
+                    .map(|instance| line(instance, of(instance), &short))
+                    .collect()
             };
             output.show(&rows)?;
             let others: Vec<&str> = listed
@@ -182,16 +197,21 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             }
             Ok(())
         }
-        Commands::Describe { instance } | Commands::Instance(InstanceCommands::Describe { instance }) => {
+        Commands::Describe { instance }
+        | Commands::Instance(InstanceCommands::Describe { instance }) => {
             let listed = admin.list_recipes(Some(&instance)).await?;
             let found = listed.instances.iter().find(|found| found.name == instance);
             let found = found.ok_or_else(|| {
-                Failure::new(Exit::NotFound, format!("no recipe instance {instance:?}; see `quorate recipe list`"))
+                Failure::new(
+                    Exit::NotFound,
+                    format!("no recipe instance {instance:?}; see `quorate recipe list`"),
+                )
             })?;
             let plugin = listed.plugins.iter().find(|plugin| plugin.id == found.plugin);
             if output.is_json() {
                 let mut described = instance_json(found);
-                described["component"] = plugin.map(|plugin| component(plugin, &str::to_owned)).unwrap_or_default();
+                described["component"] =
+                    plugin.map(|plugin| component(plugin, &str::to_owned)).unwrap_or_default();
                 described["methods"] = plugin.map(methods).unwrap_or_default().into();
                 return output.show(&described);
             }
@@ -221,13 +241,20 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             };
             let plugin = admin.install_signed(bytes, signature).await?;
             output.show(&component(&plugin, &str::to_owned))?;
-            output.remark(&format!("installed; make an instance of it: quorate recipe activate {}", plugin.name));
+            output.remark(&format!(
+                "installed; make an instance of it: quorate recipe activate {}",
+                plugin.name
+            ));
             Ok(())
         }
         Commands::Activate { instance, component, config } => {
             let config = config.as_deref().map(files::read).transpose()?.unwrap_or_default();
             let listed = admin.list_recipes(None).await?;
-            let current = listed.instances.iter().find(|found| found.name == instance).map(|found| &found.plugin);
+            let current = listed
+                .instances
+                .iter()
+                .find(|found| found.name == instance)
+                .map(|found| &found.plugin);
             let plugin = match component {
                 Some(prefix) => by_prefix(&listed.plugins, &prefix)?,
                 None => by_name(&listed.plugins, &instance, current.map(String::as_str))?,
@@ -239,9 +266,15 @@ pub async fn run(globals: &Globals, command: Commands) -> Outcome {
             let begun = admin.rollback(&instance).await?;
             output.show(&instance_json(&settled(&admin, output, begun).await?))
         }
-        Commands::Suspend { instance } => output.show(&instance_json(&admin.suspend(&instance).await?)),
-        Commands::Resume { instance } => output.show(&instance_json(&admin.resume(&instance).await?)),
-        Commands::Deactivate { instance } => output.show(&instance_json(&admin.deactivate(&instance).await?)),
+        Commands::Suspend { instance } => {
+            output.show(&instance_json(&admin.suspend(&instance).await?))
+        }
+        Commands::Resume { instance } => {
+            output.show(&instance_json(&admin.resume(&instance).await?))
+        }
+        Commands::Deactivate { instance } => {
+            output.show(&instance_json(&admin.deactivate(&instance).await?))
+        }
         Commands::Uninstall { component: prefix } => {
             let plugin = by_prefix(&admin.list_recipes(None).await?.plugins, &prefix)?;
             output.show(&component(&admin.uninstall(plugin).await?, &str::to_owned))
@@ -263,7 +296,10 @@ async fn settled(admin: &Admin, output: Output, begun: Instance) -> Outcome<Inst
     if begun.status != MIGRATING {
         return Ok(begun);
     }
-    output.remark(&format!("{}: its state is being migrated; calls wait, queries are answered", begun.name));
+    output.remark(&format!(
+        "{}: its state is being migrated; calls wait, queries are answered",
+        begun.name
+    ));
     let mut last_shown = tokio::time::Instant::now();
     let ended = admin.migrated(&begun.name, |migration| {
         if last_shown.elapsed() >= PROGRESS_EVERY {
@@ -274,7 +310,10 @@ async fn settled(admin: &Admin, output: Output, begun: Instance) -> Outcome<Inst
     });
     ended.await.map_err(|error| {
         let failure = Failure::from(error);
-        let text = format!("{}; `quorate recipe describe {}` shows how it is now", failure.text, begun.name);
+        let text = format!(
+            "{}; `quorate recipe describe {}` shows how it is now",
+            failure.text, begun.name
+        );
         Failure { text, ..failure }
     })
 }
@@ -294,15 +333,24 @@ fn shipped(name: &str) -> Outcome<Vec<u8>> {
 ///
 /// Errors: Usage if this isn't a hash, or several components match; NotFound.
 fn by_prefix(plugins: &[Plugin], prefix: &str) -> Outcome<PluginId> {
-    if prefix.is_empty() || prefix.len() > 64 || !prefix.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Err(Failure::usage(format!("{prefix:?} is no hash; `quorate recipe list --components` shows them")));
+    if prefix.is_empty()
+        || prefix.len() > 64
+        || !prefix.bytes().all(|byte| byte.is_ascii_hexdigit())
+    {
+        return Err(Failure::usage(format!(
+            "{prefix:?} is no hash; `quorate recipe list --components` shows them"
+        )));
     }
     let prefix = prefix.to_ascii_lowercase();
-    let found: Vec<&Plugin> = plugins.iter().filter(|plugin| plugin.id.starts_with(&prefix)).collect();
+    let found: Vec<&Plugin> =
+        plugins.iter().filter(|plugin| plugin.id.starts_with(&prefix)).collect();
     match found[..] {
         [plugin] => hash(plugin),
         [] => Err(Failure::new(Exit::NotFound, format!("no component {prefix} is installed"))),
-        _ => Err(Failure::usage(format!("{prefix} is the beginning of {} hashes; give more of it", found.len()))),
+        _ => Err(Failure::usage(format!(
+            "{prefix} is the beginning of {} hashes; give more of it",
+            found.len()
+        ))),
     }
 }
 
@@ -311,26 +359,34 @@ fn by_prefix(plugins: &[Plugin], prefix: &str) -> Outcome<PluginId> {
 /// Errors: NotFound if there is none; Usage if there are several.
 fn by_name(plugins: &[Plugin], name: &str, current: Option<&str>) -> Outcome<PluginId> {
     let named: Vec<&Plugin> = plugins.iter().filter(|plugin| plugin.name == name).collect();
-    let fresh: Vec<&Plugin> = named.iter().copied().filter(|plugin| Some(plugin.id.as_str()) != current).collect();
+    let fresh: Vec<&Plugin> =
+        named.iter().copied().filter(|plugin| Some(plugin.id.as_str()) != current).collect();
     match (&fresh[..], &named[..]) {
-        // If the instance already has the only component, activating it again changes nothing and shows the instance.
+        // If the instance already has the only component, activating it again changes nothing and
+        // shows the instance.
         ([], [plugin]) | ([plugin], _) => hash(plugin),
         ([], _) => Err(Failure::new(
             Exit::NotFound,
-            format!("no component of the name {name} is installed; install it, or name one with --component"),
+            format!(
+                "no component of the name {name} is installed; install it, or name one with --component"
+            ),
         )),
         (several, _) => {
             let several: Vec<String> = several
                 .iter()
                 .map(|plugin| format!("{} (version {})", shortened(&plugin.id), plugin.version))
                 .collect();
-            Err(Failure::usage(format!("several components have this name: {}; use --component", several.join(", "))))
+            Err(Failure::usage(format!(
+                "several components have this name: {}; use --component",
+                several.join(", ")
+            )))
         }
     }
 }
 
 fn hash(plugin: &Plugin) -> Outcome<PluginId> {
-    PluginId::parse(&plugin.id).ok_or_else(|| Failure::failed(format!("the server returned no hash: {:?}", plugin.id)))
+    PluginId::parse(&plugin.id)
+        .ok_or_else(|| Failure::failed(format!("the server returned no hash: {:?}", plugin.id)))
 }
 
 fn shortened(hash: &str) -> &str {
@@ -416,11 +472,22 @@ mod tests {
 
     #[test]
     fn an_instance_moves_to_the_component_of_its_name_that_it_has_not() {
-        let plugins = [plugin("a1", "a", "1"), plugin("a2", "a", "2"), plugin("b", "b", "1"), plugin("a3", "a", "3")];
+        let plugins = [
+            plugin("a1", "a", "1"),
+            plugin("a2", "a", "2"),
+            plugin("b", "b", "1"),
+            plugin("a3", "a", "3"),
+        ];
         let failure = by_name(&plugins, "a", None).expect_err("three");
         assert!(failure.text.contains("a20000000000 (version 2)"), "{failure}");
-        assert_eq!(by_name(&plugins[..2], "a", Some(&plugins[0].id)).expect("one").to_string(), plugins[1].id);
-        assert_eq!(by_name(&plugins, "b", Some(&plugins[2].id)).expect("itself").to_string(), plugins[2].id);
+        assert_eq!(
+            by_name(&plugins[..2], "a", Some(&plugins[0].id)).expect("one").to_string(),
+            plugins[1].id
+        );
+        assert_eq!(
+            by_name(&plugins, "b", Some(&plugins[2].id)).expect("itself").to_string(),
+            plugins[2].id
+        );
         assert_eq!(by_name(&plugins, "z", None).expect_err("none").exit, Exit::NotFound);
     }
 }

@@ -1,5 +1,5 @@
-//! `recipe record` and `recipe replay`: record what a cluster has done, and check whether another component would do
-//! the same.
+//! `recipe record` and `recipe replay`: record what a cluster has done, and check whether another
+//! component would do the same.
 //!
 //! Not here: the comparison (`crate::replay`). A replay needs no cluster.
 
@@ -30,7 +30,8 @@ use crate::{
 /// Commands for recordings.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Commands {
-    /// Record the recent work of the cluster: a snapshot, and all later log entries that a node still has.
+    /// Record the recent work of the cluster: a snapshot, and all later log entries that a node
+    /// still has.
     ///
     /// The recording contains all data, including those that ACLs protect.
     ///
@@ -42,7 +43,8 @@ pub enum Commands {
         #[arg(long)]
         force: bool,
     },
-    /// Replay a recording with another component, and show the first log entry with a different result for a client.
+    /// Replay a recording with another component, and show the first log entry with a different
+    /// result for a client.
     ///
     /// Exit code 0: all results are the same; 1: a result differs. This needs no cluster.
     ///
@@ -53,7 +55,8 @@ pub enum Commands {
         /// The component to compare.
         #[arg(long, value_name = "FILE")]
         against: PathBuf,
-        /// The instance that uses this component in the replay; by default the one with the component's name.
+        /// The instance that uses this component in the replay; by default the one with the
+        /// component's name.
         #[arg(long, value_name = "NAME")]
         instance: Option<String>,
     },
@@ -61,12 +64,14 @@ pub enum Commands {
 
 /// Runs a command for recordings.
 ///
-/// Errors: Usage for an invalid file, a component that a node would refuse, or an unknown instance; Conflict if the
-/// file exists; Failed for damage, or if an entry differs.
+/// Errors: Usage for an invalid file, a component that a node would refuse, or an unknown instance;
+/// Conflict if the file exists; Failed for damage, or if an entry differs.
 pub fn run(globals: &Globals, command: Commands) -> Outcome {
     match command {
         Commands::Record { file, force } => block_on(record(globals, &file, force)),
-        Commands::Replay { log, against, instance } => replay(globals, &log, &against, instance.as_deref()),
+        Commands::Replay { log, against, instance } => {
+            replay(globals, &log, &against, instance.as_deref())
+        }
     }
 }
 
@@ -75,7 +80,8 @@ async fn record(globals: &Globals, file: &Path, force: bool) -> Outcome {
     let received = unless_signalled(async {
         let destination = Destination::open(file, force)?;
         let mut admin = admin::connect(globals).await?;
-        let mut chunks = admin.record(v1::RecordRequest {}).await.map_err(admin::refused)?.into_inner();
+        let mut chunks =
+            admin.record(v1::RecordRequest {}).await.map_err(admin::refused)?.into_inner();
         let mut incoming = Incoming::new(destination);
         while let Some(chunk) = chunks.message().await.map_err(admin::refused)? {
             incoming.write_chunk(&bar, chunk.offset, chunk.total, &chunk.data)?;
@@ -93,8 +99,9 @@ async fn record(globals: &Globals, file: &Path, force: bool) -> Outcome {
 }
 
 fn replay(globals: &Globals, log: &Path, against: &Path, instance: Option<&str>) -> Outcome {
-    let component = fs::read(against)
-        .map_err(|error| Failure::usage(format!("{}: {error}; name a component", against.display())))?;
+    let component = fs::read(against).map_err(|error| {
+        Failure::usage(format!("{}: {error}; name a component", against.display()))
+    })?;
     let report = replay::replay(log, &component, instance)?;
     let Report { facts, instance, recorded, against, calls, divergence } = &report;
     let mut json = facts_json(facts);
@@ -114,11 +121,13 @@ fn replay(globals: &Globals, log: &Path, against: &Path, instance: Option<&str>)
         }
     }
     match divergence {
-        Some(Divergence { zxid, what, .. }) => {
-            Err(Failure::failed(format!("{instance} would have answered differently at entry {zxid} ({what})")))
-        }
+        Some(Divergence { zxid, what, .. }) => Err(Failure::failed(format!(
+            "{instance} would have answered differently at entry {zxid} ({what})"
+        ))),
         None if *calls == 0 => {
-            output.remark(&format!("quorate: the recording has no call of {instance}: nothing was compared"));
+            output.remark(&format!(
+                "quorate: the recording has no call of {instance}: nothing was compared"
+            ));
             Ok(())
         }
         None => Ok(()),
@@ -161,14 +170,18 @@ fn to_json(output: &VisibleOutput) -> Value {
             }
             json
         }
-        VisibleOutput::Parked { session, seq } => json!({"told": "parked", "session": id(session.0), "seq": seq}),
+        VisibleOutput::Parked { session, seq } => {
+            json!({"told": "parked", "session": id(session.0), "seq": seq})
+        }
         VisibleOutput::Written { session, seq, text } => {
             json!({"told": "answer", "session": id(session.0), "seq": seq, "reply": text})
         }
         VisibleOutput::Notice { session, payload } => {
             json!({"told": "notice", "session": id(session.0), "payload": payload.as_deref().map(value)})
         }
-        VisibleOutput::Event { path, payload } => json!({"told": "event", "path": path, "payload": value(payload)}),
+        VisibleOutput::Event { path, payload } => {
+            json!({"told": "event", "path": path, "payload": value(payload)})
+        }
         VisibleOutput::Activated(Ok(())) => json!({"told": "activated"}),
         VisibleOutput::Activated(Err(failure)) => {
             json!({"told": "refused", "failure": failure.code.name(), "detail": failure.detail})
@@ -193,7 +206,10 @@ fn diverged(divergence: &Divergence) -> Value {
 fn lines(divergence: &Divergence) -> Vec<String> {
     let Divergence { zxid, what, session, call, recorded, against } = divergence;
     let by = session.map(|session| format!(" of session {session}")).unwrap_or_default();
-    let call = call.as_ref().map(|(method, args)| format!(": {method} {}", value(args))).unwrap_or_default();
+    let call = call
+        .as_ref()
+        .map(|(method, args)| format!(": {method} {}", value(args)))
+        .unwrap_or_default();
     let mut lines = vec![format!("first entry that differs: {zxid}, {what}{by}{call}")];
     for (who, all) in [("recorded", recorded), ("against", against)] {
         lines.extend(all.iter().map(|output| format!("  {who:<9} {}", to_json(output))));

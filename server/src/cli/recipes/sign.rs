@@ -1,6 +1,7 @@
 //! `recipe keygen` and `recipe sign`: create keys, and sign components.
 //!
-//! Not here: the keys that a cluster trusts, which are in the configuration of its nodes (`recipes.trusted_keys`).
+//! Not here: the keys that a cluster trusts, which are in the configuration of its nodes
+//! (`recipes.trusted_keys`).
 
 use std::{
     fs::{self, OpenOptions},
@@ -22,14 +23,16 @@ use super::author;
 /// Commands for keys and signatures.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Commands {
-    /// Create a key for signing components. Writes the private key to a file, and prints the public one.
+    /// Create a key for signing components. Writes the private key to a file, and prints the public
+    /// one.
     ///
     /// Example: quorate recipe keygen team.key
     Keygen {
         /// File for the private key.
         file: PathBuf,
     },
-    /// Check and sign a component. The signature is written to FILE.sig, where `recipe install` finds it.
+    /// Check and sign a component. The signature is written to FILE.sig, where `recipe install`
+    /// finds it.
     ///
     /// Example: quorate recipe sign my-recipe.wasm --key team.key
     Sign {
@@ -43,8 +46,8 @@ pub enum Commands {
 
 /// Runs a command for keys and signatures.
 ///
-/// Errors: Usage for an invalid component or key; Conflict if the key file exists already; Failed for errors of the
-/// file system, or a component that a node would refuse.
+/// Errors: Usage for an invalid component or key; Conflict if the key file exists already; Failed
+/// for errors of the file system, or a component that a node would refuse.
 pub fn run(globals: &Globals, command: Commands) -> Outcome {
     let output = globals.output();
     match command {
@@ -54,7 +57,10 @@ pub fn run(globals: &Globals, command: Commands) -> Outcome {
             let mut out = opened.map_err(|error| match error.kind() {
                 std::io::ErrorKind::AlreadyExists => Failure::new(
                     Exit::Conflict,
-                    format!("{} is there already, and is not overwritten; name another file", file.display()),
+                    format!(
+                        "{} is there already, and is not overwritten; name another file",
+                        file.display()
+                    ),
                 ),
                 _ => Failure::failed(format!("{}: {error}", file.display())),
             })?;
@@ -92,8 +98,8 @@ fn beside(file: &Path) -> PathBuf {
     name.into()
 }
 
-/// Returns the signature to send with a component: from the given file, or from the default path. It is empty if there
-/// is none.
+/// Returns the signature to send with a component: from the given file, or from the default path.
+/// It is empty if there is none.
 ///
 /// Errors: Usage for an invalid file, or a given file that doesn't exist.
 pub(super) fn signature_of(component: &Path, named: Option<&Path>) -> Outcome<Vec<u8>> {
@@ -101,7 +107,9 @@ pub(super) fn signature_of(component: &Path, named: Option<&Path>) -> Outcome<Ve
     let wrong = |why: String| Failure::usage(format!("{}: {why}", file.display()));
     match fs::read_to_string(&file) {
         Ok(text) => Ok(Signature::from_text(&text).map_err(wrong)?.encode()),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound && named.is_none() => Ok(Vec::new()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound && named.is_none() => {
+            Ok(Vec::new())
+        }
         Err(error) => Err(wrong(error.to_string())),
     }
 }

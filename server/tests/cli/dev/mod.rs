@@ -26,42 +26,58 @@ pub struct Dev {
 }
 
 impl Dev {
-    /// Starts a cluster. `recipes`: whether to wait for the standard recipes, whose znodes are then in the tree.
+    /// Starts a cluster. `recipes`: whether to wait for the standard recipes, whose znodes are then
+    /// in the tree.
     pub fn start(data: &Path, flags: &[&str], recipes: bool) -> Self {
         Self::begin(data, flags, |command| {
             command.env("QUORATE_RECIPES__STANDARD", recipes.to_string());
         })
     }
 
-    /// Starts a cluster without the standard recipes, whose nodes accept components that were signed with this key.
+    /// Starts a cluster without the standard recipes, whose nodes accept components that were
+    /// signed with this key.
     pub fn trusting(data: &Path, flags: &[&str], key: &str) -> Self {
         Self::begin(data, flags, |command| {
-            command.env("QUORATE_RECIPES__STANDARD", "false").env("QUORATE_RECIPES__TRUSTED_KEYS", key);
+            command
+                .env("QUORATE_RECIPES__STANDARD", "false")
+                .env("QUORATE_RECIPES__TRUSTED_KEYS", key);
         })
     }
 
     fn begin(data: &Path, flags: &[&str], set: impl FnOnce(&mut Command)) -> Self {
         let mut command = Command::new(BINARY);
         command.args(["dev", "--random-ports", "-o", "json", "--data"]).arg(data).args(flags);
-        // All tests share the compiled recipes: compiling them takes a node longer than everything else.
+        // All tests share the compiled recipes: compiling them takes a node longer than everything
+        // else.
         if std::env::var_os("QUORATE_CACHE_DIR").is_none() {
             command.env("QUORATE_CACHE_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/recipes"));
         }
         set(&mut command);
-        let mut child = command.stdout(Stdio::piped()).stdin(Stdio::null()).spawn().expect("dev starts");
+        let mut child =
+            command.stdout(Stdio::piped()).stdin(Stdio::null()).spawn().expect("dev starts");
         let mut line = String::new();
         let out = child.stdout.take().expect("piped");
         BufReader::new(out).read_line(&mut line).expect("a line");
-        let ready: Value = serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line:?}"));
+        let ready: Value =
+            serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line:?}"));
         let texts = |name: &str| ready[name].as_array().expect("a list").clone();
         let joined = |name: &str| {
-            let all: Vec<String> = texts(name).iter().map(|text| text.as_str().expect("text").into()).collect();
+            let all: Vec<String> =
+                texts(name).iter().map(|text| text.as_str().expect("text").into()).collect();
             all.join(",")
         };
-        let pids =
-            texts("pids").iter().map(|pid| pid.as_i64().and_then(|pid| pid.try_into().ok()).expect("a pid")).collect();
+        let pids = texts("pids")
+            .iter()
+            .map(|pid| pid.as_i64().and_then(|pid| pid.try_into().ok()).expect("a pid"))
+            .collect();
         assert!(ready["data"].is_string());
-        Self { child, endpoints: joined("endpoints"), zookeeper: joined("zookeeper"), pids, data: data.to_owned() }
+        Self {
+            child,
+            endpoints: joined("endpoints"),
+            zookeeper: joined("zookeeper"),
+            pids,
+            data: data.to_owned(),
+        }
     }
 
     pub fn run(&self, arguments: &[&str]) -> Output {
@@ -70,7 +86,11 @@ impl Dev {
 
     pub fn json(&self, arguments: &[&str]) -> Value {
         let output = self.run(&[arguments, &["-o", "json"]].concat());
-        assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{arguments:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         serde_json::from_slice(&output.stdout).expect("JSON")
     }
 
@@ -105,8 +125,8 @@ pub fn quorate(endpoints: &str, arguments: &[&str]) -> Output {
     command.output().expect("the binary runs")
 }
 
-/// Returns a command that runs `quorate` with no signal ignored. `nohup` and background jobs of scripts ignore some, and
-/// `quorate` would keep that.
+/// Returns a command that runs `quorate` with no signal ignored. `nohup` and background jobs of
+/// scripts ignore some, and `quorate` would keep that.
 pub fn with_default_signals() -> Command {
     let mut command = Command::new("env");
     command.args(["--default-signal", BINARY]);

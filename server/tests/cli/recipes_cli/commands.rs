@@ -1,5 +1,6 @@
-//! Tests commands that run while a lock or something similar is held. It is held until the last process of the
-//! command's group has exited, even if processes are stopped, frozen or killed. Signals are passed on to the command.
+//! Tests commands that run while a lock or something similar is held. It is held until the last
+//! process of the command's group has exited, even if processes are stopped, frozen or killed.
+//! Signals are passed on to the command.
 
 use std::{
     fs,
@@ -16,8 +17,8 @@ use crate::{
     support::wait,
 };
 
-/// Returns a shell command that starts a worker in the background and exits. The worker writes its process id to the
-/// file `name`, and runs until the file `<name>.go` exists.
+/// Returns a shell command that starts a worker in the background and exits. The worker writes its
+/// process id to the file `name`, and runs until the file `<name>.go` exists.
 fn leaves_worker(stage: &Stage, name: &str) -> String {
     let file = stage.file(name).display().to_string();
     let go = stage.file(&format!("{name}.go")).display().to_string();
@@ -56,7 +57,11 @@ fn what_is_held_is_held_until_the_whole_process_group_is_gone() {
         assert_eq!(running.code(), Some(0), "{name}: the exit code is that of the first process");
     }
     assert_eq!(stage.code(&["lock", "run", "a", "--timeout", "30s", "--", "true"]), Some(0));
-    assert_eq!(stage.code(&["queue", "take", "jobs", "--timeout", "1s"]), Some(1), "it is acknowledged");
+    assert_eq!(
+        stage.code(&["queue", "take", "jobs", "--timeout", "1s"]),
+        Some(1),
+        "it is acknowledged"
+    );
 }
 
 #[test]
@@ -64,7 +69,10 @@ fn workers_that_do_not_heed_sigterm_are_killed_before_another_holds_the_lock() {
     let stage = Stage::new(&["--nodes", "1"]);
     let run = |key: &str, name: &str| {
         let command = format!("{}; wait", leaves_worker(&stage, name));
-        let running = Running::start(&stage.cluster, &["lock", "run", key, "--ttl", "3s", "--", "sh", "-c", &command]);
+        let running = Running::start(
+            &stage.cluster,
+            &["lock", "run", key, "--ttl", "3s", "--", "sh", "-c", &command],
+        );
         let worker: i32 = stage.written(name).parse().expect("a pid");
         (running, worker)
     };
@@ -79,8 +87,8 @@ fn workers_that_do_not_heed_sigterm_are_killed_before_another_holds_the_lock() {
     stage.cluster.json(&["lock", "break", "a", "--reason", "repair"]);
     wait_for_exit(worker);
     assert_eq!(broken.code(), Some(143));
-    // The connection to the cluster is lost: the worker is killed, although `quorate` can't find out whether the
-    // session has expired.
+    // The connection to the cluster is lost: the worker is killed, although `quorate` can't find
+    // out whether the session has expired.
     let (cut, worker) = run("a", "cut");
     let node = dev::pid(stage.cluster.pids[0]);
     rustix::process::kill_process(node, Signal::STOP).expect("it runs");
@@ -89,29 +97,38 @@ fn workers_that_do_not_heed_sigterm_are_killed_before_another_holds_the_lock() {
     assert_eq!(cut.code(), Some(143));
 }
 
-/// While a machine swaps, or because of a debugger or `kill -STOP`, `quorate` can't check the deadline.
+/// While a machine swaps, or because of a debugger or `kill -STOP`, `quorate` can't check the
+/// deadline.
 #[test]
 fn a_command_is_gone_before_another_holds_the_lock_of_a_frozen_verb() {
     let stage = Stage::new(&["--nodes", "1"]);
     let run = |ttl: &str, command: &str| {
-        Running::start(&stage.cluster, &["lock", "run", "a", "--ttl", ttl, "--", "sh", "-c", command])
+        Running::start(
+            &stage.cluster,
+            &["lock", "run", "a", "--ttl", ttl, "--", "sh", "-c", command],
+        )
     };
     let frozen = run("2s", &stage.command_until_go_file("old"));
     let (_, old) = stage.token_and_pid("old");
     frozen.send(Signal::STOP);
     let next = stage.file("next").display().to_string();
-    let next = run("2s", &format!("if [ -d /proc/{old} ]; then echo both; else echo alone; fi > {next}"));
+    let next =
+        run("2s", &format!("if [ -d /proc/{old} ]; then echo both; else echo alone; fi > {next}"));
     assert_eq!(next.code(), Some(0));
     assert_eq!(stage.text("next"), "alone");
     frozen.send(Signal::CONT);
     assert_eq!(frozen.code(), Some(137));
-    // `quorate` is stopped only for a moment: the command stops and continues together with it. On a busy machine this
-    // may take seconds. The shell must not start a process in the meantime: if one is stopped before it runs its
-    // program, the shell doesn't stop.
+    // `quorate` is stopped only for a moment: the command stops and continues together with it. On
+    // a busy machine this may take seconds. The shell must not start a process in the meantime: if
+    // one is stopped before it runs its program, the shell doesn't stop.
     let token_file = stage.file("short").display().to_string();
     let go = stage.file("short.go").display().to_string();
-    let short =
-        run("1m", &format!("mkfifo {go}; echo $QUORATE_FENCING_TOKEN $$ > {token_file}; read line < {go}; exit 7"));
+    let short = run(
+        "1m",
+        &format!(
+            "mkfifo {go}; echo $QUORATE_FENCING_TOKEN $$ > {token_file}; read line < {go}; exit 7"
+        ),
+    );
     let (_, command) = stage.token_and_pid("short");
     let state = || fs::read_to_string(format!("/proc/{command}/stat")).unwrap_or_default();
     short.send(Signal::STOP);
@@ -124,11 +141,16 @@ fn a_command_is_gone_before_another_holds_the_lock_of_a_frozen_verb() {
 #[test]
 fn the_end_of_the_keeper_is_the_end_of_its_command() {
     let stage = Stage::new(&["--nodes", "1"]);
-    let running =
-        Running::start(&stage.cluster, &["lock", "run", "a", "--", "sh", "-c", &stage.command_until_go_file("x")]);
+    let running = Running::start(
+        &stage.cluster,
+        &["lock", "run", "a", "--", "sh", "-c", &stage.command_until_go_file("x")],
+    );
     let (_, command) = stage.token_and_pid("x");
     let stat = fs::read_to_string(format!("/proc/{command}/stat")).expect("it runs");
-    let keeper = stat.rsplit_once(") ").and_then(|(_, rest)| rest.split(' ').nth(1)?.parse().ok()).expect("a parent");
+    let keeper = stat
+        .rsplit_once(") ")
+        .and_then(|(_, rest)| rest.split(' ').nth(1)?.parse().ok())
+        .expect("a parent");
     rustix::process::kill_process(dev::pid(keeper), Signal::KILL).expect("it runs");
     wait_for_exit(command);
     assert_eq!(running.code(), Some(137));
@@ -178,11 +200,17 @@ fn a_signal_ends_a_verb_that_is_still_connecting() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = silent.local_addr().expect("bound").to_string();
     for (signal, code) in [(Signal::INT, 130), (Signal::TERM, 143)] {
-        for arguments in
-            [&["lock", "run", "a", "--", "true"][..], &["queue", "put", "a", "x"], &["barrier", "pass", "a"]]
-        {
+        for arguments in [
+            &["lock", "run", "a", "--", "true"][..],
+            &["queue", "put", "a", "x"],
+            &["barrier", "pass", "a"],
+        ] {
             let mut command = dev::with_default_signals();
-            let child = command.args(["--endpoints", &address]).args(arguments).stdin(Stdio::null()).spawn();
+            let child = command
+                .args(["--endpoints", &address])
+                .args(arguments)
+                .stdin(Stdio::null())
+                .spawn();
             let running = Running(child.expect("the binary runs"));
             let _connection = silent.accept().expect("the command connects");
             running.send(signal);
@@ -204,33 +232,57 @@ fn a_consumer_goes_on_after_any_exit_code_and_stops_when_it_is_asked_to() {
         "read item; case $item in 255) exit 255;; kill) kill -KILL $$;; esac; \
          trap 'exit 0' TERM; echo > {ready}; while :; do sleep 0.05; done"
     );
-    let consumer = Running::start(&stage.cluster, &["queue", "take", "jobs", "--forever", "--", "sh", "-c", &work]);
+    let consumer = Running::start(
+        &stage.cluster,
+        &["queue", "take", "jobs", "--forever", "--", "sh", "-c", &work],
+    );
     stage.written("ready");
     consumer.send(Signal::TERM);
     assert_eq!(consumer.code(), Some(0));
     let stats = stage.cluster.json(&["queue", "show", "jobs"]);
-    assert_eq!((&stats["dead"], &stats["ready"], &stats["in_flight"]), (&json!(2), &json!(0), &json!(0)), "{stats}");
+    assert_eq!(
+        (&stats["dead"], &stats["ready"], &stats["in_flight"]),
+        (&json!(2), &json!(0), &json!(0)),
+        "{stats}"
+    );
 }
 
 #[test]
 fn a_stopped_consumer_uses_no_attempt_and_a_failed_one_waits_for_the_retry_delay() {
     let stage = Stage::new(&["--nodes", "1"]);
-    let settings =
-        stage.cluster.json(&["queue", "configure", "jobs", "--retry-delay", "10m", "--retry-delay-max", "20m"]);
-    assert_eq!((&settings["retry_delay_ms"], &settings["retry_delay_max_ms"]), (&json!(600_000), &json!(1_200_000)));
+    let settings = stage.cluster.json(&[
+        "queue",
+        "configure",
+        "jobs",
+        "--retry-delay",
+        "10m",
+        "--retry-delay-max",
+        "20m",
+    ]);
+    assert_eq!(
+        (&settings["retry_delay_ms"], &settings["retry_delay_max_ms"]),
+        (&json!(600_000), &json!(1_200_000))
+    );
     stage.cluster.json(&["queue", "put", "jobs", "x"]);
 
     let work = format!("echo > {}; exec sleep 600", stage.file("ready").display());
-    let consumer = Running::start(&stage.cluster, &["queue", "take", "jobs", "--", "sh", "-c", &work]);
+    let consumer =
+        Running::start(&stage.cluster, &["queue", "take", "jobs", "--", "sh", "-c", &work]);
     stage.written("ready");
     consumer.send(Signal::TERM);
     assert_eq!(consumer.code(), Some(143));
 
     let take = ["queue", "take", "jobs", "--timeout", "30s"];
     let exit_with_attempt = ["--", "sh", "-c", "exit $((10 + QUORATE_ITEM_ATTEMPT))"];
-    assert_eq!(stage.code(&[&take[..], &["--retry-after", "0s"], &exit_with_attempt].concat()), Some(11));
+    assert_eq!(
+        stage.code(&[&take[..], &["--retry-after", "0s"], &exit_with_attempt].concat()),
+        Some(11)
+    );
     assert_eq!(stage.code(&[&take[..], &exit_with_attempt].concat()), Some(12));
 
     let stats = stage.cluster.json(&["queue", "show", "jobs"]);
-    assert_eq!((&stats["ready"], &stats["delayed"], &stats["dead_dropped"]), (&json!(0), &json!(1), &json!(0)));
+    assert_eq!(
+        (&stats["ready"], &stats["delayed"], &stats["dead_dropped"]),
+        (&json!(0), &json!(1), &json!(0))
+    );
 }

@@ -1,5 +1,5 @@
-//! Tests commands on a terminal: keys, job control, and which process can read afterwards. An interactive shell runs
-//! under `script`, which provides a terminal.
+//! Tests commands on a terminal: keys, job control, and which process can read afterwards. An
+//! interactive shell runs under `script`, which provides a terminal.
 
 use std::{
     fs,
@@ -29,14 +29,21 @@ struct Shell {
 impl Shell {
     fn start(stage: &Stage) -> Self {
         let mut command = Command::new("script");
-        // With `exec`, bash is the child of `script`, where `lends_terminal` looks for it. Nothing depends on the shell,
-        // the terminal type or the ignored signals of the process that runs the tests.
+        // With `exec`, bash is the child of `script`, where `lends_terminal` looks for it. Nothing
+        // depends on the shell, the terminal type or the ignored signals of the process that runs
+        // the tests.
         let shell = format!("exec env --default-signal PS1='{PROMPT}' bash --norc --noprofile -i");
         command.args(["--quiet", "--flush", "--command", &shell, "/dev/null"]);
         command.env("SHELL", "/bin/sh").env("TERM", "dumb").env("HISTFILE", "");
-        command.env("QUORATE_ENDPOINTS", &stage.cluster.endpoints).env("QUORATE", BINARY).env_remove("QUORATE_AUTH");
-        let mut script =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("`script` of util-linux is there");
+        command
+            .env("QUORATE_ENDPOINTS", &stage.cluster.endpoints)
+            .env("QUORATE", BINARY)
+            .env_remove("QUORATE_AUTH");
+        let mut script = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("`script` of util-linux is there");
         let keyboard = script.stdin.take().expect("piped");
         let mut output = script.stdout.take().expect("piped");
         let screen = Arc::new(Mutex::new(String::new()));
@@ -44,14 +51,20 @@ impl Shell {
         std::thread::spawn(move || {
             let mut buffer = [0; 4096];
             while let Ok(length @ 1..) = output.read(&mut buffer) {
-                written_screen.lock().expect("whole").push_str(&String::from_utf8_lossy(&buffer[..length]));
+                written_screen
+                    .lock()
+                    .expect("whole")
+                    .push_str(&String::from_utf8_lossy(&buffer[..length]));
             }
         });
         Self { script, keyboard, screen }
     }
 
     fn press(&mut self, keys: &str) {
-        self.keyboard.write_all(keys.as_bytes()).and_then(|()| self.keyboard.flush()).expect("the shell runs");
+        self.keyboard
+            .write_all(keys.as_bytes())
+            .and_then(|()| self.keyboard.flush())
+            .expect("the shell runs");
     }
 
     /// Types a line for the program that is reading from the terminal.
@@ -59,8 +72,9 @@ impl Shell {
         self.press(&format!("{line}\n"));
     }
 
-    /// Types a command after the shell has shown its prompt, because keys can be lost while the shell takes back the
-    /// terminal. The line itself must not contain the text that the command prints, since the terminal shows both.
+    /// Types a command after the shell has shown its prompt, because keys can be lost while the
+    /// shell takes back the terminal. The line itself must not contain the text that the command
+    /// prints, since the terminal shows both.
     fn command(&mut self, line: &str) {
         self.shows(PROMPT);
         self.answer(line);
@@ -75,17 +89,24 @@ impl Shell {
         };
         let deadline = Instant::now() + PATIENCE;
         while !is_shown() {
-            assert!(Instant::now() < deadline, "{text:?} is not shown: {:?}", self.screen.lock().expect("whole"));
+            assert!(
+                Instant::now() < deadline,
+                "{text:?} is not shown: {:?}",
+                self.screen.lock().expect("whole")
+            );
             std::thread::sleep(std::time::Duration::from_millis(10));
         }
     }
 
-    /// Waits until a job is in the foreground. The shell shows the job's command earlier, and a key would be lost then.
+    /// Waits until a job is in the foreground. The shell shows the job's command earlier, and a key
+    /// would be lost then.
     fn lends_terminal(&self) {
         let script = self.script.id();
-        let shell = fs::read_to_string(format!("/proc/{script}/task/{script}/children")).expect("it runs");
+        let shell =
+            fs::read_to_string(format!("/proc/{script}/task/{script}/children")).expect("it runs");
         wait("a job has the terminal", || {
-            let stat = fs::read_to_string(format!("/proc/{}/stat", shell.trim())).expect("the shell runs");
+            let stat =
+                fs::read_to_string(format!("/proc/{}/stat", shell.trim())).expect("the shell runs");
             assert!(stat.contains("(bash)"), "the child of `script` is not the shell: {stat}");
             let fields: Vec<_> = stat.rsplit(") ").next().expect("a name").split(' ').collect();
             // The process group of the shell, and the one in the foreground.
@@ -101,8 +122,8 @@ impl Drop for Shell {
     }
 }
 
-/// Returns a command that prints a text and then waits. `echo` followed by `sleep` has a race: if SIGINT arrives while
-/// `sh` is starting `sleep`, `sh` handles it only after `sleep` has ended.
+/// Returns a command that prints a text and then waits. `echo` followed by `sleep` has a race: if
+/// SIGINT arrives while `sh` is starting `sleep`, `sh` handles it only after `sleep` has ended.
 fn print_and_wait(stage: &Stage, text: &str) -> String {
     let file = stage.file("printed");
     fs::write(&file, format!("{text}\n")).expect("writable");
@@ -115,7 +136,10 @@ fn ctrl_z_stops_the_job_and_fg_continues_it() {
     let mut shell = Shell::start(&stage);
     // Once alone, and once with input from a pipe.
     for prefix in ["", "echo | "] {
-        shell.command(&format!("{prefix}$QUORATE lock run a -- {}", print_and_wait(&stage, "ready")));
+        shell.command(&format!(
+            "{prefix}$QUORATE lock run a -- {}",
+            print_and_wait(&stage, "ready")
+        ));
         shell.shows("ready");
         shell.press(CTRL_Z);
         shell.shows("Stopped");
@@ -127,11 +151,13 @@ fn ctrl_z_stops_the_job_and_fg_continues_it() {
         shell.command("echo code=$?");
         shell.shows("code=130");
     }
-    // The job is stopped for longer than its session timeout. Its command must be killed before another client gets the
-    // lock.
+    // The job is stopped for longer than its session timeout. Its command must be killed before
+    // another client gets the lock.
     let pid = stage.file("pid").display().to_string();
     let next = stage.file("next").display().to_string();
-    shell.command(&format!("$QUORATE lock run a --ttl 2s -- sh -c 'echo $$ > {pid}; exec sleep 600'"));
+    shell.command(&format!(
+        "$QUORATE lock run a --ttl 2s -- sh -c 'echo $$ > {pid}; exec sleep 600'"
+    ));
     let command: i32 = stage.written("pid").parse().expect("a pid");
     shell.press(CTRL_Z);
     shell.shows("Stopped");
@@ -153,12 +179,17 @@ fn a_script_can_ask_and_be_interrupted_after_a_command() {
         format!("sh {}", stage.file(name).display())
     };
     let mut shell = Shell::start(&stage);
-    shell.command(&script("ask", "$QUORATE lock run a -- true\nprintf 'go on? '; read x; echo \"answer: $x\"\n"));
+    shell.command(&script(
+        "ask",
+        "$QUORATE lock run a -- true\nprintf 'go on? '; read x; echo \"answer: $x\"\n",
+    ));
     shell.shows("go on? ");
     shell.answer("yes");
     shell.shows("answer: yes");
-    // The shell also gets the terminal back after a command that can't be executed, or that was killed.
-    let killed = "$QUORATE lock run a -- /no/such/command\n$QUORATE lock run a -- sh -c 'kill -9 $$'\n";
+    // The shell also gets the terminal back after a command that can't be executed, or that was
+    // killed.
+    let killed =
+        "$QUORATE lock run a -- /no/such/command\n$QUORATE lock run a -- sh -c 'kill -9 $$'\n";
     let waiting = print_and_wait(&stage, "waiting");
     shell.command(&script("interrupt", &format!("{killed}{waiting}; echo not interrupted\n")));
     shell.shows("waiting");
@@ -175,7 +206,10 @@ fn a_command_and_its_neighbours_can_read_from_the_terminal() {
     // Alone, in a script, and with input from a pipe.
     for line in [
         format!("$QUORATE lock run a -- {asks}"),
-        format!("sh -c \"\\$QUORATE lock run a -- {}; true\"", asks.replace('"', "\\\"").replace('$', "\\$")),
+        format!(
+            "sh -c \"\\$QUORATE lock run a -- {}; true\"",
+            asks.replace('"', "\\\"").replace('$', "\\$")
+        ),
         format!("echo | $QUORATE lock run a -- {}", asks.replace("read x", "read x < /dev/tty")),
     ] {
         shell.command(&line);
@@ -184,15 +218,18 @@ fn a_command_and_its_neighbours_can_read_from_the_terminal() {
         shell.shows("hello ann");
     }
     // A pager that reads keys while the command runs.
-    let pager =
-        "sh -c 'read line; printf \"$line\"\"? \"; read x < /dev/tty; echo \"pager: $x\"; kill $(cat $PID_FILE)'";
+    let pager = "sh -c 'read line; printf \"$line\"\"? \"; read x < /dev/tty; echo \"pager: $x\"; kill $(cat $PID_FILE)'";
     let pid = stage.file("pid").display().to_string();
     shell.command(&format!("export PID_FILE={pid}"));
-    shell.command(&format!("$QUORATE lock run a -- sh -c 'echo $$ > {pid}; echo more; exec sleep 600' | {pager}"));
+    shell.command(&format!(
+        "$QUORATE lock run a -- sh -c 'echo $$ > {pid}; echo more; exec sleep 600' | {pager}"
+    ));
     shell.shows("more? ");
     shell.answer("q");
     shell.shows("pager: q");
     shell.command("echo pro''mpt");
     shell.shows("prompt");
-    wait("the lock is free", || stage.cluster.json(&["lock", "show", "a"]) == serde_json::json!([]));
+    wait("the lock is free", || {
+        stage.cluster.json(&["lock", "show", "a"]) == serde_json::json!([])
+    });
 }

@@ -1,5 +1,5 @@
-//! Tests values that pass through recipes: the command line and the Rust client return them byte for byte, and programs
-//! that work with JSON get and put the same values as before.
+//! Tests values that pass through recipes: the command line and the Rust client return them byte
+//! for byte, and programs that work with JSON get and put the same values as before.
 
 use std::{
     io::Write,
@@ -38,7 +38,8 @@ const TEXTS: &[&str] = &[
 fn run_with(stage: &Stage, arguments: &[&str], input: &[u8]) -> Output {
     let mut command = Command::new(BINARY);
     command.args(["--endpoints", &stage.cluster.endpoints]).args(arguments);
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the binary runs");
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the binary runs");
     child.stdin.take().expect("piped").write_all(input).expect("it reads");
     let output = child.wait_with_output().expect("ours");
     assert!(output.status.success(), "{arguments:?}");
@@ -55,8 +56,16 @@ fn what_is_put_comes_back_byte_for_byte() {
         let output = stage.cluster.run(&["queue", "take", "jobs", "--timeout", "30s", "--", "cat"]);
         assert_eq!(output.stdout, value, "{what}: a command's input");
         run_with(&stage, &["counter", "value", "set", "v", "-"], value);
-        assert_eq!(stage.cluster.run(&["counter", "value", "get", "v", "--raw"]).stdout, value, "{what}");
-        assert_eq!(stage.cluster.run(&["counter", "value", "get", "v"]).stdout, [value, b"\n"].concat(), "{what}");
+        assert_eq!(
+            stage.cluster.run(&["counter", "value", "get", "v", "--raw"]).stdout,
+            value,
+            "{what}"
+        );
+        assert_eq!(
+            stage.cluster.run(&["counter", "value", "get", "v"]).stdout,
+            [value, b"\n"].concat(),
+            "{what}"
+        );
     }
     // As an argument, and printed again.
     for text in TEXTS {
@@ -73,14 +82,18 @@ fn metadata_and_reasons_are_shown_as_they_were_given() {
     let object = r#"{"b": 1.10, "a": 2}"#;
     for (command, meta) in [("lock", version), ("semaphore", object)] {
         let flags =
-            ["run", "a", "--meta", meta, "--", "sh", "-c", &stage.command_until_go_file(command)].map(str::to_owned);
+            ["run", "a", "--meta", meta, "--", "sh", "-c", &stage.command_until_go_file(command)]
+                .map(str::to_owned);
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
         let running = Running::start(&stage.cluster, &[&[command][..], &flags].concat());
         stage.written(command);
-        let text = String::from_utf8(stage.cluster.run(&[command, "show", "a"]).stdout).expect("text");
+        let text =
+            String::from_utf8(stage.cluster.run(&[command, "show", "a"]).stdout).expect("text");
         assert!(text.contains(meta), "{text}");
         // Programs get JSON with all digits.
-        let json = String::from_utf8(stage.cluster.run(&[command, "show", "a", "-o", "json"]).stdout).expect("text");
+        let json =
+            String::from_utf8(stage.cluster.run(&[command, "show", "a", "-o", "json"]).stdout)
+                .expect("text");
         let expected = if command == "lock" { version } else { r#"{"a":2,"b":1.10}"# };
         assert!(json.contains(&format!("\"meta\":{expected}")), "{json}");
         assert!(serde_json::from_str::<Value>(&json).is_ok());
@@ -95,7 +108,8 @@ fn json_is_json_for_those_who_ask_for_it() {
     assert!(stage.refused(2, &["queue", "put", "jobs", "--json", "{"]).contains("not JSON"));
     let take = |put: &[&str], flags: &[&str]| {
         stage.cluster.json(&[&["queue", "put", "jobs"], put].concat());
-        let output = stage.cluster.run(&[&["queue", "take", "jobs", "--timeout", "30s"], flags].concat());
+        let output =
+            stage.cluster.run(&[&["queue", "take", "jobs", "--timeout", "30s"], flags].concat());
         String::from_utf8(output.stdout).expect("text")
     };
     assert_eq!(take(&["--json", r#"{ "b": 1.10, "a": "x" }"#], &[]), "{\"a\":\"x\",\"b\":1.10}\n");
@@ -111,7 +125,8 @@ async fn programs_get_the_json_that_they_and_the_command_line_put() {
     let client = Client::connect(&stage.cluster.endpoints).await.expect("it answers");
     let queue = client.queue("jobs");
     for text in TEXTS {
-        // A value from the command line: programs get its meaning as JSON, and the bytes are unchanged.
+        // A value from the command line: programs get its meaning as JSON, and the bytes are
+        // unchanged.
         stage.cluster.json(&["queue", "put", "jobs", text]);
         let job = queue.take().await.expect("an item");
         let meaning = serde_json::from_str(text).unwrap_or(Value::Null);

@@ -1,4 +1,5 @@
-//! Opens what both earlier releases have left in `../shared/released`, and compares it with their `expected.json`.
+//! Opens what both earlier releases have left in `../shared/released`, and compares it with their
+//! `expected.json`.
 
 use std::{fs, process::Command};
 
@@ -28,7 +29,8 @@ async fn open_all_files(release: &str) {
     replay_recording(release);
 }
 
-/// Returns the expected znodes, except the one with the node's addresses, which differ at each start.
+/// Returns the expected znodes, except the one with the node's addresses, which differ at each
+/// start.
 fn znodes(expected: &Value) -> impl Iterator<Item = (&str, &Value)> {
     let znodes = expected["znodes"].as_array().expect("a list");
     assert!(znodes.len() > 700);
@@ -53,7 +55,9 @@ fn has_all_of(now: &Value, was: &Value) -> bool {
 async fn open_data_directory(release: &str, expected: &Value) {
     let dir = tempfile::tempdir().expect("a folder");
     let packed = fs::File::open(shared_file(release, "data-node1.tar.zst")).expect("a file");
-    tar::Archive::new(zstd::Decoder::new(packed).expect("compressed")).unpack(dir.path()).expect("an archive");
+    tar::Archive::new(zstd::Decoder::new(packed).expect("compressed"))
+        .unpack(dir.path())
+        .expect("an archive");
     let data = dir.path().join("node-1");
     let node = Serve::start(&data, "true", &[]);
 
@@ -70,11 +74,18 @@ async fn open_data_directory(release: &str, expected: &Value) {
 
     // Only 05db317 has stored its commands. Those of 0e1b707 run on the data in the repository.
     for (name, arguments) in expected["commands"].as_object().into_iter().flatten() {
-        let mut arguments: Vec<&str> = arguments.as_array().expect("a list").iter().filter_map(Value::as_str).collect();
-        arguments.extend(["-o", "json", "--auth", expected["auth"].as_str().expect("a credential")]);
+        let mut arguments: Vec<&str> =
+            arguments.as_array().expect("a list").iter().filter_map(Value::as_str).collect();
+        arguments.extend([
+            "-o",
+            "json",
+            "--auth",
+            expected["auth"].as_str().expect("a credential"),
+        ]);
 
         let output = node.run(&arguments);
-        let now: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{name}: {output:?}"));
+        let now: Value =
+            serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{name}: {output:?}"));
         let was = &expected["shown"][name];
         assert!(has_all_of(&now, was), "`{name}` shows {now}, and showed {was}");
     }
@@ -84,14 +95,19 @@ async fn restore_backup(release: &str, expected: &Value) {
     let dir = tempfile::tempdir().expect("a folder");
     let data = dir.path().join("data");
     let mut restore = Command::new(BINARY);
-    restore.args(["snapshot", "restore"]).arg(shared_file(release, "backup.qs")).arg("--data").arg(&data);
+    restore
+        .args(["snapshot", "restore"])
+        .arg(shared_file(release, "backup.qs"))
+        .arg("--data")
+        .arg(&data);
     let restored = restore.output().expect("the binary runs");
     assert!(restored.status.success(), "{restored:?}");
 
     let _node = Serve::start(&data, "true", &[]);
     let client = operator(&data).await;
     for (path, was) in znodes(expected) {
-        // A restore ends all sessions, which deletes their ephemeral znodes and what they held of recipes.
+        // A restore ends all sessions, which deletes their ephemeral znodes and what they held of
+        // recipes.
         if was["ephemeral_owner"] == "0" && !path.starts_with("/quorate") && path != "/kinds" {
             assert_eq!(znode(&client, path).await.as_ref(), Some(was), "{path}");
         }

@@ -1,4 +1,5 @@
-//! Runs a node in a separate process with `quorate serve`. A shell starts it and can limit its resources first.
+//! Runs a node in a separate process with `quorate serve`. A shell starts it and can limit its
+//! resources first.
 
 #![allow(unreachable_pub)] // a module of tests: no crate is above it
 
@@ -29,23 +30,28 @@ pub struct Serve {
 }
 
 impl Serve {
-    /// Starts a node on ports that the system chooses. `limits` is shell code that runs first in the node's process,
-    /// such as `ulimit -n 1024`.
+    /// Starts a node on ports that the system chooses. `limits` is shell code that runs first in
+    /// the node's process, such as `ulimit -n 1024`.
     pub fn start(data: &Path, limits: &str, flags: &[&str]) -> Self {
         let mut command = Command::new("sh");
-        command.args(["-c", &format!("{limits} && exec \"$0\" \"$@\""), BINARY, "serve", "--data"]).arg(data);
+        command
+            .args(["-c", &format!("{limits} && exec \"$0\" \"$@\""), BINARY, "serve", "--data"])
+            .arg(data);
         for key in ["listen.client", "listen.peer", "listen.zookeeper", "listen.http"] {
             command.args(["--set", &format!("{key}=127.0.0.1:0")]);
         }
         command.args(["--set", "log.format=json"]).args(flags);
         command.env("QUORATE_RECIPES__STANDARD", "false");
-        let mut child = command.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().expect("there is a shell");
+        let mut child =
+            command.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().expect("there is a shell");
         let lines = BufReader::new(child.stderr.take().expect("piped")).lines();
         let log = Arc::new(Mutex::new(Vec::new()));
         let lines_of_thread = log.clone();
         // Reads until the node exits. If its log weren't read, the node would block.
         thread::spawn(move || {
-            lines.map_while(Result::ok).for_each(|line| lines_of_thread.lock().expect("no panic").push(line))
+            lines
+                .map_while(Result::ok)
+                .for_each(|line| lines_of_thread.lock().expect("no panic").push(line))
         });
         let mut node = Self {
             child,
@@ -66,10 +72,15 @@ impl Serve {
     pub fn wait_for(&mut self, message: &str) -> Value {
         let deadline = Instant::now() + PATIENCE;
         loop {
-            if let Some(event) = self.events().into_iter().find(|event| event["message"] == message) {
+            if let Some(event) = self.events().into_iter().find(|event| event["message"] == message)
+            {
                 return event;
             }
-            assert!(self.is_running() && Instant::now() < deadline, "no {message:?}: {:#?}", self.log());
+            assert!(
+                self.is_running() && Instant::now() < deadline,
+                "no {message:?}: {:#?}",
+                self.log()
+            );
             thread::sleep(Duration::from_millis(10));
         }
     }
@@ -89,8 +100,10 @@ impl Serve {
 
     /// Returns the resident memory, in bytes.
     pub fn resident_bytes(&self) -> u64 {
-        let text = std::fs::read_to_string(format!("/proc/{}/statm", self.child.id())).expect("it runs");
-        let pages: u64 = text.split(' ').nth(1).and_then(|pages| pages.parse().ok()).expect("a number");
+        let text =
+            std::fs::read_to_string(format!("/proc/{}/statm", self.child.id())).expect("it runs");
+        let pages: u64 =
+            text.split(' ').nth(1).and_then(|pages| pages.parse().ok()).expect("a number");
         pages * rustix::param::page_size() as u64
     }
 
@@ -102,7 +115,11 @@ impl Serve {
 
     pub fn succeeds(&self, arguments: &[&str]) {
         let output = self.run(arguments);
-        assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{arguments:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
     }
 }
 

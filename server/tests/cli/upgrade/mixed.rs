@@ -1,5 +1,5 @@
-//! Every command of this version in a cluster whose other nodes run a released one. A command may be refused, but it
-//! must get an answer, and no node may stop.
+//! Every command of this version in a cluster whose other nodes run a released one. A command may
+//! be refused, but it must get an answer, and no node may stop.
 
 use std::{
     collections::BTreeSet,
@@ -17,7 +17,8 @@ use tokio::time::{Instant, sleep};
 use super::{NEW, unpack};
 use crate::support::PATIENCE;
 
-/// The commands that use a cluster and end by themselves, in an order in which most of them succeed.
+/// The commands that use a cluster and end by themselves, in an order in which most of them
+/// succeed.
 const COMMANDS: &str = include_str!("commands.txt");
 
 /// Commands that follow changes until they are stopped.
@@ -64,13 +65,17 @@ fn leaves(command: &clap::Command, typed: &str) -> Vec<String> {
         return vec![typed.trim().to_owned()];
     }
     let visible = command.get_subcommands().filter(|command| !command.is_hide_set());
-    visible.flat_map(|command| leaves(command, &format!("{typed} {}", command.get_name()))).collect()
+    visible
+        .flat_map(|command| leaves(command, &format!("{typed} {}", command.get_name())))
+        .collect()
 }
 
 #[test]
 fn every_command_is_tried_or_needs_no_cluster() {
     let lines: BTreeSet<&str> = COMMANDS.lines().chain(FOLLOWERS).chain(LOCAL).collect();
-    let is_listed = |name: &String| lines.iter().any(|line| format!("{line} ").starts_with(&format!("{name} ")));
+    let is_listed = |name: &String| {
+        lines.iter().any(|line| format!("{line} ").starts_with(&format!("{name} ")))
+    };
 
     let mut missing = leaves(&quorate_server::cli::help::command(), "");
     missing.retain(|name| !is_listed(name));
@@ -88,7 +93,10 @@ async fn no_command_stops_nodes_of_0e1b707() -> Result<()> {
         try_all_commands(&mut cluster, dir.path())?;
 
         let refused = error_of(&cluster, dir.path(), "token create phone")?;
-        ensure!(refused.contains("no grants yet: node 2 runs an older release, node 3"), "{refused}");
+        ensure!(
+            refused.contains("no grants yet: node 2 runs an older release, node 3"),
+            "{refused}"
+        );
     }
     Ok(())
 }
@@ -123,23 +131,36 @@ async fn mixed_cluster(release: &str, dir: &Path) -> Result<Cluster> {
     cluster.restart_killed()?;
     succeed(&cluster, dir, "ls /").await?;
 
-    let flags = r#"{"flags":{"on":{"state":"ENABLED","variants":{"yes":true},"defaultVariant":"yes"}}}"#;
+    let flags =
+        r#"{"flags":{"on":{"state":"ENABLED","variants":{"yes":true},"defaultVariant":"yes"}}}"#;
     fs::write(dir.join("flags.json"), flags)?;
     fs::create_dir(dir.join("files"))?;
     fs::write(dir.join("files/a"), "a")?;
-    fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/host/tests/guests/basic.wasm"), dir.join("basic.wasm"))?;
+    fs::copy(
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/host/tests/guests/basic.wasm"),
+        dir.join("basic.wasm"),
+    )?;
     Ok(cluster)
 }
 
 /// Runs all commands against the upgraded node.
 fn try_all_commands(cluster: &mut Cluster, dir: &Path) -> Result<()> {
-    let follow = |line| command(cluster, dir, line).stdout(Stdio::null()).stderr(Stdio::null()).spawn().map(Follower);
+    let follow = |line| {
+        command(cluster, dir, line)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .map(Follower)
+    };
     let _followers: Vec<Follower> = FOLLOWERS.into_iter().map(follow).collect::<Result<_, _>>()?;
 
     for line in COMMANDS.lines() {
         let output = run(cluster, dir, line)?;
         let error = String::from_utf8_lossy(&output.stderr);
-        ensure!(!error.contains("Usage:") && !error.contains("try '--help'"), "`{line}` is no valid command: {error}");
+        ensure!(
+            !error.contains("Usage:") && !error.contains("try '--help'"),
+            "`{line}` is no valid command: {error}"
+        );
         ensure!(!error.contains("may have happened"), "`{line}` got no answer: {error}");
         cluster.check_alive().map_err(|error| error.context(format!("after `{line}`")))?;
     }
@@ -165,7 +186,11 @@ fn command(cluster: &Cluster, dir: &Path, line: &str) -> Command {
     let line = line.replace("ZOOKEEPER", cluster.zookeeper(0));
     let mut command = Command::new(NEW);
     command.args(["--endpoints", &cluster.endpoint(0), "--timeout", "60s"]).args(line.split(' '));
-    command.current_dir(dir).stdin(Stdio::null()).env_remove("QUORATE_AUTH").env_remove("QUORATE_TOKEN");
+    command
+        .current_dir(dir)
+        .stdin(Stdio::null())
+        .env_remove("QUORATE_AUTH")
+        .env_remove("QUORATE_TOKEN");
     command
 }
 

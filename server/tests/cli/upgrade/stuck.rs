@@ -10,20 +10,23 @@ use super::{NEW, output, unpack};
 use crate::support::PATIENCE;
 
 /// A recipe whose memory has a maximum. Its method `grow` asks for more.
-const CAPPED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/host/tests/guests/capped.wasm");
+const CAPPED: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/host/tests/guests/capped.wasm");
 
 #[tokio::test]
 #[ignore = "needs ../shared/released"]
 async fn a_log_with_a_call_that_stopped_05db317_opens() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let old = unpack("05db317", dir.path())?;
-    let mut cluster = Cluster::start_with(&old, dir.path(), 1, &[None], PATIENCE, &WITHOUT_RECIPES).await?;
+    let mut cluster =
+        Cluster::start_with(&old, dir.path(), 1, &[None], PATIENCE, &WITHOUT_RECIPES).await?;
     output(&old, &cluster, 0, &["create", "/before", "kept"])?;
     output(&old, &cluster, 0, &["recipe", "install", CAPPED])?;
     output(&old, &cluster, 0, &["recipe", "activate", "basic"])?;
 
     let mut call = Command::new(&old);
-    let mut call = call.args(["--endpoints", &cluster.endpoint(0), "call", "basic", "grow", "{}"]).spawn()?;
+    let mut call =
+        call.args(["--endpoints", &cluster.endpoint(0), "call", "basic", "grow", "{}"]).spawn()?;
     let deadline = Instant::now() + PATIENCE;
     while cluster.ended(0)?.is_none() && Instant::now() < deadline {
         sleep(Duration::from_millis(20)).await;
@@ -37,7 +40,8 @@ async fn a_log_with_a_call_that_stopped_05db317_opens() -> Result<()> {
     cluster.restart_killed()?;
     ensure!(output(new, &cluster, 0, &["get", "/before", "--timeout", "120s"])? == "kept");
 
-    let error = output(new, &cluster, 0, &["call", "basic", "grow", "{}"]).expect_err("the call traps");
+    let error =
+        output(new, &cluster, 0, &["call", "basic", "grow", "{}"]).expect_err("the call traps");
     ensure!(error.to_string().contains("trap"), "{error}");
     cluster.check_alive()
 }

@@ -15,7 +15,8 @@ use tonic::{Request, transport::Endpoint};
 
 use crate::support::eventually;
 
-/// Starts a node on loopback that requires grants, where `ip:127.0.0.1` may read. Returns it with its HTTP address.
+/// Starts a node on loopback that requires grants, where `ip:127.0.0.1` may read. Returns it with
+/// its HTTP address.
 async fn start(configure: fn(&mut NodeOptions)) -> Result<(LocalCluster, String)> {
     let cluster = LocalCluster::start_with(1, configure).await?;
     let client = Client::connect(&cluster.target()).await?;
@@ -28,13 +29,19 @@ async fn start(configure: fn(&mut NodeOptions)) -> Result<(LocalCluster, String)
 
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?.to_string();
-    tokio::spawn(http::serve(listener, cluster.node(0)?.context().clone(), vec!["db1.example".into()]));
+    tokio::spawn(http::serve(
+        listener,
+        cluster.node(0)?.context().clone(),
+        vec!["db1.example".into()],
+    ));
     Ok((cluster, address))
 }
 
 async fn send(address: &str, request: &str, headers: &str) -> Result<String> {
     let mut socket = TcpStream::connect(address).await?;
-    let text = format!("{request} HTTP/1.1\r\n{headers}\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{{}}");
+    let text = format!(
+        "{request} HTTP/1.1\r\n{headers}\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{{}}"
+    );
     socket.write_all(text.as_bytes()).await?;
 
     let mut answer = String::new();
@@ -66,7 +73,10 @@ async fn forwarded_http_requests_are_neither_administrators_nor_the_local_addres
         ensure!(local.starts_with("HTTP/1.1 200"), "{request}: {local}");
         for headers in forwarded {
             let answer = send(&address, request, headers).await?;
-            ensure!(answer.starts_with("HTTP/1.1 403") || answer.starts_with("HTTP/1.1 401"), "{request}: {answer}");
+            ensure!(
+                answer.starts_with("HTTP/1.1 403") || answer.starts_with("HTTP/1.1 401"),
+                "{request}: {answer}"
+            );
         }
     }
     let who = send(&address, "GET /v1/whoami", forwarded[0]).await?;
@@ -74,9 +84,12 @@ async fn forwarded_http_requests_are_neither_administrators_nor_the_local_addres
 
     // Credentials count as before.
     let grants = ["sessions".parse()?, "read:/flags".parse()?];
-    let secret = Admin::new(&cluster.target())?.create_token("ann", &grants, None, "").await?.secret;
+    let secret =
+        Admin::new(&cluster.target())?.create_token("ann", &grants, None, "").await?.secret;
     for request in requests {
-        let answer = send(&address, request, &format!("{}\r\nAuthorization: Bearer {secret}", forwarded[0])).await?;
+        let answer =
+            send(&address, request, &format!("{}\r\nAuthorization: Bearer {secret}", forwarded[0]))
+                .await?;
         ensure!(answer.starts_with("HTTP/1.1 200"), "{request}: {answer}");
     }
     Ok(())
@@ -95,7 +108,8 @@ async fn forwarded_grpc_requests_are_neither_administrators_nor_the_local_addres
     let (cluster, _) = start(|_| {}).await?;
     let endpoint = Endpoint::from_shared(cluster.target().replace("quorate://", "http://"))?;
 
-    for (host, has_header, is_local) in [("localhost", false, true), ("localhost", true, false), ("db1", false, false)]
+    for (host, has_header, is_local) in
+        [("localhost", false, true), ("localhost", true, false), ("db1", false, false)]
     {
         // The origin only names the host in requests; the connection goes to the node.
         let channel = endpoint.clone().origin(format!("http://{host}").parse()?).connect().await?;
@@ -104,8 +118,12 @@ async fn forwarded_grpc_requests_are_neither_administrators_nor_the_local_addres
         let who = access.who_am_i(request(WhoAmIRequest {}, has_header)).await?.into_inner();
         let listed = access.list(request(ListAccessRequest {}, has_header)).await;
         let fetch = FetchAllFlagsRequest { provider_id: String::new(), selector: "app".into() };
-        let fetched = FlagSyncServiceClient::new(channel).fetch_all_flags(request(fetch, has_header)).await;
-        assert_eq!([who.administrator, !who.identities.is_empty(), listed.is_ok(), fetched.is_ok()], [is_local; 4]);
+        let fetched =
+            FlagSyncServiceClient::new(channel).fetch_all_flags(request(fetch, has_header)).await;
+        assert_eq!(
+            [who.administrator, !who.identities.is_empty(), listed.is_ok(), fetched.is_ok()],
+            [is_local; 4]
+        );
     }
     Ok(())
 }
@@ -113,7 +131,9 @@ async fn forwarded_grpc_requests_are_neither_administrators_nor_the_local_addres
 #[tokio::test]
 async fn a_trusted_network_includes_its_proxies() -> Result<()> {
     let (_cluster, address) = start(|options| options.insecure = true).await?;
-    let answer = send(&address, "GET /v1/sessions", "Host: db1.example\r\nX-Forwarded-For: 192.0.2.1").await?;
+    let answer =
+        send(&address, "GET /v1/sessions", "Host: db1.example\r\nX-Forwarded-For: 192.0.2.1")
+            .await?;
     ensure!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! A client for the native protocol that sends exactly the frames of a test, and returns those of the node.
+//! A client for the native protocol that sends exactly the frames of a test, and returns those of
+//! the node.
 
 #![allow(unreachable_pub, dead_code)] // a module of several tests: no crate is above it, and none uses all of it
 
@@ -50,13 +51,18 @@ impl Raw {
         let replies = match transport {
             Transport::Plain => {
                 let stream = TcpStream::connect(address).await.expect("connects");
-                let (sink, replies) = Framed::new(stream, Frames::<v1::ServerFrame>::default()).split();
-                // Sending fails after the node has closed the connection. The reason is in the replies.
+                let (sink, replies) =
+                    Framed::new(stream, Frames::<v1::ServerFrame>::default()).split();
+                // Sending fails after the node has closed the connection. The reason is in the
+                // replies.
                 tokio::spawn(outgoing.map(Ok).forward(sink));
                 replies.map(Result::ok).boxed()
             }
             Transport::Grpc => {
-                let channel = Endpoint::from_shared(format!("http://{address}")).expect("an address").connect().await;
+                let channel = Endpoint::from_shared(format!("http://{address}"))
+                    .expect("an address")
+                    .connect()
+                    .await;
                 let mut client = v1::session_client::SessionClient::new(channel.expect("connects"))
                     .max_encoding_message_size(usize::MAX)
                     .max_decoding_message_size(usize::MAX);
@@ -74,7 +80,10 @@ impl Raw {
     pub async fn exchange(&mut self, requests: Vec<v1::Request>) -> Results {
         let count = requests.len();
         let mut results = Results::new();
-        self.frames.send(v1::ClientFrame { requests, ..Default::default() }).await.expect("is sent");
+        self.frames
+            .send(v1::ClientFrame { requests, ..Default::default() })
+            .await
+            .expect("is sent");
         while results.len() < count {
             for reply in self.next().await.expect("the connection stays open").replies {
                 let Replied { xid, result, .. } = reply.try_into().expect("is valid");

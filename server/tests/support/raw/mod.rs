@@ -1,12 +1,13 @@
-//! A client for ZooKeeper's protocol that sends exactly the bytes of a test, and returns the replies.
+//! A client for ZooKeeper's protocol that sends exactly the bytes of a test, and returns the
+//! replies.
 
 #![allow(unreachable_pub, dead_code)] // a module of several tests: no crate is above it, and none uses all of it
 
 use anyhow::{Result, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use quorate_jute::{
-    ConnectRequest, ConnectResponse, CreateRequest, Reader, ReplyHeader, Request, RequestHeader, Response,
-    WatcherEvent, begin_frame, codes::xid, end_frame, take_frame,
+    ConnectRequest, ConnectResponse, CreateRequest, Reader, ReplyHeader, Request, RequestHeader,
+    Response, WatcherEvent, begin_frame, codes::xid, end_frame, take_frame,
 };
 use quorate_model::Acl;
 use tokio::{
@@ -46,8 +47,13 @@ impl Raw {
     /// Opens or attaches a session.
     pub async fn hello(address: &str, session: i64, password: Bytes) -> Result<Self> {
         let mut raw = Self::plug(address).await?;
-        let request =
-            ConnectRequest { timeout_ms: 30_000, session, password, read_only: Some(false), ..Default::default() };
+        let request = ConnectRequest {
+            timeout_ms: 30_000,
+            session,
+            password,
+            read_only: Some(false),
+            ..Default::default()
+        };
         let response = raw.handshake(&request).await?;
         raw.session = response.session;
         raw.password = response.password;
@@ -90,7 +96,9 @@ impl Raw {
             match timeout(PATIENCE, self.socket.read_buf(&mut self.input)).await? {
                 Ok(0) => return Ok(None),
                 Ok(_) => {}
-                Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return Ok(None),
+                Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => {
+                    return Ok(None);
+                }
                 Err(error) => return Err(error.into()),
             }
         }
@@ -142,5 +150,11 @@ impl Raw {
 }
 
 pub fn create(path: &str, flags: i32) -> Request {
-    Request::Create(CreateRequest { path: path.into(), data: Some("x".into()), acl: Acl::open(), flags, ttl_ms: 0 })
+    Request::Create(CreateRequest {
+        path: path.into(),
+        data: Some("x".into()),
+        acl: Acl::open(),
+        flags,
+        ttl_ms: 0,
+    })
 }

@@ -1,10 +1,11 @@
-//! The load `lock` over ZooKeeper's protocol. It uses ZooKeeper's own lock recipe, so that both kinds of locks can be
-//! compared.
+//! The load `lock` over ZooKeeper's protocol. It uses ZooKeeper's own lock recipe, so that both
+//! kinds of locks can be compared.
 //!
-//! Each client creates an ephemeral sequential znode and lists all of them. The client whose znode is first holds the
-//! lock. Any other client waits until the znode before its own is deleted, and lists again. To release the lock, a
-//! client deletes its znode. It doesn't wait for the answer: the next request is sent together with the delete, as with
-//! a dropped guard of the native client. Source: ZooKeeper's documentation, "Recipes and Solutions", section Locks.
+//! Each client creates an ephemeral sequential znode and lists all of them. The client whose znode
+//! is first holds the lock. Any other client waits until the znode before its own is deleted, and
+//! lists again. To release the lock, a client deletes its znode. It doesn't wait for the answer:
+//! the next request is sent together with the delete, as with a dropped guard of the native client.
+//! Source: ZooKeeper's documentation, "Recipes and Solutions", section Locks.
 //!
 //! Not here: recovery after a lost connection. Its open requests count as failed.
 
@@ -57,13 +58,15 @@ pub(super) async fn run(run: &Run<'_>, number: usize, client: &mut Client, tally
             return;
         }
     }
-    // Other clients may still wait for the lock: with `--count` they don't all stop at the same time.
+    // Other clients may still wait for the lock: with `--count` they don't all stop at the same
+    // time.
     if let Some(path) = lock_path {
         let _ = send(client, Request::Delete { path, version: -1 }).await;
     }
 }
 
-/// Releases the lock of the previous cycle and acquires it again. Returns `None` if the run ended in the meantime.
+/// Releases the lock of the previous cycle and acquires it again. Returns `None` if the run ended
+/// in the meantime.
 async fn cycle(
     client: &mut Client,
     folder: &str,
@@ -78,7 +81,8 @@ async fn cycle(
         ttl_ms: 0,
     });
     let release = lock_path.take().map(|path| Request::Delete { path, version: -1 });
-    let mut answers = client.try_request(&release.into_iter().chain([mine]).collect::<Vec<_>>()).await?;
+    let mut answers =
+        client.try_request(&release.into_iter().chain([mine]).collect::<Vec<_>>()).await?;
     let mine = match answers.pop() {
         Some(Ok(Response::Path(Some(path)))) => path,
         Some(other) => return Err(unexpected(&other)),
@@ -89,10 +93,13 @@ async fn cycle(
     }
     let name = mine.rsplit('/').next().unwrap_or_default();
     loop {
-        let names = match send(client, Request::GetChildren { path: folder.to_owned(), watch: false }).await? {
-            Ok(Response::Names(names)) => names,
-            other => return Err(unexpected(&other)),
-        };
+        let names =
+            match send(client, Request::GetChildren { path: folder.to_owned(), watch: false })
+                .await?
+            {
+                Ok(Response::Names(names)) => names,
+                other => return Err(unexpected(&other)),
+            };
         // The numbers always have ten digits, so the names sort like the numbers.
         let Some(before) = names.iter().filter(|other| other.as_str() < name).max() else { break };
         let before = Request::Exists { path: path::join(folder, before), watch: true };

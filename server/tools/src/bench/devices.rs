@@ -1,9 +1,9 @@
-//! Measures the cost of devices that watch a flag set: runs a load alone, and again while thousands of devices receive
-//! new versions.
+//! Measures the cost of devices that watch a flag set: runs a load alone, and again while thousands
+//! of devices receive new versions.
 //!
-//! Each device is a connection without a session, like that of an app, and watches the set. All devices are in this
-//! process. They don't evaluate flags, because that would take CPU time from the server. Not here: other loads at the
-//! same time.
+//! Each device is a connection without a session, like that of an app, and watches the set. All
+//! devices are in this process. They don't evaluate flags, because that would take CPU time from
+//! the server. Not here: other loads at the same time.
 
 use std::{
     sync::{
@@ -55,13 +55,19 @@ struct Received {
 ///
 /// Errors: those of the load; Failed if the devices can't connect.
 pub(super) fn run(globals: &Globals, args: &Args, count: u32) -> Outcome {
-    let unloaded = native::run_during(globals, args, Some(&|| thread::sleep(Duration::from_secs(args.seconds))))?;
+    let unloaded = native::run_during(
+        globals,
+        args,
+        Some(&|| thread::sleep(Duration::from_secs(args.seconds))),
+    )?;
     let (ready, connected) = mpsc::channel();
     let (begin, begun) = mpsc::channel();
     let (end, ended) = mpsc::channel();
     let (loaded, received) = thread::scope(|scope| {
-        let devices = scope.spawn(move || block_on(follow(globals, args, count, ready, begun, end)));
-        // This fails if the devices couldn't connect. Then the error of the devices is the one to report.
+        let devices =
+            scope.spawn(move || block_on(follow(globals, args, count, ready, begun, end)));
+        // This fails if the devices couldn't connect. Then the error of the devices is the one to
+        // report.
         let loaded = connected.recv().map(|()| {
             let begin = Mutex::new(begin);
             let ended = Mutex::new(ended);
@@ -115,8 +121,8 @@ fn memory(args: &Args) -> u64 {
     args.pids.iter().map(|&pid| Usage::of(pid).rss_bytes).sum()
 }
 
-/// Connects the devices and signals `ready`. From `begin` on, publishes new versions for as long as the load is
-/// measured.
+/// Connects the devices and signals `ready`. From `begin` on, publishes new versions for as long as
+/// the load is measured.
 async fn follow(
     globals: &Globals,
     args: &Args,
@@ -131,14 +137,17 @@ async fn follow(
     publisher.create(path.as_str(), document(0)).await?;
     let before = memory(args);
     let written = Arc::new(Mutex::new(Instant::now()));
-    let delays = Arc::new(Mutex::new(Histogram::new(3).map_err(|error| Failure::failed(error.to_string()))?));
+    let delays = Arc::new(Mutex::new(
+        Histogram::new(3).map_err(|error| Failure::failed(error.to_string()))?,
+    ));
     let arrived = Arc::new(AtomicUsize::new(0));
     let hosts = context::target(globals)?.hosts;
     let devices = (0..count as usize).map(|number| {
         let host = &hosts[number % hosts.len()];
         let path = path.as_str();
         async move {
-            let builder = connect::builder(globals, globals.timeout())?.sessionless().timeout(DEVICE_TIMEOUT);
+            let builder =
+                connect::builder(globals, globals.timeout())?.sessionless().timeout(DEVICE_TIMEOUT);
             let device: Client = builder.connect(host).await?;
             Ok(device.watch(path).with_values().await?)
         }
@@ -155,7 +164,11 @@ async fn follow(
                 if matches!(item, WatchItem::Event { value: Some(_), .. }) {
                     let delay = written.lock().expect("nothing panics with it").elapsed();
                     let micros = u64::try_from(delay.as_micros()).unwrap_or(u64::MAX).max(1);
-                    delays.lock().expect("nothing panics with it").record(micros).expect("the histogram grows");
+                    delays
+                        .lock()
+                        .expect("nothing panics with it")
+                        .record(micros)
+                        .expect("the histogram grows");
                     arrived.fetch_add(1, Ordering::Relaxed);
                 }
             }

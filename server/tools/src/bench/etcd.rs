@@ -1,8 +1,8 @@
-//! The loads on a cluster of etcd, for comparison. A key takes the place of a znode, and a lock is one of etcd's own
-//! lock service.
+//! The loads on a cluster of etcd, for comparison. A key takes the place of a znode, and a lock is
+//! one of etcd's own lock service.
 //!
-//! Creating is a put of a new key, without the transaction that would check that it is new. Not here: TLS, users, and
-//! reconnecting to another server.
+//! Creating is a put of a new key, without the transaction that would check that it is new. Not
+//! here: TLS, users, and reconnecting to another server.
 
 use std::{cell::RefCell, time::Instant};
 
@@ -33,14 +33,22 @@ const LEASE_SPARE_SECONDS: u64 = 3_600;
 ///
 /// Errors: Usage without a target, or for a load that etcd doesn't have; Unreachable.
 pub(super) fn run(globals: &Globals, args: &Args) -> Outcome<Tally> {
-    if !matches!(args.load, Load::Put | Load::Get | Load::Create | Load::Mixed | Load::Watch | Load::Lock) {
-        return Err(Failure::usage("etcd has no such load; use put, get, create, mixed, watch or lock"));
+    if !matches!(
+        args.load,
+        Load::Put | Load::Get | Load::Create | Load::Mixed | Load::Watch | Load::Lock
+    ) {
+        return Err(Failure::usage(
+            "etcd has no such load; use put, get, create, mixed, watch or lock",
+        ));
     }
     let hosts = args.target.iter().flat_map(|target| target.split(','));
-    let hosts = hosts.map(|host| host.trim().trim_start_matches("http://").trim_end_matches('/').to_owned());
+    let hosts = hosts
+        .map(|host| host.trim().trim_start_matches("http://").trim_end_matches('/').to_owned());
     let hosts: Vec<String> = hosts.filter(|host| !host.is_empty()).collect();
     if hosts.is_empty() {
-        return Err(Failure::usage("etcd's protocol needs --target HOST:PORT, several servers with commas"));
+        return Err(Failure::usage(
+            "etcd's protocol needs --target HOST:PORT, several servers with commas",
+        ));
     }
     let run = &Run::new(args, &hosts, format!("/bench-{}", std::process::id()));
     let etcd = Etcd { globals, run };
@@ -69,7 +77,8 @@ impl Etcd<'_> {
         let run = self.run;
         let client = self.connect(number).await?;
         if matches!(run.args.load, Load::Put | Load::Get | Load::Mixed) {
-            let keys: Vec<_> = (0..run.args.outstanding).map(|slot| run.slot(number, slot)).collect();
+            let keys: Vec<_> =
+                (0..run.args.outstanding).map(|slot| run.slot(number, slot)).collect();
             try_join_all(keys.iter().map(|key| client.put(key, &run.data))).await?;
         }
         Ok((number, client))
@@ -83,20 +92,25 @@ impl Etcd<'_> {
         let tally = RefCell::new(Tally::new()?);
         let opening = stream::iter(part.connections(args)).map(|number| self.open(number));
         let clients: Vec<_> = opening.buffered(CONNECTS_AT_ONCE).try_collect().await?;
-        let slots =
-            clients.iter().flat_map(|(number, client)| (0..args.outstanding).map(move |slot| (client, *number, slot)));
+        let slots = clients.iter().flat_map(|(number, client)| {
+            (0..args.outstanding).map(move |slot| (client, *number, slot))
+        });
         if part.is_writer() {
             let client = self.connect(0).await?;
             part.begin().await;
             let write = async || {
                 while run.running() {
                     run.set();
-                    client.put(&watched, &run.data).await.unwrap_or_else(|error| tally.borrow_mut().failed(error));
+                    client
+                        .put(&watched, &run.data)
+                        .await
+                        .unwrap_or_else(|error| tally.borrow_mut().failed(error));
                 }
             };
             join_all((0..args.outstanding).map(|_| write())).await;
         } else if args.load == Load::Watch {
-            let watches = try_join_all(clients.iter().map(|(_, client)| client.watch(&watched))).await?;
+            let watches =
+                try_join_all(clients.iter().map(|(_, client)| client.watch(&watched))).await?;
             part.begin().await;
             run.listen(&mut part, watches, &tally).await;
         } else if args.load == Load::Lock {
@@ -106,7 +120,8 @@ impl Etcd<'_> {
             loops.try_collect::<()>().await?;
         } else {
             part.begin().await;
-            let loops = slots.map(|(client, number, slot)| self.repeat(client, run.slot(number, slot), &tally));
+            let loops = slots
+                .map(|(client, number, slot)| self.repeat(client, run.slot(number, slot), &tally));
             loops.collect::<FuturesUnordered<_>>().count().await;
         }
         Ok(tally.into_inner())
@@ -126,8 +141,9 @@ impl Etcd<'_> {
         }
     }
 
-    /// Acquires and releases a lock until the run ends. As with the other protocols, a release is sent together with the
-    /// next request for the lock. That takes two leases in turns, because a lease identifies the holder.
+    /// Acquires and releases a lock until the run ends. As with the other protocols, a release is
+    /// sent together with the next request for the lock. That takes two leases in turns, because a
+    /// lease identifies the holder.
     async fn contend(&self, client: &Client, number: usize, tally: &RefCell<Tally>) -> Outcome {
         let run = self.run;
         let name = format!("{}/lock-{}", run.root, number % run.args.keys as usize);

@@ -29,7 +29,9 @@ pub(super) struct Floor {
 ///
 /// Errors: Usage for a directory that can't be written.
 pub(super) fn measure(dir: &Path) -> Outcome<Floor> {
-    let named = |error: io::Error| Failure::usage(format!("{}: {error}; name a folder with --dir", dir.display()));
+    let named = |error: io::Error| {
+        Failure::usage(format!("{}: {error}; name a folder with --dir", dir.display()))
+    };
     Ok(Floor { fdatasync_p50_us: fdatasync(dir).map_err(named)?, loopback_p50_us: loopback()? })
 }
 
@@ -108,7 +110,8 @@ impl Usage {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
         let kib = |name: &str| {
             let line = status.lines().find_map(|line| line.strip_prefix(name));
-            line.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) * 1024
+            line.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0)
+                * 1024
         };
         let cpu_seconds = ticks(&stat) as f64 / rustix::param::clock_ticks_per_second() as f64;
         Self { pid, cpu_seconds, rss_bytes: kib("VmRSS:"), peak_rss_bytes: kib("VmHWM:") }
@@ -116,17 +119,19 @@ impl Usage {
 
     /// Returns this with only the CPU time since `before`.
     pub(super) fn since(self, before: Self) -> Self {
-        let cpu_seconds = ((self.cpu_seconds - before.cpu_seconds).max(0.0) * 100.0).round() / 100.0;
+        let cpu_seconds =
+            ((self.cpu_seconds - before.cpu_seconds).max(0.0) * 100.0).round() / 100.0;
         Self { cpu_seconds, ..self }
     }
 }
 
-/// Returns user and system ticks from a `/proc/PID/stat`. Its second field is a name that can contain anything, also
-/// brackets.
+/// Returns user and system ticks from a `/proc/PID/stat`. Its second field is a name that can
+/// contain anything, also brackets.
 fn ticks(stat: &str) -> u64 {
     let after_name = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);
-    let field =
-        |at: usize| after_name.split_whitespace().nth(at).and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
+    let field = |at: usize| {
+        after_name.split_whitespace().nth(at).and_then(|text| text.parse::<u64>().ok()).unwrap_or(0)
+    };
     field(11) + field(12)
 }
 
@@ -149,6 +154,10 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let floor = measure(dir.path()).expect("writable");
         assert!(floor.fdatasync_p50_us > 0.0 && floor.loopback_p50_us > 0.0);
-        assert_eq!(fs::read_dir(dir.path()).expect("a folder").count(), 0, "nothing is left behind");
+        assert_eq!(
+            fs::read_dir(dir.path()).expect("a folder").count(),
+            0,
+            "nothing is left behind"
+        );
     }
 }

@@ -1,7 +1,9 @@
-//! Measures the cost of grants: runs one load, during which the cluster requires grants in every other half second.
+//! Measures the cost of grants: runs one load, during which the cluster requires grants in every
+//! other half second.
 //!
-//! The speed of a machine changes from second to second by more than grants cost. So neighbouring half seconds are
-//! compared; the more pairs there are, the smaller the error. Not here: other loads at the same time.
+//! The speed of a machine changes from second to second by more than grants cost. So neighbouring
+//! half seconds are compared; the more pairs there are, the smaller the error. Not here: other
+//! loads at the same time.
 
 use std::{sync::Mutex, time::Duration};
 
@@ -40,8 +42,11 @@ pub(super) fn run(globals: &Globals, args: &Args, count: u32) -> Outcome {
     let measured = block_on(prepare(globals, count)).and_then(|()| measure(globals, args));
     block_on(clean_up(globals, count, before))?;
     let pairs = measured?;
-    let total = |mode: usize, value: fn(&Window) -> f64| pairs.iter().map(|pair| value(&pair[mode])).sum::<f64>();
-    let per_second = |mode| rounded(total(mode, |window| window.writes) / total(mode, |window| window.seconds));
+    let total = |mode: usize, value: fn(&Window) -> f64| {
+        pairs.iter().map(|pair| value(&pair[mode])).sum::<f64>()
+    };
+    let per_second =
+        |mode| rounded(total(mode, |window| window.writes) / total(mode, |window| window.seconds));
     let (ratio, error) = mean_and_error(&pairs, Window::writes_per_second);
     let mut report = json!({
         "grants": count,
@@ -54,8 +59,12 @@ pub(super) fn run(globals: &Globals, args: &Args, count: u32) -> Outcome {
         "ratio_standard_error": error,
     });
     if !args.pids.is_empty() {
-        let micros =
-            |mode| rounded(1e6 * total(mode, |window| window.cpu_seconds) / total(mode, |window| window.writes));
+        let micros = |mode| {
+            rounded(
+                1e6 * total(mode, |window| window.cpu_seconds)
+                    / total(mode, |window| window.writes),
+            )
+        };
         report["cpu_micros_per_op_open"] = json!(micros(OPEN));
         report["cpu_micros_per_op_granted"] = json!(micros(GRANTED));
     }
@@ -80,9 +89,11 @@ impl Window {
     }
 }
 
-/// Returns the mean of `value` with grants divided by `value` without them, over all pairs, and its standard error.
+/// Returns the mean of `value` with grants divided by `value` without them, over all pairs, and its
+/// standard error.
 fn mean_and_error(pairs: &[[Window; 2]], value: fn(&Window) -> f64) -> (f64, f64) {
-    let ratios: Vec<f64> = pairs.iter().map(|pair| value(&pair[GRANTED]) / value(&pair[OPEN])).collect();
+    let ratios: Vec<f64> =
+        pairs.iter().map(|pair| value(&pair[GRANTED]) / value(&pair[OPEN])).collect();
     let count = ratios.len() as f64;
     let mean = ratios.iter().sum::<f64>() / count;
     let variance = ratios.iter().map(|ratio| (ratio - mean).powi(2)).sum::<f64>() / (count - 1.0);
@@ -103,8 +114,8 @@ impl Change {
         Ok(Self { at: Instant::now(), zxid, cpu_seconds })
     }
 
-    /// Returns what happened between two changes. While the leader stays the same, each write gets the next zxid, so
-    /// the difference of the zxids is the number of writes.
+    /// Returns what happened between two changes. While the leader stays the same, each write gets
+    /// the next zxid, so the difference of the zxids is the number of writes.
     fn until(&self, next: &Self) -> Outcome<Window> {
         let writes = next.zxid.0 - self.zxid.0;
         if writes > u64::from(u32::MAX) {
@@ -125,27 +136,35 @@ async fn own_identity(admin: &Admin) -> Outcome<String> {
     Ok(identity_text(admin.who_am_i().await?.identities.last()))
 }
 
-/// Gives the load a role with the grants that it needs, and other identities grants for other paths.
+/// Gives the load a role with the grants that it needs, and other identities grants for other
+/// paths.
 async fn prepare(globals: &Globals, count: u32) -> Outcome {
     let admin = access::admin(globals)?;
     let own = own_identity(&admin).await?;
-    admin.create_role(ROLE, &[grant(Permission::Read, "/")?, grant(Permission::Write, "/")?]).await?;
+    admin
+        .create_role(ROLE, &[grant(Permission::Read, "/")?, grant(Permission::Write, "/")?])
+        .await?;
     // The super user needs no grant.
     if !own.starts_with("super:") {
         admin.give_role(ROLE, &own).await?;
     }
     for number in 1..count {
-        admin.grant(&other(number), &[grant(Permission::Write, &format!("/bench-grants/{number}"))?]).await?;
+        admin
+            .grant(&other(number), &[grant(Permission::Write, &format!("/bench-grants/{number}"))?])
+            .await?;
     }
     Ok(())
 }
 
 fn measure(globals: &Globals, args: &Args) -> Outcome<Vec<[Window; 2]>> {
     let measured = Mutex::new(Ok(Vec::new()));
-    let alternate = || *measured.lock().expect("nothing panics with it") = block_on(alternate(globals, args));
+    let alternate =
+        || *measured.lock().expect("nothing panics with it") = block_on(alternate(globals, args));
     let tally = native::run_during(globals, args, Some(&alternate))?;
     match tally.first_error {
-        Some(error) => Err(Failure::failed(format!("{} writes failed; the first: {error}", tally.failed))),
+        Some(error) => {
+            Err(Failure::failed(format!("{} writes failed; the first: {error}", tally.failed)))
+        }
         None => measured.into_inner().expect("nothing panics with it"),
     }
 }
@@ -172,7 +191,12 @@ async fn clean_up(globals: &Globals, count: u32, required: bool) -> Outcome {
     // This fails if the role was never created.
     let _ = admin.remove_role(ROLE).await;
     for number in 1..count {
-        let _ = admin.revoke(&other(number), &[grant(Permission::Write, &format!("/bench-grants/{number}"))?]).await;
+        let _ = admin
+            .revoke(
+                &other(number),
+                &[grant(Permission::Write, &format!("/bench-grants/{number}"))?],
+            )
+            .await;
     }
     Ok(())
 }

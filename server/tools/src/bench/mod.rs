@@ -1,14 +1,16 @@
-//! `bench`: measures throughput and latency of a cluster, and compares them with the limits of its machine.
+//! `bench`: measures throughput and latency of a cluster, and compares them with the limits of its
+//! machine.
 //!
-//! The load is a closed loop: each client is one connection (spread over all nodes) with a fixed number of open
-//! requests. Failed requests are counted separately, never as operations. The limits of the machine (an fdatasync, a
-//! loopback round trip) are measured before and after, which shows whether something else disturbed the machine. CPU
-//! time and memory of the servers are read from /proc.
+//! The load is a closed loop: each client is one connection (spread over all nodes) with a fixed
+//! number of open requests. Failed requests are counted separately, never as operations. The limits
+//! of the machine (an fdatasync, a loopback round trip) are measured before and after, which shows
+//! whether something else disturbed the machine. CPU time and memory of the servers are read from
+//! /proc.
 //!
-//! The loads of recipes use the same client API as programs do; for comparison, there is also ZooKeeper's own lock
-//! recipe. The other loads work with all protocols. The client for ZooKeeper's protocol does so little work that the
-//! servers are measured, a real ZooKeeper included, and not the client. Not here: several benchmarking processes, open
-//! loops, verdicts.
+//! The loads of recipes use the same client API as programs do; for comparison, there is also
+//! ZooKeeper's own lock recipe. The other loads work with all protocols. The client for ZooKeeper's
+//! protocol does so little work that the servers are measured, a real ZooKeeper included, and not
+//! the client. Not here: several benchmarking processes, open loops, verdicts.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -43,8 +45,9 @@ pub enum Load {
     Watch,
     /// Open a session and close it.
     Session,
-    /// Acquire a lock and release it, without waiting for the answer to the release; both together are one operation.
-    /// With --keys 1 all clients compete for one lock. With ZooKeeper's protocol, this is ZooKeeper's lock recipe.
+    /// Acquire a lock and release it, without waiting for the answer to the release; both together
+    /// are one operation. With --keys 1 all clients compete for one lock. With ZooKeeper's
+    /// protocol, this is ZooKeeper's lock recipe.
     Lock,
     /// Campaign in an election and resign.
     Elect,
@@ -52,8 +55,8 @@ pub enum Load {
     Queue,
     /// Call a recipe: add to a counter.
     Call,
-    /// Open sessions with watches and keep them for the given time; an operation is one session or one watch. Only with
-    /// ZooKeeper's protocol.
+    /// Open sessions with watches and keep them for the given time; an operation is one session or
+    /// one watch. Only with ZooKeeper's protocol.
     Hold,
 }
 
@@ -63,11 +66,11 @@ pub enum Protocol {
     /// Quorate's own protocol. Reads are linearizable, except with --local.
     #[default]
     Native,
-    /// ZooKeeper's protocol, for any server that supports it. Reads return the state of the connected server, as in
-    /// ZooKeeper, except with --linearizable.
+    /// ZooKeeper's protocol, for any server that supports it. Reads return the state of the
+    /// connected server, as in ZooKeeper, except with --linearizable.
     Zookeeper,
-    /// The API v3 of etcd, without TLS, to compare a cluster of etcd with one of Quorate. Reads are linearizable, except
-    /// with --local.
+    /// The API v3 of etcd, without TLS, to compare a cluster of etcd with one of Quorate. Reads are
+    /// linearizable, except with --local.
     Etcd,
 }
 
@@ -76,15 +79,17 @@ const WARM_UP: Duration = Duration::from_secs(1);
 
 /// Arguments of `bench`.
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_help = "Example: quorate bench put --clients 64 --outstanding 16 --seconds 10 -o json")]
+#[command(
+    after_help = "Example: quorate bench put --clients 64 --outstanding 16 --seconds 10 -o json"
+)]
 pub struct Args {
     /// The operation that the clients repeat.
     load: Load,
     /// The protocol between clients and servers.
     #[arg(long, value_enum, default_value_t)]
     protocol: Protocol,
-    /// The servers, separated by commas; clients are spread over them. Takes precedence over --endpoints. Required for
-    /// the protocols of ZooKeeper and etcd.
+    /// The servers, separated by commas; clients are spread over them. Takes precedence over
+    /// --endpoints. Required for the protocols of ZooKeeper and etcd.
     #[arg(long, value_name = "HOST:PORT,...")]
     target: Option<String>,
     /// Number of connections.
@@ -105,25 +110,26 @@ pub struct Args {
     /// Stop after this many operations instead of after --seconds.
     #[arg(long)]
     count: Option<u64>,
-    /// Run the load for this long before the measurement. By default 1s; with --count there is none, so that only the
-    /// given number of operations is done.
+    /// Run the load for this long before the measurement. By default 1s; with --count there is
+    /// none, so that only the given number of operations is done.
     #[arg(long, value_parser = duration)]
     warm_up: Option<Duration>,
     /// Read the state of the connected node, which may be outdated.
     #[arg(long, conflicts_with = "linearizable")]
     local: bool,
-    /// Reads return everything that was acknowledged before; with ZooKeeper's protocol, each one is a sync and a read.
+    /// Reads return everything that was acknowledged before; with ZooKeeper's protocol, each one is
+    /// a sync and a read.
     #[arg(long)]
     linearizable: bool,
     /// Number of watches of each session, for `hold`.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(0..=1_000))]
     watches: u32,
-    /// Change the access mode of the cluster twice per second, with this many grants, and compare the writes per second of
-    /// both modes. Needs the permission access.
+    /// Change the access mode of the cluster twice per second, with this many grants, and compare
+    /// the writes per second of both modes. Needs the permission access.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=9_000), conflicts_with_all = ["protocol", "count"])]
     grants: Option<u32>,
-    /// Connect this many devices that follow a flag set, and compare the load without and with them. Needs the permission
-    /// to write below /flags.
+    /// Connect this many devices that follow a flag set, and compare the load without and with
+    /// them. Needs the permission to write below /flags.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=20_000))]
     #[arg(conflicts_with_all = ["protocol", "count", "grants"])]
     devices: Option<u32>,
@@ -178,7 +184,9 @@ pub fn run(globals: &Globals, args: Args) -> Outcome {
     let before = floor::measure(&args.dir)?;
     let tally = match args.protocol {
         Protocol::Zookeeper if of_recipe && args.load != Load::Lock => {
-            return Err(Failure::usage("recipes are called by the native protocol only; leave out --protocol"));
+            return Err(Failure::usage(
+                "recipes are called by the native protocol only; leave out --protocol",
+            ));
         }
         Protocol::Zookeeper => zookeeper::run(globals, &args)?,
         Protocol::Etcd => etcd::run(globals, &args)?,

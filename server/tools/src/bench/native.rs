@@ -18,7 +18,8 @@ use super::{
 struct Native<'a> {
     globals: &'a Globals,
     run: &'a Run<'a>,
-    /// A copy of the data of each znode. Every write changes its reference count, which threads must not compete for.
+    /// A copy of the data of each znode. Every write changes its reference count, which threads
+    /// must not compete for.
     data: Bytes,
 }
 
@@ -35,7 +36,11 @@ pub(super) fn run(globals: &Globals, args: &Args) -> Outcome<Tally> {
 /// Runs a load for as long as `meanwhile` runs, or without it for the time in the arguments.
 ///
 /// Errors: Unreachable.
-pub(super) fn run_during(globals: &Globals, args: &Args, meanwhile: Option<&(dyn Fn() + Sync)>) -> Outcome<Tally> {
+pub(super) fn run_during(
+    globals: &Globals,
+    args: &Args,
+    meanwhile: Option<&(dyn Fn() + Sync)>,
+) -> Outcome<Tally> {
     let hosts = context::target(globals)?.hosts;
     let mut run = Run::new(args, &hosts, format!("/bench-{}", std::process::id()));
     run.meanwhile = meanwhile;
@@ -62,7 +67,8 @@ impl Native<'_> {
         client.ensure_path(&run.root).await?;
         match run.args.load {
             Load::Create => {
-                let parents = (0..run.args.parents).map(|number| client.create(run.parent(number.into()), ""));
+                let parents = (0..run.args.parents)
+                    .map(|number| client.create(run.parent(number.into()), ""));
                 all(parents.map(IntoFuture::into_future)).await?;
             }
             Load::Watch => drop(client.create(run.watched(), self.data.clone()).await?),
@@ -99,17 +105,21 @@ impl Native<'_> {
         let run = self.run;
         let args = self.run.args;
         let tally = RefCell::new(Tally::new()?);
-        let clients = if args.load == Load::Session { Vec::new() } else { self.open(&part).await? };
+        let clients =
+            if args.load == Load::Session { Vec::new() } else { self.open(&part).await? };
         if part.is_writer() {
             let client = self.connect(0).await?;
             part.begin().await;
             join_all((0..args.outstanding).map(|_| self.set(&client, &tally))).await;
             client.close().await;
         } else if args.load == Load::Watch {
-            let watches = clients.iter().map(|(_, client)| client.watch(&run.watched()).into_future());
+            let watches =
+                clients.iter().map(|(_, client)| client.watch(&run.watched()).into_future());
             let watches = all(watches).await?;
             part.begin().await;
-            let events = |watch: Watch| watch.map(|item| usize::from(matches!(item, Ok(WatchItem::Event { .. }))));
+            let events = |watch: Watch| {
+                watch.map(|item| usize::from(matches!(item, Ok(WatchItem::Event { .. }))))
+            };
             run.listen(&mut part, watches.into_iter().map(events).collect(), &tally).await;
         } else {
             let loops: FuturesUnordered<_> = part
@@ -131,12 +141,16 @@ impl Native<'_> {
     async fn open(&self, part: &Part) -> Outcome<Clients> {
         let run = self.run;
         let args = self.run.args;
-        let opening = part.connections(args).map(|number| async move { Ok((number, self.connect(number).await?)) });
-        let opened: Vec<_> = futures::stream::iter(opening).buffered(CONNECTS_AT_ONCE).collect().await;
+        let opening = part
+            .connections(args)
+            .map(|number| async move { Ok((number, self.connect(number).await?)) });
+        let opened: Vec<_> =
+            futures::stream::iter(opening).buffered(CONNECTS_AT_ONCE).collect().await;
         let clients = opened.into_iter().collect::<Outcome<Clients>>()?;
         if matches!(args.load, Load::Put | Load::Get | Load::Mixed) {
             let slots = clients.iter().flat_map(|(number, client)| {
-                (0..args.outstanding).map(|slot| client.create(run.slot(*number, slot), self.data.clone()))
+                (0..args.outstanding)
+                    .map(|slot| client.create(run.slot(*number, slot), self.data.clone()))
             });
             all(slots.map(IntoFuture::into_future)).await?;
         }
@@ -144,7 +158,13 @@ impl Native<'_> {
     }
 
     /// Runs one loop. `client` is `None` for the load that opens sessions itself.
-    async fn run_loop(&self, client: Option<&Client>, number: usize, slot: u32, tally: &RefCell<Tally>) {
+    async fn run_loop(
+        &self,
+        client: Option<&Client>,
+        number: usize,
+        slot: u32,
+        tally: &RefCell<Tally>,
+    ) {
         let run = self.run;
         let path = self.run.slot(number, slot);
         let key = self.key(number);
@@ -156,14 +176,18 @@ impl Native<'_> {
                 (Load::Get, Some(client)) => self.get(client, &path).await,
                 (Load::Mixed, Some(client)) if turn % 10 == 9 => self.put(client, &path).await,
                 (Load::Mixed, Some(client)) => self.get(client, &path).await,
-                (Load::Create, Some(client)) => client.create(run.next_path(), self.data.clone()).await.map(drop),
-                // Boxed, because otherwise every loop would have the size of the largest of these futures, and a
-                // thousand loops should fit into the CPU caches.
+                (Load::Create, Some(client)) => {
+                    client.create(run.next_path(), self.data.clone()).await.map(drop)
+                }
+                // Boxed, because otherwise every loop would have the size of the largest of these
+                // futures, and a thousand loops should fit into the CPU caches.
                 (Load::Lock, Some(client)) => Box::pin(lock(client, &key)).await,
                 (Load::Elect, Some(client)) => Box::pin(elect(client, &key)).await,
                 (Load::Queue, Some(client)) => Box::pin(self.queue(client, &key)).await,
                 (Load::Call, Some(client)) => Box::pin(client.counter(&key).add(1)).await.map(drop),
-                (Load::Session | Load::Watch | Load::Hold, _) | (_, None) => Box::pin(self.session(number)).await,
+                (Load::Session | Load::Watch | Load::Hold, _) | (_, None) => {
+                    Box::pin(self.session(number)).await
+                }
             };
             turn = turn.wrapping_add(1);
             // One operation begins when the last one ends, so the clock is read once for both.
@@ -213,7 +237,9 @@ async fn elect(client: &Client, key: &str) -> Result<(), Error> {
 }
 
 /// Awaits all calls, at most 128 at a time, and returns their results in order.
-async fn all<T>(calls: impl Iterator<Item = impl Future<Output = Result<T, Error>>>) -> Outcome<Vec<T>> {
+async fn all<T>(
+    calls: impl Iterator<Item = impl Future<Output = Result<T, Error>>>,
+) -> Outcome<Vec<T>> {
     let done: Vec<_> = futures::stream::iter(calls).buffered(128).collect().await;
     Ok(done.into_iter().collect::<Result<_, _>>()?)
 }

@@ -1,7 +1,8 @@
 //! One run: threads that start together, send requests until the run ends, and count the results.
 //!
-//! Each thread has its own connections and its own runtime. During the measurement the threads share only a few flags
-//! and counters. Not here: which requests are sent (`native.rs`, `zookeeper.rs`, `etcd.rs`).
+//! Each thread has its own connections and its own runtime. During the measurement the threads
+//! share only a few flags and counters. Not here: which requests are sent (`native.rs`,
+//! `zookeeper.rs`, `etcd.rs`).
 
 use std::{
     cell::{Cell, RefCell},
@@ -22,8 +23,8 @@ use tokio::{sync::watch, time::sleep};
 
 use super::{Args, Load, floor::Usage};
 
-/// Connections that one thread opens at the same time. This benchmark doesn't measure how servers handle a burst of new
-/// connections.
+/// Connections that one thread opens at the same time. This benchmark doesn't measure how servers
+/// handle a burst of new connections.
 pub(super) const CONNECTS_AT_ONCE: usize = 64;
 
 /// How long to wait for events after the last write, and for replies after the end.
@@ -71,7 +72,8 @@ impl Tally {
             self.extend_gap_to(ended);
             self.last_success = Some(ended);
         }
-        let nanos = u64::try_from(ended.saturating_duration_since(started).as_nanos()).unwrap_or(u64::MAX);
+        let nanos =
+            u64::try_from(ended.saturating_duration_since(started).as_nanos()).unwrap_or(u64::MAX);
         // The histogram resizes itself and accepts any u64 except 0.
         self.latency.record(nanos.max(1)).expect("the histogram grows");
     }
@@ -135,14 +137,16 @@ pub(super) enum Phase {
 pub(super) struct Part {
     number: usize,
     threads: usize,
-    /// A thread sends `()` when it is prepared. If it drops the sender without sending, its preparation has failed.
+    /// A thread sends `()` when it is prepared. If it drops the sender without sending, its
+    /// preparation has failed.
     ready: Option<mpsc::Sender<()>>,
     pub(super) phase: watch::Receiver<Phase>,
 }
 
 impl Part {
-    /// Whether this thread only sets the znode that the other threads watch. It has no connections of the load, because
-    /// a thread that receives events of a thousand connections would rarely get to writing.
+    /// Whether this thread only sets the znode that the other threads watch. It has no connections
+    /// of the load, because a thread that receives events of a thousand connections would rarely
+    /// get to writing.
     pub(super) fn is_writer(&self) -> bool {
         self.number == self.threads
     }
@@ -219,9 +223,11 @@ impl<'a> Run<'a> {
         self.running.load(Relaxed)
     }
 
-    /// Whether to start another operation. After the warm-up the operation counts towards `--count`.
+    /// Whether to start another operation. After the warm-up the operation counts towards
+    /// `--count`.
     pub(super) fn next(&self) -> bool {
-        let is_within_limit = |count| !self.measuring() || self.started.fetch_add(1, Relaxed) < count;
+        let is_within_limit =
+            |count| !self.measuring() || self.started.fetch_add(1, Relaxed) < count;
         self.running() && self.args.count.is_none_or(is_within_limit)
     }
 
@@ -232,8 +238,14 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Counts an operation that has just ended, unless this is the warm-up. Returns the time of its end.
-    pub(super) fn record(&self, done: Result<(), impl ToString>, started: Instant, tally: &RefCell<Tally>) -> Instant {
+    /// Counts an operation that has just ended, unless this is the warm-up. Returns the time of its
+    /// end.
+    pub(super) fn record(
+        &self,
+        done: Result<(), impl ToString>,
+        started: Instant,
+        tally: &RefCell<Tally>,
+    ) -> Instant {
         let ended = Instant::now();
         if self.measuring() {
             self.count(1);
@@ -255,8 +267,8 @@ impl<'a> Run<'a> {
         self.sets.lock().expect("no one panics with it").len()
     }
 
-    /// Counts `more` events of a connection that had already received `before` events. Returns `false` if that is more
-    /// than the number of sets.
+    /// Counts `more` events of a connection that had already received `before` events. Returns
+    /// `false` if that is more than the number of sets.
     pub(super) fn count_events(&self, before: usize, more: usize, tally: &mut Tally) -> bool {
         let now = Instant::now();
         let sets = self.sets.lock().expect("no one panics with it");
@@ -267,8 +279,8 @@ impl<'a> Run<'a> {
         true
     }
 
-    /// Counts the events of all watches, until each has received one for every set. Missing events count as failed. The
-    /// items of a watch are numbers of events.
+    /// Counts the events of all watches, until each has received one for every set. Missing events
+    /// count as failed. The items of a watch are numbers of events.
     pub(super) async fn listen(
         &self,
         part: &mut Part,
@@ -292,20 +304,24 @@ impl<'a> Run<'a> {
         let ending = async {
             until(&mut part.phase, Phase::Over).await;
             let deadline = Instant::now() + REPLY_TIMEOUT;
-            // Polls rarely enough to cost nothing. The event of the last set may still be on its way.
+            // Polls rarely enough to cost nothing. The event of the last set may still be on its
+            // way.
             while events_received.get() < self.sets() * watch_count && Instant::now() < deadline {
                 sleep(Duration::from_millis(5)).await;
             }
         };
         tokio::select! {
-            // If all watches end early, wait for the end of the run anyway: the sets that follow are counted as missed.
+            // If all watches end early, wait for the end of the run anyway: the sets that follow
+            // are counted as missed.
             () = async { listening.count().await; pending().await } => {}
             () = ending => {}
         }
-        tally.borrow_mut().failed += (self.sets() * watch_count).saturating_sub(events_received.get()) as u64;
+        tally.borrow_mut().failed +=
+            (self.sets() * watch_count).saturating_sub(events_received.get()) as u64;
     }
 
-    /// Starts the threads, begins and ends the measurement, and adds up the results. `work` runs in each thread.
+    /// Starts the threads, begins and ends the measurement, and adds up the results. `work` runs in
+    /// each thread.
     pub(super) fn measure(&self, work: impl Fn(Part) -> Outcome<Tally> + Sync) -> Outcome<Tally> {
         let args = self.args;
         let threads = args.threads.min(args.clients) as usize;
@@ -315,7 +331,12 @@ impl<'a> Run<'a> {
             let opening = Instant::now();
             let workers: Vec<_> = (0..threads + usize::from(args.load == Load::Watch))
                 .map(|number| {
-                    let part = Part { number, threads, ready: Some(ready.clone()), phase: phase.subscribe() };
+                    let part = Part {
+                        number,
+                        threads,
+                        ready: Some(ready.clone()),
+                        phase: phase.subscribe(),
+                    };
                     let work = &work;
                     scope.spawn(move || work(part))
                 })
@@ -327,8 +348,11 @@ impl<'a> Run<'a> {
             let mut tally = Tally::new()?;
             let mut started = Instant::now();
             if all_ready {
-                let warm_up =
-                    if matches!(args.load, Load::Watch | Load::Hold) { Duration::ZERO } else { args.warm_up() };
+                let warm_up = if matches!(args.load, Load::Watch | Load::Hold) {
+                    Duration::ZERO
+                } else {
+                    args.warm_up()
+                };
                 if !warm_up.is_zero() {
                     let _ = phase.send(Phase::Running);
                     thread::sleep(warm_up);
@@ -342,7 +366,9 @@ impl<'a> Run<'a> {
                     (Some(work), _) => work(),
                     (None, None) => thread::sleep(Duration::from_secs(args.seconds)),
                     (None, Some(count)) => {
-                        while self.done.load(Relaxed) < count && !workers.iter().all(|worker| worker.is_finished()) {
+                        while self.done.load(Relaxed) < count
+                            && !workers.iter().all(|worker| worker.is_finished())
+                        {
                             thread::sleep(Duration::from_millis(5));
                         }
                     }
@@ -351,7 +377,8 @@ impl<'a> Run<'a> {
                 // Events that are still on their way are counted, too.
                 self.measuring.store(args.load == Load::Watch, Relaxed);
                 tally.own_cpu = Usage::of(own.pid).since(own).cpu_seconds;
-                tally.processes = before.iter().map(|&before| Usage::of(before.pid).since(before)).collect();
+                tally.processes =
+                    before.iter().map(|&before| Usage::of(before.pid).since(before)).collect();
                 if args.load == Load::Hold {
                     tally.seconds = opened.as_secs_f64();
                 }
@@ -360,7 +387,9 @@ impl<'a> Run<'a> {
             self.running.store(false, Relaxed);
             let _ = phase.send(Phase::Over);
             for worker in workers {
-                let part = worker.join().map_err(|_| Failure::failed("a thread of the benchmark ended early"))??;
+                let part = worker
+                    .join()
+                    .map_err(|_| Failure::failed("a thread of the benchmark ended early"))??;
                 tally.add(part, end)?;
             }
             if let Some(last) = tally.last_success.filter(|_| args.load == Load::Watch) {
@@ -375,13 +404,16 @@ impl<'a> Run<'a> {
 mod tests {
     use super::*;
 
-    /// Returns the longest gap of a run of one second, in ms. Each thread has successes at these times.
+    /// Returns the longest gap of a run of one second, in ms. Each thread has successes at these
+    /// times.
     fn longest_gap(threads: &[&[u64]]) -> Outcome<u128> {
         let start = Instant::now();
         let mut all = Tally::new()?;
         for successes in threads {
             let mut part = Tally::new()?;
-            successes.iter().for_each(|ms| part.succeeded(start, start + Duration::from_millis(*ms)));
+            successes
+                .iter()
+                .for_each(|ms| part.succeeded(start, start + Duration::from_millis(*ms)));
             all.add(part, start + Duration::from_secs(1))?;
         }
         Ok(all.longest_gap.as_millis())

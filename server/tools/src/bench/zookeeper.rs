@@ -1,10 +1,10 @@
-//! The loads over ZooKeeper's protocol. Each connection has one buffer per direction and a queue of open requests, but
-//! no task or timer per request, so that the client costs little.
+//! The loads over ZooKeeper's protocol. Each connection has one buffer per direction and a queue of
+//! open requests, but no task or timer per request, so that the client costs little.
 //!
-//! Each connection always has the same number of open requests: every read of the socket takes all replies that have
-//! arrived, and the next write sends as many new requests. Replies are matched by order and xid. After a lost
-//! connection its open requests count as failed, and the client reconnects with the same session. Not here: decoding of
-//! records that aren't used.
+//! Each connection always has the same number of open requests: every read of the socket takes all
+//! replies that have arrived, and the next write sends as many new requests. Replies are matched by
+//! order and xid. After a lost connection its open requests count as failed, and the client
+//! reconnects with the same session. Not here: decoding of records that aren't used.
 
 use std::{
     cell::RefCell,
@@ -46,10 +46,9 @@ const DELETES: usize = 100;
 ///
 /// Errors: Usage without a target; Unreachable.
 pub(super) fn run(globals: &Globals, args: &Args) -> Outcome<Tally> {
-    let target = args
-        .target
-        .as_deref()
-        .ok_or_else(|| Failure::usage("ZooKeeper's protocol needs --target HOST:PORT, several servers with commas"))?;
+    let target = args.target.as_deref().ok_or_else(|| {
+        Failure::usage("ZooKeeper's protocol needs --target HOST:PORT, several servers with commas")
+    })?;
     let target = Target::parse(target)?;
     // Ten thousand connections need more files than the usual limit of a thousand.
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
@@ -68,7 +67,13 @@ pub(super) fn run(globals: &Globals, args: &Args) -> Outcome<Tally> {
 
 async fn admin(globals: &Globals, target: &Target) -> Outcome<Client> {
     let credentials = connect::credentials(globals)?;
-    Client::connect(target.clone(), credentials, globals.timeout().max(REPLY_TIMEOUT), globals.timeout()).await
+    Client::connect(
+        target.clone(),
+        credentials,
+        globals.timeout().max(REPLY_TIMEOUT),
+        globals.timeout(),
+    )
+    .await
 }
 
 /// Creates the znodes that all connections share.
@@ -78,7 +83,9 @@ async fn prepare(globals: &Globals, target: &Target, run: &Run<'_>) -> Outcome {
     match run.args.load {
         Load::Create => paths.extend((0..run.args.parents).map(|number| run.parent(number.into()))),
         Load::Watch => paths.push(run.watched()),
-        Load::Lock => paths.extend((0..run.args.keys as usize).map(|number| contend::folder(run, number))),
+        Load::Lock => {
+            paths.extend((0..run.args.keys as usize).map(|number| contend::folder(run, number)))
+        }
         Load::Put | Load::Get | Load::Mixed | Load::Session | Load::Hold => {}
         // These loads were refused earlier.
         Load::Elect | Load::Queue | Load::Call => {}
@@ -108,8 +115,10 @@ async fn clean_up(globals: &Globals, target: &Target, root: &str) -> Outcome {
     let mut from = 0;
     while from < paths.len() {
         let to = paths.len().min(from + 1000);
-        let requests: Vec<Request> =
-            paths[from..to].iter().map(|path| Request::GetChildren { path: path.clone(), watch: false }).collect();
+        let requests: Vec<Request> = paths[from..to]
+            .iter()
+            .map(|path| Request::GetChildren { path: path.clone(), watch: false })
+            .collect();
         let answers = client.request(&requests).await?;
         for (at, answer) in answers.into_iter().enumerate() {
             if let Ok(quorate_jute::Response::Names(names)) = answer {
@@ -123,7 +132,11 @@ async fn clean_up(globals: &Globals, target: &Target, root: &str) -> Outcome {
     let deletes: Vec<Request> = paths
         .chunks(DELETES)
         .map(|some| {
-            Request::Multi(some.iter().map(|path| Request::Delete { path: path.clone(), version: -1 }).collect())
+            Request::Multi(
+                some.iter()
+                    .map(|path| Request::Delete { path: path.clone(), version: -1 })
+                    .collect(),
+            )
         })
         .collect();
     for some in deletes.chunks(16) {
@@ -148,15 +161,21 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
         return Ok(tally.into_inner());
     }
     if args.load == Load::Lock {
-        let opening = mine.map(|number| async move { Ok((number, contend::connect(run.hosts, number).await?)) });
-        let opened: Vec<_> = futures::stream::iter(opening).buffered(CONNECTS_AT_ONCE).collect().await;
+        let opening = mine
+            .map(|number| async move { Ok((number, contend::connect(run.hosts, number).await?)) });
+        let opened: Vec<_> =
+            futures::stream::iter(opening).buffered(CONNECTS_AT_ONCE).collect().await;
         let mut contenders = opened.into_iter().collect::<Outcome<Vec<_>>>()?;
         part.begin().await;
-        let loops: FuturesUnordered<_> =
-            contenders.iter_mut().map(|(number, client)| contend::run(run, *number, client, &tally)).collect();
+        let loops: FuturesUnordered<_> = contenders
+            .iter_mut()
+            .map(|(number, client)| contend::run(run, *number, client, &tally))
+            .collect();
         loops.count().await;
-        let closing: FuturesUnordered<_> =
-            contenders.into_iter().map(|(_, client)| timeout(REPLY_TIMEOUT, client.close())).collect();
+        let closing: FuturesUnordered<_> = contenders
+            .into_iter()
+            .map(|(_, client)| timeout(REPLY_TIMEOUT, client.close()))
+            .collect();
         closing.count().await;
         return Ok(tally.into_inner());
     }
@@ -189,8 +208,10 @@ async fn work(run: &Run<'_>, mut part: Part) -> Outcome<Tally> {
         }
     }
     lanes.iter().for_each(LoadClient::count_missing);
-    // Requests may still be open here. If a session can't be closed, the server closes it after its timeout.
-    let closing: FuturesUnordered<_> = lanes.iter_mut().map(|lane| timeout(REPLY_TIMEOUT, lane.close())).collect();
+    // Requests may still be open here. If a session can't be closed, the server closes it after its
+    // timeout.
+    let closing: FuturesUnordered<_> =
+        lanes.iter_mut().map(|lane| timeout(REPLY_TIMEOUT, lane.close())).collect();
     closing.count().await;
     Ok(tally.into_inner())
 }
@@ -219,7 +240,8 @@ async fn sessions(run: &Run<'_>, number: usize, tally: &RefCell<Tally>) {
 struct Sent {
     xid: i32,
     at: Instant,
-    /// Whether the request is an operation of its own. The sync before a read is a part of that read.
+    /// Whether the request is an operation of its own. The sync before a read is a part of that
+    /// read.
     counts: bool,
 }
 
@@ -246,13 +268,18 @@ impl<'a> LoadClient<'a> {
     /// Connects with a new session.
     async fn connect(run: &'a Run<'a>, number: usize, tally: &'a RefCell<Tally>) -> Outcome<Self> {
         let host = number % run.hosts.len();
-        let timeout_ms = if run.args.load == Load::Hold { HELD_TIMEOUT_MS } else { SESSION_TIMEOUT_MS };
+        let timeout_ms =
+            if run.args.load == Load::Hold { HELD_TIMEOUT_MS } else { SESSION_TIMEOUT_MS };
         let mut session = Session { timeout_ms, ..Session::default() };
         let named = |error: io::Error| {
-            Failure::new(Exit::Unreachable, format!("{}: connection {number}: {error}", run.hosts[host]))
+            Failure::new(
+                Exit::Unreachable,
+                format!("{}: connection {number}: {error}", run.hosts[host]),
+            )
         };
         let opened = timeout(3 * REPLY_TIMEOUT, Connection::open(&run.hosts[host], &mut session));
-        let connection = opened.await.unwrap_or_else(|timed_out| Err(timed_out.into())).map_err(named)?;
+        let connection =
+            opened.await.unwrap_or_else(|timed_out| Err(timed_out.into())).map_err(named)?;
         let sent = VecDeque::new();
         let slots = Vec::new();
         Ok(Self {
@@ -281,7 +308,9 @@ impl<'a> LoadClient<'a> {
                 lane.slots = (0..args.outstanding).map(|slot| run.slot(number, slot)).collect();
                 for slot in 0..lane.slots.len() {
                     let path = lane.slots[slot].clone();
-                    lane.push(op::CREATE, started, true, |out| create_record(out, &path, &run.data));
+                    lane.push(op::CREATE, started, true, |out| {
+                        create_record(out, &path, &run.data)
+                    });
                 }
             }
             Load::Watch => lane.push(op::ADD_WATCH, started, true, |out| {
@@ -291,7 +320,8 @@ impl<'a> LoadClient<'a> {
             Load::Hold => {
                 tally.borrow_mut().succeeded(started, Instant::now());
                 for watch in 0..args.watches {
-                    let name = (number as u64 * u64::from(args.watches) + u64::from(watch)) % u64::from(args.parents);
+                    let name = (number as u64 * u64::from(args.watches) + u64::from(watch))
+                        % u64::from(args.parents);
                     let path = format!("{}/{name}", run.root);
                     lane.push(op::EXISTS, Instant::now(), true, |out| {
                         put::text(out, &path);
@@ -318,7 +348,10 @@ impl<'a> LoadClient<'a> {
             Ok(())
         });
         prepared.await.unwrap_or_else(|timed_out| Err(timed_out.into())).map_err(|error| {
-            Failure::failed(format!("{}: connection {number} cannot be prepared: {error}", run.hosts[lane.host]))
+            Failure::failed(format!(
+                "{}: connection {number} cannot be prepared: {error}",
+                run.hosts[lane.host]
+            ))
         })?;
         Ok(lane)
     }
@@ -332,7 +365,9 @@ impl<'a> LoadClient<'a> {
     /// Returns the request for this reply: the oldest open one.
     fn expected(&mut self, xid: i32) -> io::Result<Sent> {
         let sent = self.sent.pop_front().filter(|sent| sent.xid == xid);
-        sent.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("xid {xid} comes out of order")))
+        sent.ok_or_else(|| {
+            io::Error::new(io::ErrorKind::InvalidData, format!("xid {xid} comes out of order"))
+        })
     }
 
     async fn run(&mut self) {
@@ -361,12 +396,19 @@ impl<'a> LoadClient<'a> {
     async fn come_back(&mut self) -> bool {
         while self.run.running() {
             self.host = (self.host + 1) % self.run.hosts.len();
-            match timeout(REPLY_TIMEOUT, Connection::open(&self.run.hosts[self.host], &mut self.session)).await {
+            match timeout(
+                REPLY_TIMEOUT,
+                Connection::open(&self.run.hosts[self.host], &mut self.session),
+            )
+            .await
+            {
                 Ok(Ok(connection)) => {
                     self.connection = connection;
                     return true;
                 }
-                Ok(Err(error)) if error.kind() == io::ErrorKind::NotConnected => self.session.id = 0,
+                Ok(Err(error)) if error.kind() == io::ErrorKind::NotConnected => {
+                    self.session.id = 0
+                }
                 _ => sleep(Duration::from_millis(100)).await,
             }
         }
@@ -422,8 +464,8 @@ impl<'a> LoadClient<'a> {
         Ok(())
     }
 
-    /// Whether to send another request. Setting a watched znode isn't an operation, so it doesn't count towards
-    /// `--count`.
+    /// Whether to send another request. Setting a watched znode isn't an operation, so it doesn't
+    /// count towards `--count`.
     fn sends_more(&self) -> bool {
         if self.run.args.load == Load::Watch { self.run.running() } else { self.run.next() }
     }
@@ -443,7 +485,9 @@ impl<'a> LoadClient<'a> {
             }
             Load::Watch => {
                 run.set();
-                self.push(op::SET_DATA, now, true, |out| set_record(out, &run.watched(), &run.data));
+                self.push(op::SET_DATA, now, true, |out| {
+                    set_record(out, &run.watched(), &run.data)
+                });
             }
             Load::Session | Load::Hold | Load::Lock | Load::Elect | Load::Queue | Load::Call => {}
         }
@@ -477,7 +521,8 @@ impl<'a> LoadClient<'a> {
                 return;
             }
             // Short enough to notice the end of the run, and long enough to cost nothing.
-            let Ok(exchanged) = timeout(self.third().min(Duration::from_secs(1)), self.connection.exchange()).await
+            let Ok(exchanged) =
+                timeout(self.third().min(Duration::from_secs(1)), self.connection.exchange()).await
             else {
                 self.connection.push(xid::PING, op::PING, |_| {});
                 continue;
@@ -494,7 +539,11 @@ impl<'a> LoadClient<'a> {
         while let Some(header) = self.connection.take_header()? {
             self.events_received += usize::from(header.xid == xid::NOTIFICATION);
         }
-        let known = self.run.count_events(before, self.events_received - before, &mut self.tally.borrow_mut());
+        let known = self.run.count_events(
+            before,
+            self.events_received - before,
+            &mut self.tally.borrow_mut(),
+        );
         if known { Ok(()) } else { Err(io::ErrorKind::InvalidData.into()) }
     }
 
@@ -534,8 +583,9 @@ impl<'a> LoadClient<'a> {
             Load::Watch => self.run.sets().saturating_sub(self.events_received),
             _ => self.sent.iter().filter(|sent| sent.counts).count(),
         };
-        (0..missing)
-            .for_each(|_| self.tally.borrow_mut().failed(format!("connection {}: no reply in time", self.number)));
+        (0..missing).for_each(|_| {
+            self.tally.borrow_mut().failed(format!("connection {}: no reply in time", self.number))
+        });
     }
 }
 
@@ -572,7 +622,11 @@ mod tests {
         let mut out = BytesMut::new();
         set_record(&mut out, "/a", b"x");
         let frame = out.freeze();
-        let expected = Request::SetData { path: "/a".into(), data: Some(Bytes::from_static(b"x")), version: -1 };
+        let expected = Request::SetData {
+            path: "/a".into(),
+            data: Some(Bytes::from_static(b"x")),
+            version: -1,
+        };
         assert_eq!(Request::decode(op::SET_DATA, &mut Reader::new(&frame)), Ok(expected));
     }
 }

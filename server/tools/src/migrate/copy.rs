@@ -1,10 +1,11 @@
 //! `--copy`: copies all znodes once, and then every change until it is stopped.
 //!
-//! With a source of version 3.6 or later, a persistent recursive watch reports which paths have changed. It doesn't
-//! report changes of ACLs, so the stats of all znodes are also compared from time to time. With an older source, this
-//! comparison is the only way. After a lost connection, the watch is set again and everything is compared once, because
-//! changes in the meantime were not reported. Not here: the order of the source's changes. Only the latest state of
-//! each znode is copied, parents first.
+//! With a source of version 3.6 or later, a persistent recursive watch reports which paths have
+//! changed. It doesn't report changes of ACLs, so the stats of all znodes are also compared from
+//! time to time. With an older source, this comparison is the only way. After a lost connection,
+//! the watch is set again and everything is compared once, because changes in the meantime were not
+//! reported. Not here: the order of the source's changes. Only the latest state of each znode is
+//! copied, parents first.
 
 use std::{
     cell::Cell,
@@ -36,7 +37,8 @@ const EVENTS: usize = 4096;
 /// Time between two comparisons if there is no watch.
 const SWEEP_WITHOUT_WATCH: Duration = Duration::from_secs(5);
 
-/// A sweep sends the source a request for each znode. The pause after it lasts at least this many times as long.
+/// A sweep sends the source a request for each znode. The pause after it lasts at least this many
+/// times as long.
 const REST: u32 = 4;
 
 /// How often to start again because another client has written to the target.
@@ -50,11 +52,13 @@ pub(super) fn bar(globals: &Globals, activity: &'static str, znodes: Option<u64>
     let visible = !globals.quiet && io::stderr().is_terminal();
     let target = if visible { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
     let template = "{prefix} {wide_bar} {pos}/{len} znodes {per_sec} eta {eta}";
-    let style = ProgressStyle::with_template(template).expect("the template is a constant and was tried");
+    let style =
+        ProgressStyle::with_template(template).expect("the template is a constant and was tried");
     ProgressBar::with_draw_target(znodes, target).with_style(style).with_prefix(activity)
 }
 
-/// Returns a client for writes. It never opens a new session, because the lock of the migration ends with its session.
+/// Returns a client for writes. It never opens a new session, because the lock of the migration
+/// ends with its session.
 pub(super) async fn writer(globals: &Globals) -> Outcome<Client> {
     let builder = connect::builder(globals, globals.timeout().max(CALL_TIMEOUT))?;
     Ok(builder.connect(&context::endpoints(globals)?).await?)
@@ -97,12 +101,16 @@ pub(super) async fn run(globals: &Globals, args: &Args, job: &Job) -> Outcome {
             done.changed.get()
         ))?;
     } else {
-        output.line(&format!("stopped after {} written; run the same command to continue", done.changed.get()))?;
+        output.line(&format!(
+            "stopped after {} written; run the same command to continue",
+            done.changed.get()
+        ))?;
     }
     result
 }
 
-/// Acquires the lock of the migration. Then writes the note, or checks that the existing one is for the same migration.
+/// Acquires the lock of the migration. Then writes the note, or checks that the existing one is for
+/// the same migration.
 ///
 /// Errors: Conflict.
 async fn begin(globals: &Globals, job: &Job, client: &Client) -> Outcome {
@@ -110,7 +118,9 @@ async fn begin(globals: &Globals, job: &Job, client: &Client) -> Outcome {
     match job.note.read(client).await? {
         Some(note) => note.check_same_migration(&job.note)?,
         None => {
-            if let Some(path) = plan::first_existing_path(client, &job.note.at).await?.filter(|_| !job.note.merge) {
+            if let Some(path) =
+                plan::first_existing_path(client, &job.note.at).await?.filter(|_| !job.note.merge)
+            {
                 return Err(plan::target_occupied_error(&job.note.at, &path));
             }
             job.note.write(client).await?;
@@ -143,7 +153,15 @@ async fn follow(
 ) -> Outcome {
     let root = job.source.root.clone();
     let bar = bar(globals, "copying", source.count(&root).await?);
-    let mut pass = Pass { job, source, client, bar: &bar, seen: BTreeMap::new(), write: true, differences_max: 0 };
+    let mut pass = Pass {
+        job,
+        source,
+        client,
+        bar: &bar,
+        seen: BTreeMap::new(),
+        write: true,
+        differences_max: 0,
+    };
     let mut attempts = 0;
     loop {
         let connection = pass.source.connection();
@@ -151,7 +169,8 @@ async fn follow(
         let begun = Instant::now();
         let first = pass.seen.is_empty();
         let found = match if first { pass.all().await } else { pass.sweep().await } {
-            // Another client writes to the target, or a znode was created and deleted between two reads: compare again.
+            // Another client writes to the target, or a znode was created and deleted between two
+            // reads: compare again.
             Err(failure) if failure.exit == Exit::Conflict && attempts < ATTEMPTS => {
                 attempts += 1;
                 pass.seen.clear();
@@ -223,8 +242,8 @@ fn count(done: &Done, pass: &Pass<'_>, found: &Findings, first: bool) {
     done.changed.set(done.changed.get() + found.changed);
 }
 
-/// Returns the paths of the next events. Waits up to `wait` for the first one, and then takes those that have already
-/// arrived.
+/// Returns the paths of the next events. Waits up to `wait` for the first one, and then takes those
+/// that have already arrived.
 ///
 /// Errors: the connection is lost, and the watch with it.
 pub(super) async fn events(source: &mut Source, wait: Duration) -> io::Result<Vec<String>> {
@@ -242,7 +261,9 @@ pub(super) async fn events(source: &mut Source, wait: Duration) -> io::Result<Ve
 async fn wait_for_stop_signal() {
     use tokio::signal::unix::{SignalKind, signal};
     // If no signal handler can be installed, the signals end the process.
-    let Ok(mut terminate) = signal(SignalKind::terminate()) else { return std::future::pending().await };
+    let Ok(mut terminate) = signal(SignalKind::terminate()) else {
+        return std::future::pending().await;
+    };
     tokio::select! {
         _ = terminate.recv() => {}
         _ = tokio::signal::ctrl_c() => {}

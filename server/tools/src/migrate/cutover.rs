@@ -1,9 +1,10 @@
 //! `--verify` and `--cutover`: the final comparison, and the switch to this cluster.
 //!
-//! A cutover acquires the lock of the migration, copies the latest changes, checks for a while whether the source still
-//! changes, and compares everything again. Only if nothing differs and nothing has changed in the meantime, it sets the
-//! quotas and records that this cluster now has the authoritative data. It changes nothing in the source. Not here:
-//! stopping the clients that write to the source, which is up to the operator.
+//! A cutover acquires the lock of the migration, copies the latest changes, checks for a while
+//! whether the source still changes, and compares everything again. Only if nothing differs and
+//! nothing has changed in the meantime, it sets the quotas and records that this cluster now has
+//! the authoritative data. It changes nothing in the source. Not here: stopping the clients that
+//! write to the source, which is up to the operator.
 
 use std::{
     collections::BTreeMap,
@@ -33,7 +34,8 @@ pub(super) async fn verify(globals: &Globals, args: &Args, job: &Job) -> Outcome
     let client = connect::reader(globals).await?;
     let begun = job.note.read(&client).await?;
     if begun.is_none() {
-        let text = format!("no migration to {} was begun; begin with --plan and --copy", job.note.at);
+        let text =
+            format!("no migration to {} was begun; begin with --plan and --copy", job.note.at);
         return Err(Failure::new(Exit::NotFound, text));
     }
     let mut source = Source::connect(globals, job, args.patience).await?;
@@ -45,7 +47,8 @@ pub(super) async fn verify(globals: &Globals, args: &Args, job: &Job) -> Outcome
 
 /// Switches to this cluster.
 ///
-/// Errors: Conflict if the source still changes or anything differs; NotFound if nothing was copied.
+/// Errors: Conflict if the source still changes or anything differs; NotFound if nothing was
+/// copied.
 pub(super) async fn run(globals: &Globals, args: &Args, job: &Job) -> Outcome {
     let client = copy::writer(globals).await?;
     let done = hand_over(globals, args, job, &client).await;
@@ -58,7 +61,8 @@ async fn hand_over(globals: &Globals, args: &Args, job: &Job, client: &Client) -
     match job.note.read(client).await? {
         Some(note) => note.check_same_migration(&job.note)?,
         None => {
-            let text = format!("nothing was copied to {}; begin with --plan and --copy", job.note.at);
+            let text =
+                format!("nothing was copied to {}; begin with --plan and --copy", job.note.at);
             return Err(Failure::new(Exit::NotFound, text));
         }
     }
@@ -66,7 +70,10 @@ async fn hand_over(globals: &Globals, args: &Args, job: &Job, client: &Client) -
     let watching = source.watch(&job.source.root).await?;
     let (found, seen) = compare(globals, job, &mut source, client, true).await?;
     found.carried()?;
-    globals.output().remark(&format!("checking for {} s whether the source still changes", args.settle.as_secs_f64()));
+    globals.output().remark(&format!(
+        "checking for {} s whether the source still changes",
+        args.settle.as_secs_f64()
+    ));
     if let Some(path) = watch_for_change(job, &mut source, watching, &seen, args.settle).await? {
         return Err(still_changes(&path));
     }
@@ -95,7 +102,11 @@ async fn hand_over(globals: &Globals, args: &Args, job: &Job, client: &Client) -
             "at": job.note.at,
         }));
     }
-    let chroot = if job.note.at == "/" { String::new() } else { format!(" and {} behind them", job.note.at) };
+    let chroot = if job.note.at == "/" {
+        String::new()
+    } else {
+        format!(" and {} behind them", job.note.at)
+    };
     output.line(&format!(
         "{} znodes with {} bytes are equal on both sides; this cluster leads from now on.\nNext:\n  1. Give clients \
          the new connection string: the ZooKeeper ports of the nodes of {endpoints}{chroot}.\n  2. Start them. They \
@@ -112,19 +123,31 @@ async fn compare(
     client: &Client,
     write: bool,
 ) -> Outcome<(Findings, BTreeMap<String, Seen>)> {
-    let bar = copy::bar(globals, if write { "copying" } else { "comparing" }, source.count(&job.source.root).await?);
+    let bar = copy::bar(
+        globals,
+        if write { "copying" } else { "comparing" },
+        source.count(&job.source.root).await?,
+    );
     source.catch_up(&job.source.root).await?;
-    let mut pass =
-        Pass { job, source, client, bar: &bar, seen: BTreeMap::new(), write, differences_max: 10 * SHOWN_MAX };
+    let mut pass = Pass {
+        job,
+        source,
+        client,
+        bar: &bar,
+        seen: BTreeMap::new(),
+        write,
+        differences_max: 10 * SHOWN_MAX,
+    };
     let found = pass.all().await?;
     bar.finish_and_clear();
     Ok((found, pass.seen))
 }
 
-/// Waits for `settle`, and returns the first path that has changed since it was seen, as soon as there is one.
+/// Waits for `settle`, and returns the first path that has changed since it was seen, as soon as
+/// there is one.
 ///
-/// With a watch, events report new children, and ephemeral znodes may come and go. Without one, every change of a list
-/// of children counts.
+/// With a watch, events report new children, and ephemeral znodes may come and go. Without one,
+/// every change of a list of children counts.
 async fn watch_for_change(
     job: &Job,
     source: &mut Source,
@@ -135,14 +158,15 @@ async fn watch_for_change(
     let connection = source.connection();
     let until = Instant::now() + settle;
     loop {
-        let paths = match copy::events(source, until.saturating_duration_since(Instant::now())).await {
-            Ok(paths) if paths.is_empty() => break,
-            Ok(paths) => paths,
-            Err(_) => {
-                source.come_back().await?;
-                continue;
-            }
-        };
+        let paths =
+            match copy::events(source, until.saturating_duration_since(Instant::now())).await {
+                Ok(paths) if paths.is_empty() => break,
+                Ok(paths) => paths,
+                Err(_) => {
+                    source.come_back().await?;
+                    continue;
+                }
+            };
         if let Some(path) = first_changed(job, source, seen, &paths, false).await? {
             return Ok(Some(path));
         }
@@ -184,12 +208,19 @@ fn still_changes(path: &str) -> Failure {
 }
 
 /// Copies the quotas of the source. Returns their number.
-async fn set_quotas(globals: &Globals, job: &Job, source: &mut Source, client: &Client) -> Outcome<usize> {
+async fn set_quotas(
+    globals: &Globals,
+    job: &Job,
+    source: &mut Source,
+    client: &Client,
+) -> Outcome<usize> {
     let quotas = source.quotas(job).await?;
     let mut set = 0;
     for (path, text) in &quotas {
         let Some(place) = job.place(path).filter(|place| place != "/") else {
-            globals.output().remark(&format!("the quota of {path} is left behind: the root has none here"));
+            globals
+                .output()
+                .remark(&format!("the quota of {path} is left behind: the root has none here"));
             continue;
         };
         let home = format!("/zookeeper/quota{place}");
@@ -205,7 +236,8 @@ async fn set_quotas(globals: &Globals, job: &Job, source: &mut Source, client: &
         set += 1;
         let quota = client.quota(&place).await?;
         let over = |used: u64, limit: Option<u64>| limit.is_some_and(|limit| used > limit);
-        if over(quota.count, quota.limits.count_hard) || over(quota.bytes, quota.limits.bytes_hard) {
+        if over(quota.count, quota.limits.count_hard) || over(quota.bytes, quota.limits.bytes_hard)
+        {
             globals.output().remark(&format!(
                 "{place} is above its hard quota, which this cluster always enforces: nothing can be added there; see \
                  `quorate quota ls {place}`"
@@ -228,7 +260,8 @@ fn show_findings(globals: &Globals, found: &Findings) -> Outcome {
         }));
     }
     if found.different == 0 {
-        return output.line(&format!("{} znodes with {} bytes; nothing differs", found.znodes, found.bytes));
+        return output
+            .line(&format!("{} znodes with {} bytes; nothing differs", found.znodes, found.bytes));
     }
     output.show(&found.differences.iter().take(SHOWN_MAX).collect::<Vec<&Difference>>())?;
     if found.different > SHOWN_MAX as u64 {
@@ -241,6 +274,9 @@ fn settled(found: &Findings) -> Outcome {
     found.carried()?;
     match found.different {
         0 => Ok(()),
-        count => Err(Failure::new(Exit::Conflict, format!("{count} differences between the source and this cluster"))),
+        count => Err(Failure::new(
+            Exit::Conflict,
+            format!("{count} differences between the source and this cluster"),
+        )),
     }
 }

@@ -1,5 +1,5 @@
-//! `migrate`: copies everything from a live ZooKeeper ensemble to this cluster, while the clients of the ensemble
-//! continue.
+//! `migrate`: copies everything from a live ZooKeeper ensemble to this cluster, while the clients
+//! of the ensemble continue.
 //!
 //! | step | what it does | file |
 //! |---|---|---|
@@ -8,12 +8,13 @@
 //! | `--verify` | compares data, ACLs, children and counters in both directions | `pass.rs` |
 //! | `--cutover` | copies the last changes, compares, names the next steps; refused if anything differs | `cutover.rs` |
 //!
-//! All steps use the same comparison (`pass.rs`): a copy is a comparison that removes the differences. So every step
-//! can be repeated after any interruption. The only state is a note about the migration (`note.rs`), which is a znode
-//! of this cluster, so any machine can continue.
+//! All steps use the same comparison (`pass.rs`): a copy is a comparison that removes the
+//! differences. So every step can be repeated after any interruption. The only state is a note
+//! about the migration (`note.rs`), which is a znode of this cluster, so any machine can continue.
 //!
-//! The source is accessed over ZooKeeper's own protocol (`source.rs`) and is only read. Not here: sessions and their
-//! ephemeral znodes (clients create them again), zxids, versions and times of znodes, sources other than ZooKeeper.
+//! The source is accessed over ZooKeeper's own protocol (`source.rs`) and is only read. Not here:
+//! sessions and their ephemeral znodes (clients create them again), zxids, versions and times of
+//! znodes, sources other than ZooKeeper.
 
 mod copy;
 mod cutover;
@@ -35,7 +36,8 @@ use quorate_model::path;
 use crate::zookeeper;
 use note::Note;
 
-/// Paths to show for each kind of finding; the others are counted. JSON output has ten times as many.
+/// Paths to show for each kind of finding; the others are counted. JSON output has ten times as
+/// many.
 const SHOWN_MAX: usize = 20;
 
 /// Commands of `migrate`.
@@ -43,9 +45,9 @@ const SHOWN_MAX: usize = 20;
 pub enum Commands {
     /// Copy a live ZooKeeper ensemble over its own protocol. The ensemble is only read.
     ///
-    /// First run --plan, then --copy and let it run. Then stop the clients that write, and run --cutover. After an
-    /// interruption, repeat the same command to continue. The credentials of --auth are used for both sides; they must
-    /// allow reading everything in the source.
+    /// First run --plan, then --copy and let it run. Then stop the clients that write, and run
+    /// --cutover. After an interruption, repeat the same command to continue. The credentials of
+    /// --auth are used for both sides; they must allow reading everything in the source.
     ///
     /// Example: quorate migrate zookeeper zk1:2181,zk2:2181 --plan
     Zookeeper(Args),
@@ -55,7 +57,8 @@ pub enum Commands {
 #[derive(Clone, Debug, clap::Args)]
 #[command(group(ArgGroup::new("step").required(true).args(["plan", "copy", "verify", "cutover"])))]
 pub struct Args {
-    /// Servers of the source as HOST:PORT, separated by commas. Append /PATH to copy only that part of the tree.
+    /// Servers of the source as HOST:PORT, separated by commas. Append /PATH to copy only that part
+    /// of the tree.
     source: String,
     /// Path of this cluster to which the source's root is copied.
     #[arg(long, default_value = "/")]
@@ -69,7 +72,8 @@ pub struct Args {
     /// Compare both sides and print what differs; exit code 4 if anything does.
     #[arg(long)]
     verify: bool,
-    /// Copy the latest changes, compare both sides, and switch to this cluster. Refused while the source still changes.
+    /// Copy the latest changes, compare both sides, and switch to this cluster. Refused while the
+    /// source still changes.
     #[arg(long)]
     cutover: bool,
     /// Copy once and exit, without following the changes.
@@ -81,10 +85,12 @@ pub struct Args {
     /// Leave out this path of the source and everything below it; repeat the flag for several.
     #[arg(long, value_name = "PATH")]
     skip: Vec<String>,
-    /// Create this path (PATH/* for its children) as a container. ZooKeeper doesn't report which znodes are containers.
+    /// Create this path (PATH/* for its children) as a container. ZooKeeper doesn't report which
+    /// znodes are containers.
     #[arg(long, value_name = "PATH")]
     container: Vec<String>,
-    /// Create this path (PATH/* for its children) with a TTL, such as /jobs/*=10m. ZooKeeper doesn't report TTLs.
+    /// Create this path (PATH/* for its children) with a TTL, such as /jobs/*=10m. ZooKeeper
+    /// doesn't report TTLs.
     #[arg(long, value_name = "PATH=TIME")]
     ttl: Vec<String>,
     /// While following changes: how often to compare all stats, which finds changes of ACLs.
@@ -100,7 +106,8 @@ pub struct Args {
 
 /// Runs a step of a migration.
 ///
-/// Errors: Usage, Unreachable, Denied; Conflict if this cluster has other data, or anything differs.
+/// Errors: Usage, Unreachable, Denied; Conflict if this cluster has other data, or anything
+/// differs.
 pub async fn run(globals: &Globals, command: Commands) -> Outcome {
     let Commands::Zookeeper(args) = command;
     let job = Job::new(&args)?;
@@ -122,17 +129,22 @@ struct Job {
 impl Job {
     fn new(args: &Args) -> Outcome<Self> {
         let source = zookeeper::Target::parse(&args.source)?;
-        let valid = |path: &str| path::validate(path).map_err(|error| Failure::usage(error.to_string()));
+        let valid =
+            |path: &str| path::validate(path).map_err(|error| Failure::usage(error.to_string()));
         valid(&args.at)?;
         if path::is_under(&args.at, "/zookeeper") || path::is_under(&source.root, "/zookeeper") {
-            return Err(Failure::usage("/zookeeper belongs to the servers themselves and is not moved"));
+            return Err(Failure::usage(
+                "/zookeeper belongs to the servers themselves and is not moved",
+            ));
         }
         let mut ttls = Vec::new();
         for text in &args.ttl {
-            let parsed = text.rsplit_once('=').and_then(|(path, time)| Some((path, quorate_cli::duration(time).ok()?)));
-            let (path, time) = parsed
-                .filter(|(_, time)| !time.is_zero())
-                .ok_or_else(|| Failure::usage(format!("{text:?} is no PATH=TIME, such as /jobs/*=10m")))?;
+            let parsed = text
+                .rsplit_once('=')
+                .and_then(|(path, time)| Some((path, quorate_cli::duration(time).ok()?)));
+            let (path, time) = parsed.filter(|(_, time)| !time.is_zero()).ok_or_else(|| {
+                Failure::usage(format!("{text:?} is no PATH=TIME, such as /jobs/*=10m"))
+            })?;
             ttls.push((path.to_owned(), u64::try_from(time.as_millis()).unwrap_or(u64::MAX)));
         }
         for path in args.container.iter().chain(ttls.iter().map(|(path, _)| path)) {
@@ -171,7 +183,8 @@ impl Job {
 
     /// Whether a path of the source is left out, because it belongs to the servers or by --skip.
     fn left_out(&self, source: &str) -> bool {
-        path::is_under(source, "/zookeeper") || self.note.skip.iter().any(|skipped| path::is_under(source, skipped))
+        path::is_under(source, "/zookeeper")
+            || self.note.skip.iter().any(|skipped| path::is_under(source, skipped))
     }
 }
 
@@ -203,7 +216,9 @@ mod tests {
     #[test]
     fn what_is_left_out() {
         let job = job("h:1", "/");
-        assert!(job.left_out("/zookeeper/config") && job.left_out("/b/c") && job.left_out("/b/c/d"));
+        assert!(
+            job.left_out("/zookeeper/config") && job.left_out("/b/c") && job.left_out("/b/c/d")
+        );
         assert!(!job.left_out("/b/cd") && !job.left_out("/") && !job.left_out("/zookeepers"));
     }
 }

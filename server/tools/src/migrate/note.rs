@@ -1,9 +1,9 @@
 //! [`Note`]: describes a migration. It is stored as a znode of the cluster, together with a lock that allows only one
 //! step at a time to write.
 //!
-//! The note is written before the first znode is copied, and kept after the cutover. So a copy that is started by
-//! mistake later can't overwrite what clients have written since. Not here: the progress of a copy, which a comparison
-//! finds out.
+//! The note is written before the first znode is copied, and kept after the cutover. So a copy that
+//! is started by mistake later can't overwrite what clients have written since. Not here: the
+//! progress of a copy, which a comparison finds out.
 
 use std::time::{Duration, Instant};
 
@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 /// The parent of all notes. Clients don't see it, because `/zookeeper` belongs to the servers.
 pub(super) const HOME: &str = "/zookeeper/migrate";
 
-/// How long to wait for the lock. It is longer than the session timeout, after which the lock of a killed step is
-/// released.
+/// How long to wait for the lock. It is longer than the session timeout, after which the lock of a
+/// killed step is released.
 const LOCK_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Time between two attempts to acquire the lock.
@@ -70,7 +70,9 @@ impl Note {
         let path = self.path();
         match client.get(&path).await {
             Ok(node) => serde_json::from_slice(node.bytes()).map(Some).map_err(|error| {
-                Failure::failed(format!("{path} is not the record of a migration: {error}; remove it to start over"))
+                Failure::failed(format!(
+                    "{path} is not the record of a migration: {error}; remove it to start over"
+                ))
             }),
             Err(error) if error.code() == Code::NoNode => Ok(None),
             Err(error) => Err(error.into()),
@@ -83,11 +85,17 @@ impl Note {
     pub(super) async fn write(&self, client: &Client) -> Outcome {
         let path = self.path();
         client.ensure_path(&path).await?;
-        client.set(path, serde_json::to_vec(self).map_err(|error| Failure::failed(error.to_string()))?).await?;
+        client
+            .set(
+                path,
+                serde_json::to_vec(self).map_err(|error| Failure::failed(error.to_string()))?,
+            )
+            .await?;
         Ok(())
     }
 
-    /// Checks that `wanted` continues this migration. The options of the first copy are binding for all later steps.
+    /// Checks that `wanted` continues this migration. The options of the first copy are binding for
+    /// all later steps.
     ///
     /// Errors: Conflict if an option differs, naming it, or if the cutover is done.
     pub(super) fn check_same_migration(&self, other: &Self) -> Outcome {
@@ -121,8 +129,8 @@ impl Note {
         Ok(())
     }
 
-    /// Acquires the right to change the target, for as long as the client's session lasts. Read the note after that,
-    /// not before. If a step was killed, this waits until its session has ended.
+    /// Acquires the right to change the target, for as long as the client's session lasts. Read the
+    /// note after that, not before. If a step was killed, this waits until its session has ended.
     ///
     /// Errors: Conflict if another step is still running.
     pub(super) async fn lock(&self, globals: &Globals, client: &Client) -> Outcome {
@@ -140,13 +148,15 @@ impl Note {
             if started.elapsed() > LOCK_PATIENCE {
                 return Err(Failure::new(
                     Exit::Conflict,
-                    format!("another step of this migration is running ({path} exists); stop it first"),
+                    format!(
+                        "another step of this migration is running ({path} exists); stop it first"
+                    ),
                 ));
             }
             if !logged {
-                globals
-                    .output()
-                    .remark("another step of this migration is running, or was just killed; waiting for it");
+                globals.output().remark(
+                    "another step of this migration is running, or was just killed; waiting for it",
+                );
                 logged = true;
             }
             tokio::time::sleep(LOCK_PAUSE).await;
@@ -178,7 +188,10 @@ mod tests {
     #[test]
     fn a_note_has_a_place_for_each_target() {
         let at = |at: &str| Note { at: at.into(), ..Note::default() }.path();
-        assert_eq!((at("/"), at("/a/b")), ("/zookeeper/migrate/%2F".into(), "/zookeeper/migrate/%2Fa%2Fb".into()));
+        assert_eq!(
+            (at("/"), at("/a/b")),
+            ("/zookeeper/migrate/%2F".into(), "/zookeeper/migrate/%2Fa%2Fb".into())
+        );
         assert_ne!(at("/a%2Fb"), at("/a/b"));
         quorate_model::path::validate(&at("/a/b")).expect("a path");
     }
@@ -187,7 +200,8 @@ mod tests {
     fn what_was_begun_goes_on_as_it_was_begun() {
         let note = Note { source: "h:1".into(), at: "/".into(), ..Note::default() };
         assert!(note.check_same_migration(&note).is_ok());
-        let other = note.check_same_migration(&Note { merge: true, ..note.clone() }).expect_err("differs");
+        let other =
+            note.check_same_migration(&Note { merge: true, ..note.clone() }).expect_err("differs");
         assert!(other.exit == Exit::Conflict && other.text.contains("--merge"), "{other}");
         let over = Note { phase: Phase::CutOver, ..note.clone() };
         assert!(over.check_same_migration(&note).expect_err("over").text.contains("cut over"));
@@ -195,7 +209,11 @@ mod tests {
 
     #[test]
     fn kinds_that_zookeeper_does_not_tell_are_named() {
-        let note = Note { containers: vec!["/locks/*".into()], ttls: vec![("/jobs".into(), 5)], ..Note::default() };
+        let note = Note {
+            containers: vec!["/locks/*".into()],
+            ttls: vec![("/jobs".into(), 5)],
+            ..Note::default()
+        };
         assert_eq!(note.mode("/locks/a"), CreateMode::Container);
         assert_eq!(note.mode("/locks/a/b"), CreateMode::Persistent);
         assert_eq!(note.mode("/jobs"), CreateMode::Ttl(5));

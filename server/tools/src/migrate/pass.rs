@@ -1,12 +1,14 @@
 //! [`Pass`]: compares the source with the cluster, and optionally removes the differences.
 //!
-//! It compares data (null and empty are distinct), ACLs, children in both directions, and the counters of sequential
-//! children, which must not be lower than in the source. Ephemeral znodes belong to sessions and are ignored on both
-//! sides. A pass reads a limited number of znodes at a time, and keeps only the zxids and versions of each in memory.
-//! So the next comparison needs one request for each znode, and reads only those that have changed.
+//! It compares data (null and empty are distinct), ACLs, children in both directions, and the
+//! counters of sequential children, which must not be lower than in the source. Ephemeral znodes
+//! belong to sessions and are ignored on both sides. A pass reads a limited number of znodes at a
+//! time, and keeps only the zxids and versions of each in memory. So the next comparison needs one
+//! request for each znode, and reads only those that have changed.
 //!
-//! Promises: a pass can be interrupted at any point and started again. Not here: a consistent copy of a source that
-//! changes at the same time. For that, wait until it doesn't change any more (`cutover.rs`).
+//! Promises: a pass can be interrupted at any point and started again. Not here: a consistent copy
+//! of a source that changes at the same time. For that, wait until it doesn't change any more
+//! (`cutover.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,8 +91,8 @@ pub(super) struct Findings {
 impl Findings {
     /// Checks that everything could be copied.
     ///
-    /// Errors: Denied for znodes that can't be read, Conflict for those that this cluster can't store, naming the
-    /// first.
+    /// Errors: Denied for znodes that can't be read, Conflict for those that this cluster can't
+    /// store, naming the first.
     pub(super) fn carried(&self) -> Outcome {
         if let Some((path, why)) = self.unreadable.first_key_value() {
             let text = format!(
@@ -139,7 +141,8 @@ pub(super) struct Pass<'a> {
 impl Pass<'_> {
     /// Compares everything.
     ///
-    /// Errors: a side can't be reached, or refuses a request; NotFound if the source's root doesn't exist any more.
+    /// Errors: a side can't be reached, or refuses a request; NotFound if the source's root doesn't
+    /// exist any more.
     pub(super) async fn all(&mut self) -> Outcome<Findings> {
         self.seen.clear();
         self.compare(vec![self.job.source.root.clone()], Below::All).await
@@ -153,8 +156,8 @@ impl Pass<'_> {
         self.refresh(paths).await
     }
 
-    /// Requests the stats of these paths, and compares those that have changed. The paths must be sorted, so that
-    /// parents come first.
+    /// Requests the stats of these paths, and compares those that have changed. The paths must be
+    /// sorted, so that parents come first.
     ///
     /// Errors: as [`Pass::all`].
     pub(super) async fn refresh(&mut self, paths: Vec<String>) -> Outcome<Findings> {
@@ -167,7 +170,10 @@ impl Pass<'_> {
                 if self.job.left_out(path) || self.job.place(path).is_none() {
                     continue;
                 }
-                match (stat.as_ref().filter(|stat| stat.ephemeral_owner.0 == 0), self.seen.get(path)) {
+                match (
+                    stat.as_ref().filter(|stat| stat.ephemeral_owner.0 == 0),
+                    self.seen.get(path),
+                ) {
                     (None, None) => {}
                     (None, Some(_)) => deleted.push(path),
                     (Some(stat), Some(seen)) if Seen::from(stat) == *seen => {}
@@ -189,8 +195,8 @@ impl Pass<'_> {
         Ok(all)
     }
 
-    /// Returns the highest ancestor of a path that wasn't seen yet, or the path itself. Nothing can be created below an
-    /// ancestor that is missing.
+    /// Returns the highest ancestor of a path that wasn't seen yet, or the path itself. Nothing can
+    /// be created below an ancestor that is missing.
     fn topmost_unseen(&self, path: &str) -> String {
         let mut top = path;
         while let Some(parent) = path::parent_of(top) {
@@ -211,8 +217,11 @@ impl Pass<'_> {
             return Ok(false);
         }
         // The range ends at `0`, the character after `/`.
-        let below: Vec<String> =
-            self.seen.range(format!("{path}/")..format!("{path}0")).map(|(path, _)| path.clone()).collect();
+        let below: Vec<String> = self
+            .seen
+            .range(format!("{path}/")..format!("{path}0"))
+            .map(|(path, _)| path.clone())
+            .collect();
         for path in &below {
             self.seen.remove(path);
         }
@@ -228,14 +237,20 @@ impl Pass<'_> {
         let mut writer = Writer::new(self.client);
         let mut counters = Vec::new();
         // For each path, whether the cluster is known not to have it.
-        let mut waiting: Vec<(String, bool)> = waiting.into_iter().map(|path| (path, false)).collect();
+        let mut waiting: Vec<(String, bool)> =
+            waiting.into_iter().map(|path| (path, false)).collect();
         while !waiting.is_empty() {
             let chunk = waiting.split_off(waiting.len().saturating_sub(CHUNK));
             let paths: Vec<String> = chunk.iter().map(|(path, _)| path.clone()).collect();
             let found = self.source.read(self.job, &paths).await?;
-            let places: Vec<String> = paths.iter().map(|path| self.job.place(path).unwrap_or_default()).collect();
-            let present: Vec<String> =
-                chunk.iter().zip(&places).filter(|((_, absent), _)| !absent).map(|(_, place)| place.clone()).collect();
+            let places: Vec<String> =
+                paths.iter().map(|path| self.job.place(path).unwrap_or_default()).collect();
+            let present: Vec<String> = chunk
+                .iter()
+                .zip(&places)
+                .filter(|((_, absent), _)| !absent)
+                .map(|(_, place)| place.clone())
+                .collect();
             let mut there = target::read(self.client, &present).await?.into_iter();
             for (((path, absent), place), found) in chunk.into_iter().zip(&places).zip(found) {
                 let there = if absent { None } else { there.next().flatten() };
@@ -247,7 +262,10 @@ impl Pass<'_> {
                     }
                     Found::Gone | Found::Ephemeral => {
                         if path == self.job.source.root {
-                            return Err(Failure::new(Exit::NotFound, format!("{path} is gone from the source")));
+                            return Err(Failure::new(
+                                Exit::NotFound,
+                                format!("{path} is gone from the source"),
+                            ));
                         }
                         if there.is_some_and(|there| there.stat.ephemeral_owner.0 == 0) {
                             self.extra(&path, place, &mut writer, &mut findings).await?;
@@ -261,9 +279,12 @@ impl Pass<'_> {
                 }
                 findings.znodes += 1;
                 findings.bytes += znode.data.as_ref().map_or(0, |data| data.len() as u64);
-                self.compare_one(&path, place, &znode, there.as_ref(), &mut writer, &mut findings).await?;
+                self.compare_one(&path, place, &znode, there.as_ref(), &mut writer, &mut findings)
+                    .await?;
                 let counted = there.as_ref().map_or(0, |there| created(&there.stat));
-                if znode.created() > counted.max(if self.write { znode.children.len() as u32 } else { 0 }) {
+                if znode.created()
+                    > counted.max(if self.write { znode.children.len() as u32 } else { 0 })
+                {
                     counters.push((path.clone(), place.clone(), znode.created(), counted));
                 }
                 let absent = there.is_none();
@@ -280,9 +301,17 @@ impl Pass<'_> {
         // After the children, because creating a child raises the counter, too.
         for (path, place, source, cluster) in counters {
             if self.write {
-                writer.step(&place, Step::RaiseCounter { path: place.clone(), created: source }).await?;
+                writer
+                    .step(&place, Step::RaiseCounter { path: place.clone(), created: source })
+                    .await?;
             } else {
-                self.differs(&mut findings, "counter", &path, source.to_string(), cluster.to_string());
+                self.differs(
+                    &mut findings,
+                    "counter",
+                    &path,
+                    source.to_string(),
+                    cluster.to_string(),
+                );
             }
         }
         writer.finish().await?;
@@ -301,7 +330,13 @@ impl Pass<'_> {
     ) -> Outcome {
         let Some(there) = there else {
             if !self.write {
-                self.differs(findings, "missing", path, describe_data(znode.data.as_deref()), "-".into());
+                self.differs(
+                    findings,
+                    "missing",
+                    path,
+                    describe_data(znode.data.as_deref()),
+                    "-".into(),
+                );
                 return Ok(());
             }
             findings.changed += 1;
@@ -318,7 +353,8 @@ impl Pass<'_> {
         if there.data != znode.data {
             changed = true;
             if self.write {
-                let set = Step::Set { path: place.to_owned(), data: znode.data.clone(), version: -1 };
+                let set =
+                    Step::Set { path: place.to_owned(), data: znode.data.clone(), version: -1 };
                 writer.step(place, set).await?;
             } else {
                 self.differs(
@@ -335,23 +371,32 @@ impl Pass<'_> {
             if self.write {
                 writer.set_acl(place, znode.acl.clone()).await?;
             } else {
-                let list =
-                    |acl: &[quorate_model::Acl]| acl.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+                let list = |acl: &[quorate_model::Acl]| {
+                    acl.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+                };
                 self.differs(findings, "acl", path, list(&znode.acl), list(&there.acl));
             }
         }
         findings.changed += u64::from(changed && self.write);
         for name in &there.children {
-            // The names include ephemeral znodes of the source. Those are handled when they are read.
+            // The names include ephemeral znodes of the source. Those are handled when they are
+            // read.
             if znode.children.binary_search(name).is_err() {
-                self.extra(&path::join(path, name), &path::join(place, name), writer, findings).await?;
+                self.extra(&path::join(path, name), &path::join(place, name), writer, findings)
+                    .await?;
             }
         }
         Ok(())
     }
 
     /// Handles a znode of the cluster that the source doesn't have.
-    async fn extra(&self, path: &str, place: &str, writer: &mut Writer<'_>, findings: &mut Findings) -> Outcome {
+    async fn extra(
+        &self,
+        path: &str,
+        place: &str,
+        writer: &mut Writer<'_>,
+        findings: &mut Findings,
+    ) -> Outcome {
         let ours = path::is_under(place, "/zookeeper") || self.job.left_out(path);
         if ours || (self.job.note.merge && !self.seen.contains_key(path)) {
             return Ok(());
@@ -364,7 +409,14 @@ impl Pass<'_> {
         writer.delete_tree(place).await
     }
 
-    fn differs(&self, findings: &mut Findings, what: &'static str, path: &str, source: String, cluster: String) {
+    fn differs(
+        &self,
+        findings: &mut Findings,
+        what: &'static str,
+        path: &str,
+        source: String,
+        cluster: String,
+    ) {
         findings.different += 1;
         if findings.differences.len() < self.differences_max {
             findings.differences.push(Difference { what, path: path.to_owned(), source, cluster });

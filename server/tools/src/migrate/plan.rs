@@ -1,5 +1,5 @@
-//! `--plan`: shows the size of the source, and which znodes can't be copied and why. Reads the whole source and changes
-//! nothing.
+//! `--plan`: shows the size of the source, and which znodes can't be copied and why. Reads the
+//! whole source and changes nothing.
 
 use quorate_cli::{
     Globals, connect,
@@ -21,12 +21,14 @@ const CHUNK: usize = 256;
 
 /// Shows the plan.
 ///
-/// Errors: Denied if a znode can't be read, Conflict if one can't be stored here. The plan is shown in any case.
+/// Errors: Denied if a znode can't be read, Conflict if one can't be stored here. The plan is shown
+/// in any case.
 pub(super) async fn run(globals: &Globals, args: &Args, job: &Job) -> Outcome {
     let client = connect::reader(globals).await?;
     let mut source = Source::connect(globals, job, args.patience).await?;
     let begun = job.note.read(&client).await?;
-    let other = if begun.is_some() { None } else { first_existing_path(&client, &job.note.at).await? };
+    let other =
+        if begun.is_some() { None } else { first_existing_path(&client, &job.note.at).await? };
     let bar = super::copy::bar(globals, "reading", source.count(&job.source.root).await?);
     let mut findings = Findings::default();
     let mut ephemerals = Vec::new();
@@ -62,7 +64,11 @@ pub(super) async fn run(globals: &Globals, args: &Args, job: &Job) -> Outcome {
     let follows = if source.watch(&job.source.root).await? { "watch" } else { "passes" };
     source.close().await;
     let named = |paths: &std::collections::BTreeMap<String, String>| -> Vec<serde_json::Value> {
-        paths.iter().take(10 * SHOWN_MAX).map(|(path, why)| json!({"path": path, "why": why})).collect()
+        paths
+            .iter()
+            .take(10 * SHOWN_MAX)
+            .map(|(path, why)| json!({"path": path, "why": why}))
+            .collect()
     };
     let output = globals.output();
     let phase = match begun.as_ref().map(|note| note.phase) {
@@ -101,7 +107,11 @@ pub(super) async fn run(globals: &Globals, args: &Args, job: &Job) -> Outcome {
             job.note.at,
             largest.0,
             if largest.1.is_empty() { "-" } else { &largest.1 },
-            if follows == "watch" { "a watch" } else { "repeated passes (the source is older than 3.6)" },
+            if follows == "watch" {
+                "a watch"
+            } else {
+                "repeated passes (the source is older than 3.6)"
+            },
         );
         let mut list = |title: &str, lines: Vec<String>| {
             if lines.is_empty() {
@@ -110,12 +120,14 @@ pub(super) async fn run(globals: &Globals, args: &Args, job: &Job) -> Outcome {
             text += &format!("{title}: {}\n", lines.len());
             lines.iter().take(SHOWN_MAX).for_each(|line| text += &format!("  {line}\n"));
             if lines.len() > SHOWN_MAX {
-                text += &format!("  ... and {} more; -o json shows more\n", lines.len() - SHOWN_MAX);
+                text +=
+                    &format!("  ... and {} more; -o json shows more\n", lines.len() - SHOWN_MAX);
             }
         };
         let reason_line = |(path, why): (&String, &String)| format!("{path}: {why}");
         list("ephemerals, which are not copied; clients create them again", ephemerals);
-        let quotas = quotas.iter().map(|(path, text)| format!("{path}: {}", String::from_utf8_lossy(text)));
+        let quotas =
+            quotas.iter().map(|(path, text)| format!("{path}: {}", String::from_utf8_lossy(text)));
         list("quotas, set at the cutover; hard limits are always enforced here", quotas.collect());
         list("left out", job.note.skip.clone());
         list("CANNOT BE READ", findings.unreadable.iter().map(reason_line).collect());
@@ -151,6 +163,10 @@ pub(super) async fn first_existing_path(client: &Client, at: &str) -> Outcome<Op
         Err(error) => return Err(error.into()),
     };
     let names = client.children(at).page_size(2).page().await?;
-    let other = names.entries.into_iter().map(|entry| path::join(at, &entry.name)).find(|path| path != "/zookeeper");
+    let other = names
+        .entries
+        .into_iter()
+        .map(|entry| path::join(at, &entry.name))
+        .find(|path| path != "/zookeeper");
     Ok(other.or_else(|| (!node.bytes().is_empty()).then(|| at.to_owned())))
 }

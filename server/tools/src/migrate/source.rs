@@ -1,7 +1,8 @@
 //! [`Source`]: reads the znodes of the ensemble, many at a time.
 //!
-//! The data of a znode are read before its ACL and children, and the stat of the data is the one to remember. If the
-//! znode changes in between, its stat is newer, and the next comparison notices. Not here: writes of any kind.
+//! The data of a znode are read before its ACL and children, and the stat of the data is the one to
+//! remember. If the znode changes in between, its stat is newer, and the next comparison notices.
+//! Not here: writes of any kind.
 
 use std::{io, time::Duration};
 
@@ -58,15 +59,22 @@ impl Source {
         let timeout = globals.timeout().max(Duration::from_secs(30));
         let limit = globals.timeout.unwrap_or(patience);
         let notice = || format!("No answer yet from {}; trying for {limit:?}.", job.source);
-        let connecting =
-            tokio::time::timeout(limit, Client::connect(job.source.clone(), credentials, timeout, patience));
+        let connecting = tokio::time::timeout(
+            limit,
+            Client::connect(job.source.clone(), credentials, timeout, patience),
+        );
         let client = connect::with_notice(globals, notice, connecting).await.map_err(|_| {
-            let text = format!("{}: no server answers within {limit:?}; check the address", job.source);
+            let text =
+                format!("{}: no server answers within {limit:?}; check the address", job.source);
             Failure::new(Exit::Unreachable, text)
         })??;
         let mut source = Self { client };
         source.catch_up(&job.source.root).await?;
-        match source.client.request_one(Request::Exists { path: job.source.root.clone(), watch: false }).await? {
+        match source
+            .client
+            .request_one(Request::Exists { path: job.source.root.clone(), watch: false })
+            .await?
+        {
             Ok(_) => Ok(source),
             Err(error) => {
                 let text = format!("{}: {} has {}", job.source.root, job.source, error_text(error));
@@ -75,29 +83,38 @@ impl Source {
         }
     }
 
-    /// Waits until the connected server has everything that was acknowledged before. A read-only server has no leader
-    /// to ask, and then nothing changes.
+    /// Waits until the connected server has everything that was acknowledged before. A read-only
+    /// server has no leader to ask, and then nothing changes.
     pub(super) async fn catch_up(&mut self, root: &str) -> Outcome {
         match self.client.request_one(Request::Sync { path: Some(root.to_owned()) }).await? {
             Ok(_) => Ok(()),
             Err(error) if error == Code::NotReadOnly.number() => Ok(()),
-            Err(error) => {
-                Err(Failure::failed(format!("the source cannot catch up with its leader: {}", error_text(error))))
-            }
+            Err(error) => Err(Failure::failed(format!(
+                "the source cannot catch up with its leader: {}",
+                error_text(error)
+            ))),
         }
     }
 
     /// Returns the number of znodes, if the source supports that (3.6 and later).
     pub(super) async fn count(&mut self, root: &str) -> Outcome<Option<u64>> {
-        Ok(match self.client.request_one(Request::GetAllChildrenNumber { path: root.to_owned() }).await? {
-            Ok(Response::Number(count)) => u64::try_from(count).ok(),
-            _ => None,
-        })
+        Ok(
+            match self
+                .client
+                .request_one(Request::GetAllChildrenNumber { path: root.to_owned() })
+                .await?
+            {
+                Ok(Response::Number(count)) => u64::try_from(count).ok(),
+                _ => None,
+            },
+        )
     }
 
-    /// Sets a watch for everything. Returns `false` if the source doesn't support that (before 3.6).
+    /// Sets a watch for everything. Returns `false` if the source doesn't support that (before
+    /// 3.6).
     pub(super) async fn watch(&mut self, root: &str) -> Outcome<bool> {
-        let watch = Request::AddWatch { path: root.to_owned(), mode: add_watch::PERSISTENT_RECURSIVE };
+        let watch =
+            Request::AddWatch { path: root.to_owned(), mode: add_watch::PERSISTENT_RECURSIVE };
         Ok(self.client.request_one(watch).await?.is_ok())
     }
 
@@ -150,8 +167,8 @@ impl Source {
         Ok(found)
     }
 
-    /// Returns the stats of znodes, and `None` for those that don't exist. A znode that can't be read any more gets an
-    /// empty stat, so that it is read again and reported.
+    /// Returns the stats of znodes, and `None` for those that don't exist. A znode that can't be
+    /// read any more gets an empty stat, so that it is read again and reported.
     ///
     /// Errors: Unreachable.
     pub(super) async fn stats(&mut self, paths: &[String]) -> Outcome<Vec<Option<Stat>>> {
@@ -162,7 +179,9 @@ impl Source {
             Ok(Response::Stat(stat)) => Ok(Some(stat)),
             Err(error) if error == Code::NoNode.number() => Ok(None),
             Err(error) if error == Code::NoAuth.number() => Ok(Some(Stat::default())),
-            Err(error) => Err(Failure::failed(format!("the source refuses a stat: {}", error_text(error)))),
+            Err(error) => {
+                Err(Failure::failed(format!("the source refuses a stat: {}", error_text(error))))
+            }
             Ok(_) => Err(Failure::failed("the source returned an answer of another kind")),
         };
         answers.into_iter().map(stat).collect()
@@ -176,23 +195,44 @@ impl Source {
         let mut quotas = Vec::new();
         let mut folders = vec![HOME.to_owned()];
         while let Some(folder) = folders.pop() {
-            let names =
-                match self.client.request_one(Request::GetChildren { path: folder.clone(), watch: false }).await? {
-                    Ok(Response::Names(names)) => names,
-                    Err(error) if error == Code::NoNode.number() => continue,
-                    Err(error) => return Err(Failure::new(Exit::Denied, format!("{folder}: {}", error_text(error)))),
-                    Ok(_) => return Err(Failure::failed("the source returned an answer of another kind")),
-                };
+            let names = match self
+                .client
+                .request_one(Request::GetChildren { path: folder.clone(), watch: false })
+                .await?
+            {
+                Ok(Response::Names(names)) => names,
+                Err(error) if error == Code::NoNode.number() => continue,
+                Err(error) => {
+                    return Err(Failure::new(
+                        Exit::Denied,
+                        format!("{folder}: {}", error_text(error)),
+                    ));
+                }
+                Ok(_) => {
+                    return Err(Failure::failed("the source returned an answer of another kind"));
+                }
+            };
             let limited = folder[HOME.len()..].to_owned();
             for name in names {
                 let path = path::join(&folder, &name);
                 if name != "zookeeper_limits" {
                     folders.push(path);
                 } else if job.place(&limited).is_some() && !job.left_out(&limited) {
-                    match self.client.request_one(Request::GetData { path: path.clone(), watch: false }).await? {
-                        Ok(Response::Data { data, .. }) => quotas.push((limited.clone(), data.unwrap_or_default())),
+                    match self
+                        .client
+                        .request_one(Request::GetData { path: path.clone(), watch: false })
+                        .await?
+                    {
+                        Ok(Response::Data { data, .. }) => {
+                            quotas.push((limited.clone(), data.unwrap_or_default()))
+                        }
                         Err(error) if error == Code::NoNode.number() => {}
-                        _ => return Err(Failure::new(Exit::Denied, format!("{path}: it cannot be read"))),
+                        _ => {
+                            return Err(Failure::new(
+                                Exit::Denied,
+                                format!("{path}: it cannot be read"),
+                            ));
+                        }
                     }
                 }
             }
@@ -214,17 +254,23 @@ fn znode(job: &Job, path: &str, data: Answer, acl: Answer, children: Answer) -> 
     }
     match (data, acl, children) {
         (Ok(Response::Data { stat, .. }), ..) if stat.ephemeral_owner.0 != 0 => Found::Ephemeral,
-        // Without permission to read the data, the stat still comes with the ACL, if that can be read.
+        // Without permission to read the data, the stat still comes with the ACL, if that can be
+        // read.
         (_, Ok(Response::Acl { stat, .. }), _) if stat.ephemeral_owner.0 != 0 => Found::Ephemeral,
         (
             Ok(Response::Data { data, stat }),
             Ok(Response::Acl { acl, .. }),
             Ok(Response::Children { names: mut children, .. }),
         ) => {
-            // A real hash is never a single letter. ZooKeeper replaces hashes by `x` for clients without the permission
-            // ADMIN.
-            if acl.iter().any(|entry| entry.identity.scheme == "digest" && entry.identity.id.ends_with(":x")) {
-                return Found::Unreadable("its ACL hides digests: the permission ADMIN is missing".into());
+            // A real hash is never a single letter. ZooKeeper replaces hashes by `x` for clients
+            // without the permission ADMIN.
+            if acl
+                .iter()
+                .any(|entry| entry.identity.scheme == "digest" && entry.identity.id.ends_with(":x"))
+            {
+                return Found::Unreadable(
+                    "its ACL hides digests: the permission ADMIN is missing".into(),
+                );
             }
             children.retain(|name| !job.left_out(&path::join(path, name)));
             children.sort();
@@ -238,8 +284,9 @@ fn znode(job: &Job, path: &str, data: Answer, acl: Answer, children: Answer) -> 
 }
 
 impl Znode {
-    /// Returns how many children were ever created, which is the next sequential number. The source only reports twice
-    /// that number less the existing children, in 32 bits, so the highest bit is unknown.
+    /// Returns how many children were ever created, which is the next sequential number. The source
+    /// only reports twice that number less the existing children, in 32 bits, so the highest bit is
+    /// unknown.
     pub(super) fn created(&self) -> u32 {
         created(&self.stat)
     }
@@ -248,7 +295,10 @@ impl Znode {
     pub(super) fn obstacle(&self, place: &str) -> Option<String> {
         let size = self.data.as_ref().map_or(0, Bytes::len);
         if size > limits::DATA_MAX_BYTES {
-            return Some(format!("its data have {size} bytes, the limit is {}", limits::DATA_MAX_BYTES));
+            return Some(format!(
+                "its data have {size} bytes, the limit is {}",
+                limits::DATA_MAX_BYTES
+            ));
         }
         if let Err(error) = path::validate(place) {
             return Some(error.to_string());
@@ -257,7 +307,11 @@ impl Znode {
             return Some(format!("it would come to lie at {place}, which is the servers' own"));
         }
         if self.acl.len() > limits::ACL_MAX_ENTRIES {
-            return Some(format!("its ACL has {} entries, the limit is {}", self.acl.len(), limits::ACL_MAX_ENTRIES));
+            return Some(format!(
+                "its ACL has {} entries, the limit is {}",
+                self.acl.len(),
+                limits::ACL_MAX_ENTRIES
+            ));
         }
         self.acl.iter().find_map(|entry| {
             let scheme = entry.identity.scheme.as_str();
@@ -265,10 +319,14 @@ impl Znode {
             match scheme {
                 "world" if id == "anyone" => None,
                 "digest" | "ip" | "x509" if id.len() <= limits::ACL_ID_MAX_BYTES => None,
-                "digest" | "ip" | "x509" => {
-                    Some(format!("an id of its ACL has {} bytes, the limit is {}", id.len(), limits::ACL_ID_MAX_BYTES))
-                }
-                _ => Some(format!("its ACL has an entry {entry}, and this cluster has no such scheme")),
+                "digest" | "ip" | "x509" => Some(format!(
+                    "an id of its ACL has {} bytes, the limit is {}",
+                    id.len(),
+                    limits::ACL_ID_MAX_BYTES
+                )),
+                _ => Some(format!(
+                    "its ACL has an entry {entry}, and this cluster has no such scheme"
+                )),
             }
         })
     }
@@ -292,22 +350,35 @@ mod tests {
 
     #[test]
     fn counters_are_read_from_stats() {
-        for (cversion, num_children, counter) in [(0, 0, 0), (4, 2, 3), (-1, 1, 0), (9, 1, 5), (i32::MAX, 1, 1 << 30)] {
-            assert_eq!(created(&Stat { cversion, num_children, ..Stat::default() }), counter, "{cversion}");
+        for (cversion, num_children, counter) in
+            [(0, 0, 0), (4, 2, 3), (-1, 1, 0), (9, 1, 5), (i32::MAX, 1, 1 << 30)]
+        {
+            assert_eq!(
+                created(&Stat { cversion, num_children, ..Stat::default() }),
+                counter,
+                "{cversion}"
+            );
         }
     }
 
     #[test]
     fn what_cannot_be_held_is_told_why() {
-        for (scheme, id) in [("world", "anyone"), ("digest", "a:b"), ("ip", "10.0.0.0/8"), ("x509", "CN=a")] {
+        for (scheme, id) in
+            [("world", "anyone"), ("digest", "a:b"), ("ip", "10.0.0.0/8"), ("x509", "CN=a")]
+        {
             assert_eq!(with_acl(scheme, id).obstacle("/a"), None, "{scheme}");
         }
         let why = |znode: Znode, place: &str| znode.obstacle(place).expect("an obstacle");
         assert!(why(with_acl("sasl", "joe"), "/a").contains("sasl:joe:cdrwa"));
         assert!(why(with_acl("digest", &"x".repeat(257)), "/a").contains("257 bytes"));
-        assert!(why(with_acl("world", "anyone"), &format!("/{}", "x".repeat(5000))).contains("5001"));
+        assert!(
+            why(with_acl("world", "anyone"), &format!("/{}", "x".repeat(5000))).contains("5001")
+        );
         assert!(why(with_acl("world", "anyone"), "/zookeeper/a").contains("servers' own"));
-        let large = Znode { data: Some(vec![0; limits::DATA_MAX_BYTES + 1].into()), ..with_acl("world", "anyone") };
+        let large = Znode {
+            data: Some(vec![0; limits::DATA_MAX_BYTES + 1].into()),
+            ..with_acl("world", "anyone")
+        };
         assert!(why(large, "/a").contains("1048577"));
     }
 }

@@ -1,9 +1,11 @@
-//! The cluster's side: [`read`] returns existing znodes, and [`Writer`] changes them in large, ordered steps.
+//! The cluster's side: [`read`] returns existing znodes, and [`Writer`] changes them in large,
+//! ordered steps.
 //!
-//! All writes use one session and take effect in the order in which they are added, parents before children. Each entry
-//! of the log contains many znodes, and several entries are in flight. The first refused write ends the copy, with the
-//! path that caused it. Not here: retries. After a lost connection the client finds out whether a write took place, and
-//! a new start compares everything first.
+//! All writes use one session and take effect in the order in which they are added, parents before
+//! children. Each entry of the log contains many znodes, and several entries are in flight. The
+//! first refused write ends the copy, with the path that caused it. Not here: retries. After a lost
+//! connection the client finds out whether a write took place, and a new start compares everything
+//! first.
 
 use std::{future::Future, pin::Pin};
 
@@ -16,8 +18,8 @@ use quorate_model::{Acl, Code, Stat, Step, Write, limits};
 /// Znodes that are read at the same time.
 const READS_AT_ONCE: usize = 64;
 
-/// Bytes of paths, data and ACLs in one entry: enough to spread the cost of an entry, but not so many that other
-/// clients' writes have to wait long.
+/// Bytes of paths, data and ACLs in one entry: enough to spread the cost of an entry, but not so
+/// many that other clients' writes have to wait long.
 const ENTRY_BYTES: usize = 256 * 1024;
 
 /// Entries in flight. A session allows 128.
@@ -39,7 +41,11 @@ pub(super) struct There {
 pub(super) async fn read(client: &Client, paths: &[String]) -> Outcome<Vec<Option<There>>> {
     let found = stream::iter(paths).map(|path| read_one(client, path)).buffered(READS_AT_ONCE);
     let found: Vec<Result<Option<There>, Error>> = found.collect().await;
-    found.into_iter().zip(paths).map(|(there, path)| there.map_err(|error| failure(path, &error))).collect()
+    found
+        .into_iter()
+        .zip(paths)
+        .map(|(there, path)| there.map_err(|error| failure(path, &error)))
+        .collect()
 }
 
 async fn read_one(client: &Client, path: &str) -> Result<Option<There>, Error> {
@@ -53,7 +59,9 @@ async fn read_one(client: &Client, path: &str) -> Result<Option<There>, Error> {
         let mut entries = client.children(path).with_stat().stream();
         while let Some(entry) = entries.next().await {
             match entry {
-                Ok(entry) if entry.stat.is_none_or(|stat| stat.ephemeral_owner.0 == 0) => children.push(entry.name),
+                Ok(entry) if entry.stat.is_none_or(|stat| stat.ephemeral_owner.0 == 0) => {
+                    children.push(entry.name)
+                }
                 Ok(_) => {}
                 Err(error) if error.code() == Code::NoNode => return Ok(None),
                 Err(error) => return Err(error),
@@ -69,12 +77,19 @@ fn failure(path: &str, error: &Error) -> Failure {
             "{path}: this cluster's ACL does not allow it; add --auth with a credential that has all permissions, \
              such as that of the super user (auth.super_digest)"
         ),
-        Code::InvalidAcl => format!("{path}: this cluster does not accept the ACL that the source has"),
+        Code::InvalidAcl => {
+            format!("{path}: this cluster does not accept the ACL that the source has")
+        }
         Code::QuotaExceeded => {
-            format!("{path}: a quota of this cluster is in the way; lift it with `quorate quota rm`")
+            format!(
+                "{path}: a quota of this cluster is in the way; lift it with `quorate quota rm`"
+            )
         }
         Code::NodeExists | Code::NoNode | Code::NotEmpty => {
-            format!("{path}: another client writes to the target of the copy ({})", error.code().text())
+            format!(
+                "{path}: another client writes to the target of the copy ({})",
+                error.code().text()
+            )
         }
         _ => format!("{path}: {error}"),
     };
@@ -103,7 +118,13 @@ pub(super) struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     pub(super) fn new(client: &'a Client) -> Self {
-        Self { client, steps: Vec::new(), paths: Vec::new(), bytes: 0, flying: FuturesUnordered::new() }
+        Self {
+            client,
+            steps: Vec::new(),
+            paths: Vec::new(),
+            bytes: 0,
+            flying: FuturesUnordered::new(),
+        }
     }
 
     /// Adds a step to the current entry.
@@ -112,11 +133,15 @@ impl<'a> Writer<'a> {
     pub(super) async fn step(&mut self, path: &str, step: Step) -> Outcome {
         let size = path.len()
             + match &step {
-                Step::Create(create) => create.data.as_ref().map_or(0, Bytes::len) + acl_bytes(&create.acl),
+                Step::Create(create) => {
+                    create.data.as_ref().map_or(0, Bytes::len) + acl_bytes(&create.acl)
+                }
                 Step::Set { data, .. } => data.as_ref().map_or(0, Bytes::len),
                 _ => 0,
             };
-        if self.steps.len() == limits::MULTI_MAX_STEPS || (!self.steps.is_empty() && self.bytes + size > ENTRY_BYTES) {
+        if self.steps.len() == limits::MULTI_MAX_STEPS
+            || (!self.steps.is_empty() && self.bytes + size > ENTRY_BYTES)
+        {
             self.launch().await?;
         }
         self.bytes += size;
@@ -134,8 +159,8 @@ impl<'a> Writer<'a> {
         self.fly(write, vec![path.to_owned()]).await
     }
 
-    /// Deletes a znode and everything below it, after all earlier steps. If it doesn't exist any more, that is no
-    /// error.
+    /// Deletes a znode and everything below it, after all earlier steps. If it doesn't exist any
+    /// more, that is no error.
     ///
     /// Errors: those of the cluster.
     pub(super) async fn delete_tree(&mut self, path: &str) -> Outcome {

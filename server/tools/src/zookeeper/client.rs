@@ -1,8 +1,8 @@
 //! [`Client`]: sends many requests at a time, and reconnects after a lost connection.
 //!
-//! Only reads are repeated automatically. Watches are lost with their connection; [`Client::connections`] shows that
-//! the connection has changed. Not here: requests from several places at the same time, because the client has a single
-//! owner.
+//! Only reads are repeated automatically. Watches are lost with their connection;
+//! [`Client::connections`] shows that the connection has changed. Not here: requests from several
+//! places at the same time, because the client has a single owner.
 
 use std::{
     collections::VecDeque,
@@ -23,8 +23,8 @@ use super::{
     connection::{Connection, Session, invalid},
 };
 
-/// Maximum number of requests in flight: enough to keep a server busy, and below its limit of outstanding requests
-/// (1000).
+/// Maximum number of requests in flight: enough to keep a server busy, and below its limit of
+/// outstanding requests (1000).
 const WINDOW: usize = 256;
 
 /// The requested session timeout, in ms. A server may change it to its own limits.
@@ -90,7 +90,8 @@ impl Client {
         self.connections
     }
 
-    /// Sends requests, and returns the answers in the same order. After a lost connection, all requests are repeated.
+    /// Sends requests, and returns the answers in the same order. After a lost connection, all
+    /// requests are repeated.
     ///
     /// Errors: Unreachable if no server is found within the time limit.
     pub(crate) async fn request(&mut self, requests: &[Request]) -> Outcome<Vec<Answer>> {
@@ -98,7 +99,9 @@ impl Client {
         loop {
             match self.try_request(requests).await {
                 Ok(answers) => return Ok(answers),
-                Err(error) if started.elapsed() > self.patience.max(self.timeout) => return Err(self.lost(&error)),
+                Err(error) if started.elapsed() > self.patience.max(self.timeout) => {
+                    return Err(self.lost(&error));
+                }
                 Err(_) => self.come_back().await?,
             }
         }
@@ -112,8 +115,8 @@ impl Client {
         Ok(answers.pop().expect("one answer for one request"))
     }
 
-    /// Like [`Client::ask`], but without repeating anything. After a lost connection, it is unknown which requests have
-    /// taken effect.
+    /// Like [`Client::ask`], but without repeating anything. After a lost connection, it is unknown
+    /// which requests have taken effect.
     ///
     /// Errors: the connection is lost, or an answer didn't arrive in time.
     pub(crate) async fn try_request(&mut self, requests: &[Request]) -> io::Result<Vec<Answer>> {
@@ -151,7 +154,8 @@ impl Client {
                 }
                 let request = requests.get(answers.len()).filter(|_| answers.len() < sent);
                 let request = request.filter(|_| header.xid == nth_after(first, answers.len() + 1));
-                let request = request.ok_or_else(|| invalid("a reply arrived without a request"))?;
+                let request =
+                    request.ok_or_else(|| invalid("a reply arrived without a request"))?;
                 self.session.last_zxid = self.session.last_zxid.max(header.zxid);
                 answers.push(match header.error {
                     0 => Ok(Response::decode(request.op(), &mut reader).map_err(invalid)?),
@@ -162,7 +166,8 @@ impl Client {
         Ok(answers)
     }
 
-    /// Waits for the next event of a watch, and keeps the session alive. Returns `None` after `wait`.
+    /// Waits for the next event of a watch, and keeps the session alive. Returns `None` after
+    /// `wait`.
     ///
     /// Errors: the connection is lost.
     pub(crate) async fn event(&mut self, wait: Duration) -> io::Result<Option<WatcherEvent>> {
@@ -182,7 +187,9 @@ impl Client {
             if let Some(event) = self.events.pop_front() {
                 return Ok(Some(event));
             }
-            if self.last_contact.elapsed() >= third && pinged.is_none_or(|at: Instant| at.elapsed() >= third) {
+            if self.last_contact.elapsed() >= third
+                && pinged.is_none_or(|at: Instant| at.elapsed() >= third)
+            {
                 if pinged.is_some() {
                     return Err(io::Error::new(io::ErrorKind::TimedOut, "a ping was not answered"));
                 }
@@ -209,7 +216,8 @@ impl Client {
 
     /// Reconnects to any server. If the session has expired, opens a new one.
     ///
-    /// Errors: Unreachable if no server is found within the time limit; Denied if a credential is refused.
+    /// Errors: Unreachable if no server is found within the time limit; Denied if a credential is
+    /// refused.
     pub(crate) async fn come_back(&mut self) -> Outcome {
         let started = Instant::now();
         self.connection = None;
@@ -218,13 +226,15 @@ impl Client {
         loop {
             let host = self.target.hosts[self.host % self.target.hosts.len()].clone();
             let opened = timeout(CONNECT_DEADLINE, self.open(&host)).await;
-            let error = match opened.unwrap_or_else(|elapsed| Err(ConnectError::Lost(elapsed.into()))) {
-                Ok(()) => return Ok(()),
-                Err(ConnectError::Denied(failure)) => return Err(failure),
-                Err(ConnectError::Lost(error)) => error,
-            };
+            let error =
+                match opened.unwrap_or_else(|elapsed| Err(ConnectError::Lost(elapsed.into()))) {
+                    Ok(()) => return Ok(()),
+                    Err(ConnectError::Denied(failure)) => return Err(failure),
+                    Err(ConnectError::Lost(error)) => error,
+                };
             if error.kind() == io::ErrorKind::NotConnected {
-                // The session has expired during the interruption. Nothing of it is needed, so a new one is opened.
+                // The session has expired during the interruption. Nothing of it is needed, so a
+                // new one is opened.
                 self.session.id = 0;
             }
             self.host += 1;
@@ -241,7 +251,8 @@ impl Client {
     async fn open(&mut self, host: &str) -> Result<(), ConnectError> {
         let mut connection = Connection::open(host, &mut self.session).await?;
         for (scheme, secret) in &self.credentials {
-            let request = Request::Auth { kind: 0, scheme: scheme.clone(), auth: secret.clone().into() };
+            let request =
+                Request::Auth { kind: 0, scheme: scheme.clone(), auth: secret.clone().into() };
             connection.push(xid::AUTH, op::AUTH, |out| request.encode(out));
         }
         let mut left = self.credentials.len();
@@ -254,7 +265,8 @@ impl Client {
                 continue;
             }
             if header.error != 0 {
-                let text = format!("{host} does not accept the credential: {}", error_text(header.error));
+                let text =
+                    format!("{host} does not accept the credential: {}", error_text(header.error));
                 return Err(ConnectError::Denied(Failure::new(Exit::Denied, text)));
             }
             left -= 1;
@@ -276,7 +288,10 @@ impl Client {
             io::ErrorKind::TimedOut => "no answer in time".to_owned(),
             _ => error.to_string(),
         };
-        Failure::new(Exit::Unreachable, format!("no ZooKeeper server can be reached at {}: {why}", self.target))
+        Failure::new(
+            Exit::Unreachable,
+            format!("no ZooKeeper server can be reached at {}: {why}", self.target),
+        )
     }
 }
 

@@ -1,15 +1,15 @@
 //! [`Connection`]: one socket with a session, and one buffer for each direction.
 //!
-//! The owner appends requests, and transfers data with [`Connection::exchange`]. Many requests are sent with one write,
-//! and many replies received with one read. Cancelling a future loses nothing. Not here: matching replies to requests
-//! (`client.rs` and `bench` do that), time limits, retries.
+//! The owner appends requests, and transfers data with [`Connection::exchange`]. Many requests are
+//! sent with one write, and many replies received with one read. Cancelling a future loses nothing.
+//! Not here: matching replies to requests (`client.rs` and `bench` do that), time limits, retries.
 
 use std::io;
 
 use bytes::{Buf, Bytes, BytesMut};
 use quorate_jute::{
-    ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, begin_frame, codes::PASSWORD_BYTES, end_frame,
-    take_frame,
+    ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, begin_frame,
+    codes::PASSWORD_BYTES, end_frame, take_frame,
 };
 use quorate_resolver::Resolver;
 use tokio::{
@@ -48,11 +48,12 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects, and opens the session or attaches it again. Writes the server's values into `session`. A read-only
-    /// server is accepted, too.
+    /// Connects, and opens the session or attaches it again. Writes the server's values into
+    /// `session`. A read-only server is accepted, too.
     ///
-    /// Errors: no connection; `NotConnected` if the session has expired; `UnexpectedEof` if the server closes the
-    /// connection without an answer, for example because it is behind what the session has seen.
+    /// Errors: no connection; `NotConnected` if the session has expired; `UnexpectedEof` if the
+    /// server closes the connection without an answer, for example because it is behind what the
+    /// session has seen.
     pub(crate) async fn open(host: &str, session: &mut Session) -> io::Result<Self> {
         let stream = Resolver::system().connect(host).await?;
         stream.set_nodelay(true)?;
@@ -82,7 +83,8 @@ impl Connection {
         if reply.session == 0 {
             return Err(io::Error::new(io::ErrorKind::NotConnected, "the session is over"));
         }
-        (session.id, session.password, session.timeout_ms) = (reply.session, reply.password, reply.timeout_ms);
+        (session.id, session.password, session.timeout_ms) =
+            (reply.session, reply.password, reply.timeout_ms);
         Ok(connection)
     }
 
@@ -104,7 +106,8 @@ impl Connection {
             let read = if self.output.is_empty() {
                 self.stream.read_buf(&mut self.input).await?
             } else {
-                // The server may only continue to read after it has sent its replies, so both directions are served.
+                // The server may only continue to read after it has sent its replies, so both
+                // directions are served.
                 self.stream.ready(Interest::READABLE | Interest::WRITABLE).await?;
                 match self.stream.try_read_buf(&mut self.input) {
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
@@ -138,17 +141,21 @@ impl Connection {
     ///
     /// Errors: `InvalidData` for an impossible length.
     pub(crate) fn take_header(&mut self) -> io::Result<Option<ReplyHeader>> {
-        let Some(length) = self.input.first_chunk::<4>().map(|bytes| i32::from_be_bytes(*bytes)) else {
+        let Some(length) = self.input.first_chunk::<4>().map(|bytes| i32::from_be_bytes(*bytes))
+        else {
             return Ok(None);
         };
-        let length = usize::try_from(length).ok().filter(|length| (HEADER_BYTES..=REPLY_MAX_BYTES).contains(length));
+        let length = usize::try_from(length)
+            .ok()
+            .filter(|length| (HEADER_BYTES..=REPLY_MAX_BYTES).contains(length));
         let length = length.ok_or_else(|| invalid("a reply's length makes no sense"))?;
         if self.input.len() < 4 + length {
             return Ok(None);
         }
         self.input.advance(4);
         let mut header = &self.input[..HEADER_BYTES];
-        let header = ReplyHeader { xid: header.get_i32(), zxid: header.get_i64(), error: header.get_i32() };
+        let header =
+            ReplyHeader { xid: header.get_i32(), zxid: header.get_i64(), error: header.get_i32() };
         self.input.advance(length);
         Ok(Some(header))
     }

@@ -26,9 +26,12 @@ impl Target {
             Some(at) => text.split_at(at),
             None => (text, "/"),
         };
-        let hosts: Vec<&str> = hosts.split(',').map(str::trim).filter(|host| !host.is_empty()).collect();
+        let hosts: Vec<&str> =
+            hosts.split(',').map(str::trim).filter(|host| !host.is_empty()).collect();
         if hosts.is_empty() {
-            return Err(Failure::usage(format!("{text:?} names no server; expected HOST:PORT, several with commas")));
+            return Err(Failure::usage(format!(
+                "{text:?} names no server; expected HOST:PORT, several with commas"
+            )));
         }
         path::validate(root).map_err(|error| Failure::usage(error.to_string()))?;
         let hosts = hosts.into_iter().map(with_port).collect::<Outcome<_>>()?;
@@ -49,7 +52,9 @@ fn with_port(host: &str) -> Outcome<String> {
         // An IPv6 address without a port ends in a bracket.
         Some((name, port)) if !port.ends_with(']') => match port.parse::<u16>() {
             Ok(1..) if !name.is_empty() => Ok(host.to_owned()),
-            _ => Err(Failure::usage(format!("{host:?} is no HOST:PORT; a port is a number from 1 to 65535"))),
+            _ => Err(Failure::usage(format!(
+                "{host:?} is no HOST:PORT; a port is a number from 1 to 65535"
+            ))),
         },
         _ => Ok(format!("{host}:{PORT}")),
     }
@@ -63,7 +68,10 @@ mod tests {
     fn connection_strings_are_read() {
         let all = Target::parse("a:1,b, [::1]:2,[::1]/x/y").expect("well-formed");
         assert_eq!(all.hosts, ["a:1", "b:2181", "[::1]:2", "[::1]:2181"]);
-        assert_eq!((all.root.as_str(), all.to_string().as_str()), ("/x/y", "a:1,b:2181,[::1]:2,[::1]:2181/x/y"));
+        assert_eq!(
+            (all.root.as_str(), all.to_string().as_str()),
+            ("/x/y", "a:1,b:2181,[::1]:2,[::1]:2181/x/y")
+        );
         let one = Target::parse("a:1").expect("well-formed");
         assert_eq!((one.root.as_str(), one.to_string().as_str()), ("/", "a:1"));
         for wrong in ["", ",", "/x", "a:0", "a:x", "a:70000", ":1", "a:1/x/", "a:1//"] {

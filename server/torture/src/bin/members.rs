@@ -1,8 +1,9 @@
-//! `members`: a process with many members of an assignment, for `torture --members`. Not a tool for users.
+//! `members`: a process with many members of an assignment, for `torture --members`. Not a tool for
+//! users.
 //!
-//! Arguments: the cluster, the number of the first member, and how many. It prints `ready` when all are connected, and
-//! they join when it reads a line. Members confirm every change of their partitions at once, and changes that arrive
-//! together with one call.
+//! Arguments: the cluster, the number of the first member, and how many. It prints `ready` when all
+//! are connected, and they join when it reads a line. Members confirm every change of their
+//! partitions at once, and changes that arrive together with one call.
 
 use std::io::Write;
 
@@ -18,7 +19,9 @@ use tokio::{
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [target, first, count] = &arguments[..] else { anyhow::bail!("usage: members TARGET FIRST COUNT") };
+    let [target, first, count] = &arguments[..] else {
+        anyhow::bail!("usage: members TARGET FIRST COUNT")
+    };
     let first: u32 = first.parse()?;
     let count: u32 = count.parse()?;
     let mut clients = Vec::new();
@@ -39,7 +42,12 @@ async fn main() -> Result<()> {
 }
 
 async fn follow_orders(client: Client, id: String) -> Result<()> {
-    let member = client.assignment(GROUP).member(&id).join().await.with_context(|| format!("{id} cannot join"))?;
+    let member = client
+        .assignment(GROUP)
+        .member(&id)
+        .join()
+        .await
+        .with_context(|| format!("{id} cannot join"))?;
     while let Some(order) = member.next().await? {
         let mut orders = vec![order];
         while let Some(Ok(Some(more))) = member.next().now_or_never() {

@@ -1,7 +1,8 @@
 //! [`Crowd`]: one session that holds much, with names and values at their limits, and many calls that wait for it.
 //!
-//! In each round the session is ended right before the fault. So its hooks and timers are still running while nodes are
-//! killed. Afterwards everything must have been handed over. Not here: the order of grants, which the workers check.
+//! In each round the session is ended right before the fault. So its hooks and timers are still
+//! running while nodes are killed. Afterwards everything must have been handed over. Not here: the
+//! order of grants, which the workers check.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ use tokio::{
 
 use super::{STALL, loads::PAUSE};
 
-/// Number of locks, semaphores, elections, memberships and items of the session: more than one hook is given at once.
+/// Number of locks, semaphores, elections, memberships and items of the session: more than one hook
+/// is given at once.
 const HELD: usize = 34;
 
 /// Number of readers that wait for the first lock: more than one entry serves.
@@ -34,8 +36,11 @@ const RESOURCES: usize = 300;
 const SESSION_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The recipes in which one client waits for another: instance, method, and the field for metadata.
-const GRANTS: [(&str, &str, &str); 3] =
-    [("lock", "acquire", "meta"), ("semaphore", "acquire", "meta"), ("election", "campaign", "data")];
+const GRANTS: [(&str, &str, &str); 3] = [
+    ("lock", "acquire", "meta"),
+    ("semaphore", "acquire", "meta"),
+    ("election", "campaign", "data"),
+];
 
 /// A session that has ended, and the client whose calls have waited for it.
 pub(super) struct Crowd {
@@ -79,9 +84,15 @@ async fn call(client: Client, instance: &str, method: &str, args: Value) -> Resu
 fn requests(client: &Client, round: u32) -> Vec<impl Future<Output = Result<Value>> + use<>> {
     let keys = (0..HELD).map(|number| key(round, number));
     let requests = keys.flat_map(|key| GRANTS.map(|grant| (key.clone(), grant)));
-    let request = |(key, (instance, method, field)): (String, (&'static str, &'static str, &str))| {
-        call(client.clone(), instance, method, json!({"key": key, "holder": "h", field: value(META_BYTES)}))
-    };
+    let request =
+        |(key, (instance, method, field)): (String, (&'static str, &'static str, &str))| {
+            call(
+                client.clone(),
+                instance,
+                method,
+                json!({"key": key, "holder": "h", field: value(META_BYTES)}),
+            )
+        };
     requests.map(request).collect()
 }
 
@@ -89,31 +100,50 @@ fn requests(client: &Client, round: u32) -> Vec<impl Future<Output = Result<Valu
 async fn owns_all(client: &Client, member: &str) -> Result<()> {
     let mut table = client.assignment(GROUP).table().await?;
     let owned = table.wait_for(|state| {
-        let owns =
-            |name: &str, partition| state.owner_of(name, partition).is_some_and(|owner| owner.member.id == member);
+        let owns = |name: &str, partition| {
+            state.owner_of(name, partition).is_some_and(|owner| owner.member.id == member)
+        };
         (0..RESOURCES).map(resource).all(|name| (0..3).all(|partition| owns(&name, partition)))
     });
-    Ok(timeout(STALL, owned).await.with_context(|| format!("{member} doesn't get all partitions"))??)
+    Ok(timeout(STALL, owned)
+        .await
+        .with_context(|| format!("{member} doesn't get all partitions"))??)
 }
 
 impl Crowd {
     /// Lets one session acquire everything and another one wait, then ends the first.
     pub(super) async fn gather(target: &str, round: u32) -> Result<Self> {
-        let connect = || Client::builder().operation_timeout(STALL).timeout(SESSION_TIMEOUT).connect(target);
+        let connect =
+            || Client::builder().operation_timeout(STALL).timeout(SESSION_TIMEOUT).connect(target);
         let holder = connect().await?;
         let successor = connect().await?;
 
         try_join_all(requests(&holder, round)).await?;
         let name = key(round, 0);
         for number in 0..HELD {
-            let member = json!({"group": name, "id": key(round, number), "meta": value(META_BYTES)});
+            let member =
+                json!({"group": name, "id": key(round, number), "meta": value(META_BYTES)});
             call(holder.clone(), "group", "join", member).await?;
-            call(holder.clone(), "queue", "put", json!({"key": name, "data": value(ITEM_BYTES)})).await?;
-            call(holder.clone(), "queue", "take", json!({"key": name, "visibility-ms": 3_600_000})).await?;
+            call(holder.clone(), "queue", "put", json!({"key": name, "data": value(ITEM_BYTES)}))
+                .await?;
+            call(holder.clone(), "queue", "take", json!({"key": name, "visibility-ms": 3_600_000}))
+                .await?;
         }
-        call(holder.clone(), "assignment", "join", json!({"group": GROUP, "id": format!("first-{round}")})).await?;
+        call(
+            holder.clone(),
+            "assignment",
+            "join",
+            json!({"group": GROUP, "id": format!("first-{round}")}),
+        )
+        .await?;
         owns_all(&successor, &format!("first-{round}")).await?;
-        call(successor.clone(), "assignment", "join", json!({"group": GROUP, "id": format!("next-{round}")})).await?;
+        call(
+            successor.clone(),
+            "assignment",
+            "join",
+            json!({"group": GROUP, "id": format!("next-{round}")}),
+        )
+        .await?;
 
         // Readers wait for the first lock, and one call waits for each other grant.
         let reader = |number: usize| {
@@ -127,7 +157,10 @@ impl Crowd {
         // Each waiting call has an ephemeral znode, and so has the membership.
         let deadline = Instant::now() + STALL;
         while successor.ephemerals("/").await?.len() < READERS + HELD * GRANTS.len() {
-            ensure!(Instant::now() < deadline && !waiting.is_finished(), "the calls don't all wait");
+            ensure!(
+                Instant::now() < deadline && !waiting.is_finished(),
+                "the calls don't all wait"
+            );
             sleep(PAUSE).await;
         }
 
@@ -140,13 +173,20 @@ impl Crowd {
     /// Checks that the successor has got everything, and ends its session too.
     pub(super) async fn check(self) -> Result<()> {
         let Self { round, successor, waiting } = self;
-        timeout(STALL, waiting).await.context("calls are still waiting for the ended session")???;
+        timeout(STALL, waiting)
+            .await
+            .context("calls are still waiting for the ended session")???;
         owns_all(&successor, &format!("next-{round}")).await?;
 
         let name = key(round, 0);
         for _ in 0..HELD {
-            let taken =
-                call(successor.clone(), "queue", "take", json!({"key": name, "visibility-ms": 3_600_000})).await?;
+            let taken = call(
+                successor.clone(),
+                "queue",
+                "take",
+                json!({"key": name, "visibility-ms": 3_600_000}),
+            )
+            .await?;
             let item = &taken["items"][0];
             ensure!(item["data"] == value(ITEM_BYTES), "an item has changed");
             let ack = json!({"key": name, "id": item["id"], "token": item["token"]});

@@ -1,8 +1,9 @@
 //! [`Evidence`]: the results that the recipes' clients got, and the check that they are consistent.
 //!
-//! Holders of locks and similar grants write to logs, which are sequential znodes: each holder writes after it acquires
-//! and before it releases, guarded by its fencing token. The order of the znodes is the order of the cluster.
-//! [`check_log`], [`Evidence::check`] and [`Evidence::check_items`] name the first contradiction. Not here: I/O.
+//! Holders of locks and similar grants write to logs, which are sequential znodes: each holder
+//! writes after it acquires and before it releases, guarded by its fencing token. The order of the
+//! znodes is the order of the cluster. [`check_log`], [`Evidence::check`] and
+//! [`Evidence::check_items`] name the first contradiction. Not here: I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -41,7 +42,9 @@ impl FromStr for Entry {
         let [token, owner, exclusive, weight, number] = fields[..] else {
             anyhow::bail!("`{text}` was written by no client");
         };
-        let whole = |field: &str| field.parse().with_context(|| format!("`{text}` was written by no client"));
+        let whole = |field: &str| {
+            field.parse().with_context(|| format!("`{text}` was written by no client"))
+        };
         Ok(Self {
             token: whole(token)?,
             owner: owner.to_owned(),
@@ -52,9 +55,9 @@ impl FromStr for Entry {
     }
 }
 
-/// Checks the log of one lock or similar object, in the order of the cluster: an exclusive holder is alone from its
-/// first write to its last, tokens increase, a token belongs to one owner, and never more than `limit` permits are
-/// held.
+/// Checks the log of one lock or similar object, in the order of the cluster: an exclusive holder
+/// is alone from its first write to its last, tokens increase, a token belongs to one owner, and
+/// never more than `limit` permits are held.
 ///
 /// Errors: the first write that breaks one of these rules.
 pub(crate) fn check_log(log: &[Entry], limit: u64) -> Result<()> {
@@ -63,9 +66,15 @@ pub(crate) fn check_log(log: &[Entry], limit: u64) -> Result<()> {
     let mut exclusive = 0;
     for entry in log {
         let Entry { token, owner, .. } = entry;
-        ensure!(*token >= exclusive, "`{entry}` came after a write under the later, exclusive token {exclusive}");
+        ensure!(
+            *token >= exclusive,
+            "`{entry}` came after a write under the later, exclusive token {exclusive}"
+        );
         if entry.exclusive {
-            ensure!(*token >= greatest, "`{entry}` came after a write under the later token {greatest}");
+            ensure!(
+                *token >= greatest,
+                "`{entry}` came after a write under the later token {greatest}"
+            );
             let first = owners.entry(*token).or_insert(owner);
             ensure!(first == owner, "token {token} was given to {first} and to {owner}");
             exclusive = *token;
@@ -134,17 +143,26 @@ pub(crate) struct Evidence {
 impl Evidence {
     /// Compares the logs with the results that clients got.
     ///
-    /// Errors: a write was acknowledged and is lost, was applied twice, or should have been refused.
+    /// Errors: a write was acknowledged and is lost, was applied twice, or should have been
+    /// refused.
     pub(crate) fn check(&self, logs: &BTreeMap<String, Vec<Entry>>) -> Result<()> {
         let none = BTreeSet::new();
         for (name, log) in logs {
             let mut seen = BTreeSet::new();
             for entry in log {
                 ensure!(seen.insert(entry), "{name}: `{entry}` took place twice");
-                ensure!(!self.stale.contains(entry), "{name}: `{entry}` took place under a token that was released");
+                ensure!(
+                    !self.stale.contains(entry),
+                    "{name}: `{entry}` took place under a token that was released"
+                );
             }
-            let lost = self.written.get(name).unwrap_or(&none).iter().find(|entry| !seen.contains(entry));
-            ensure!(lost.is_none(), "{name}: `{}` was acknowledged and is lost", lost.expect("looked at"));
+            let lost =
+                self.written.get(name).unwrap_or(&none).iter().find(|entry| !seen.contains(entry));
+            ensure!(
+                lost.is_none(),
+                "{name}: `{}` was acknowledged and is lost",
+                lost.expect("looked at")
+            );
         }
         let total: u64 = self.parties.values().map(|(total, _)| total).sum();
         for (client, (own, passed)) in &self.parties {
@@ -184,7 +202,10 @@ impl Evidence {
             let is_dead_letter = letters.contains(name.as_str());
             ensure!(ids.len() <= 1, "item {name} was put twice: {ids:?}");
             ensure!(*acked <= 1, "item {name} was acknowledged {acked} times");
-            ensure!(!(is_dead_letter && *acked > 0), "item {name} was acknowledged and is a dead letter");
+            ensure!(
+                !(is_dead_letter && *acked > 0),
+                "item {name} was acknowledged and is a dead letter"
+            );
             ensure!(
                 *put != Some(false) || ids.is_empty() && !is_dead_letter,
                 "item {name} exists, but its client got the reply that it was not put"
@@ -218,8 +239,14 @@ mod tests {
         assert_eq!(back, "`5 a true 1 2` came after a write under the later, exclusive token 7");
         assert!(verdict(&["5 a true 1", "5 b true 1"]).contains("token 5 was given to a and to b"));
         assert_eq!(verdict(&["5 a false 1", "5 b false 1", "7 c false 1", "5 a false 1"]), "fair");
-        assert!(verdict(&["7 c false 1", "5 a true 1"]).contains("after a write under the later token 7"));
-        assert!(verdict(&["5 a true 1", "7 c false 1", "5 a true 1"]).contains("under the later token 7"));
+        assert!(
+            verdict(&["7 c false 1", "5 a true 1"])
+                .contains("after a write under the later token 7")
+        );
+        assert!(
+            verdict(&["5 a true 1", "7 c false 1", "5 a true 1"])
+                .contains("under the later token 7")
+        );
     }
 
     #[test]
@@ -240,13 +267,22 @@ mod tests {
             checked.map_or_else(|error| error.to_string(), |()| "fair".into())
         };
         assert_eq!(verdict(&known, fair.clone()), "fair");
-        assert_eq!(verdict(&known, fair[..1].to_vec()), "lock: `7 b true 1 1` was acknowledged and is lost");
-        assert_eq!(verdict(&known, [&fair[..], &fair[1..]].concat()), "lock: `7 b true 1 1` took place twice");
+        assert_eq!(
+            verdict(&known, fair[..1].to_vec()),
+            "lock: `7 b true 1 1` was acknowledged and is lost"
+        );
+        assert_eq!(
+            verdict(&known, [&fair[..], &fair[1..]].concat()),
+            "lock: `7 b true 1 1` took place twice"
+        );
         known.stale.insert(fair[0].clone());
         assert!(verdict(&known, fair.clone()).contains("under a token that was released"));
         known.stale.clear();
         known.parties = BTreeMap::from([(1, (3, 3)), (2, (2, 2))]);
-        assert!(verdict(&known, fair).contains("client 1 passed a barrier for two 3 times, the others came 2 times"));
+        assert!(
+            verdict(&known, fair)
+                .contains("client 1 passed a barrier for two 3 times, the others came 2 times")
+        );
     }
 
     #[test]
@@ -258,9 +294,13 @@ mod tests {
             maybe_acked,
         };
         let verdict = |item: Item, dead_letters: &[&str]| {
-            let known = Evidence { items: BTreeMap::from([("x".to_owned(), item)]), ..Evidence::default() };
-            let dead_letters: Vec<String> = dead_letters.iter().map(|&name| name.to_owned()).collect();
-            known.check_items(&dead_letters).map_or_else(|error| error.to_string(), |()| "fair".into())
+            let known =
+                Evidence { items: BTreeMap::from([("x".to_owned(), item)]), ..Evidence::default() };
+            let dead_letters: Vec<String> =
+                dead_letters.iter().map(|&name| name.to_owned()).collect();
+            known
+                .check_items(&dead_letters)
+                .map_or_else(|error| error.to_string(), |()| "fair".into())
         };
         assert_eq!(verdict(item(Some(true), &["1"], 1, 1), &[]), "fair");
         assert_eq!(verdict(item(Some(true), &["1"], 0, 1), &[]), "fair");
@@ -269,10 +309,16 @@ mod tests {
         assert!(verdict(item(Some(true), &["1"], 0, 0), &[]).contains("is lost"));
         assert!(verdict(item(Some(true), &["1"], 2, 0), &[]).contains("acknowledged 2 times"));
         assert!(verdict(item(Some(true), &["1", "2"], 1, 0), &[]).contains("was put twice"));
-        assert!(verdict(item(Some(false), &["1"], 1, 0), &[]).contains("got the reply that it was not put"));
+        assert!(
+            verdict(item(Some(false), &["1"], 1, 0), &[])
+                .contains("got the reply that it was not put")
+        );
         assert!(verdict(item(None, &["1"], 1, 0), &["x"]).contains("and is a dead letter"));
         assert!(verdict(item(None, &[], 0, 0), &["y"]).contains("y was never put"));
-        let known = Evidence { sums: BTreeMap::from([("n".into(), Sum { sure: 5, maybe: 2 })]), ..Evidence::default() };
+        let known = Evidence {
+            sums: BTreeMap::from([("n".into(), Sum { sure: 5, maybe: 2 })]),
+            ..Evidence::default()
+        };
         assert!(known.check_sum("n", 5).is_ok() && known.check_sum("n", 7).is_ok());
         assert!(known.check_sum("n", 4).is_err() && known.check_sum("n", 8).is_err());
     }

@@ -1,7 +1,7 @@
 //! [`Worker`]: one client that uses one recipe without pause, through its typed API, and records the results.
 //!
-//! A call may fail for a temporary reason. If a recipe traps, is suspended, or can't decode its own client's call, the
-//! test fails. Not here: whether the results are consistent (`evidence.rs`).
+//! A call may fail for a temporary reason. If a recipe traps, is suspended, or can't decode its own
+//! client's call, the test fails. Not here: whether the results are consistent (`evidence.rs`).
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -20,7 +20,8 @@ use tokio::time::sleep;
 use super::evidence::{Entry, Evidence, Sum};
 use crate::{load::Progress, random::Random};
 
-/// Pause after a failed call, so that a cluster without a leader does not get requests in a tight loop.
+/// Pause after a failed call, so that a cluster without a leader does not get requests in a tight
+/// loop.
 pub(crate) const PAUSE: Duration = Duration::from_millis(10);
 
 /// Maximum wait for something that other clients hold.
@@ -42,7 +43,8 @@ pub(crate) const LOGS: &str = "/storm";
 const LOCKS: [&str; 2] = ["lock-a", "lock-b"];
 
 /// The names of all logs.
-pub(crate) const HELD: [&str; 6] = ["lock-a", "lock-b", "semaphore", "election", "group", "barrier"];
+pub(crate) const HELD: [&str; 6] =
+    ["lock-a", "lock-b", "semaphore", "election", "group", "barrier"];
 
 /// The recipe that a worker uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,8 +59,15 @@ pub(crate) enum Kind {
 }
 
 /// All standard recipes.
-pub(crate) const KINDS: [Kind; 7] =
-    [Kind::Lock, Kind::Semaphore, Kind::Election, Kind::Queue, Kind::Counter, Kind::Group, Kind::Barrier];
+pub(crate) const KINDS: [Kind; 7] = [
+    Kind::Lock,
+    Kind::Semaphore,
+    Kind::Election,
+    Kind::Queue,
+    Kind::Counter,
+    Kind::Group,
+    Kind::Barrier,
+];
 
 /// The result of a call.
 #[derive(Debug)]
@@ -69,8 +78,8 @@ pub(crate) enum Outcome<T> {
     Unknown,
 }
 
-/// Converts a result. Errors that must never occur are returned as errors; temporary errors and answers of the recipe
-/// are not.
+/// Converts a result. Errors that must never occur are returned as errors; temporary errors and
+/// answers of the recipe are not.
 pub(crate) fn outcome<T>(result: quorate_client::Result<T>) -> Result<Outcome<T>> {
     let error = match result {
         Ok(value) => return Ok(Outcome::Done(value)),
@@ -149,7 +158,8 @@ struct Hold<'a> {
 impl Worker {
     /// Works until no more cycles are allowed.
     pub(crate) async fn run(mut self) -> Result<()> {
-        let done = self.work().await.with_context(|| format!("client {} of the {:?}", self.id, self.kind));
+        let done =
+            self.work().await.with_context(|| format!("client {} of the {:?}", self.id, self.kind));
         self.client.close().await;
         done
     }
@@ -193,13 +203,29 @@ impl Worker {
     }
 
     /// Writes to the logs, if the guard is still valid.
-    async fn write(&mut self, guard: (&[String], u64), hold: &Hold<'_>) -> Result<(Entry, Outcome<()>)> {
+    async fn write(
+        &mut self,
+        guard: (&[String], u64),
+        hold: &Hold<'_>,
+    ) -> Result<(Entry, Outcome<()>)> {
         let (paths, token) = guard;
         let Hold { logs, owner, exclusive, weight } = hold;
-        ensure!(!paths.is_empty(), "a grant of the {:?} has no path that a guard can look at", self.kind);
-        let entry = Entry { token, owner: owner.clone(), exclusive: *exclusive, weight: *weight, number: self.next() };
-        let mut steps: Vec<Step> =
-            paths.iter().map(|path| step::guard(path, quorate_client::model::Zxid(token))).collect();
+        ensure!(
+            !paths.is_empty(),
+            "a grant of the {:?} has no path that a guard can look at",
+            self.kind
+        );
+        let entry = Entry {
+            token,
+            owner: owner.clone(),
+            exclusive: *exclusive,
+            weight: *weight,
+            number: self.next(),
+        };
+        let mut steps: Vec<Step> = paths
+            .iter()
+            .map(|path| step::guard(path, quorate_client::model::Zxid(token)))
+            .collect();
         steps.extend(logs.iter().map(|log| {
             Step::Create(Create {
                 path: format!("{LOGS}/{log}/n-"),
@@ -227,15 +253,17 @@ impl Worker {
     async fn write_stale(&mut self, paths: &[String], token: u64, hold: &Hold<'_>) -> Result<()> {
         let (entry, outcome) = self.write((paths, token), hold).await?;
         match outcome {
-            Outcome::Done(()) => bail!("`{entry}` was written under a token that had been released"),
+            Outcome::Done(()) => {
+                bail!("`{entry}` was written under a token that had been released")
+            }
             Outcome::Not(_) => self.note().refused += 1,
             Outcome::Unknown => drop(self.note().stale.insert(entry)),
         }
         Ok(())
     }
 
-    /// Releases a grant, with a call or by dropping the guard. After a confirmed release, sometimes checks that the old
-    /// token is refused.
+    /// Releases a grant, with a call or by dropping the guard. After a confirmed release, sometimes
+    /// checks that the old token is refused.
     async fn give_back(&mut self, guard: Guard, hold: &Hold<'_>) -> Result<bool> {
         if self.chance(6) {
             return Ok(true);
@@ -254,7 +282,11 @@ impl Worker {
         let index = self.random.below(2) as usize;
         let logs: &[&str] = if both { &LOCKS } else { &LOCKS[index..=index] };
         let shared = self.chance(4);
-        let mut lock = self.client.lock_all(logs.iter().copied()).timeout(WAIT).meta(json!({"client": self.id}));
+        let mut lock = self
+            .client
+            .lock_all(logs.iter().copied())
+            .timeout(WAIT)
+            .meta(json!({"client": self.id}));
         if shared {
             lock = lock.shared();
         }
@@ -272,7 +304,8 @@ impl Worker {
         let mut hold = Hold { logs, owner, exclusive: !shared, weight: 1 };
         let mut there = self.trace(&guard, &hold).await?;
         if !shared && self.chance(4) {
-            // If the outcome is unknown, the client may hold the lock in either mode, so it writes no more.
+            // If the outcome is unknown, the client may hold the lock in either mode, so it writes
+            // no more.
             match outcome(lock.downgrade(&guard).await)? {
                 Outcome::Done(()) => hold.exclusive = false,
                 _ => return Ok(false),
@@ -297,7 +330,9 @@ impl Worker {
                 _ => return Ok(false),
             }
         } else {
-            let Outcome::Done(guard) = outcome(semaphore.acquire().await)? else { return Ok(false) };
+            let Outcome::Done(guard) = outcome(semaphore.acquire().await)? else {
+                return Ok(false);
+            };
             guard
         };
         let owner = self.next().to_string();
@@ -307,14 +342,18 @@ impl Worker {
     }
 
     async fn election(&mut self) -> Result<bool> {
-        let election = self.client.election("e").id(format!("c-{}", self.id)).priority(self.random.below(3));
+        let election =
+            self.client.election("e").id(format!("c-{}", self.id)).priority(self.random.below(3));
         let election = election.data(json!({"client": self.id})).timeout(WAIT);
         let Outcome::Done(guard) = outcome(election.campaign().await)? else { return Ok(false) };
         let owner = self.next().to_string();
         let hold = Hold { logs: &["election"], owner, exclusive: true, weight: 1 };
         let mut there = self.trace(&guard, &hold).await?;
         if self.chance(4) {
-            there &= matches!(outcome(election.proclaim(&guard, json!({"at": self.count})).await)?, Outcome::Done(()));
+            there &= matches!(
+                outcome(election.proclaim(&guard, json!({"at": self.count})).await)?,
+                Outcome::Done(())
+            );
         }
         there &= self.trace(&guard, &hold).await?;
         if self.chance(3)
@@ -322,8 +361,18 @@ impl Worker {
             && let Some(next) = candidates.first()
             && let Outcome::Done(leader) = outcome(election.hand_over(&guard, &next.holder).await)?
         {
-            ensure!(leader.holder == next.holder, "handed over to {}, {} leads", next.holder, leader.holder);
-            ensure!(leader.token > guard.token(), "handed over by {}, {} follows", guard.token(), leader.token);
+            ensure!(
+                leader.holder == next.holder,
+                "handed over to {}, {} leads",
+                next.holder,
+                leader.holder
+            );
+            ensure!(
+                leader.token > guard.token(),
+                "handed over by {}, {} follows",
+                guard.token(),
+                leader.token
+            );
             self.write_stale(guard.paths(), guard.token().0, &hold).await?;
             return Ok(there);
         }
@@ -331,11 +380,13 @@ impl Worker {
     }
 
     async fn queue(&mut self) -> Result<bool> {
-        let names: Vec<String> = (0..1 + self.random.below(3)).map(|_| self.next().to_string()).collect();
+        let names: Vec<String> =
+            (0..1 + self.random.below(3)).map(|_| self.next().to_string()).collect();
         let puts: Vec<Put> = names
             .iter()
             .map(|name| {
-                let put = Put::new(name.as_str()).priority(self.random.below(3)).dedup(name.as_str());
+                let put =
+                    Put::new(name.as_str()).priority(self.random.below(3)).dedup(name.as_str());
                 if self.random.below(5) == 0 { put.delay(Duration::from_millis(200)) } else { put }
             })
             .collect();
@@ -343,7 +394,10 @@ impl Worker {
         let queue = self.client.queue("q").timeout(MEET).visibility(VISIBILITY);
         let put = match outcome(queue.put_all(puts).await)? {
             Outcome::Done(put) => {
-                ensure!(put.duplicates == 0 && put.ids.len() == names.len(), "{names:?} was put as {put:?}");
+                ensure!(
+                    put.duplicates == 0 && put.ids.len() == names.len(),
+                    "{names:?} was put as {put:?}"
+                );
                 Some(true)
             }
             Outcome::Not(_) => Some(false),
@@ -357,7 +411,10 @@ impl Worker {
             let name = job.data().as_str().context("an item that nobody put")?.to_owned();
             {
                 let mut evidence = self.note();
-                let item = evidence.items.get_mut(&name).with_context(|| format!("item {name} was never put"))?;
+                let item = evidence
+                    .items
+                    .get_mut(&name)
+                    .with_context(|| format!("item {name} was never put"))?;
                 item.ids.insert(job.id().to_owned());
             }
             if self.chance(10) {
@@ -399,7 +456,9 @@ impl Worker {
         match self.random.below(4) {
             0 => {
                 // A new id source sends a request each time.
-                let Outcome::Done(first) = outcome(self.client.ids("i", 3).next().await)? else { return Ok(false) };
+                let Outcome::Done(first) = outcome(self.client.ids("i", 3).next().await)? else {
+                    return Ok(false);
+                };
                 for id in first..first + 3 {
                     ensure!(self.note().ids.insert(id), "id {id} was given out twice");
                 }
@@ -434,7 +493,8 @@ impl Worker {
             1 => member = member.takeover(),
             _ => {}
         }
-        // Half of the workers join under a name of their own, the others compete for the same member.
+        // Half of the workers join under a name of their own, the others compete for the same
+        // member.
         let own = self.chance(2);
         if own {
             member = group.member(format!("w-{}", self.id)).grace(Duration::from_millis(500));
@@ -455,14 +515,16 @@ impl Worker {
         }
         // One session is one member, however often it joins.
         let SessionId(session) = guard.session();
-        let hold = Hold { logs: &["group"], owner: format!("s{session}"), exclusive: true, weight: 1 };
+        let hold =
+            Hold { logs: &["group"], owner: format!("s{session}"), exclusive: true, weight: 1 };
         let there = self.trace(&guard, &hold).await?;
         Ok(self.give_back(guard, &hold).await? && there)
     }
 
     async fn barrier(&mut self) -> Result<bool> {
         let barrier = self.client.barrier("b").timeout(MEET);
-        // The choice depends on the common progress, so that the workers usually choose the same part at the same time.
+        // The choice depends on the common progress, so that the workers usually choose the same
+        // part at the same time.
         match self.progress.acked() / 4 % 4 {
             0 => Ok(matches!(outcome(barrier.wait(2).await)?, Outcome::Done(()))),
             1 => {
@@ -475,7 +537,10 @@ impl Worker {
                 outcome(barrier.set_latch(2).await)?;
                 outcome(barrier.count_down(1).await)?;
                 outcome(barrier.count_down(1).await)?;
-                Ok(matches!(outcome(barrier.wait_for_latch().await)?, Outcome::Done(()) | Outcome::Not(_)))
+                Ok(matches!(
+                    outcome(barrier.wait_for_latch().await)?,
+                    Outcome::Done(()) | Outcome::Not(_)
+                ))
             }
             _ => {
                 self.note().parties.entry(self.id).or_default().0 += 1;

@@ -1,11 +1,12 @@
-//! Tests all standard recipes under faults: real processes are killed, leaders change, snapshots are forced, and an
-//! operator ends sessions, while clients use every recipe through its typed API. In each round, a session with values
-//! and counts near the limits ends, too (`crowd.rs`).
+//! Tests all standard recipes under faults: real processes are killed, leaders change, snapshots
+//! are forced, and an operator ends sessions, while clients use every recipe through its typed API.
+//! In each round, a session with values and counts near the limits ends, too (`crowd.rs`).
 //!
-//! At the end the digests of all nodes are equal, nothing is suspended, parked or left over, and the results that the
-//! clients got are consistent. Fencing tokens increase, and holders never overlap, by the order of their guarded
-//! writes; a released token can't write; every item is handled once or is a dead letter; sums are correct; there were
-//! never more holders than permits. During the test, every recipe makes progress.
+//! At the end the digests of all nodes are equal, nothing is suspended, parked or left over, and
+//! the results that the clients got are consistent. Fencing tokens increase, and holders never
+//! overlap, by the order of their guarded writes; a released token can't write; every item is
+//! handled once or is a dead letter; sums are correct; there were never more holders than permits.
+//! During the test, every recipe makes progress.
 //!
 //! Not here: faults below the process and exact schedules (`plugins/sim` has them, by seed).
 
@@ -46,11 +47,13 @@ use crate::{
     random::Random,
 };
 
-/// Maximum time without progress of any one recipe, and for each step at the end. Elections and compilations take
-/// seconds; on a busy machine they take longer. A test that hangs would never end.
+/// Maximum time without progress of any one recipe, and for each step at the end. Elections and
+/// compilations take seconds; on a busy machine they take longer. A test that hangs would never
+/// end.
 const STALL: Duration = Duration::from_secs(180);
 
-/// Maximum number of cycles of each recipe per round, so that a fast machine does not fill its disk.
+/// Maximum number of cycles of each recipe per round, so that a fast machine does not fill its
+/// disk.
 const CYCLES_PER_ROUND: u64 = 60;
 
 /// Small limits, so that a node that was down needs a snapshot when it returns.
@@ -93,10 +96,16 @@ struct Load {
 ///
 /// Errors: the first contradiction; the nodes' logs stay in `dir`.
 pub async fn run(settings: &Settings) -> Result<Storm> {
-    ensure!(settings.clients >= 2, "clients: {} given, two at least: barriers are for two", settings.clients);
+    ensure!(
+        settings.clients >= 2,
+        "clients: {} given, two at least: barriers are for two",
+        settings.clients
+    );
     let mut random = Random::new(settings.seed);
     let dir = &settings.dir;
-    let mut cluster = Cluster::start_with(&settings.quorate, dir, NODES, &[None; NODES], STALL, &ENVIRONMENT).await?;
+    let mut cluster =
+        Cluster::start_with(&settings.quorate, dir, NODES, &[None; NODES], STALL, &ENVIRONMENT)
+            .await?;
     let admin = Admin::new(&cluster.target())?.timeout(STALL);
     admin.standard_recipes().await.context("the standard recipes were not installed")?;
     let members = member_ids(&admin).await?;
@@ -109,11 +118,17 @@ pub async fn run(settings: &Settings) -> Result<Storm> {
     for round in 0..settings.rounds {
         let what = format!("round {round}");
         load.workers.iter().for_each(|(_, progress)| progress.allow(CYCLES_PER_ROUND));
-        load.wait_for_progress(1 + random.below(4)).await.with_context(|| format!("{what}, all nodes are up"))?;
+        load.wait_for_progress(1 + random.below(4))
+            .await
+            .with_context(|| format!("{what}, all nodes are up"))?;
         close_one(&cluster, &mut random, &mut storm).await?;
 
-        let crowd = Crowd::gather(&cluster.target(), round).await.with_context(|| format!("{what}, the crowd"))?;
-        fault(&mut cluster, &mut load, &mut random, round, &mut storm).await.context(what.clone())?;
+        let crowd = Crowd::gather(&cluster.target(), round)
+            .await
+            .with_context(|| format!("{what}, the crowd"))?;
+        fault(&mut cluster, &mut load, &mut random, round, &mut storm)
+            .await
+            .context(what.clone())?;
         crowd.check().await.with_context(|| format!("{what}, the crowd after the fault"))?;
 
         cluster.check_alive()?;
@@ -132,8 +147,14 @@ pub async fn run(settings: &Settings) -> Result<Storm> {
     cluster.check_alive()?;
     for node in 0..NODES {
         let log = cluster.log(node)?;
-        ensure!(!log.contains("the state was dumped"), "node {} found that its state differs; see its log", node + 1);
-        let failing = log.lines().find(|line| line.contains(" is suspended: ") || line.contains(" is degraded: "));
+        ensure!(
+            !log.contains("the state was dumped"),
+            "node {} found that its state differs; see its log",
+            node + 1
+        );
+        let failing = log
+            .lines()
+            .find(|line| line.contains(" is suspended: ") || line.contains(" is degraded: "));
         ensure!(failing.is_none(), "node {}: {}", node + 1, failing.unwrap_or_default());
         storm.installed += installed(&log);
     }
@@ -153,7 +174,11 @@ impl Load {
         let client = |id: u32| {
             // Some session timeouts are shorter than a restart of all nodes, others are longer.
             let timeout = Duration::from_secs(if id.is_multiple_of(2) { 5 } else { 30 });
-            Client::builder().reopen().operation_timeout(Duration::from_secs(5)).timeout(timeout).connect_lazy(target)
+            Client::builder()
+                .reopen()
+                .operation_timeout(Duration::from_secs(5))
+                .timeout(timeout)
+                .connect_lazy(target)
         };
         let mut id = 0;
         for kind in KINDS {
@@ -163,7 +188,8 @@ impl Load {
                 let progress = progress.clone();
                 let evidence = evidence.clone();
                 let random = Random::new(settings.seed ^ (u64::from(id) << 8));
-                let worker = Worker { kind, id, client: client(id)?, random, progress, evidence, count: 0 };
+                let worker =
+                    Worker { kind, id, client: client(id)?, random, progress, evidence, count: 0 };
                 load.tasks.spawn(worker.run());
             }
             load.workers.push((kind, progress));
@@ -210,7 +236,11 @@ impl Load {
         }
         let ended = async {
             while tasks.len() > observers.len() {
-                tasks.join_next().await.context("as many tasks as were begun")?.context("a client panicked")??;
+                tasks
+                    .join_next()
+                    .await
+                    .context("as many tasks as were begun")?
+                    .context("a client panicked")??;
             }
             anyhow::Ok(())
         };
@@ -280,28 +310,34 @@ async fn fault(
     Ok(())
 }
 
-/// Returns how many snapshots of other nodes a node has installed, by its log. One that it loads at its start is its
-/// own.
+/// Returns how many snapshots of other nodes a node has installed, by its log. One that it loads at
+/// its start is its own.
 fn installed(log: &str) -> usize {
     let index_of = |line: &str| line.split(" index=").nth(1)?.split(' ').next().map(str::to_owned);
-    let indices = |what: &str| log.lines().filter(|line| line.contains(what)).filter_map(index_of).collect::<Vec<_>>();
+    let indices = |what: &str| {
+        log.lines().filter(|line| line.contains(what)).filter_map(index_of).collect::<Vec<_>>()
+    };
     let written = indices("snapshot written");
     indices("snapshot installed").iter().filter(|index| !written.contains(index)).count()
 }
 
 async fn member_ids(admin: &Admin) -> Result<Vec<u64>> {
-    let mut ids: Vec<u64> = admin.status().await?.members.into_iter().map(|member| member.id).collect();
+    let mut ids: Vec<u64> =
+        admin.status().await?.members.into_iter().map(|member| member.id).collect();
     ids.sort_unstable();
     Ok(ids)
 }
 
-/// Returns the leader, from 0. It is found by its client address, because the cluster chooses the ids.
+/// Returns the leader, from 0. It is found by its client address, because the cluster chooses the
+/// ids.
 async fn leader(cluster: &Cluster) -> Result<usize> {
     let deadline = Instant::now() + STALL;
     loop {
-        if let Ok(status) = Admin::new(&cluster.target())?.timeout(Duration::from_secs(5)).status().await
+        if let Ok(status) =
+            Admin::new(&cluster.target())?.timeout(Duration::from_secs(5)).status().await
             && let Some(leader) = status.members.iter().find(|member| member.id == status.leader)
-            && let Some(at) = (0..NODES).find(|at| cluster.endpoint(*at).ends_with(&leader.client_address))
+            && let Some(at) =
+                (0..NODES).find(|at| cluster.endpoint(*at).ends_with(&leader.client_address))
         {
             return Ok(at);
         }
@@ -313,9 +349,11 @@ async fn leader(cluster: &Cluster) -> Result<usize> {
 async fn hand_over(cluster: &Cluster, from: usize, to: usize) -> Result<()> {
     let admin = Admin::new(&cluster.endpoint(from))?.timeout(STALL);
     let status = admin.status().await?;
-    let successor = status.members.iter().find(|member| cluster.endpoint(to).ends_with(&member.client_address));
+    let successor =
+        status.members.iter().find(|member| cluster.endpoint(to).ends_with(&member.client_address));
     let successor = NodeId(successor.context("the successor is not a member")?.id);
-    // There may already be a new leader, or the successor may lag too much: then there is one change of leader less.
+    // There may already be a new leader, or the successor may lag too much: then there is one
+    // change of leader less.
     if let Err(error) = admin.transfer_leader(Some(successor)).await {
         ensure!(error.code() != Code::BadArguments, "leadership could not be handed over: {error}");
     }
@@ -331,7 +369,10 @@ async fn force_snapshot(cluster: &Cluster, node: usize) -> Result<()> {
         }
         quorate_client::Result::<()>::Ok(())
     };
-    timeout(STALL, saved).await.context("no snapshot came")?.with_context(|| format!("a snapshot of node {}", node + 1))
+    timeout(STALL, saved)
+        .await
+        .context("no snapshot came")?
+        .with_context(|| format!("a snapshot of node {}", node + 1))
 }
 
 /// Ends the session of a random client.
@@ -347,12 +388,14 @@ async fn close_one(cluster: &Cluster, random: &mut Random, storm: &mut Storm) ->
     Ok(())
 }
 
-/// Reads back what was written, empties the queue, and compares everything with the results that clients got.
+/// Reads back what was written, empties the queue, and compares everything with the results that
+/// clients got.
 async fn finish(client: &Client, evidence: &Mutex<Evidence>, storm: &mut Storm) -> Result<()> {
     let mut logs = BTreeMap::new();
     for name in HELD {
         let mut log: Vec<Entry> = Vec::new();
-        let mut children = client.children(format!("{LOGS}/{name}")).with_stat().with_data().stream();
+        let mut children =
+            client.children(format!("{LOGS}/{name}")).with_stat().with_data().stream();
         let mut last = None;
         while let Some(child) = children.next().await {
             let child = child?;
@@ -372,9 +415,15 @@ async fn finish(client: &Client, evidence: &Mutex<Evidence>, storm: &mut Storm) 
     }
     drain(client, evidence).await?;
     let number = client.counter("n").get().await?.unwrap_or(0);
-    let value = client.shared_value("v").get().await?.value.and_then(|value| value.as_i64()).unwrap_or(0);
-    let dead_letters: Vec<String> =
-        client.queue("q").dead_letters().await?.iter().map(|letter| name_of(&letter.data)).collect();
+    let value =
+        client.shared_value("v").get().await?.value.and_then(|value| value.as_i64()).unwrap_or(0);
+    let dead_letters: Vec<String> = client
+        .queue("q")
+        .dead_letters()
+        .await?
+        .iter()
+        .map(|letter| name_of(&letter.data))
+        .collect();
     let evidence = lock_any(evidence);
     evidence.check(&logs)?;
     evidence.check_sum("number", number)?;
@@ -399,7 +448,10 @@ async fn drain(client: &Client, evidence: &Mutex<Evidence>) -> Result<()> {
             let id = job.id().to_owned();
             job.ack().await?;
             let mut evidence = lock_any(evidence);
-            let item = evidence.items.get_mut(&name).with_context(|| format!("item {name} was never put"))?;
+            let item = evidence
+                .items
+                .get_mut(&name)
+                .with_context(|| format!("item {name} was never put"))?;
             item.ids.insert(id);
             item.acked += 1;
         }
@@ -436,10 +488,20 @@ async fn same_everywhere(admin: &Admin, members: &[u64]) -> Result<()> {
         let status = admin.status().await?;
         let split = status.warnings.iter().find(|warning| warning.contains("digest"));
         ensure!(split.is_none(), "{}", split.expect("looked at"));
-        let all: Vec<_> = status.members.iter().map(|member| (member.digest_zxid, member.digest.as_str())).collect();
-        if status.members.iter().all(|member| member.reachable) && all.windows(2).all(|two| two[0].0 == two[1].0) {
-            ensure!(all.windows(2).all(|two| two[0] == two[1]), "the nodes' digests differ: {all:?}");
-            // A node whose state differed from the majority's would have come back under another id.
+        let all: Vec<_> = status
+            .members
+            .iter()
+            .map(|member| (member.digest_zxid, member.digest.as_str()))
+            .collect();
+        if status.members.iter().all(|member| member.reachable)
+            && all.windows(2).all(|two| two[0].0 == two[1].0)
+        {
+            ensure!(
+                all.windows(2).all(|two| two[0] == two[1]),
+                "the nodes' digests differ: {all:?}"
+            );
+            // A node whose state differed from the majority's would have come back under another
+            // id.
             ensure!(member_ids(admin).await? == members, "the members are others than at first");
             return Ok(());
         }
@@ -457,8 +519,19 @@ async fn nothing_is_left(admin: &Admin, target: &str) -> Result<()> {
         // Only the crowd uses the assignment.
         ensure!(instances.len() == KINDS.len() + 1, "{} instances", instances.len());
         for instance in &instances {
-            ensure!(instance.status == "active", "{} is {}: {}", instance.name, instance.status, instance.last_fault);
-            ensure!(instance.last_fault.is_empty(), "a hook of {} has failed: {}", instance.name, instance.last_fault);
+            ensure!(
+                instance.status == "active",
+                "{} is {}: {}",
+                instance.name,
+                instance.status,
+                instance.last_fault
+            );
+            ensure!(
+                instance.last_fault.is_empty(),
+                "a hook of {} has failed: {}",
+                instance.name,
+                instance.last_fault
+            );
         }
         let busy = instances
             .iter()
@@ -467,7 +540,8 @@ async fn nothing_is_left(admin: &Admin, target: &str) -> Result<()> {
         let mut left = Vec::new();
         for (name, folder) in [("lock", "k"), ("election", "k"), ("group", "g")] {
             match client.children(format!("{RECIPES_ROOT}/{name}/{folder}")).page().await {
-                Ok(page) => left.extend(page.entries.into_iter().map(|child| format!("{name}/{}", child.name))),
+                Ok(page) => left
+                    .extend(page.entries.into_iter().map(|child| format!("{name}/{}", child.name))),
                 Err(error) if error.code() == Code::NoNode => {}
                 Err(error) => return Err(error.into()),
             }
@@ -476,7 +550,10 @@ async fn nothing_is_left(admin: &Admin, target: &str) -> Result<()> {
             client.close().await;
             return Ok(());
         }
-        ensure!(Instant::now() < deadline, "all clients have gone; parked or pending in {busy:?}, left are {left:?}");
+        ensure!(
+            Instant::now() < deadline,
+            "all clients have gone; parked or pending in {busy:?}, left are {left:?}"
+        );
         sleep(PAUSE).await;
     }
 }

@@ -1,6 +1,8 @@
-//! Clients that only observe: the limit of the semaphore, the leader of the election, and the members of the group.
+//! Clients that only observe: the limit of the semaphore, the leader of the election, and the
+//! members of the group.
 //!
-//! A stream that breaks is started again, as a user's program would do. Not here: guards (`loads.rs`).
+//! A stream that breaks is started again, as a user's program would do. Not here: guards
+//! (`loads.rs`).
 
 use std::{
     collections::BTreeSet,
@@ -20,8 +22,17 @@ pub(crate) async fn semaphore(client: Client, progress: Arc<Progress>) -> Result
     let semaphore = client.semaphore("s");
     while !progress.stopped() {
         if let Outcome::Done(state) = outcome(semaphore.state().await)? {
-            ensure!(state.limit == PERMITS, "the semaphore has {} permits, not {PERMITS}", state.limit);
-            ensure!(state.used <= state.limit, "{} permits of {} are taken", state.used, state.limit);
+            ensure!(
+                state.limit == PERMITS,
+                "the semaphore has {} permits, not {PERMITS}",
+                state.limit
+            );
+            ensure!(
+                state.used <= state.limit,
+                "{} permits of {} are taken",
+                state.used,
+                state.limit
+            );
         }
         if let Outcome::Done(holders) = outcome(semaphore.holders().await)? {
             let permits: u64 = holders.iter().filter_map(|holder| holder.permits).sum();
@@ -48,7 +59,11 @@ pub(crate) async fn election(client: Client, progress: Arc<Progress>) -> Result<
             let Some(item) = item else { break };
             let Outcome::Done(state) = outcome(item)? else { break };
             let Some(leader) = state.leader else { continue };
-            ensure!(leader.token >= last, "the leader of {} was reported after that of {last}", leader.token);
+            ensure!(
+                leader.token >= last,
+                "the leader of {} was reported after that of {last}",
+                leader.token
+            );
             last = leader.token;
             progress.acknowledged();
         }
@@ -72,16 +87,28 @@ pub(crate) async fn group(client: Client, progress: Arc<Progress>, belief: Belie
                 () = progress.until(|| progress.stopped()) => None,
             };
             let Some(item) = item else { break };
-            let Outcome::Done(change) = outcome(item).context("the group's observer")? else { break };
+            let Outcome::Done(change) = outcome(item).context("the group's observer")? else {
+                break;
+            };
             let mut belief = lock_any(&belief);
             match change {
-                Change::Members(members) => *belief = members.into_iter().map(|member| member.id).collect(),
+                Change::Members(members) => {
+                    *belief = members.into_iter().map(|member| member.id).collect()
+                }
                 Change::Joined(member) => drop(belief.insert(member.id)),
                 Change::Updated(member) => {
-                    ensure!(belief.contains(&member.id), "{} was updated, and had not joined", member.id);
+                    ensure!(
+                        belief.contains(&member.id),
+                        "{} was updated, and had not joined",
+                        member.id
+                    );
                 }
                 Change::Left(member, why) => {
-                    ensure!(belief.remove(&member.id), "{} left ({why}), and had not joined", member.id);
+                    ensure!(
+                        belief.remove(&member.id),
+                        "{} left ({why}), and had not joined",
+                        member.id
+                    );
                 }
             }
             progress.acknowledged();

@@ -1,4 +1,5 @@
-//! Tests power cuts and kills at every sync point, torn and lost writes, and crashes during recovery.
+//! Tests power cuts and kills at every sync point, torn and lost writes, and crashes during
+//! recovery.
 
 use quorate_seam::sim::SimDisk;
 use quorate_wal::OpenError;
@@ -6,7 +7,8 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use crate::common::*;
 
-/// Opens the log after a crash; sometimes there is another power cut during the recovery. In the end it must open.
+/// Opens the log after a crash; sometimes there is another power cut during the recovery. In the
+/// end it must open.
 fn reopen(disk: &SimDisk, load: &Workload, crash_again: bool) -> quorate_wal::Wal {
     for _ in 0..if crash_again { 2 } else { 0 } {
         disk.crash_at_sync(1 + load.random.below(8));
@@ -69,7 +71,8 @@ fn crash_between_syncs_tears_and_loses_only_what_was_not_acknowledged() {
             let disk = SimDisk::new(seed);
             let mut load = Workload::new(seed);
             for round in 0..4 {
-                let (wal, recovered) = load.open(&disk).unwrap_or_else(|e| panic!("seed {seed}, round {round}: {e}"));
+                let (wal, recovered) =
+                    load.open(&disk).unwrap_or_else(|e| panic!("seed {seed}, round {round}: {e}"));
                 cuts += u32::from(recovered.cut.is_some());
                 load.check_after_crash(&wal);
                 for _ in 0..load.random.below(40) {
@@ -115,7 +118,8 @@ fn failed_sync_is_final_and_what_the_page_cache_shows_is_made_durable() {
             assert!(load.errors.load(SeqCst) > errors, "calls after the failure hear of it");
             assert_eq!(disk.syncs(), syncs, "no sync is tried again");
             assert!(load.acked.load(SeqCst) >= acked);
-            // The process ends and starts again: the page cache has data that never reached the disk.
+            // The process ends and starts again: the page cache has data that never reached the
+            // disk.
             disk.kill();
             let (again, _) = load.open(&disk).unwrap();
             let seen = view(&again);

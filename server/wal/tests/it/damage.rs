@@ -1,5 +1,5 @@
-//! Tests every kind of damage to a stopped log: it is found at open, or is provably harmless. The log never returns
-//! altered data, and is never shorter.
+//! Tests every kind of damage to a stopped log: it is found at open, or is provably harmless. The
+//! log never returns altered data, and is never shorter.
 
 use quorate_seam::sim::SimDisk;
 use quorate_seam::{Disk, Open};
@@ -18,8 +18,8 @@ struct History {
     last: (PathBuf, u64, u64),
 }
 
-/// Creates a log. `clean`: closed normally. Otherwise there is a power cut after the last acknowledgement, and all data
-/// that were not synced are lost, above all the newest mark.
+/// Creates a log. `clean`: closed normally. Otherwise there is a power cut after the last
+/// acknowledgement, and all data that were not synced are lost, above all the newest mark.
 fn history(clean: bool) -> History {
     run(async {
         let disk = SimDisk::new(3);
@@ -40,7 +40,8 @@ fn history(clean: bool) -> History {
             let mut place = None;
             inspect(&disk.fork(0), &dir(), |seen| {
                 if seen.batch > batch {
-                    (batch, place) = (seen.batch, Some((seen.file.to_owned(), seen.offset - 28, 0)));
+                    (batch, place) =
+                        (seen.batch, Some((seen.file.to_owned(), seen.offset - 28, 0)));
                 }
                 if let Some(place) = &mut place {
                     place.2 = seen.offset + size(seen.record);
@@ -77,7 +78,8 @@ fn size(record: &quorate_wal::Record) -> u64 {
     }
 }
 
-/// Opens a damaged copy. Returns `true` if the damage was found, `false` if all data are still there.
+/// Opens a damaged copy. Returns `true` if the damage was found, `false` if all data are still
+/// there.
 #[track_caller]
 fn found(history: &History, damage: impl Fn(&SimDisk), what: &str) -> bool {
     let copy = history.disk.fork(2);
@@ -120,13 +122,16 @@ fn flipped_bit_anywhere_is_found_or_harmless() {
         for (path, len) in files(&history) {
             let last = (history.last.0 == path).then_some(history.last.1..history.last.2);
             for byte in 0..len {
-                // All bits of the last batch; one bit of every 4th byte of the other records, of every byte of heads
-                // and marks, and of every 16th byte of the free space.
+                // All bits of the last batch; one bit of every 4th byte of the other records, of
+                // every byte of heads and marks, and of every 16th byte of the free space.
                 let dense = last.as_ref().is_some_and(|last| last.contains(&byte));
                 let in_record = within(&history.records, &path, byte) || dense;
                 let payload = in_record && !dense && byte % 4 != 0;
                 if payload
-                    || !in_record && byte > 128 && byte % 16 != 3 && !(path.ends_with("mark") && byte % 4096 < 64)
+                    || !in_record
+                        && byte > 128
+                        && byte % 16 != 3
+                        && !(path.ends_with("mark") && byte % 4096 < 64)
                 {
                     continue;
                 }
@@ -157,16 +162,22 @@ fn lost_sector_is_found_except_in_the_one_place_that_is_documented() {
                     file.write_all_at(&[0; 512], range.start).unwrap();
                     file.sync_data().unwrap();
                 };
-                let in_last = history.last.0 == path && range.start < history.last.2 && range.end > history.last.1;
+                let in_last = history.last.0 == path
+                    && range.start < history.last.2
+                    && range.end > history.last.1;
                 if !clean && in_last {
-                    // The case that the head of `scan.rs` documents: more than one bit, in the last batch, and the mark
-                    // was lost.
+                    // The case that the head of `scan.rs` documents: more than one bit, in the last
+                    // batch, and the mark was lost.
                     let copy = history.disk.fork(2);
                     zero(&copy);
                     inspect(&copy, &dir(), |_| {}).unwrap();
                     continue;
                 }
-                hits += u32::from(found(&history, zero, &format!("clean {clean}, {} sector {sector}", path.display())));
+                hits += u32::from(found(
+                    &history,
+                    zero,
+                    &format!("clean {clean}, {} sector {sector}", path.display()),
+                ));
             }
         }
         assert!(hits > 30, "{hits} found");
@@ -179,8 +190,11 @@ fn short_file_is_found() {
     let used: Vec<PathBuf> = history.records.iter().map(|(p, _, _)| p.clone()).collect();
     for (path, len) in files(&history) {
         for to in [0, 1, 511, 512, 4095, 4096, 4097, 8192, 8193, len - 4096, len - 1] {
-            let is =
-                found(&history, |disk| disk.truncate(&path, to).unwrap(), &format!("{} cut to {to}", path.display()));
+            let is = found(
+                &history,
+                |disk| disk.truncate(&path, to).unwrap(),
+                &format!("{} cut to {to}", path.display()),
+            );
             assert!(is || !used.contains(&path), "{} cut to {to}: not found", path.display());
         }
     }
@@ -190,7 +204,8 @@ fn short_file_is_found() {
 fn missing_file_is_found() {
     for clean in [true, false] {
         let history = history(clean);
-        // The oldest may be a purged segment that waits to be recycled: then no data are missing, as `found` checks.
+        // The oldest may be a purged segment that waits to be recycled: then no data are missing,
+        // as `found` checks.
         let mut used: Vec<PathBuf> = history.records.iter().map(|(p, _, _)| p.clone()).collect();
         used.retain(|path| *path != history.records[0].0);
         assert!(!used.is_empty());
@@ -200,7 +215,11 @@ fn missing_file_is_found() {
                 disk.sync_dir(&dir()).unwrap();
             };
             let is = found(&history, remove, &format!("clean {clean}, without {}", path.display()));
-            assert!(is || !(used.contains(&path) || path.ends_with("mark")), "{} is not missed", path.display());
+            assert!(
+                is || !(used.contains(&path) || path.ends_with("mark")),
+                "{} is not missed",
+                path.display()
+            );
         }
     }
 }
@@ -221,11 +240,20 @@ fn write(disk: &SimDisk, path: &Path, bytes: &[u8]) {
 #[test]
 fn segment_in_the_wrong_place_is_found() {
     let history = history(true);
-    let segments: Vec<PathBuf> = files(&history).into_iter().map(|f| f.0).filter(|p| !p.ends_with("mark")).collect();
+    let segments: Vec<PathBuf> =
+        files(&history).into_iter().map(|f| f.0).filter(|p| !p.ends_with("mark")).collect();
     for from in &segments {
-        for to in segments.iter().filter(|to| *to != from && history.records.iter().any(|(p, _, _)| p == *to)) {
+        for to in segments
+            .iter()
+            .filter(|to| *to != from && history.records.iter().any(|(p, _, _)| p == *to))
+        {
             let copy = |disk: &SimDisk| write(disk, to, &read(disk, from));
-            assert!(found(&history, copy, "misplaced"), "{} under the name {}", from.display(), to.display());
+            assert!(
+                found(&history, copy, "misplaced"),
+                "{} under the name {}",
+                from.display(),
+                to.display()
+            );
         }
     }
     // The same segment of another log, with another salt.
@@ -233,7 +261,8 @@ fn segment_in_the_wrong_place_is_found() {
         let disk = SimDisk::new(1);
         let mut options = options(SEGMENT);
         options.random = std::sync::Arc::new(quorate_seam::sim::SimRandom::new(99));
-        let (wal, _) = quorate_wal::Wal::open(std::sync::Arc::new(disk.attach()), &dir(), options).unwrap();
+        let (wal, _) =
+            quorate_wal::Wal::open(std::sync::Arc::new(disk.attach()), &dir(), options).unwrap();
         close(wal, &disk).await;
         read(&disk, &dir().join("00000000000000000001.wal"))
     });
@@ -265,7 +294,8 @@ fn damage_found_leaves_the_files_as_they_are() {
     let history = history(true);
     let (path, from, _) = &history.records[0];
     history.disk.flip_bit(path, from * 8).unwrap();
-    let before: Vec<Vec<u8>> = files(&history).iter().map(|(p, _)| read(&history.disk, p)).collect();
+    let before: Vec<Vec<u8>> =
+        files(&history).iter().map(|(p, _)| read(&history.disk, p)).collect();
     for _ in 0..2 {
         let verdict = open(&history.disk).unwrap_err();
         assert!(matches!(&verdict, OpenError::Damaged(place) if place.file == *path), "{verdict}");
@@ -286,8 +316,12 @@ fn newest_segment_gone_with_its_successor_is_missed_also_after_a_power_cut() {
         }
         let cut = disk.fork(1);
         inspect(&cut, &dir(), |_| {}).unwrap();
-        let segments: Vec<PathBuf> =
-            cut.files().into_iter().map(|f| f.0).filter(|p| p.extension().is_some_and(|e| e == "wal")).collect();
+        let segments: Vec<PathBuf> = cut
+            .files()
+            .into_iter()
+            .map(|f| f.0)
+            .filter(|p| p.extension().is_some_and(|e| e == "wal"))
+            .collect();
         assert_eq!(segments.len(), 3, "two in use, one ready");
         segments[1..].iter().for_each(|path| cut.remove(path).unwrap());
         let verdict = inspect(&cut, &dir(), |_| {}).unwrap_err().to_string();

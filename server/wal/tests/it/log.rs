@@ -1,5 +1,5 @@
-//! Tests the API of the log: it agrees with the model after any reopen; real files and threads; refused calls;
-//! recycling.
+//! Tests the API of the log: it agrees with the model after any reopen; real files and threads;
+//! refused calls; recycling.
 
 use bytes::Bytes;
 use quorate_seam::SystemDisk;
@@ -25,7 +25,10 @@ fn reopen_equals_the_model_after_random_calls() {
             for _ in 0..6 {
                 let (wal, recovered) = load.open(&disk).unwrap();
                 assert_eq!(view(&wal), load.model.view);
-                assert_eq!((recovered.entries, &recovered.cut), (load.model.view.entries.len() as u64, &None));
+                assert_eq!(
+                    (recovered.entries, &recovered.cut),
+                    (load.model.view.entries.len() as u64, &None)
+                );
                 for _ in 0..load.random.below(50) {
                     load.step(&wal);
                     assert_eq!(view(&wal), load.model.view, "readable before it is durable");
@@ -36,7 +39,10 @@ fn reopen_equals_the_model_after_random_calls() {
                 close(wal, &disk).await;
                 let found = inspect(&disk, &dir(), |_| {}).unwrap();
                 let entries = &load.model.view.entries;
-                assert_eq!(found.entries, entries.first().zip(entries.last()).map(|(a, b)| (a.0, b.0)));
+                assert_eq!(
+                    found.entries,
+                    entries.first().zip(entries.last()).map(|(a, b)| (a.0, b.0))
+                );
                 assert_eq!(found.purged, load.model.purged);
             }
         });
@@ -55,7 +61,8 @@ fn purged_segments_are_recycled_and_the_directory_stays_small() {
                 wal.purge(index - 8, Bytes::from(index.to_le_bytes().to_vec()));
                 flush(&wal).await.unwrap();
             }
-            // Lock and mark; the active segment and at most two before it; one to recycle, one prepared.
+            // Lock and mark; the active segment and at most two before it; one to recycle, one
+            // prepared.
             assert!(disk.files().len() <= 7, "{:?}", names(&disk));
         }
         let sequence = names(&disk).into_iter().rfind(|n| n.ends_with(".wal")).unwrap();
@@ -84,12 +91,20 @@ fn refused_calls_change_nothing_and_the_log_goes_on() {
         wal.append(vec![entry(5, 10), entry(6, 10)], Box::new(|done| done.unwrap()));
         wal.purge(5, Bytes::from_static(b"five"));
         let before = view(&wal);
-        assert!(refused(&|done| wal.append(vec![entry(8, 1)], done)).contains("entry 8 does not follow"));
-        assert!(refused(&|done| wal.append(vec![entry(7, 1), entry(9, 1)], done)).contains("entry 9 does not follow"));
+        assert!(
+            refused(&|done| wal.append(vec![entry(8, 1)], done))
+                .contains("entry 8 does not follow")
+        );
+        assert!(
+            refused(&|done| wal.append(vec![entry(7, 1), entry(9, 1)], done))
+                .contains("entry 9 does not follow")
+        );
         let large = wal.max_payload() + 1;
         assert!(refused(&|done| wal.append(vec![entry(7, large)], done)).contains("limit"));
         assert!(refused(&|done| wal.truncate_after(Some(4), done)).contains("below the purged 5"));
-        assert!(refused(&|done| wal.save_vote(Bytes::from(vec![0; 1025]), done)).contains("limit 1024"));
+        assert!(
+            refused(&|done| wal.save_vote(Bytes::from(vec![0; 1025]), done)).contains("limit 1024")
+        );
         wal.purge(5, Bytes::from_static(b"again"));
         assert_eq!(view(&wal), before);
         // The largest accepted payload fits into a segment, and so do many together.
@@ -125,7 +140,10 @@ fn committed_and_purge_ride_along_and_never_sync_alone() {
         assert_eq!(wal.metrics().syncs, syncs + 1);
         let mut kinds = Vec::new();
         inspect(&disk, &dir(), |seen| kinds.push(format!("{:?}", seen.record))).unwrap();
-        assert_eq!(kinds[8..], [r#"Purge { index: 3, meta: b"p" }"#, r#"Committed(b"c")"#, r#"Vote(b"v")"#]);
+        assert_eq!(
+            kinds[8..],
+            [r#"Purge { index: 3, meta: b"p" }"#, r#"Committed(b"c")"#, r#"Vote(b"v")"#]
+        );
     });
 }
 
@@ -165,7 +183,8 @@ fn segments_keep_their_length_when_the_option_changes() {
         let disk = SimDisk::new(1);
         let mut index = 0;
         for bytes in [16 << 10, 64 << 10, 32 << 10, 16 << 10] {
-            let (wal, recovered) = Wal::open(Arc::new(disk.attach()), &dir(), options(bytes)).unwrap();
+            let (wal, recovered) =
+                Wal::open(Arc::new(disk.attach()), &dir(), options(bytes)).unwrap();
             assert_eq!(recovered.entries, index);
             for _ in 0..50 {
                 index += 1;
@@ -246,6 +265,7 @@ fn panic_in_a_callback_ends_the_log_and_says_so() {
     }
     let (send, receive) = mpsc::channel();
     wal.append(vec![entry(2, 1)], Box::new(move |done| send.send(done).unwrap()));
-    // The callback gets the error, or is dropped if the lane ended with the call in its queue; it never gets Ok.
+    // The callback gets the error, or is dropped if the lane ended with the call in its queue; it
+    // never gets Ok.
     assert!(!matches!(receive.recv_timeout(Duration::from_secs(60)), Ok(Ok(()))));
 }

@@ -1,5 +1,5 @@
-//! Tests entries that are no longer in memory: they are read back completely and in order, or with an error; never as
-//! older ones with the same index.
+//! Tests entries that are no longer in memory: they are read back completely and in order, or with
+//! an error; never as older ones with the same index.
 
 use bytes::Bytes;
 use quorate_seam::sim::SimDisk;
@@ -64,10 +64,11 @@ fn entries_beyond_the_bound_are_read_back_across_the_border_of_memory_and_disk()
                 for (count, most) in [(1, 0), (64, usize::MAX), (600, 1000), (600, 20_000)] {
                     let read = wal.read(first..first + count, most).unwrap();
                     let mut bytes = 0;
-                    let fit = written[first as usize - 1..].iter().take(count as usize).take_while(|e| {
-                        bytes += e.payload.len();
-                        bytes == e.payload.len() || bytes <= most
-                    });
+                    let fit =
+                        written[first as usize - 1..].iter().take(count as usize).take_while(|e| {
+                            bytes += e.payload.len();
+                            bytes == e.payload.len() || bytes <= most
+                        });
                     assert!(read.iter().eq(fit), "{count} from {first}, {most} bytes at most");
                 }
             }
@@ -128,7 +129,10 @@ fn memory_stays_within_the_bound_while_a_log_grows_and_when_it_is_opened() {
         assert_eq!((recovered.entries, wal.bytes(), wal.last()), (3000, bytes, Some((3000, 1))));
         assert!((bound / 2..=bound).contains(&wal.bytes_in_memory()));
         wal.purge(2990, Bytes::new());
-        assert_eq!(wal.bytes(), entries(2991..=3000, 1).iter().map(|e| e.payload.len() as u64 + ENTRY).sum());
+        assert_eq!(
+            wal.bytes(),
+            entries(2991..=3000, 1).iter().map(|e| e.payload.len() as u64 + ENTRY).sum()
+        );
     });
 }
 
@@ -145,7 +149,12 @@ fn flipped_bit_in_an_old_entry_after_opening_is_an_error_and_never_data() {
         let mut places = Vec::new();
         inspect(&disk, &dir(), |seen| {
             if let Record::Append(entry) = seen.record {
-                places.push((seen.file.to_owned(), seen.offset, 25 + entry.payload.len() as u64, entry.index));
+                places.push((
+                    seen.file.to_owned(),
+                    seen.offset,
+                    25 + entry.payload.len() as u64,
+                    entry.index,
+                ));
             }
         })
         .unwrap();
@@ -180,7 +189,9 @@ fn valid_batch_in_the_place_of_another_is_an_error_and_never_data() {
         flush(&wal).await.unwrap();
         let mut places = Vec::new();
         inspect(&disk, &dir(), |seen| match seen.record {
-            Record::Append(entry) if entry.index == 1 => places.push((seen.file.to_owned(), seen.offset - 28)),
+            Record::Append(entry) if entry.index == 1 => {
+                places.push((seen.file.to_owned(), seen.offset - 28))
+            }
             _ => {}
         })
         .unwrap();
@@ -285,7 +296,8 @@ fn segment_recycled_under_a_reader_is_no_damage_and_the_reader_gets_what_is_left
     let (wal, _) = Wal::open(disk, &dir(), small).unwrap();
     let deadline = Instant::now() + DEADLINE;
     let mut first = 1;
-    // A segment may also be removed instead; then its reader still has the old bytes, so try with another one.
+    // A segment may also be removed instead; then its reader still has the old bytes, so try with
+    // another one.
     loop {
         let wanted = entries(first..=first + 99, 1);
         append_and_wait(&wal, wanted.clone());
@@ -297,7 +309,8 @@ fn segment_recycled_under_a_reader_is_no_damage_and_the_reader_gets_what_is_left
             let (began, reads) = mpsc::channel();
             let (go_on, may) = mpsc::channel();
             *gate.lock().unwrap() = Some((began, may));
-            let reader = scope.spawn(|| wal.read(wanted[0].index..wanted[0].index + 100, usize::MAX).unwrap());
+            let reader = scope
+                .spawn(|| wal.read(wanted[0].index..wanted[0].index + 100, usize::MAX).unwrap());
             reads.recv_timeout(DEADLINE).unwrap();
             for _ in 0..20 {
                 first += 100;

@@ -1,4 +1,5 @@
-//! Tests a log for which the system has no file descriptor or no space for a while: it waits and loses nothing.
+//! Tests a log for which the system has no file descriptor or no space for a while: it waits and
+//! loses nothing.
 
 use bytes::Bytes;
 use quorate_seam::FaultyDisk;

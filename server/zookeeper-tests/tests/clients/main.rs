@@ -1,9 +1,10 @@
-//! Tests the ZooKeeper port with real clients: kazoo with all its recipes, Curator with its own, Debian's zkCli.sh with
-//! every command, the C client's `cli_mt`. Each runs against one server; those that hold locks or ephemerals also
-//! against three, one of which is stopped meanwhile.
+//! Tests the ZooKeeper port with real clients: kazoo with all its recipes, Curator with its own,
+//! Debian's zkCli.sh with every command, the C client's `cli_mt`. Each runs against one server;
+//! those that hold locks or ephemerals also against three, one of which is stopped meanwhile.
 //!
-//! The output of zkCli is compared with its output against a real ZooKeeper server. With `QUORATE_JUDGE_ITSELF=1` a
-//! second real server replaces Quorate: if a test fails then, the test itself is wrong.
+//! The output of zkCli is compared with its output against a real ZooKeeper server. With
+//! `QUORATE_JUDGE_ITSELF=1` a second real server replaces Quorate: if a test fails then, the test
+//! itself is wrong.
 //!
 //! Not here: the wire protocol (`tests/differential`).
 
@@ -71,15 +72,16 @@ fn main() {
     let tools = if args.list { None } else { Tools::find(env!("CARGO_TARGET_TMPDIR")) };
     let here = tools.is_some();
     let tools = tools.map(Arc::new);
-    let trial = |name: &'static str, nodes: usize, test: fn(&Tools, &mut Servers) -> Result<(), Failed>| {
-        let tools = tools.clone();
-        let run = move || {
-            let tools = tools.ok_or("genuine ZooKeeper and its clients are missing")?;
-            let mut servers = Servers::start(&tools, nodes)?;
-            test(&tools, &mut servers)
+    let trial =
+        |name: &'static str, nodes: usize, test: fn(&Tools, &mut Servers) -> Result<(), Failed>| {
+            let tools = tools.clone();
+            let run = move || {
+                let tools = tools.ok_or("genuine ZooKeeper and its clients are missing")?;
+                let mut servers = Servers::start(&tools, nodes)?;
+                test(&tools, &mut servers)
+            };
+            Trial::test(name, run).with_ignored_flag(!here)
         };
-        Trial::test(name, run).with_ignored_flag(!here)
-    };
     let mut trials = vec![
         trial("kazoo::one_node", 1, kazoo),
         trial("curator::one_node", 1, curator),
@@ -125,25 +127,36 @@ fn python(tools: &Tools, servers: &Servers) -> Command {
 fn java(tools: &Tools, servers: &Servers) -> Result<Command, Failed> {
     let classes = Path::new(env!("CARGO_TARGET_TMPDIR")).join("curator-classes");
     let mut compiler = Command::new("javac");
-    compiler.args(["-nowarn", "-cp", &tools.class_path(), "-d"]).arg(&classes).arg(source("CuratorRecipes.java"));
+    compiler
+        .args(["-nowarn", "-cp", &tools.class_path(), "-d"])
+        .arg(&classes)
+        .arg(source("CuratorRecipes.java"));
     let output = compiler.output()?;
     if !output.status.success() {
         return Err(format!("javac: {}", String::from_utf8_lossy(&output.stderr)).into());
     }
     let mut command = tools.java(Some(&classes));
-    command.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "CuratorRecipes"]).arg(servers.hosts());
+    command
+        .args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "CuratorRecipes"])
+        .arg(servers.hosts());
     Ok(command)
 }
 
 /// Runs a program with recipes to its end; it has to report every check.
-fn recipes(mut command: Command, servers: &mut Servers, checks: &[&str], lose: bool) -> Result<(), Failed> {
+fn recipes(
+    mut command: Command,
+    servers: &mut Servers,
+    checks: &[&str],
+    lose: bool,
+) -> Result<(), Failed> {
     if lose {
         command.arg("lose");
     }
     let mut program = Program::start(command)?;
     if lose {
         let line = program.line_with("attached ")?;
-        let port = line.rsplit(' ').next().and_then(|port| port.parse().ok()).ok_or("a port is told")?;
+        let port =
+            line.rsplit(' ').next().and_then(|port| port.parse().ok()).ok_or("a port is told")?;
         servers.stop(port)?;
         program.send_line("gone")?;
         program.line_with("ok lose")?;
@@ -155,8 +168,8 @@ fn recipes(mut command: Command, servers: &mut Servers, checks: &[&str], lose: b
     program.end()
 }
 
-/// Input for `cli_mt`, and the expected output after each line. It treats everything that it reads at once as one
-/// command, so the next line is sent only after the expected output.
+/// Input for `cli_mt`, and the expected output after each line. It treats everything that it reads
+/// at once as one command, so the next line is sent only after the expected output.
 const CLI_MT: &[(&str, &str)] = &[
     ("create /cli", "[/cli]: rc = 0"),
     ("create +e /cli/e", "[/cli/e]: rc = 0"),
@@ -185,7 +198,9 @@ const CLI_MT: &[(&str, &str)] = &[
 fn typed(program: &mut Program, commands: &[(&str, &str)]) -> Result<(), Failed> {
     for (command, answer) in commands {
         program.send_line(command)?;
-        program.line_with(answer).map_err(|error| format!("`{command}`: {}", error.message().unwrap_or_default()))?;
+        program
+            .line_with(answer)
+            .map_err(|error| format!("`{command}`: {}", error.message().unwrap_or_default()))?;
     }
     Ok(())
 }
@@ -213,8 +228,8 @@ fn cli_mt_loses(tools: &Tools, servers: &mut Servers) -> Result<(), Failed> {
     typed(&mut program, CLI_MT)?;
     servers.stop(port)?;
     program.line_with("session establishment complete on server ")?;
-    // The ephemeral znode and its session still exist after their server has stopped. While the others elect a leader,
-    // a connection may be lost once more (-4): repeat the request.
+    // The ephemeral znode and its session still exist after their server has stopped. While the
+    // others elect a leader, a connection may be lost once more (-4): repeat the request.
     let mut answer = String::new();
     while !answer.contains("rc = 0") {
         if !answer.is_empty() && !answer.contains("rc = -4") {

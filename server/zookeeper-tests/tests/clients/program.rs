@@ -1,6 +1,7 @@
 //! A client as a process: its output is read as it comes, and it is killed by its process id.
 //!
-//! Every wait has a deadline; a failure shows the program's output. Not here: which programs (`main.rs`).
+//! Every wait has a deadline; a failure shows the program's output. Not here: which programs
+//! (`main.rs`).
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -12,7 +13,8 @@ use std::{
 
 use libtest_mimic::Failed;
 
-/// Maximum time of a wait: longer than the program's own two minutes, so that it can report the reason.
+/// Maximum time of a wait: longer than the program's own two minutes, so that it can report the
+/// reason.
 const PATIENCE: Duration = Duration::from_secs(180);
 
 /// A running client.
@@ -27,7 +29,8 @@ impl Program {
     /// Starts the program, with pipes for its input and output.
     pub(crate) fn start(mut command: Command) -> Result<Self, Failed> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().map_err(|error| format!("cannot start {command:?}: {error}"))?;
+        let mut child =
+            command.spawn().map_err(|error| format!("cannot start {command:?}: {error}"))?;
         let (sender, lines) = channel();
         follow(child.stdout.take(), sender.clone());
         follow(child.stderr.take(), sender);
@@ -44,7 +47,9 @@ impl Program {
     /// Reads lines until one contains `wanted`, and returns it.
     pub(crate) fn line_with(&mut self, wanted: &str) -> Result<String, Failed> {
         let deadline = Instant::now() + PATIENCE;
-        while let Ok(line) = self.lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+        while let Ok(line) =
+            self.lines.recv_timeout(deadline.saturating_duration_since(Instant::now()))
+        {
             self.output.push(line.clone());
             if line.contains(wanted) {
                 return Ok(line);
@@ -58,12 +63,15 @@ impl Program {
         self.stdin = None;
         let deadline = Instant::now() + PATIENCE;
         // When both pipes are closed, it has exited or is about to.
-        while let Ok(line) = self.lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+        while let Ok(line) =
+            self.lines.recv_timeout(deadline.saturating_duration_since(Instant::now()))
+        {
             self.output.push(line);
         }
         while Instant::now() < deadline {
             if let Some(status) = self.child.try_wait()? {
-                let failure = || Failed::from(format!("it ended with {status}:\n{}", self.output.join("\n")));
+                let failure =
+                    || Failed::from(format!("it ended with {status}:\n{}", self.output.join("\n")));
                 return if status.success() { Ok(()) } else { Err(failure()) };
             }
             thread::sleep(Duration::from_millis(10));

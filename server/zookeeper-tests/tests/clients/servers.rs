@@ -1,5 +1,5 @@
-//! The servers for the clients: nodes of Quorate inside this process, or a real ZooKeeper server to check the tests
-//! themselves.
+//! The servers for the clients: nodes of Quorate inside this process, or a real ZooKeeper server to
+//! check the tests themselves.
 //!
 //! Not here: real ZooKeeper ensembles.
 
@@ -35,7 +35,9 @@ impl Servers {
     /// Returns the addresses of all nodes, running or not, as clients need them.
     pub(crate) fn hosts(&self) -> String {
         match self {
-            Self::Ours(ours) => ours.addresses().iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
+            Self::Ours(ours) => {
+                ours.addresses().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+            }
             Self::Genuine(genuine) => genuine.address().to_string(),
         }
     }

@@ -1,8 +1,9 @@
-//! Runs every command of Debian's unmodified zkCli.sh, and compares its output with that against the real server.
-//! Numbers that each server chooses (zxids, times, sessions, ports) are replaced here; the wire scripts compare them.
+//! Runs every command of Debian's unmodified zkCli.sh, and compares its output with that against
+//! the real server. Numbers that each server chooses (zxids, times, sessions, ports) are replaced
+//! here; the wire scripts compare them.
 //!
-//! Not here: the order of watch events. zkCli prints them from another thread than its answers, and for removed watches
-//! in the order of a hash table.
+//! Not here: the order of watch events. zkCli prints them from another thread than its answers, and
+//! for removed watches in the order of a hash table.
 
 use std::{
     io::Write,
@@ -98,11 +99,19 @@ pub(crate) fn every_verb(tools: &Tools, servers: &mut Servers) -> Result<(), Fai
         if wanted.is_empty() {
             return Err(format!("genuine: no {what}").into());
         }
-        let differs = (0..wanted.len().max(found.len())).find(|at| wanted.get(*at) != found.get(*at));
+        let differs =
+            (0..wanted.len().max(found.len())).find(|at| wanted.get(*at) != found.get(*at));
         if let Some(at) = differs {
             let from = at.saturating_sub(10);
-            let show = |lines: &[String]| lines[from.min(lines.len())..(at + 5).min(lines.len())].join("\n  ");
-            return Err(format!("{what} differ:\ngenuine:\n  {}\nours:\n  {}", show(wanted), show(found)).into());
+            let show = |lines: &[String]| {
+                lines[from.min(lines.len())..(at + 5).min(lines.len())].join("\n  ")
+            };
+            return Err(format!(
+                "{what} differ:\ngenuine:\n  {}\nours:\n  {}",
+                show(wanted),
+                show(found)
+            )
+            .into());
         }
     }
     Ok(())
@@ -112,8 +121,12 @@ pub(crate) fn every_verb(tools: &Tools, servers: &mut Servers) -> Result<(), Fai
 fn typed(tools: &Tools, place: &str) -> Result<[(&'static str, Vec<String>); 3], Failed> {
     let mut command = Command::new("bash");
     command.arg(tools.zk_cli()).args(["-server", place]);
-    command.env("CLIENT_JVMFLAGS", "-XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=error");
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    command.env(
+        "CLIENT_JVMFLAGS",
+        "-XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+    );
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let mut stdin = child.stdin.take().ok_or("its input is open")?;
     stdin.write_all(VERBS.replace("PLACE", place).as_bytes())?;
     drop(stdin);
@@ -131,7 +144,8 @@ fn typed(tools: &Tools, place: &str) -> Result<[(&'static str, Vec<String>); 3],
         let table = answers[head + 1..].iter().take_while(|line| line.contains(": ")).count();
         answers[head + 1..=head + table].sort();
     }
-    let complaints = lines(&output.stderr).into_iter().filter(|line| !line.starts_with('[')).collect();
+    let complaints =
+        lines(&output.stderr).into_iter().filter(|line| !line.starts_with('[')).collect();
     Ok([("answers", answers), ("complaints", complaints), ("watch events", events)])
 }
 

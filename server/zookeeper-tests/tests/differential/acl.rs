@@ -3,8 +3,8 @@
 use quorate_zookeeper_tests::{
     pair::Pair,
     request::{
-        OPEN, auth, check, create, create_as, delete, exists, get_acl, get_all_children_number, get_children,
-        get_children2, get_data, multi, sasl, set_acl, set_data, who_am_i,
+        OPEN, auth, check, create, create_as, delete, exists, get_acl, get_all_children_number,
+        get_children, get_children2, get_data, multi, sasl, set_acl, set_data, who_am_i,
     },
 };
 
@@ -94,7 +94,12 @@ fn every_form(pair: &mut Pair) {
         &[(1, "world", "anyone"), (1, "world", "anyone")],
         &[(1, "world", "anyone"), (2, "world", "anyone")],
         &[(31, "world", "anyone"), (31, "bogus", "x")],
-        &[(1, "world", "anyone"), (31, "digest", digest), (1, "world", "anyone"), (31, "ip", "127.0.0.1")],
+        &[
+            (1, "world", "anyone"),
+            (31, "digest", digest),
+            (1, "world", "anyone"),
+            (31, "ip", "127.0.0.1"),
+        ],
         &[(0, "world", "anyone")],
     ];
     for (at, form) in forms.iter().enumerate() {
@@ -159,7 +164,11 @@ fn auth_expands(pair: &mut Pair) {
     pair.expect(a, &create_as(1, "/expands", Some(b""), mine, 0), 0);
     pair.expect(a, &get_acl("/expands"), 0);
     pair.expect(a, &auth("digest", b"bob:two"), 0);
-    pair.expect(a, &create_as(1, "/expands2", Some(b""), &[(3, "auth", "ignored"), (1, "world", "anyone")], 0), 0);
+    pair.expect(
+        a,
+        &create_as(1, "/expands2", Some(b""), &[(3, "auth", "ignored"), (1, "world", "anyone")], 0),
+        0,
+    );
     pair.expect(a, &get_acl("/expands2"), 0);
     pair.call(a, &set_acl("/expands", &[(31, "auth", ""), (31, "auth", "")], -1));
     pair.expect(a, &get_acl("/expands"), 0);
@@ -181,7 +190,10 @@ fn digest(pair: &mut Pair) {
     // Identities belong to the connection, not to the session.
     let session = pair.session(b);
     pair.cut(b);
-    let b = pair.connect(&quorate_zookeeper_tests::pair::Hello { session: Some(session), ..Default::default() });
+    let b = pair.connect(&quorate_zookeeper_tests::pair::Hello {
+        session: Some(session),
+        ..Default::default()
+    });
     pair.expect(b, &get_data("/private", false), -102);
     pair.expect(b, &who_am_i(), 0);
 }
@@ -200,9 +212,17 @@ fn many_identities(pair: &mut Pair) {
 
 fn ip(pair: &mut Pair) {
     let a = pair.open();
-    for (at, id) in ["127.0.0.1", "127.0.0.1/32", "127.0.0.2", "127.0.0.0/8", "128.0.0.0/1", "0.0.0.0/0", "10.0.0.0/8"]
-        .into_iter()
-        .enumerate()
+    for (at, id) in [
+        "127.0.0.1",
+        "127.0.0.1/32",
+        "127.0.0.2",
+        "127.0.0.0/8",
+        "128.0.0.0/1",
+        "0.0.0.0/0",
+        "10.0.0.0/8",
+    ]
+    .into_iter()
+    .enumerate()
     {
         let path = format!("/ip{at}");
         pair.expect(a, &create_as(1, &path, Some(b""), &[(31, "ip", id)], 0), 0);
@@ -238,9 +258,17 @@ fn unknown_scheme_ends(pair: &mut Pair) {
 }
 
 fn digest_forms(pair: &mut Pair) {
-    for secret in
-        [&b""[..], b"ann", b"ann:", b":", b":x", b"a:b:c", b"\xff\xfe:x", "\u{e9}:\u{65e5}".as_bytes(), b" : "]
-    {
+    for secret in [
+        &b""[..],
+        b"ann",
+        b"ann:",
+        b":",
+        b":x",
+        b"a:b:c",
+        b"\xff\xfe:x",
+        "\u{e9}:\u{65e5}".as_bytes(),
+        b" : ",
+    ] {
         let a = pair.open();
         pair.call(a, &auth("digest", secret));
         if !pair.is_closed(a) {
@@ -262,8 +290,12 @@ fn masked(pair: &mut Pair) {
     let a = pair.open();
     let b = pair.open();
     pair.expect(a, &auth("digest", b"ann:secret"), 0);
-    let entries: &[(i32, &str, &str)] =
-        &[(31, "auth", ""), (1, "world", "anyone"), (4, "ip", "10.0.0.0/8"), (31, "digest", "bob:xyz")];
+    let entries: &[(i32, &str, &str)] = &[
+        (31, "auth", ""),
+        (1, "world", "anyone"),
+        (4, "ip", "10.0.0.0/8"),
+        (31, "digest", "bob:xyz"),
+    ];
     pair.expect(a, &create_as(1, "/masked", Some(b""), entries, 0), 0);
     pair.expect(a, &get_acl("/masked"), 0);
     pair.expect(b, &get_acl("/masked"), 0);

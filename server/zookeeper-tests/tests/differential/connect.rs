@@ -1,4 +1,5 @@
-//! Scripts: connect requests, negotiated timeouts, sessions that are resumed, moved, closed and expired.
+//! Scripts: connect requests, negotiated timeouts, sessions that are resumed, moved, closed and
+//! expired.
 
 use std::time::Duration;
 
@@ -35,7 +36,11 @@ fn both_lengths(pair: &mut Pair) {
         let session = pair.session(a);
         pair.cut(a);
         for again in [None, Some(false)] {
-            let a = pair.connect(&Hello { read_only: again, session: Some(session.clone()), ..Hello::default() });
+            let a = pair.connect(&Hello {
+                read_only: again,
+                session: Some(session.clone()),
+                ..Hello::default()
+            });
             pair.expect(a, &exists("/", false), 0);
             pair.cut(a);
         }
@@ -43,11 +48,13 @@ fn both_lengths(pair: &mut Pair) {
 }
 
 fn timeouts(pair: &mut Pair) {
-    for timeout in [i32::MIN, -1, 0, 1, 3_999, 4_000, 4_001, 10_000, 39_999, 40_000, 40_001, i32::MAX] {
+    for timeout in
+        [i32::MIN, -1, 0, 1, 3_999, 4_000, 4_001, 10_000, 39_999, 40_000, 40_001, i32::MAX]
+    {
         let a = pair.connect(&Hello { timeout, ..Hello::default() });
         pair.expect(a, &exists("/", false), 0);
-        // The same timeout when the client returns; Quorate keeps the one that was negotiated first, whatever the
-        // client requests.
+        // The same timeout when the client returns; Quorate keeps the one that was negotiated
+        // first, whatever the client requests.
         let session = pair.session(a);
         pair.cut(a);
         let a = pair.connect(&Hello { timeout, session: Some(session), ..Hello::default() });
@@ -83,7 +90,10 @@ fn last_seen_zxid(pair: &mut Pair) {
     pair.hello(c, &Hello { seen: seen.map(|zxid| zxid + 1_000_000), ..Hello::default() });
     pair.expect_end(c);
     let c = pair.dial();
-    pair.hello(c, &Hello { seen: [i64::MAX; 2], session: Some(pair.session(a)), ..Hello::default() });
+    pair.hello(
+        c,
+        &Hello { seen: [i64::MAX; 2], session: Some(pair.session(a)), ..Hello::default() },
+    );
     pair.expect_end(c);
     pair.expect(a, &exists("/seen", false), 0);
 }
@@ -127,8 +137,8 @@ fn unknown_session(pair: &mut Pair) {
     pair.expect(a, &exists("/", false), 0);
 }
 
-/// ZooKeeper also closes the connection of the session's owner, which is a flaw that Quorate doesn't have. So the owner
-/// is not connected here.
+/// ZooKeeper also closes the connection of the session's owner, which is a flaw that Quorate
+/// doesn't have. So the owner is not connected here.
 fn wrong_password(pair: &mut Pair) {
     let a = pair.open();
     pair.expect(a, &create("/victim", b"", 1), 0);
@@ -153,7 +163,8 @@ fn closed_session(pair: &mut Pair) {
 fn password_lengths(pair: &mut Pair) {
     for length in [0_usize, 1, 15, 17, 100] {
         let a = pair.dial();
-        let hello = Put::new().int(0).long(0).int(30_000).long(0).data(Some(&vec![0; length])).byte(0);
+        let hello =
+            Put::new().int(0).long(0).int(30_000).long(0).data(Some(&vec![0; length])).byte(0);
         pair.send_raw(a, &hello.frame());
         pair.expect_connected(a);
         pair.call(a, &exists("/", false));
@@ -164,7 +175,8 @@ fn password_lengths(pair: &mut Pair) {
     pair.call(a, &exists("/", false));
 }
 
-/// A client that stops sending loses its session, its ephemerals and its connection; one that pings keeps them.
+/// A client that stops sending loses its session, its ephemerals and its connection; one that pings
+/// keeps them.
 fn expiry(pair: &mut Pair) {
     let w = pair.open();
     pair.expect(w, &create("/expires", b"", 0), 0);

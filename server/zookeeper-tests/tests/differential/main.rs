@@ -1,8 +1,8 @@
 //! Sends the same bytes to ZooKeeper 3.9 and to Quorate: every difference is a failure.
 //!
-//! Scripts test every operation, refusal and flag; random sequences find cases that the scripts lack. With
-//! `QUORATE_JUDGE_ITSELF=1` the right side is a second ZooKeeper server: if a test fails then, the test itself is
-//! wrong.
+//! Scripts test every operation, refusal and flag; random sequences find cases that the scripts
+//! lack. With `QUORATE_JUDGE_ITSELF=1` the right side is a second ZooKeeper server: if a test fails
+//! then, the test itself is wrong.
 //!
 //! Not here: real clients (`tests/clients`).
 
@@ -52,8 +52,8 @@ const SETTINGS: &str = "tickTime=2000\n";
 
 fn main() {
     let mut args = Arguments::from_args();
-    // One after the other: writes of a parallel script between two reads would change one server's zxids and not the
-    // other's.
+    // One after the other: writes of a parallel script between two reads would change one server's
+    // zxids and not the other's.
     args.test_threads = Some(1);
     let listing = args.list;
     let tools = if listing { None } else { Tools::find(env!("CARGO_TARGET_TMPDIR")) };

@@ -66,8 +66,16 @@ fn bodies() -> Vec<(i32, Shape, Put)> {
         (8, Shape::Names, path().byte(0)),
         (9, Shape::Path, path()),
         (12, Shape::NamesStat, path().byte(0)),
-        (14, Shape::Multi, Put::new().int(13).byte(0).int(-1).raw(&path().int(99).0).int(-1).byte(1).int(-1)),
-        (22, Shape::Multi, Put::new().int(4).byte(0).int(-1).raw(&path().byte(0).0).int(-1).byte(1).int(-1)),
+        (
+            14,
+            Shape::Multi,
+            Put::new().int(13).byte(0).int(-1).raw(&path().int(99).0).int(-1).byte(1).int(-1),
+        ),
+        (
+            22,
+            Shape::Multi,
+            Put::new().int(4).byte(0).int(-1).raw(&path().byte(0).0).int(-1).byte(1).int(-1),
+        ),
         (17, Shape::Nothing, path().int(3)),
         (18, Shape::Nothing, path().int(3)),
         (101, Shape::Nothing, texts(texts(texts(Put::new().long(0))))),

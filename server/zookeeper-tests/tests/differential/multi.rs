@@ -1,11 +1,13 @@
-//! Scripts: multi and multiRead, check; every step alone, every step failing, every place of a failure.
+//! Scripts: multi and multiRead, check; every step alone, every step failing, every place of a
+//! failure.
 
 use quorate_zookeeper_tests::{
     bytes::Put,
     pair::Pair,
     request::{
-        OPEN, Request, add_watch, check, create, create_as, create_ttl, create2, delete, exists, get_acl, get_children,
-        get_children2, get_data, multi, multi_read, raw, set_acl, set_data, sync,
+        OPEN, Request, add_watch, check, create, create_as, create_ttl, create2, delete, exists,
+        get_acl, get_children, get_children2, get_data, multi, multi_read, raw, set_acl, set_data,
+        sync,
     },
 };
 
@@ -74,7 +76,8 @@ fn failure_at_every_place(pair: &mut Pair) {
     ];
     for bad in &bad {
         for place in 0..3 {
-            let mut steps = vec![create("/fails/good", b"", 0), set_data("/fails/good", Some(b"x"), 0)];
+            let mut steps =
+                vec![create("/fails/good", b"", 0), set_data("/fails/good", Some(b"x"), 0)];
             steps.insert(place, bad.clone());
             pair.call(a, &multi(&steps));
             pair.call(a, &exists("/fails/good", false));
@@ -91,14 +94,34 @@ fn steps_see_each_other(pair: &mut Pair) {
     pair.expect(a, &create("/see", b"", 0), 0);
     pair.expect(
         a,
-        &multi(&[create("/see/a", b"1", 0), create("/see/a/b", b"2", 0), set_data("/see/a", Some(b"3"), 0)]),
+        &multi(&[
+            create("/see/a", b"1", 0),
+            create("/see/a/b", b"2", 0),
+            set_data("/see/a", Some(b"3"), 0),
+        ]),
         0,
     );
     pair.expect(a, &multi(&[delete("/see/a", 1), delete("/see/a/b", 0)]), 0);
-    pair.expect(a, &multi(&[delete("/see/a/b", 0), delete("/see/a", 1), create("/see/a", b"again", 0)]), 0);
-    pair.expect(a, &multi(&[set_data("/see/a", Some(b"x"), 0), check("/see/a", 1), set_data("/see/a", None, 1)]), 0);
+    pair.expect(
+        a,
+        &multi(&[delete("/see/a/b", 0), delete("/see/a", 1), create("/see/a", b"again", 0)]),
+        0,
+    );
+    pair.expect(
+        a,
+        &multi(&[
+            set_data("/see/a", Some(b"x"), 0),
+            check("/see/a", 1),
+            set_data("/see/a", None, 1),
+        ]),
+        0,
+    );
     pair.expect(a, &multi(&[create("/see/e", b"", 1), create("/see/e/x", b"", 0)]), 0);
-    pair.expect(a, &multi(&[create("/see/e", b"", 1), delete("/see/e", 0), create("/see/e", b"", 0)]), 0);
+    pair.expect(
+        a,
+        &multi(&[create("/see/e", b"", 1), delete("/see/e", 0), create("/see/e", b"", 0)]),
+        0,
+    );
     pair.expect(a, &get_data("/see/e", false), 0);
     pair.expect(a, &get_data("/see/a", false), 0);
     pair.expect(a, &get_children2("/see", false), 0);
@@ -129,7 +152,11 @@ fn sequential_names(pair: &mut Pair) {
     let a = pair.open();
     pair.expect(a, &create("/names", b"", 0), 0);
     let sequential = || create("/names/n-", b"", 2);
-    pair.expect(a, &multi(&[sequential(), sequential(), create("/names/plain", b"", 0), sequential()]), 0);
+    pair.expect(
+        a,
+        &multi(&[sequential(), sequential(), create("/names/plain", b"", 0), sequential()]),
+        0,
+    );
     pair.expect(a, &multi(&[delete("/names/plain", 0), sequential()]), 0);
     pair.expect(a, &multi(&[create("/names/box/", b"", 2)]), 0);
     pair.expect(a, &multi(&[create("/names/", b"", 2), create("/names/", b"", 3)]), 0);
@@ -197,7 +224,12 @@ fn wrong_kinds(pair: &mut Pair) {
         pair.call(a, &multi(&[create("/kinds/x", b"", 0), wrong.clone()]));
         pair.call(a, &multi_read(&[get_data("/kinds", false), wrong.clone()]));
     }
-    for write in [create("/kinds/y", b"", 0), delete("/kinds", -1), set_data("/kinds", None, -1), check("/kinds", 0)] {
+    for write in [
+        create("/kinds/y", b"", 0),
+        delete("/kinds", -1),
+        set_data("/kinds", None, -1),
+        check("/kinds", 0),
+    ] {
         pair.call(a, &multi_read(std::slice::from_ref(&write)));
         pair.call(a, &multi_read(&[get_data("/kinds", false), write]));
     }
@@ -226,7 +258,11 @@ fn reads(pair: &mut Pair) {
     // Reads in a multiRead set watches, as single reads do.
     pair.expect(
         b,
-        &multi_read(&[get_data("/mreads/kid", true), get_children("/mreads", true), get_data("/no", true)]),
+        &multi_read(&[
+            get_data("/mreads/kid", true),
+            get_children("/mreads", true),
+            get_data("/no", true),
+        ]),
         0,
     );
     pair.expect(a, &set_data("/mreads/kid", Some(b"x"), 0), 0);
@@ -243,7 +279,11 @@ fn checks(pair: &mut Pair) {
         pair.expect(a, &multi(&[check("/checks", version)]), 0);
         pair.expect(
             a,
-            &multi(&[check("/checks", version), set_data("/checks", Some(b"y"), 1), check("/checks", 2)]),
+            &multi(&[
+                check("/checks", version),
+                set_data("/checks", Some(b"y"), 1),
+                check("/checks", 2),
+            ]),
             0,
         );
     }
@@ -256,7 +296,14 @@ fn checks(pair: &mut Pair) {
 /// Headers between the steps that no real client sends.
 fn headers(pair: &mut Pair) {
     let a = pair.open();
-    let path = Put::new().text("/headers").data(Some(b"")).int(1).int(31).text("world").text("anyone").int(0);
+    let path = Put::new()
+        .text("/headers")
+        .data(Some(b""))
+        .int(1)
+        .int(31)
+        .text("world")
+        .text("anyone")
+        .int(0);
     let header = |put: Put, kind: i32, done: u8, err: i32| put.int(kind).byte(done).int(err);
     let bodies = [
         // The end header is missing.

@@ -1,18 +1,19 @@
-//! Random sequences: several connections, small trees, every operation, pipelined; sessions are closed, interrupted and
-//! resumed.
+//! Random sequences: several connections, small trees, every operation, pipelined; sessions are
+//! closed, interrupted and resumed.
 //!
-//! A sequence depends only on its seed, so a failure shows all that is needed to repeat it: the name of the test and
-//! the sequence. `QUORATE_ZK_SEQUENCES=N` makes each round longer. Not here: what a server does by itself at a time of
-//! its own (expiry, sweeping; hence containers).
+//! A sequence depends only on its seed, so a failure shows all that is needed to repeat it: the
+//! name of the test and the sequence. `QUORATE_ZK_SEQUENCES=N` makes each round longer. Not here:
+//! what a server does by itself at a time of its own (expiry, sweeping; hence containers).
 
 use std::net::SocketAddr;
 
 use quorate_zookeeper_tests::{
     pair::{Conn, Hello, Pair},
     request::{
-        OPEN, Request, add_watch, auth, check, check_watches, create, create_as, create_ttl, delete, exists, get_acl,
-        get_all_children_number, get_children, get_children2, get_data, get_ephemerals, multi, multi_read,
-        remove_watches, set_acl, set_data, set_watches2, sync, who_am_i,
+        OPEN, Request, add_watch, auth, check, check_watches, create, create_as, create_ttl,
+        delete, exists, get_acl, get_all_children_number, get_children, get_children2, get_data,
+        get_ephemerals, multi, multi_read, remove_watches, set_acl, set_data, set_watches2, sync,
+        who_am_i,
     },
 };
 
@@ -22,10 +23,22 @@ pub(crate) const ROUNDS: u64 = 8;
 /// Default number of sequences in one round.
 const SEQUENCES: u64 = 150;
 
-/// The ends of the paths in a tree. There are only a few, so that operations affect each other: parents, children,
-/// names of sequential creates.
-const PATHS: [&str; 12] =
-    ["", "", "/a", "/a", "/b", "/a/c", "/a/d", "/b/e", "/a/c/f", "/a/n-0000000000", "/n-0000000001", "/bad//path"];
+/// The ends of the paths in a tree. There are only a few, so that operations affect each other:
+/// parents, children, names of sequential creates.
+const PATHS: [&str; 12] = [
+    "",
+    "",
+    "/a",
+    "/a",
+    "/b",
+    "/a/c",
+    "/a/d",
+    "/b/e",
+    "/a/c/f",
+    "/a/n-0000000000",
+    "/n-0000000001",
+    "/bad//path",
+];
 
 /// A random generator, SplitMix64: small, and the same on every machine.
 struct SeededRandom(u64);
@@ -51,7 +64,10 @@ impl SeededRandom {
 
 /// Runs one round: many sequences on the same connections.
 pub(crate) fn run(left: SocketAddr, right: SocketAddr, round: u64) {
-    let sequences = std::env::var("QUORATE_ZK_SEQUENCES").ok().and_then(|n| n.parse().ok()).unwrap_or(SEQUENCES);
+    let sequences = std::env::var("QUORATE_ZK_SEQUENCES")
+        .ok()
+        .and_then(|n| n.parse().ok())
+        .unwrap_or(SEQUENCES);
     let mut pair = Pair::new(left, right);
     let mut conns: Vec<Conn> = (0..3).map(|_| pair.open()).collect();
     for sequence in 0..sequences {
@@ -79,8 +95,8 @@ fn step(pair: &mut Pair, dice: &mut SeededRandom, root: &str, conn: &mut Conn) {
         return;
     }
     if dice.coin(25) {
-        // Sent alone, because ZooKeeper handles an auth packet at once, before earlier requests that it has not handled
-        // yet.
+        // Sent alone, because ZooKeeper handles an auth packet at once, before earlier requests
+        // that it has not handled yet.
         let user = dice.pick(&[&b"ann:a"[..], b"bob:b"]);
         pair.call(*conn, &auth("digest", user));
         return;
@@ -88,8 +104,8 @@ fn step(pair: &mut Pair, dice: &mut SeededRandom, root: &str, conn: &mut Conn) {
     let mut reads = false;
     for _ in 0..=dice.roll(4) {
         let request = any(dice, root);
-        // Quorate may answer a read from a state that has later writes of the same client, if these don't affect the
-        // result.
+        // Quorate may answer a read from a state that has later writes of the same client, if these
+        // don't affect the result.
         if request.writes() && reads {
             pair.settle_from(*conn);
             reads = false;
@@ -97,14 +113,16 @@ fn step(pair: &mut Pair, dice: &mut SeededRandom, root: &str, conn: &mut Conn) {
         reads |= !request.writes();
         pair.send(*conn, &request);
         if request.op == 7 {
-            // ZooKeeper checks a pipelined write with the ACL before or after this change, depending on its timing.
+            // ZooKeeper checks a pipelined write with the ACL before or after this change,
+            // depending on its timing.
             break;
         }
     }
     pair.settle_from(*conn);
 }
 
-/// Closes or interrupts a connection and opens another, which may resume the session and its watches.
+/// Closes or interrupts a connection and opens another, which may resume the session and its
+/// watches.
 fn reopen(pair: &mut Pair, dice: &mut SeededRandom, root: &str, conn: Conn) -> Conn {
     if dice.coin(2) {
         pair.close_unordered(conn);
@@ -115,7 +133,8 @@ fn reopen(pair: &mut Pair, dice: &mut SeededRandom, root: &str, conn: Conn) -> C
     pair.cut(conn);
     let conn = pair.connect(&Hello { session: Some(session), seen, ..Hello::default() });
     let paths: Vec<String> = (0..5).map(|_| path(dice, root)).collect();
-    let list = |at: usize| std::slice::from_ref(&paths[at]).iter().map(String::as_str).collect::<Vec<_>>();
+    let list =
+        |at: usize| std::slice::from_ref(&paths[at]).iter().map(String::as_str).collect::<Vec<_>>();
     let lists: Vec<Vec<&str>> = (0..5).map(list).collect();
     let all: [&[&str]; 5] = std::array::from_fn(|at| lists[at].as_slice());
     pair.call(conn, &set_watches2(seen, all));
@@ -152,7 +171,8 @@ fn write(dice: &mut SeededRandom, root: &str, step: bool) -> Request {
     match dice.roll(if step { 12 } else { 11 }) {
         0..4 => {
             let flags = dice.pick(&[0, 0, 0, 0, 1, 1, 2, 3]);
-            let path = if flags >= 2 { format!("{}/n-", path(dice, root)) } else { path(dice, root) };
+            let path =
+                if flags >= 2 { format!("{}/n-", path(dice, root)) } else { path(dice, root) };
             create_as(dice.pick(&[1, 15]), &path, data(dice), entries(dice), flags)
         }
         4..6 => create_ttl(&path(dice, root), b"", dice.pick(&[5, 5, 6]), dice.pick(&[1 << 30, 0])),
@@ -165,7 +185,8 @@ fn write(dice: &mut SeededRandom, root: &str, step: bool) -> Request {
 fn any(dice: &mut SeededRandom, root: &str) -> Request {
     let watch = dice.coin(3);
     match dice.roll(30) {
-        // Without `check`, whose refusal comes out of order when it is sent alone (`tree::check_alone`).
+        // Without `check`, whose refusal comes out of order when it is sent alone
+        // (`tree::check_alone`).
         0..10 => write(dice, root, false),
         10..13 => {
             let steps: Vec<_> = (0..=dice.roll(4)).map(|_| write(dice, root, true)).collect();

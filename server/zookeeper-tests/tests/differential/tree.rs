@@ -4,8 +4,9 @@ use quorate_zookeeper_tests::{
     bytes::Put,
     pair::Pair,
     request::{
-        OPEN, check, create, create_as, create_ttl, create2, delete, exists, get_acl, get_all_children_number,
-        get_children, get_children2, get_data, get_ephemerals, raw, reconfig, set_acl, set_data, sync,
+        OPEN, check, create, create_as, create_ttl, create2, delete, exists, get_acl,
+        get_all_children_number, get_children, get_children2, get_data, get_ephemerals, raw,
+        reconfig, set_acl, set_data, sync,
     },
 };
 
@@ -52,7 +53,19 @@ fn fresh_tree(pair: &mut Pair) {
 fn create_every_way(pair: &mut Pair) {
     let a = pair.open();
     pair.expect(a, &create("/every", b"", 0), 0);
-    for (op, flags) in [(1, 0), (1, 1), (1, 2), (1, 3), (15, 0), (15, 1), (15, 2), (15, 3), (19, 4), (15, 4), (1, 4)] {
+    for (op, flags) in [
+        (1, 0),
+        (1, 1),
+        (1, 2),
+        (1, 3),
+        (15, 0),
+        (15, 1),
+        (15, 2),
+        (15, 3),
+        (19, 4),
+        (15, 4),
+        (1, 4),
+    ] {
         let path = format!("/every/n{op}-{flags}");
         let reply = pair.call(a, &create_as(op, &path, Some(b"data"), OPEN, flags));
         if reply.err() == 0 {
@@ -63,7 +76,8 @@ fn create_every_way(pair: &mut Pair) {
         }
     }
     for flags in [5, 6] {
-        let created = pair.expect(a, &create_ttl(&format!("/every/t{flags}-"), b"x", flags, 3_600_000), 0);
+        let created =
+            pair.expect(a, &create_ttl(&format!("/every/t{flags}-"), b"x", flags, 3_600_000), 0);
         pair.expect(a, &get_data(created.text("path"), false), 0);
     }
     pair.expect(a, &get_children2("/every", false), 0);
@@ -127,9 +141,13 @@ fn create_order_of_checks(pair: &mut Pair) {
     ];
     for path in paths {
         for flags in [0, 1, 2, 9] {
-            for acl in
-                [OPEN, &[][..], &[(31, "auth", "")][..], &[(31, "bogus", "x")][..], &[(0, "world", "anyone")][..]]
-            {
+            for acl in [
+                OPEN,
+                &[][..],
+                &[(31, "auth", "")][..],
+                &[(31, "bogus", "x")][..],
+                &[(0, "world", "anyone")][..],
+            ] {
                 let created = pair.call(a, &create_as(1, path, Some(b""), acl, flags));
                 if created.err() == 0 {
                     let path = created.text("path").to_owned();
@@ -252,10 +270,12 @@ fn ephemerals(pair: &mut Pair) {
 fn ttl_values(pair: &mut Pair) {
     let a = pair.open();
     pair.expect(a, &create("/ttls", b"", 0), 0);
-    for (at, ttl) in [i64::MIN, -1, 0, 1 << 30, (1 << 40) - 1, 1 << 40, i64::MAX].into_iter().enumerate() {
+    for (at, ttl) in
+        [i64::MIN, -1, 0, 1 << 30, (1 << 40) - 1, 1 << 40, i64::MAX].into_iter().enumerate()
+    {
         for flags in [0, 1, 4, 5, 6] {
-            // For a mode without TTL and a negative TTL, ZooKeeper logs the request, fails at apply, and does not start
-            // again.
+            // For a mode without TTL and a negative TTL, ZooKeeper logs the request, fails at
+            // apply, and does not start again.
             if flags < 5 && ttl < 0 {
                 continue;
             }
@@ -332,7 +352,10 @@ fn data_null_empty_large(pair: &mut Pair) {
     let a = pair.open();
     pair.expect(a, &create("/data", b"", 0), 0);
     let large = vec![b'x'; 1_000_000];
-    for (at, data) in [None, Some(&b""[..]), Some(b"x"), Some(&[0, 255, 128]), Some(&large)].into_iter().enumerate() {
+    for (at, data) in [None, Some(&b""[..]), Some(b"x"), Some(&[0, 255, 128]), Some(&large)]
+        .into_iter()
+        .enumerate()
+    {
         let path = format!("/data/n{at}");
         pair.expect(a, &create_as(15, &path, data, OPEN, 0), 0);
         pair.expect(a, &get_data(&path, false), 0);
@@ -402,9 +425,12 @@ fn children(pair: &mut Pair) {
 fn reads_of_nothing(pair: &mut Pair) {
     let a = pair.open();
     for path in ["/none", "/none/x", "/zookeeper/none"] {
-        for request in
-            [exists(path, false), get_data(path, false), get_children(path, false), get_children2(path, false)]
-        {
+        for request in [
+            exists(path, false),
+            get_data(path, false),
+            get_children(path, false),
+            get_children2(path, false),
+        ] {
             pair.expect(a, &request, -101);
         }
         pair.expect(a, &get_acl(path), -101);
@@ -455,7 +481,11 @@ fn quota_nodes(pair: &mut Pair) {
     let a = pair.open();
     pair.expect(a, &create("/watched", b"1234", 0), 0);
     pair.expect(a, &create("/zookeeper/quota/watched", b"", 0), 0);
-    pair.expect(a, &create("/zookeeper/quota/watched/zookeeper_limits", b"count=100,bytes=1000", 0), 0);
+    pair.expect(
+        a,
+        &create("/zookeeper/quota/watched/zookeeper_limits", b"count=100,bytes=1000", 0),
+        0,
+    );
     pair.expect(a, &create("/zookeeper/quota/watched/zookeeper_stats", b"count=1,bytes=4", 0), 0);
     let read_usage = |pair: &mut Pair| {
         let reply = pair.expect(a, &get_data("/zookeeper/quota/watched/zookeeper_stats", false), 0);
@@ -482,17 +512,17 @@ fn reconfig_is_off(pair: &mut Pair) {
 
 fn every_opcode_number(pair: &mut Pair) {
     for op in (-3..=130).chain([500, 999, 1_000_000, -10, -100, i32::MIN, i32::MAX]) {
-        // These have scripts of their own, with bodies. In Quorate, clients can't send createSession (-10) and
-        // deleteContainer (20).
+        // These have scripts of their own, with bodies. In Quorate, clients can't send
+        // createSession (-10) and deleteContainer (20).
         let known = [
-            -10, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 14, 15, 16, 17, 18, 19, 20, 21, 22, 100, 101, 102, 103, 104,
-            105, 106, 107,
+            -10, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 14, 15, 16, 17, 18, 19, 20, 21, 22, 100,
+            101, 102, 103, 104, 105, 106, 107,
         ];
         if known.contains(&op) {
             continue;
         }
-        // The refusal comes at once, before the answers to earlier requests, and then the connection is closed. The
-        // session continues.
+        // The refusal comes at once, before the answers to earlier requests, and then the
+        // connection is closed. The session continues.
         let a = pair.open();
         pair.call_to_end(a, &raw(op, Put::new()));
     }

@@ -1,13 +1,14 @@
-//! Scripts: which changes cause which events, and in which order; one-shot, persistent, recursive; registering watches
-//! again after a reconnect.
+//! Scripts: which changes cause which events, and in which order; one-shot, persistent, recursive;
+//! registering watches again after a reconnect.
 
 use quorate_zookeeper_tests::{
     bytes::Put,
     pair::{Conn, Hello, Pair},
     reply::Shape,
     request::{
-        OPEN, Request, add_watch, auth, check_watches, create, create_as, delete, exists, get_acl, get_children,
-        get_children2, get_data, multi, raw, remove_watches, set_acl, set_data, set_watches, set_watches2, sync,
+        OPEN, Request, add_watch, auth, check_watches, create, create_as, delete, exists, get_acl,
+        get_children, get_children2, get_data, multi, raw, remove_watches, set_acl, set_data,
+        set_watches, set_watches2, sync,
     },
 };
 
@@ -85,7 +86,8 @@ fn before_the_own_reply(pair: &mut Pair) {
     pair.expect(a, &create("/own", b"", 0), 0);
     pair.expect(a, &get_data("/own", true), 0);
     pair.expect(a, &get_children("/own", true), 0);
-    // Pipelined: each event comes before the reply of the write that caused it, and after the replies before that.
+    // Pipelined: each event comes before the reply of the write that caused it, and after the
+    // replies before that.
     for request in [
         get_data("/own", false),
         set_data("/own", Some(b"1"), -1),
@@ -166,7 +168,12 @@ fn multi_in_order(pair: &mut Pair) {
     ];
     pair.expect(a, &multi(&steps), 0);
     pair.expect(w, &add_watch("/mw", 1), 0);
-    let steps = [create("/mw/t", b"", 0), set_data("/mw/t", None, 0), delete("/mw/t", 1), delete("/mw/new", -1)];
+    let steps = [
+        create("/mw/t", b"", 0),
+        set_data("/mw/t", None, 0),
+        delete("/mw/t", 1),
+        delete("/mw/new", -1),
+    ];
     pair.expect(a, &multi(&steps), 0);
 }
 
@@ -183,7 +190,11 @@ fn refused_changes_tell_nothing(pair: &mut Pair) {
         delete("/refused", 9),
         delete("/refused/none", 0),
         create("/refused/x/y", b"", 0),
-        multi(&[create("/refused/k", b"", 0), set_data("/refused", None, 0), delete("/refused/none", 0)]),
+        multi(&[
+            create("/refused/k", b"", 0),
+            set_data("/refused", None, 0),
+            delete("/refused/none", 0),
+        ]),
         set_acl("/refused", OPEN, -1),
         get_data("/refused", false),
         sync("/refused"),
@@ -344,8 +355,16 @@ fn set_watches_catches_up(pair: &mut Pair) {
     pair.expect(a, &create("/back/kids/k", b"", 0), 0);
     pair.expect(a, &delete("/back/lost/k", -1), 0);
     pair.expect(a, &create("/back/made", b"", 0), 0);
-    let all =
-        ["/back", "/back/same", "/back/set", "/back/gone", "/back/kids", "/back/lost", "/back/made", "/back/never"];
+    let all = [
+        "/back",
+        "/back/same",
+        "/back/set",
+        "/back/gone",
+        "/back/kids",
+        "/back/lost",
+        "/back/made",
+        "/back/never",
+    ];
     for at in 0..3 {
         for path in all {
             let w = pair.open();

@@ -1,4 +1,5 @@
-//! Scripts: four-letter words. Values that monitors parse must be the same; counters of the servers differ.
+//! Scripts: four-letter words. Values that monitors parse must be the same; counters of the servers
+//! differ.
 
 use quorate_zookeeper_tests::{genuine::four_letters, pair::Pair};
 
@@ -12,7 +13,9 @@ pub(crate) const SCRIPTS: &[Script] = &[
 ];
 
 fn both(pair: &Pair, word: &str) -> [String; 2] {
-    pair.addresses().map(|address| four_letters(address, word).unwrap_or_else(|error| panic!("{word}: {error}")))
+    pair.addresses().map(|address| {
+        four_letters(address, word).unwrap_or_else(|error| panic!("{word}: {error}"))
+    })
 }
 
 fn short_answers(pair: &mut Pair) {
@@ -25,7 +28,10 @@ fn short_answers(pair: &mut Pair) {
 /// Compares the names in their order, without those of Java's internals.
 fn names_of_mntr(pair: &mut Pair) {
     let names = |text: &str| -> Vec<String> {
-        text.lines().filter_map(|line| line.split_once('\t')).map(|(name, _)| name.to_owned()).collect()
+        text.lines()
+            .filter_map(|line| line.split_once('\t'))
+            .map(|(name, _)| name.to_owned())
+            .collect()
     };
     let [left, right] = both(pair, "mntr");
     let left = names(&left);
@@ -47,18 +53,23 @@ fn names_of_mntr(pair: &mut Pair) {
         "zk_open_file_descriptor_count",
         "zk_max_file_descriptor_count",
     ] {
-        let has = |names: &[String]| format!("{wanted}: {}", names.iter().any(|name| name == wanted));
+        let has =
+            |names: &[String]| format!("{wanted}: {}", names.iter().any(|name| name == wanted));
         pair.same("mntr", &has(&left), &has(&right));
     }
 }
 
 fn shape_of_srvr(pair: &mut Pair) {
     let keys = |text: &str| -> Vec<String> {
-        text.lines().map(|line| line.split_once(':').map_or(line, |(key, _)| key).to_owned()).collect()
+        text.lines()
+            .map(|line| line.split_once(':').map_or(line, |(key, _)| key).to_owned())
+            .collect()
     };
     let [left, right] = both(pair, "srvr");
     pair.same("srvr", &keys(&left).join("\n"), &keys(&right).join("\n"));
-    let mode = |text: &str| text.lines().find(|line| line.starts_with("Mode: ")).map(str::to_owned).unwrap_or_default();
+    let mode = |text: &str| {
+        text.lines().find(|line| line.starts_with("Mode: ")).map(str::to_owned).unwrap_or_default()
+    };
     pair.same("mode", &mode(&left), &mode(&right));
 }
 

@@ -1,7 +1,8 @@
 //! Grants, roles, tokens and the audit log.
 //!
-//! Identities are texts: `x509:CN=billing`, `token:phone`, `ip:10.0.0.0/8`, `digest:ann:HASH`, `world:anyone`, and
-//! `role:ops` for a role that gets or loses grants. Not here: what a grant means (`quorate_model::access`).
+//! Identities are texts: `x509:CN=billing`, `token:phone`, `ip:10.0.0.0/8`, `digest:ann:HASH`,
+//! `world:anyone`, and `role:ops` for a role that gets or loses grants. Not here: what a grant
+//! means (`quorate_model::access`).
 
 use std::{future::Future, time::Duration};
 
@@ -10,13 +11,16 @@ use quorate_model::{Identity, Zxid, access::Grant};
 use quorate_proto::{
     FRAME_MAX_BYTES,
     v1::{
-        self, AuditRequest, ChangeAccessRequest, CreateTokenRequest, ListAccessRequest, TestAccessRequest,
-        WhoAmIRequest, access_client::AccessClient, change_access_request::Change,
+        self, AuditRequest, ChangeAccessRequest, CreateTokenRequest, ListAccessRequest,
+        TestAccessRequest, WhoAmIRequest, access_client::AccessClient,
+        change_access_request::Change,
     },
 };
 use tonic::{Response, Status};
 
-pub use quorate_proto::v1::{CreateTokenReply, Holder, ListAccessReply, TestAccessReply, Token, WhoAmIReply};
+pub use quorate_proto::v1::{
+    CreateTokenReply, Holder, ListAccessReply, TestAccessReply, Token, WhoAmIReply,
+};
 
 use super::{Admin, error_of, lock};
 use crate::{
@@ -26,13 +30,21 @@ use crate::{
 
 fn identity(text: &str) -> Result<v1::Identity> {
     match text.split_once(':') {
-        Some((scheme, id)) if !scheme.is_empty() => Ok(v1::Identity { scheme: scheme.into(), id: id.into() }),
-        _ => Err(Error::argument(text, "an identity has the form scheme:id, such as x509:CN=billing or token:phone")),
+        Some((scheme, id)) if !scheme.is_empty() => {
+            Ok(v1::Identity { scheme: scheme.into(), id: id.into() })
+        }
+        _ => Err(Error::argument(
+            text,
+            "an identity has the form scheme:id, such as x509:CN=billing or token:phone",
+        )),
     }
 }
 
 fn grants(grants: &[Grant]) -> Vec<v1::Grant> {
-    let message = |grant: &Grant| v1::Grant { permission: grant.permission.name().into(), path: grant.path.clone() };
+    let message = |grant: &Grant| v1::Grant {
+        permission: grant.permission.name().into(),
+        path: grant.path.clone(),
+    };
     grants.iter().map(message).collect()
 }
 
@@ -56,7 +68,8 @@ impl Admin {
         self.access_call(|mut node| async move { node.who_am_i(WhoAmIRequest {}).await }).await
     }
 
-    /// Whether an identity has a grant. `None` asks about this client itself, which needs no permission.
+    /// Whether an identity has a grant. `None` asks about this client itself, which needs no
+    /// permission.
     pub async fn test_access(&self, who: Option<&str>, grant: &Grant) -> Result<TestAccessReply> {
         let identity = who.map(identity).transpose()?;
         let grant = grants(std::slice::from_ref(grant)).pop();
@@ -78,17 +91,21 @@ impl Admin {
 
     /// Gives grants to an identity or a role.
     ///
-    /// Errors: `BadArguments` for an identity that no client can have; `NotFound` for a role or a token that doesn't exist.
+    /// Errors: `BadArguments` for an identity that no client can have; `NotFound` for a role or a
+    /// token that doesn't exist.
     pub async fn grant(&self, to: &str, allowed: &[Grant]) -> Result<Zxid> {
-        let holder = Holder { identity: Some(identity(to)?), grants: grants(allowed), roles: Vec::new() };
+        let holder =
+            Holder { identity: Some(identity(to)?), grants: grants(allowed), roles: Vec::new() };
         self.change_access(Change::Grant(holder)).await
     }
 
     /// Removes grants from an identity or a role.
     ///
-    /// Errors: `NotFound` for a grant that it doesn't have; `Conflict` if no identity could manage access any more.
+    /// Errors: `NotFound` for a grant that it doesn't have; `Conflict` if no identity could manage
+    /// access any more.
     pub async fn revoke(&self, from: &str, allowed: &[Grant]) -> Result<Zxid> {
-        let holder = Holder { identity: Some(identity(from)?), grants: grants(allowed), roles: Vec::new() };
+        let holder =
+            Holder { identity: Some(identity(from)?), grants: grants(allowed), roles: Vec::new() };
         self.change_access(Change::Revoke(holder)).await
     }
 
@@ -96,7 +113,11 @@ impl Admin {
     ///
     /// Errors: `Conflict` if there is one with this name.
     pub async fn create_role(&self, name: &str, allowed: &[Grant]) -> Result<Zxid> {
-        self.change_access(Change::CreateRole(v1::Role { name: name.into(), grants: grants(allowed) })).await
+        self.change_access(Change::CreateRole(v1::Role {
+            name: name.into(),
+            grants: grants(allowed),
+        }))
+        .await
     }
 
     /// Removes a role; the identities that have it lose its grants.
@@ -110,19 +131,26 @@ impl Admin {
     ///
     /// Errors: `NotFound` for a role or a token that doesn't exist.
     pub async fn give_role(&self, role: &str, to: &str) -> Result<Zxid> {
-        let holder = Holder { identity: Some(identity(to)?), grants: Vec::new(), roles: vec![role.into()] };
+        let holder =
+            Holder { identity: Some(identity(to)?), grants: Vec::new(), roles: vec![role.into()] };
         self.change_access(Change::Give(holder)).await
     }
 
     /// Takes a role from an identity.
     ///
-    /// Errors: `NotFound` if it doesn't have it; `Conflict` if no identity could manage access any more.
+    /// Errors: `NotFound` if it doesn't have it; `Conflict` if no identity could manage access any
+    /// more.
     pub async fn take_role(&self, role: &str, from: &str) -> Result<Zxid> {
-        let holder = Holder { identity: Some(identity(from)?), grants: Vec::new(), roles: vec![role.into()] };
+        let holder = Holder {
+            identity: Some(identity(from)?),
+            grants: Vec::new(),
+            roles: vec![role.into()],
+        };
         self.change_access(Change::Take(holder)).await
     }
 
-    /// Creates a token. Only the reply has its secret; the cluster stores a hash. Without `valid` it never expires.
+    /// Creates a token. Only the reply has its secret; the cluster stores a hash. Without `valid`
+    /// it never expires.
     ///
     /// Errors: `BadArguments` if `valid` is zero; `Conflict` if there is one with this name.
     pub async fn create_token(
@@ -138,8 +166,14 @@ impl Admin {
                 "the token would expire at once; choose a time such as 90 days, or no limit",
             ));
         }
-        let valid_ms = valid.map_or(0, |valid| u64::try_from(valid.as_millis()).unwrap_or(u64::MAX).max(1));
-        let request = CreateTokenRequest { name: name.into(), grants: grants(allowed), valid_ms, note: note.into() };
+        let valid_ms =
+            valid.map_or(0, |valid| u64::try_from(valid.as_millis()).unwrap_or(u64::MAX).max(1));
+        let request = CreateTokenRequest {
+            name: name.into(),
+            grants: grants(allowed),
+            valid_ms,
+            note: note.into(),
+        };
         self.access_call(move |mut node| async move { node.create_token(request).await }).await
     }
 
@@ -150,29 +184,40 @@ impl Admin {
         self.change_access(Change::RevokeToken(name.into())).await
     }
 
-    /// Returns the last entries of the audit log of the node that answers, as JSON; `last` of 0 means 20. With
-    /// `follow`, the stream continues with new entries.
+    /// Returns the last entries of the audit log of the node that answers, as JSON; `last` of 0
+    /// means 20. With `follow`, the stream continues with new entries.
     pub async fn audit(
         &self,
         last: u32,
         follow: bool,
     ) -> Result<impl Stream<Item = Result<String>> + Send + Unpin + use<>> {
         let request = AuditRequest { last, follow };
-        let entries = self.access_call(move |mut node| async move { node.audit(request).await }).await?;
-        let host = lock(&self.inner.current).as_ref().map(|(host, _)| host.clone()).unwrap_or_default();
-        Ok(entries.map(move |entry| entry.map(|entry| entry.json).map_err(|status| error_of(&host, &status))))
+        let entries =
+            self.access_call(move |mut node| async move { node.audit(request).await }).await?;
+        let host =
+            lock(&self.inner.current).as_ref().map(|(host, _)| host.clone()).unwrap_or_default();
+        Ok(entries.map(move |entry| {
+            entry.map(|entry| entry.json).map_err(|status| error_of(&host, &status))
+        }))
     }
 
     async fn change_access(&self, change: Change) -> Result<Zxid> {
         let request = ChangeAccessRequest { change: Some(change) };
-        let reply = self.access_call(move |mut node| async move { node.change(request).await }).await?;
+        let reply =
+            self.access_call(move |mut node| async move { node.change(request).await }).await?;
         Ok(Zxid(reply.zxid))
     }
 
-    async fn access_call<R, F>(&self, make_call: impl FnOnce(AccessClient<Node>) -> F + Clone) -> Result<R>
+    async fn access_call<R, F>(
+        &self,
+        make_call: impl FnOnce(AccessClient<Node>) -> F + Clone,
+    ) -> Result<R>
     where
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        self.request(|node| make_call(AccessClient::new(node).max_decoding_message_size(FRAME_MAX_BYTES))).await
+        self.request(|node| {
+            make_call(AccessClient::new(node).max_decoding_message_size(FRAME_MAX_BYTES))
+        })
+        .await
     }
 }

@@ -1,8 +1,8 @@
 //! [`Membership`]: one member of a group, and its orders to start with partitions and to release them.
 //!
-//! Orders are derived from the table. Whatever events were missed, the next orders are the difference between what this
-//! member does and what it should do. A member whose session is lost has lost everything, and its stream ends with an
-//! error.
+//! Orders are derived from the table. Whatever events were missed, the next orders are the
+//! difference between what this member does and what it should do. A member whose session is lost
+//! has lost everything, and its stream ends with an error.
 //!
 //! Not here: the work itself.
 
@@ -41,7 +41,8 @@ pub struct Joining {
     grace: Option<Duration>,
 }
 
-/// A member of a group, for as long as this is not dropped. One task can wait for orders while others confirm them.
+/// A member of a group, for as long as this is not dropped. One task can wait for orders while
+/// others confirm them.
 #[derive(Debug)]
 pub struct Membership {
     assignment: Assignment,
@@ -89,10 +90,12 @@ pub struct Order {
     pub resource: String,
     /// The partition.
     pub partition: u32,
-    /// The epoch in which this holds. Writes elsewhere carry it, so that those of an earlier owner are refused.
+    /// The epoch in which this holds. Writes elsewhere carry it, so that those of an earlier owner
+    /// are refused.
     #[serde(serialize_with = "payload::id_as_text", deserialize_with = "id")]
     pub epoch: Zxid,
-    /// The state that the member is to have, such as `leader` or `follower`; empty for the other orders.
+    /// The state that the member is to have, such as `leader` or `follower`; empty for the other
+    /// orders.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub state: String,
     /// The id of the partition's leader, from which a follower copies.
@@ -104,7 +107,8 @@ pub struct Order {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OrderKind {
-    /// Start with the partition, or continue with it in another state or epoch. Followers confirm when they are ready.
+    /// Start with the partition, or continue with it in another state or epoch. Followers confirm
+    /// when they are ready.
     Acquire,
     /// Stop, and confirm: the next owner waits for that.
     Release,
@@ -150,7 +154,8 @@ impl Joining {
         self.with("rack", rack)
     }
 
-    /// Its size in proportion to others: a member of capacity 4 gets four times what one of capacity 1 gets.
+    /// Its size in proportion to others: a member of capacity 4 gets four times what one of
+    /// capacity 1 gets.
     pub fn capacity(self, capacity: u32) -> Self {
         self.with("capacity", capacity)
     }
@@ -179,8 +184,8 @@ impl Joining {
         self
     }
 
-    /// How long the group waits for its return after its session has ended; at most a day. A restart within this time
-    /// moves nothing.
+    /// How long the group waits for its return after its session has ended; at most a day. A
+    /// restart within this time moves nothing.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = Some(grace);
         self
@@ -193,8 +198,8 @@ impl Joining {
 
     /// Joins. Dropping the membership leaves the group.
     ///
-    /// If another process had the id and has made [fences](Membership::fence), this waits until none of them is valid
-    /// any more, at most for the client's timeout.
+    /// If another process had the id and has made [fences](Membership::fence), this waits until
+    /// none of them is valid any more, at most for the client's timeout.
     ///
     /// Errors: `NotFound`: there is no such group; `Conflict`: another session has the id.
     pub async fn join(self) -> Result<Membership> {
@@ -207,11 +212,13 @@ impl Joining {
         let instance = assignment.instance.clone();
         let limit = Some(instance.client.inner.operation_timeout);
         let release = ("leave", assignment.args()?.with("id", id.as_str()));
-        let grant = Grant { instance, acquire: ("join", args), release, holder: id.clone(), lease: None };
+        let grant =
+            Grant { instance, acquire: ("join", args), release, holder: id.clone(), lease: None };
         let (guard, granted) = grant.obtain(limit).await?;
         let number = granted.number.unwrap_or_default();
         let returned = granted.returned;
-        let member = Membership { assignment, id, number, guard, table, work: Mutex::default(), returned };
+        let member =
+            Membership { assignment, id, number, guard, table, work: Mutex::default(), returned };
 
         if returned {
             member.wait_for_fences_of_predecessor().await;
@@ -221,15 +228,22 @@ impl Joining {
 }
 
 impl Membership {
-    /// Waits until no partition has a fence of the process that had this id before. The takeover ends all fences but
-    /// those of version 1.0.0 of the recipe. Each of them ends before this member gets the partition, so giving up is safe.
+    /// Waits until no partition has a fence of the process that had this id before. The takeover
+    /// ends all fences but those of version 1.0.0 of the recipe. Each of them ends before this
+    /// member gets the partition, so giving up is safe.
     async fn wait_for_fences_of_predecessor(&self) {
         let token = self.guard.token();
-        let is_old_fence =
-            |entry: Entry| entry.is_guarded() && entry.leader() == Some(self.number) && entry.epoch < token.0;
+        let is_old_fence = |entry: Entry| {
+            entry.is_guarded() && entry.leader() == Some(self.number) && entry.epoch < token.0
+        };
         let has_no_old_fence = |state: &TableState| {
-            let mut partitions = state.snapshot.resources.iter().flat_map(|stored| stored.partitions_of(self.number));
-            state.token_of(self.number) >= Some(token) && !partitions.any(|(_, entry)| is_old_fence(entry))
+            let mut partitions = state
+                .snapshot
+                .resources
+                .iter()
+                .flat_map(|stored| stored.partitions_of(self.number));
+            state.token_of(self.number) >= Some(token)
+                && !partitions.any(|(_, entry)| is_old_fence(entry))
         };
 
         let mut table = self.table.clone();
@@ -240,8 +254,9 @@ impl Membership {
         }
     }
 
-    /// Returns whether a table means this process by its member number. It doesn't before it shows that this process
-    /// has joined, and after it shows a successor. That can be known before the guard reports the loss.
+    /// Returns whether a table means this process by its member number. It doesn't before it shows
+    /// that this process has joined, and after it shows a successor. That can be known before the
+    /// guard reports the loss.
     fn is_meant_by(&self, state: &TableState) -> bool {
         state.token_of(self.number) == Some(self.guard.token())
     }
@@ -271,10 +286,11 @@ impl Membership {
         &self.guard
     }
 
-    /// Returns the next order; `None` if the client's runtime has shut down. Dropping the future loses nothing.
+    /// Returns the next order; `None` if the client's runtime has shut down. Dropping the future
+    /// loses nothing.
     ///
-    /// Errors: `SessionExpired`: the membership is lost, and all partitions with it, for instance because the client
-    /// was closed. Unread orders are dropped.
+    /// Errors: `SessionExpired`: the membership is lost, and all partitions with it, for instance
+    /// because the client was closed. Unread orders are dropped.
     pub async fn next(&self) -> Result<Option<Order>> {
         let mut table = self.table.clone();
         loop {
@@ -284,7 +300,11 @@ impl Membership {
                 if !self.is_meant_by(&state) {
                     work.orders.clear();
                 } else if work.orders.is_empty() {
-                    let new = new_orders(&state, (self.number, self.guard.token()), &mut work.last_orders);
+                    let new = new_orders(
+                        &state,
+                        (self.number, self.guard.token()),
+                        &mut work.last_orders,
+                    );
                     work.orders.extend(new);
                 }
                 work.orders.pop_front()
@@ -300,13 +320,15 @@ impl Membership {
         }
     }
 
-    /// Confirms that an order was carried out. Returns `false` if the order is no longer valid; then another one
-    /// follows. The group waits only for releases and for followers that acquire; confirming other orders does nothing.
+    /// Confirms that an order was carried out. Returns `false` if the order is no longer valid;
+    /// then another one follows. The group waits only for releases and for followers that acquire;
+    /// confirming other orders does nothing.
     pub async fn confirm(&self, order: &Order) -> Result<bool> {
         Ok(self.confirm_all(std::slice::from_ref(order)).await? == 1)
     }
 
-    /// Confirms several orders, in as few calls as possible. Returns how many of them were still valid.
+    /// Confirms several orders, in as few calls as possible. Returns how many of them were still
+    /// valid.
     pub async fn confirm_all(&self, orders: &[Order]) -> Result<usize> {
         let mut valid = 0;
         let mut waited_for = BTreeMap::<u16, Vec<&Order>>::new();
@@ -314,8 +336,14 @@ impl Membership {
             let table = self.table.now();
             let work = lock(&self.work);
             for order in orders {
-                let Some(id) = table.resource(&order.resource).map(|stored| stored.id) else { continue };
-                match work.last_orders.get(&(id, order.partition)).filter(|last| last.epoch == order.epoch.0) {
+                let Some(id) = table.resource(&order.resource).map(|stored| stored.id) else {
+                    continue;
+                };
+                match work
+                    .last_orders
+                    .get(&(id, order.partition))
+                    .filter(|last| last.epoch == order.epoch.0)
+                {
                     Some(LastOrder { role: Role::Releasing | Role::Joining, .. }) => {
                         waited_for.entry(id).or_default().push(order);
                     }
@@ -325,29 +353,38 @@ impl Membership {
         }
         for (id, mut orders) in waited_for {
             orders.sort_by_key(|order| order.partition);
-            let pieces = pieces::by_partition(orders.iter().map(|order| order.partition), CONFIRMED_MAX);
-            let confirmed = pieces::send(pieces, |piece| self.confirm_partitions(id, &orders[piece])).await?;
+            let pieces =
+                pieces::by_partition(orders.iter().map(|order| order.partition), CONFIRMED_MAX);
+            let confirmed =
+                pieces::send(pieces, |piece| self.confirm_partitions(id, &orders[piece])).await?;
             valid += confirmed.iter().sum::<usize>();
         }
         Ok(valid)
     }
 
-    /// Makes one call of `confirm` for partitions of one resource. Returns how many of them the group was waiting for.
+    /// Makes one call of `confirm` for partitions of one resource. Returns how many of them the
+    /// group was waiting for.
     async fn confirm_partitions(&self, resource: u16, orders: &[&Order]) -> Result<usize> {
         #[derive(Deserialize)]
         struct Confirmed {
             confirmed: usize,
         }
         let mark = |from, to| {
-            orders.iter().for_each(|order| self.replace_role((resource, order.partition), order.epoch, from, to));
+            orders.iter().for_each(|order| {
+                self.replace_role((resource, order.partition), order.epoch, from, to)
+            });
         };
         // Marked before the call: the next owner may be in the table before the answer is here.
         mark(Role::Releasing, Role::Released);
-        let partitions: Vec<_> = orders.iter().map(|order| (order.partition, order.epoch.0)).collect();
+        let partitions: Vec<_> =
+            orders.iter().map(|order| (order.partition, order.epoch.0)).collect();
         let args = self.assignment.of(&orders[0].resource)?.with("id", self.id.as_str());
         let instance = &self.assignment.instance;
-        // Valid in this session only: what was copied under a lost session says nothing about the membership after it.
-        let call = instance.call("confirm", args.with_json("partitions", &partitions)).of(self.guard.session());
+        // Valid in this session only: what was copied under a lost session says nothing about the
+        // membership after it.
+        let call = instance
+            .call("confirm", args.with_json("partitions", &partitions))
+            .of(self.guard.session());
         match call.await.and_then(|called| instance.read("confirm", &called.reply)) {
             Ok(Confirmed { confirmed }) => Ok(confirmed),
             Err(error) if error.code() == Code::StaleFence => Ok(0),
@@ -367,14 +404,14 @@ impl Membership {
         }
     }
 
-    /// Returns the partitions that it owns, with their epochs. After a loss of the membership there are none;
-    /// [`Membership::try_owned`] reports the loss.
+    /// Returns the partitions that it owns, with their epochs. After a loss of the membership there
+    /// are none; [`Membership::try_owned`] reports the loss.
     pub fn owned(&self, resource: &str) -> Vec<(u32, Zxid)> {
         self.try_owned(resource).unwrap_or_default()
     }
 
-    /// Returns the partitions that it owns, with their epochs. These are never the epochs of another process that had or
-    /// has the same id.
+    /// Returns the partitions that it owns, with their epochs. These are never the epochs of
+    /// another process that had or has the same id.
     ///
     /// Errors: `SessionExpired`: the membership is lost, and all partitions with it.
     pub fn try_owned(&self, resource: &str) -> Result<Vec<(u32, Zxid)>> {
@@ -387,17 +424,26 @@ impl Membership {
             return Err(self.lost(&Loss::Taken("taken over by another session".into())));
         }
 
-        let Some(stored) = state.resource(resource).filter(|_| self.is_meant_by(&state)) else { return Ok(Vec::new()) };
-        let leads = |entry: &Entry| matches!(role_of(entry, own), Some(Role::Leader | Role::Releasing));
+        let Some(stored) = state.resource(resource).filter(|_| self.is_meant_by(&state)) else {
+            return Ok(Vec::new());
+        };
+        let leads =
+            |entry: &Entry| matches!(role_of(entry, own), Some(Role::Leader | Role::Releasing));
         let led = stored.partitions_of(self.number).filter(|(_, entry)| leads(entry));
         Ok(led.map(|(partition, entry)| (partition, Zxid(entry.epoch))).collect())
     }
 
-    /// Creates a znode that [`step::guard`](crate::step::guard) can check in a transaction, and returns its path and
-    /// token. The transaction succeeds only if this member still owns the partition in that epoch.
+    /// Creates a znode that [`step::guard`](crate::step::guard) can check in a transaction, and
+    /// returns its path and token. The transaction succeeds only if this member still owns the
+    /// partition in that epoch.
     ///
     /// Errors: `StaleFence`: it does not.
-    pub async fn fence(&self, resource: &str, partition: u32, epoch: Zxid) -> Result<(String, Zxid)> {
+    pub async fn fence(
+        &self,
+        resource: &str,
+        partition: u32,
+        epoch: Zxid,
+    ) -> Result<(String, Zxid)> {
         #[derive(Deserialize)]
         struct Fence {
             path: String,
@@ -409,8 +455,8 @@ impl Membership {
         Ok((self.assignment.instance.path(&path), token))
     }
 
-    /// Leaves the group: its partitions go to other members at once. To give them up one by one, drain the member
-    /// first.
+    /// Leaves the group: its partitions go to other members at once. To give them up one by one,
+    /// drain the member first.
     pub async fn leave(self) -> Result<()> {
         self.guard.release().await
     }
@@ -421,8 +467,9 @@ impl Membership {
     }
 }
 
-/// Returns the role of a member for a partition, from the partition's entry. A partition that was led under the
-/// member's id before it joined was led by another process; the table may still show that for a moment.
+/// Returns the role of a member for a partition, from the partition's entry. A partition that was
+/// led under the member's id before it joined was led by another process; the table may still show
+/// that for a moment.
 fn role_of(entry: &Entry, (number, token): (u16, Zxid)) -> Option<Role> {
     if entry.leader() == Some(number) {
         if entry.epoch < token.0 {
@@ -438,7 +485,11 @@ fn role_of(entry: &Entry, (number, token): (u16, Zxid)) -> Option<Role> {
 }
 
 /// Returns the orders that lead from what a member was ordered last to what the table says.
-fn new_orders(state: &TableState, own: (u16, Zxid), last_orders: &mut BTreeMap<(u16, u32), LastOrder>) -> Vec<Order> {
+fn new_orders(
+    state: &TableState,
+    own: (u16, Zxid),
+    last_orders: &mut BTreeMap<(u16, u32), LastOrder>,
+) -> Vec<Order> {
     let number = own.0;
     let mut orders = Vec::new();
     let mut seen = BTreeMap::new();
@@ -449,34 +500,50 @@ fn new_orders(state: &TableState, own: (u16, Zxid), last_orders: &mut BTreeMap<(
             let now = LastOrder { role, epoch: entry.epoch };
             let before = last_orders.remove(&key);
             let order = |kind, epoch: u64| {
-                let place = entry.targets().iter().position(|target| *target == number).unwrap_or(1).max(1);
-                let state_name = stored.settings.state(if role == Role::Leader { 0 } else { place });
+                let place =
+                    entry.targets().iter().position(|target| *target == number).unwrap_or(1).max(1);
+                let state_name =
+                    stored.settings.state(if role == Role::Leader { 0 } else { place });
                 Order {
                     kind,
                     resource: state.name_of(stored.id).to_owned(),
                     partition,
                     epoch: Zxid(epoch),
-                    state: if kind == OrderKind::Acquire { state_name.to_owned() } else { String::new() },
-                    leader: entry.leader().filter(|leader| *leader != number).map(|leader| state.id_of(leader)),
+                    state: if kind == OrderKind::Acquire {
+                        state_name.to_owned()
+                    } else {
+                        String::new()
+                    },
+                    leader: entry
+                        .leader()
+                        .filter(|leader| *leader != number)
+                        .map(|leader| state.id_of(leader)),
                 }
             };
             match (before, role) {
                 (Some(before), _) if before == now => {}
                 // It has confirmed the release, but the table doesn't show that yet.
-                (Some(before), Role::Releasing) if before.role == Role::Released && before.epoch == now.epoch => {
+                (Some(before), Role::Releasing)
+                    if before.role == Role::Released && before.epoch == now.epoch =>
+                {
                     seen.insert(key, before);
                     continue;
                 }
-                (Some(before), Role::Releasing) if before.role == Role::Leader && before.epoch == now.epoch => {
+                (Some(before), Role::Releasing)
+                    if before.role == Role::Leader && before.epoch == now.epoch =>
+                {
                     orders.push(order(OrderKind::Release, now.epoch));
                 }
-                // It was never ordered to start, so there is nothing to stop, but the release must be confirmed.
+                // It was never ordered to start, so there is nothing to stop, but the release must
+                // be confirmed.
                 (None, Role::Releasing) => orders.push(order(OrderKind::Release, now.epoch)),
                 // It is ready: nothing changes for it.
-                (Some(LastOrder { role: Role::Joining, epoch }), Role::Follower) if epoch == now.epoch => {}
+                (Some(LastOrder { role: Role::Joining, epoch }), Role::Follower)
+                    if epoch == now.epoch => {}
                 (before, role) => {
                     // Another member may have had it in between.
-                    let led = before.filter(|before| matches!(before.role, Role::Leader | Role::Releasing));
+                    let led = before
+                        .filter(|before| matches!(before.role, Role::Leader | Role::Releasing));
                     orders.extend(led.map(|before| order(OrderKind::Lost, before.epoch)));
                     if role == Role::Releasing {
                         orders.push(order(OrderKind::Release, now.epoch));

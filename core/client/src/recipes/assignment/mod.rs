@@ -18,8 +18,8 @@
 //! # }
 //! ```
 //!
-//! Clients that send work to partitions use a [`Table`] (`table.rs`); members get [`Order`]s (`member.rs`). Not here:
-//! what a partition means to the application.
+//! Clients that send work to partitions use a [`Table`] (`table.rs`); members get [`Order`]s
+//! (`member.rs`). Not here: what a partition means to the application.
 
 mod member;
 mod pieces;
@@ -47,11 +47,13 @@ pub use table::{Owner, PartitionView, Table, TableState};
 /// Maximum number of offsets in one call.
 const OFFSETS_MAX: usize = 500;
 
-/// Number of offsets, and of weights, in one call of a longer list. Version 1.0.0 of the recipe has fuel for these too.
+/// Number of offsets, and of weights, in one call of a longer list. Version 1.0.0 of the recipe has
+/// fuel for these too.
 const OFFSETS_PIECE: usize = 250;
 const WEIGHTS_PIECE: usize = 2_048;
 
-/// The pause before `create` is tried again, while the resource or group that had the name is still being deleted.
+/// The pause before `create` is tried again, while the resource or group that had the name is still
+/// being deleted.
 const DELETION_PAUSE: Duration = Duration::from_millis(100);
 
 /// A group of members that share partitions.
@@ -162,8 +164,8 @@ impl Assignment {
 
     /// Creates a resource, and the group if it is the first.
     ///
-    /// Errors: `Conflict`: there is one already; `WouldBlock`: the deletion of an earlier one with this name has taken
-    /// longer than the client's timeout.
+    /// Errors: `Conflict`: there is one already; `WouldBlock`: the deletion of an earlier one with
+    /// this name has taken longer than the client's timeout.
     pub async fn create(&self, resource: &str, settings: &ResourceSettings) -> Result<()> {
         let args = settings.add_to(self.of(resource)?);
         let begun = tokio::time::Instant::now();
@@ -191,15 +193,18 @@ impl Assignment {
         self.call("configure", settings.add_to(self.args()?)).await
     }
 
-    /// Sets the weights of partitions in a dimension, from the first partition on. The strategy `weighted` balances the
-    /// dimension `load`.
+    /// Sets the weights of partitions in a dimension, from the first partition on. The strategy
+    /// `weighted` balances the dimension `load`.
     pub async fn weigh(&self, resource: &str, dimension: &str, weights: &[u32]) -> Result<()> {
         let args = self.of(resource)?.with("dimension", dimension);
         let firsts = (0..weights.len()).step_by(WEIGHTS_PIECE);
         let pieces = firsts.map(|first| first..weights.len().min(first + WEIGHTS_PIECE)).collect();
 
         let sent = pieces::send(pieces, |piece| {
-            self.call("weigh", args.clone().with("first", piece.start).with_json("weights", &&weights[piece]))
+            self.call(
+                "weigh",
+                args.clone().with("first", piece.start).with_json("weights", &&weights[piece]),
+            )
         });
         sent.await.map(drop)
     }
@@ -236,14 +241,16 @@ impl Assignment {
 
         let (Page { mut group, mut next }, _) = self.instance.query("group", self.args()?).await?;
         while let Some(after) = next {
-            let (page, _): (Page, _) = self.instance.query("group", self.args()?.with("after", after)).await?;
+            let (page, _): (Page, _) =
+                self.instance.query("group", self.args()?.with("after", after)).await?;
             group.resources.extend(page.group.resources);
             next = page.next;
         }
         Ok(group)
     }
 
-    /// Moves the partitions of a member to others, one after the other; it stays a member without any.
+    /// Moves the partitions of a member to others, one after the other; it stays a member without
+    /// any.
     pub async fn drain(&self, id: &str) -> Result<()> {
         self.call("drain", self.args()?.with("id", id)).await
     }
@@ -263,24 +270,29 @@ impl Assignment {
         self.call("freeze", self.args()?.with("resource", resource).with("undo", !frozen)).await
     }
 
-    /// Switches maintenance on or off. During maintenance only partitions without an owner are assigned.
+    /// Switches maintenance on or off. During maintenance only partitions without an owner are
+    /// assigned.
     pub async fn maintenance(&self, on: bool) -> Result<()> {
         self.call("maintenance", self.args()?.with("undo", !on)).await
     }
 
-    /// Proposes a piece of a plan, from any planner. Returns what was done with it: an object with `applied`,
-    /// `outdated`, and `refused` by rule.
+    /// Proposes a piece of a plan, from any planner. Returns what was done with it: an object with
+    /// `applied`, `outdated`, and `refused` by rule.
     pub async fn propose(&self, proposal: &Proposal) -> Result<Value> {
-        let call: RecipeCall = self.instance.client.call(&self.instance.name, "propose", proposal.encode());
+        let call: RecipeCall =
+            self.instance.client.call(&self.instance.name, "propose", proposal.encode());
         self.instance.read("propose", &call.await?.reply)
     }
 
-    /// Stores how far partitions were processed: partition, offset, and the epoch in which that was done.
+    /// Stores how far partitions were processed: partition, offset, and the epoch in which that was
+    /// done.
     ///
-    /// Up to 500 offsets are stored together, or none of them, if the recipe can do that in one call: it can if they are
-    /// on at most 16 pages of 256 partitions. Other lists are stored in pieces, in the order of the partitions.
+    /// Up to 500 offsets are stored together, or none of them, if the recipe can do that in one
+    /// call: it can if they are on at most 16 pages of 256 partitions. Other lists are stored in
+    /// pieces, in the order of the partitions.
     ///
-    /// Errors: `StaleFence`: a partition has another owner by now; `Conflict`: an offset is lower than the stored one.
+    /// Errors: `StaleFence`: a partition has another owner by now; `Conflict`: an offset is lower
+    /// than the stored one.
     pub async fn commit(&self, resource: &str, offsets: &[(u32, u64, u64)]) -> Result<()> {
         self.commit_with(self.of(resource)?, offsets).await
     }
@@ -295,21 +307,30 @@ impl Assignment {
         offsets.sort_by_key(|(partition, ..)| *partition);
         let pieces = match offsets.len() {
             count @ 1..=OFFSETS_MAX => std::iter::once(0..count).collect(),
-            _ => pieces::by_partition(offsets.iter().map(|(partition, ..)| *partition), OFFSETS_PIECE),
+            _ => pieces::by_partition(
+                offsets.iter().map(|(partition, ..)| *partition),
+                OFFSETS_PIECE,
+            ),
         };
 
-        let commit = |piece: Range<usize>| self.call("commit", args.clone().with_json("offsets", &&offsets[piece]));
+        let commit = |piece: Range<usize>| {
+            self.call("commit", args.clone().with_json("offsets", &&offsets[piece]))
+        };
         pieces::send(pieces, commit).await.map(drop)
     }
 
-    /// Stores the end offsets of partitions, from which the lag is computed. An end offset never goes back.
+    /// Stores the end offsets of partitions, from which the lag is computed. An end offset never
+    /// goes back.
     pub async fn ends(&self, resource: &str, ends: &[(u32, u64)]) -> Result<()> {
         let args = self.of(resource)?;
         let mut ends = ends.to_vec();
         ends.sort_by_key(|(partition, _)| *partition);
-        let pieces = pieces::by_partition(ends.iter().map(|(partition, _)| *partition), OFFSETS_PIECE);
+        let pieces =
+            pieces::by_partition(ends.iter().map(|(partition, _)| *partition), OFFSETS_PIECE);
 
-        let report = |piece: Range<usize>| self.call("ends", args.clone().with_json("offsets", &&ends[piece]));
+        let report = |piece: Range<usize>| {
+            self.call("ends", args.clone().with_json("offsets", &&ends[piece]))
+        };
         pieces::send(pieces, report).await.map(drop)
     }
 

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::super::{Args, Payload};
 
-/// Settings of a resource. Those that are `None` stay as they are, or as the recipe has them by default.
+/// Settings of a resource. Those that are `None` stay as they are, or as the recipe has them by
+/// default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct ResourceSettings {
@@ -21,7 +22,8 @@ pub struct ResourceSettings {
     /// `range`, `round-robin`, `sticky` or `weighted`; `sticky` by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub strategy: Option<String>,
-    /// Replicas of a partition are in different zones of this level: `region`, `zone`, `rack` or `none`.
+    /// Replicas of a partition are in different zones of this level: `region`, `zone`, `rack` or
+    /// `none`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub spread: Option<String>,
     /// Whether replicas rather share a zone than stay unassigned.
@@ -42,7 +44,8 @@ pub struct ResourceSettings {
     /// Resources that must not share members with this one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub apart: Option<Vec<String>>,
-    /// Names of the replicas' states with their counts; the first has one member, which is the partition's owner.
+    /// Names of the replicas' states with their counts; the first has one member, which is the
+    /// partition's owner.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub states: Option<Vec<(String, u8)>>,
     /// Data of the application.
@@ -186,6 +189,8 @@ impl ResourceSettings {
 
 impl GroupSettings {
     pub(super) fn add_to(&self, args: Args) -> Args {
-        args.with("handover-ms", self.handover_ms).with("moves-max", self.moves_max).with("lost-max", self.lost_max)
+        args.with("handover-ms", self.handover_ms)
+            .with("moves-max", self.moves_max)
+            .with("lost-max", self.lost_max)
     }
 }

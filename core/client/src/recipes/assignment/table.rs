@@ -1,8 +1,9 @@
 //! [`Table`]: who owns which partition, kept up to date from the group's events, so that it answers without a request.
 //!
-//! The table is read once; then each event carries the partitions that have changed. If events may have been missed, it
-//! is read again. It can be a moment late. So a client that receives work checks the epoch that came with it, and a
-//! sender that is refused calls [`Table::refresh`]. Not here: orders for members (`member.rs`).
+//! The table is read once; then each event carries the partitions that have changed. If events may
+//! have been missed, it is read again. It can be a moment late. So a client that receives work
+//! checks the epoch that came with it, and a sender that is refused calls [`Table::refresh`]. Not
+//! here: orders for members (`member.rs`).
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -10,7 +11,8 @@ use bytes::Bytes;
 use futures::StreamExt;
 use quorate_model::{Code, Zxid};
 use quorate_planner::layout::{
-    DELTA_MARK, Delta, Group, PAGE_PARTITIONS, Settings, Snapshot, Stored, entry_bytes, partition_of,
+    DELTA_MARK, Delta, Group, PAGE_PARTITIONS, Settings, Snapshot, Stored, entry_bytes,
+    partition_of,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -27,7 +29,8 @@ use crate::{
     types::error::{Error, Result},
 };
 
-/// The first pause before a table whose reading has failed is read again; it doubles up to [`AGAIN_MAX`].
+/// The first pause before a table whose reading has failed is read again; it doubles up to
+/// [`AGAIN_MAX`].
 const AGAIN_MIN: Duration = Duration::from_millis(100);
 const AGAIN_MAX: Duration = Duration::from_secs(5);
 
@@ -65,7 +68,8 @@ pub struct TableState {
     /// The last change that was read, by page and by member. Events that are not later are ignored.
     pages: BTreeMap<(u16, u32), Zxid>,
     joined: BTreeMap<u16, Zxid>,
-    /// The token of the latest process with each member number. It is never older than the partitions.
+    /// The token of the latest process with each member number. It is never older than the
+    /// partitions.
     tokens: BTreeMap<u16, Zxid>,
 }
 
@@ -74,8 +78,8 @@ pub struct TableState {
 pub struct Owner {
     /// The partition.
     pub partition: u32,
-    /// The epoch of the owner. Send it along: a receiver with another epoch has lost the partition, or has a newer
-    /// table.
+    /// The epoch of the owner. Send it along: a receiver with another epoch has lost the partition,
+    /// or has a newer table.
     #[serde(serialize_with = "payload::id_as_text")]
     pub epoch: Zxid,
     /// The member.
@@ -100,8 +104,8 @@ pub struct PartitionView {
 }
 
 impl PartitionView {
-    /// Whether a member has the partition, or is to have it. The leader of replicated data waits for all such members
-    /// that have begun to copy.
+    /// Whether a member has the partition, or is to have it. The leader of replicated data waits
+    /// for all such members that have begun to copy.
     pub fn names(&self, member: &str) -> bool {
         self.members.iter().chain(self.targets.iter().flatten()).any(|named| named == member)
     }
@@ -110,7 +114,12 @@ impl PartitionView {
 impl TableState {
     /// The resource of this name.
     pub fn resource(&self, name: &str) -> Option<&Stored> {
-        let id = self.snapshot.group.resources.iter().position(|known| known == name && !name.is_empty())?;
+        let id = self
+            .snapshot
+            .group
+            .resources
+            .iter()
+            .position(|known| known == name && !name.is_empty())?;
         self.snapshot.resources.iter().find(|stored| usize::from(stored.id) == id)
     }
 
@@ -126,10 +135,15 @@ impl TableState {
 
     /// One partition.
     pub fn partition(&self, resource: &str, partition: u32) -> Option<PartitionView> {
-        let stored = self.resource(resource).filter(|stored| partition < stored.settings.partitions)?;
+        let stored =
+            self.resource(resource).filter(|stored| partition < stored.settings.partitions)?;
         let entry = stored.entry(partition);
         let ids = |numbers: &[u16]| {
-            numbers.iter().filter(|number| **number != 0).map(|number| self.id_of(*number)).collect::<Vec<_>>()
+            numbers
+                .iter()
+                .filter(|number| **number != 0)
+                .map(|number| self.id_of(*number))
+                .collect::<Vec<_>>()
         };
         Some(PartitionView {
             partition,
@@ -142,7 +156,8 @@ impl TableState {
 
     /// The owner of a partition.
     pub fn owner_of(&self, resource: &str, partition: u32) -> Option<Owner> {
-        let stored = self.resource(resource).filter(|stored| partition < stored.settings.partitions)?;
+        let stored =
+            self.resource(resource).filter(|stored| partition < stored.settings.partitions)?;
         let entry = stored.entry(partition);
         let member = self.members.get(&entry.leader()?)?.clone();
         Some(Owner { partition, epoch: Zxid(entry.epoch), member })
@@ -158,12 +173,18 @@ impl TableState {
         if payload.first() == Some(&DELTA_MARK) {
             return Delta::decode(payload).is_ok_and(|delta| self.apply(zxid, &delta));
         }
-        let Ok(GroupEvent { event, number, token }) = serde_json::from_slice(payload) else { return false };
+        let Ok(GroupEvent { event, number, token }) = serde_json::from_slice(payload) else {
+            return false;
+        };
         let is_old = self.joined.get(&number).is_some_and(|joined| zxid <= *joined);
         match event.as_str() {
             _ if is_old => {}
-            // Version 1.0.0 of the recipe doesn't say whether this is a takeover. The member's znode does.
-            "joined" if token.is_none() && self.members.get(&number).is_some_and(|known| known.present) => {
+            // Version 1.0.0 of the recipe doesn't say whether this is a takeover. The member's
+            // znode does.
+            "joined"
+                if token.is_none()
+                    && self.members.get(&number).is_some_and(|known| known.present) =>
+            {
                 return false;
             }
             "joined" => match serde_json::from_slice::<Member>(payload) {
@@ -188,7 +209,9 @@ impl TableState {
     }
 
     fn apply(&mut self, zxid: Zxid, delta: &Delta) -> bool {
-        let Some(stored) = self.snapshot.resources.iter_mut().find(|stored| stored.id == delta.resource) else {
+        let Some(stored) =
+            self.snapshot.resources.iter_mut().find(|stored| stored.id == delta.resource)
+        else {
             return false;
         };
         let length = entry_bytes(delta.replicas);
@@ -200,7 +223,11 @@ impl TableState {
             if *partition >= stored.settings.partitions {
                 return false;
             }
-            if self.pages.get(&(delta.resource, partition / PAGE_PARTITIONS)).is_some_and(|read| zxid <= *read) {
+            if self
+                .pages
+                .get(&(delta.resource, partition / PAGE_PARTITIONS))
+                .is_some_and(|read| zxid <= *read)
+            {
                 continue;
             }
             if stored.entries.len() < start + length {
@@ -231,29 +258,33 @@ impl Table {
         let first = read(&assignment).await?;
         let (state, receiver) = watch::channel(first);
         let (refresh, requests) = mpsc::unbounded_channel();
-        let task = tokio::spawn(keep_updated(assignment.clone(), state, watch, requests)).abort_handle();
+        let task =
+            tokio::spawn(keep_updated(assignment.clone(), state, watch, requests)).abort_handle();
         Ok(Self { assignment, state: receiver, following: Arc::new(Following { refresh, task }) })
     }
 
-    /// Returns the table as it is now. Drop the result before you wait for something, because it blocks updates.
+    /// Returns the table as it is now. Drop the result before you wait for something, because it
+    /// blocks updates.
     pub fn now(&self) -> watch::Ref<'_, TableState> {
         self.state.borrow()
     }
 
-    /// The owner of a key's partition; `None` while it has none. Keys belong to the partitions that Kafka's producers
-    /// choose for them.
+    /// The owner of a key's partition; `None` while it has none. Keys belong to the partitions that
+    /// Kafka's producers choose for them.
     ///
     /// Errors: `NotFound`: there is no such resource.
     pub fn owner(&self, resource: &str, key: &[u8]) -> Result<Option<Owner>> {
         let state = self.now();
         let stored = state.resource(resource).ok_or_else(|| {
-            let detail = format!("the group `{}` has no resource `{resource}`", self.assignment.group);
+            let detail =
+                format!("the group `{}` has no resource `{resource}`", self.assignment.group);
             Error::never(Code::NotFound, resource, detail)
         })?;
         Ok(state.owner_of(resource, partition_of(key, stored.settings.partitions)))
     }
 
-    /// Waits until the table has changed since this clone last looked at it. Returns `false` if the client is closed.
+    /// Waits until the table has changed since this clone last looked at it. Returns `false` if the
+    /// client is closed.
     pub async fn changed(&mut self) -> bool {
         self.state.changed().await.is_ok()
     }
@@ -263,8 +294,8 @@ impl Table {
         self.state.borrow_and_update()
     }
 
-    /// Reads the table again, for instance after a receiver has refused an epoch. Afterwards it contains every change that
-    /// was committed before this call.
+    /// Reads the table again, for instance after a receiver has refused an epoch. Afterwards it
+    /// contains every change that was committed before this call.
     pub async fn refresh(&self) -> Result<()> {
         let (reply, result) = oneshot::channel();
         let is_running = self.following.refresh.send(reply).is_ok();
@@ -281,8 +312,8 @@ impl Table {
     }
 }
 
-/// Keeps the table up to date until its last clone is dropped. Only this task writes it, so a read never replaces newer
-/// changes: events that arrived meanwhile are applied afterwards.
+/// Keeps the table up to date until its last clone is dropped. Only this task writes it, so a read
+/// never replaces newer changes: events that arrived meanwhile are applied afterwards.
 async fn keep_updated(
     assignment: Assignment,
     state: watch::Sender<TableState>,
@@ -355,8 +386,9 @@ impl Assignment {
             for dimension in 0..quorate_planner::layout::DIMENSIONS_MAX {
                 let path = self.path(&format!("/r/{}/w{dimension}", names[usize::from(stored.id)]));
                 let bytes = data(self, &path).await?.map(|(data, _)| data).unwrap_or_default();
-                let weights =
-                    bytes.chunks_exact(4).map(|four| u32::from_le_bytes([four[0], four[1], four[2], four[3]]));
+                let weights = bytes
+                    .chunks_exact(4)
+                    .map(|four| u32::from_le_bytes([four[0], four[1], four[2], four[3]]));
                 stored.weights.push(weights.collect());
             }
         }
@@ -374,11 +406,13 @@ async fn data(assignment: &Assignment, path: &str) -> Result<Option<(Bytes, Zxid
 }
 
 fn damaged(path: &str) -> Error {
-    let detail = "the group's state does not read: it is damaged, or this client is older than the recipe";
+    let detail =
+        "the group's state does not read: it is damaged, or this client is older than the recipe";
     Error::never(Code::MarshallingError, path, detail)
 }
 
-/// Reads the whole group, in several steps. For each page and each member it stores the last change that it shows.
+/// Reads the whole group, in several steps. For each page and each member it stores the last change
+/// that it shows.
 async fn read(assignment: &Assignment) -> Result<TableState> {
     let path = assignment.path("");
     // The record of a group that is being deleted is empty.
@@ -388,7 +422,8 @@ async fn read(assignment: &Assignment) -> Result<TableState> {
     let mut state = TableState::default();
     state.snapshot.group = Group::decode(&bytes).map_err(|_| damaged(&path))?;
 
-    // Members come last. So if a partition shows the epoch of a successor, the members show the takeover.
+    // Members come last. So if a partition shows the epoch of a successor, the members show the
+    // takeover.
     read_resources(assignment, &mut state).await?;
     read_members(assignment, &mut state).await?;
     read_tokens(assignment, &mut state).await?;
@@ -403,12 +438,21 @@ async fn read_resources(assignment: &Assignment, state: &mut TableState) -> Resu
         let Some((bytes, _)) = data(assignment, &path).await? else { continue };
         let settings = Settings::decode(&bytes).map_err(|_| damaged(&path))?;
 
-        let mut entries = Vec::with_capacity(settings.partitions as usize * entry_bytes(settings.replicas));
-        let mut pages = assignment.instance.client.children(format!("{path}/p")).with_stat().with_data().stream();
+        let mut entries =
+            Vec::with_capacity(settings.partitions as usize * entry_bytes(settings.replicas));
+        let mut pages = assignment
+            .instance
+            .client
+            .children(format!("{path}/p"))
+            .with_stat()
+            .with_data()
+            .stream();
         while let Some(page) = pages.next().await {
             let page = page?;
             let number: u32 = page.name.parse().map_err(|_| damaged(&path))?;
-            state.pages.insert((id as u16, number), page.stat.map(|stat| stat.mzxid).unwrap_or_default());
+            state
+                .pages
+                .insert((id as u16, number), page.stat.map(|stat| stat.mzxid).unwrap_or_default());
             // Pages that no plan has changed don't exist.
             let start = (number * PAGE_PARTITIONS) as usize * entry_bytes(settings.replicas);
             entries.resize(start.max(entries.len()), 0);
@@ -427,7 +471,8 @@ async fn read_members(assignment: &Assignment, state: &mut TableState) -> Result
     let mut listed = assignment.instance.client.children(&path).with_stat().with_data().stream();
     while let Some(child) = listed.next().await {
         let child = child?;
-        let mut member: Member = serde_json::from_slice(&child.data.unwrap_or_default()).map_err(|_| damaged(&path))?;
+        let mut member: Member =
+            serde_json::from_slice(&child.data.unwrap_or_default()).map_err(|_| damaged(&path))?;
         let seat = quorate_planner::layout::Seat::read(&state.snapshot.roster, member.number);
         member.present = !seat.away;
         member.drained = seat.standing == Some(quorate_planner::Standing::Drained);
@@ -436,18 +481,24 @@ async fn read_members(assignment: &Assignment, state: &mut TableState) -> Result
         state.members.insert(member.number, member);
     }
 
-    state.snapshot.members = state.members.values().map(|member| (member.id.clone(), member.number)).collect();
+    state.snapshot.members =
+        state.members.values().map(|member| (member.id.clone(), member.number)).collect();
     Ok(())
 }
 
-/// Reads the tokens of the members that have a session. Each has a znode with its number, whose czxid is the token.
+/// Reads the tokens of the members that have a session. Each has a znode with its number, whose
+/// czxid is the token.
 async fn read_tokens(assignment: &Assignment, state: &mut TableState) -> Result<()> {
     let path = assignment.path("/m");
     let mut listed = assignment.instance.client.children(&path).with_stat().with_data().stream();
     while let Some(child) = listed.next().await {
         let child = child?;
-        let number = child.data.as_deref().and_then(<[u8]>::first_chunk).ok_or_else(|| damaged(&path))?;
-        state.tokens.insert(u16::from_le_bytes(*number), child.stat.map(|stat| stat.czxid).unwrap_or_default());
+        let number =
+            child.data.as_deref().and_then(<[u8]>::first_chunk).ok_or_else(|| damaged(&path))?;
+        state.tokens.insert(
+            u16::from_le_bytes(*number),
+            child.stat.map(|stat| stat.czxid).unwrap_or_default(),
+        );
     }
     Ok(())
 }

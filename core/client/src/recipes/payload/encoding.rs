@@ -1,5 +1,6 @@
-//! The one encoding in which recipes store JSON, as `plugins/guest/src/json.rs` writes it: no blanks, fields sorted by
-//! the bytes of their names, only those characters escaped that must be, numbers as they were written.
+//! The one encoding in which recipes store JSON, as `plugins/guest/src/json.rs` writes it: no
+//! blanks, fields sorted by the bytes of their names, only those characters escaped that must be,
+//! numbers as they were written.
 //!
 //! Not here: JSON values. Text is converted to text, so that no number passes through a float.
 
@@ -11,13 +12,14 @@ use serde::{
 };
 use serde_json::value::RawValue;
 
-/// Recipes accept 32 levels, and a payload is up to four levels below the arguments that it comes with.
+/// Recipes accept 32 levels, and a payload is up to four levels below the arguments that it comes
+/// with.
 const DEPTH_MAX: usize = 28;
 
 type Field<'a> = (String, &'a RawValue);
 
-/// Returns the encoding of a JSON text. `None` if it is not JSON, or if recipes refuse it because a field is given
-/// twice or it is nested too deep.
+/// Returns the encoding of a JSON text. `None` if it is not JSON, or if recipes refuse it because a
+/// field is given twice or it is nested too deep.
 pub(super) fn encoded(json: &str) -> Option<String> {
     let mut out = String::with_capacity(json.len());
     write(serde_json::from_str::<&RawValue>(json).ok()?.get(), 0, &mut out)?;
@@ -77,7 +79,9 @@ fn write(json: &str, depth: usize, out: &mut String) -> Option<()> {
         b'{' => write_object(fields(json)?, depth, out)?,
         b'[' => {
             out.push('[');
-            for (at, item) in serde_json::from_str::<Vec<&RawValue>>(json).ok()?.into_iter().enumerate() {
+            for (at, item) in
+                serde_json::from_str::<Vec<&RawValue>>(json).ok()?.into_iter().enumerate()
+            {
                 if at > 0 {
                     out.push(',');
                 }
@@ -119,7 +123,9 @@ fn write_string(text: &str, out: &mut String) {
             '\n' => out.push_str("\\n"),
             '\r' => out.push_str("\\r"),
             '\t' => out.push_str("\\t"),
-            '\0'..='\x1f' => write!(out, "\\u{:04x}", u32::from(c)).expect("text can always be written to"),
+            '\0'..='\x1f' => {
+                write!(out, "\\u{:04x}", u32::from(c)).expect("text can always be written to")
+            }
             c => out.push(c),
         }
     }

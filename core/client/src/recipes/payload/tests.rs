@@ -1,4 +1,5 @@
-//! Tests of payloads: what a value becomes when it is stored and read again, also by programs of the last release.
+//! Tests of payloads: what a value becomes when it is stored and read again, also by programs of
+//! the last release.
 //!
 //! Not here: values that pass through a server (`server/tests/cli/recipes_cli`).
 
@@ -6,7 +7,8 @@ use serde_json::json;
 
 use super::*;
 
-/// Returns how a program of the last release, which had no payloads, read a text that the command line had stored.
+/// Returns how a program of the last release, which had no payloads, read a text that the command
+/// line had stored.
 fn meaning_before(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|_| text.into())
 }
@@ -59,7 +61,8 @@ fn text_comes_back_byte_for_byte_and_means_what_it_meant() {
         let payload = Payload::text(text);
         assert_eq!(String::from_utf8_lossy(&payload.to_bytes()), text, "{payload:?}");
         assert_eq!(payload.to_value(), meaning_before(text), "{text} is {payload:?}");
-        let sent: Payload = serde_json::from_str(&serde_json::to_string(&payload).expect("JSON")).expect("JSON");
+        let sent: Payload =
+            serde_json::from_str(&serde_json::to_string(&payload).expect("JSON")).expect("JSON");
         assert_eq!(sent, payload);
         // A recipe encodes what it is given, and must not change it.
         assert_eq!(encoding::encoded(&payload.stored).as_deref(), Some(&*payload.stored), "{text}");
@@ -74,7 +77,11 @@ fn bytes_come_back() {
     for bytes in [&b"\xff\xfe\0"[..], b"caf\xe9", b"text", b"1.10", b""] {
         assert_eq!(*Payload::bytes(bytes).to_bytes(), *bytes);
     }
-    assert_eq!(Payload::bytes(b"\xff").to_value(), json!({"base64": "/w=="}), "as other clients have it");
+    assert_eq!(
+        Payload::bytes(b"\xff").to_value(),
+        json!({"base64": "/w=="}),
+        "as other clients have it"
+    );
 }
 
 #[test]
@@ -89,7 +96,8 @@ fn values_come_back_equal() {
 
 #[test]
 fn readers_that_know_nothing_of_it_find_the_fields_of_an_object() {
-    let seen = |text: &str| serde_json::from_str::<Value>(&Payload::text(text).stored).expect("JSON");
+    let seen =
+        |text: &str| serde_json::from_str::<Value>(&Payload::text(text).stored).expect("JSON");
     let mut object = seen(r#"{ "zone": "a", "port": 80 }"#);
     assert!(object.as_object_mut().expect("an object").remove("$text").is_some());
     assert_eq!(object, json!({"port": 80, "zone": "a"}));

@@ -1,8 +1,8 @@
 //! [`Flight`]: the time for which a taken item belongs to this session. It reports the loss, and extends the time.
 //!
-//! The cluster counts the visibility timeout from a moment a little before the item arrives here, so the first deadline
-//! is an estimate, which the recipe's notice corrects. Later ones count from when the extension was sent, and are
-//! certain. Not here: how an attempt ends (`job.rs`).
+//! The cluster counts the visibility timeout from a moment a little before the item arrives here,
+//! so the first deadline is an estimate, which the recipe's notice corrects. Later ones count from
+//! when the extension was sent, and are certain. Not here: how an attempt ends (`job.rs`).
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,8 +21,8 @@ use crate::{
     types::error::Result,
 };
 
-/// If the taker has named no visibility timeout, the queue is asked for its own after so many ms. Jobs that are done
-/// sooner cost no further request.
+/// If the taker has named no visibility timeout, the queue is asked for its own after so many ms.
+/// Jobs that are done sooner cost no further request.
 const ASK_AFTER_MS: u64 = 100;
 
 /// The pause before a request that has failed is repeated.
@@ -74,7 +74,8 @@ impl Flight {
         self.queue.instance.call(method, args.with("key", self.queue.key.as_str())).of(self.session)
     }
 
-    /// Checks the session and the clock, and returns why the item is lost, if it is. Once lost it stays lost.
+    /// Checks the session and the clock, and returns why the item is lost, if it is. Once lost it
+    /// stays lost.
     pub(super) fn check_loss(&self) -> Option<Loss> {
         // The state first: if another session has replaced this one, the id shows it by then.
         let is_over = matches!(self.client().state(), State::Lost | State::Closed);
@@ -129,8 +130,10 @@ impl Flight {
             token: Zxid,
         }
 
-        let payload = notice.payload.as_ref().filter(|_| notice.instance == self.queue.instance.name);
-        let timed_out = payload.and_then(|payload| serde_json::from_slice::<TimedOut>(payload).ok());
+        let payload =
+            notice.payload.as_ref().filter(|_| notice.instance == self.queue.instance.name);
+        let timed_out =
+            payload.and_then(|payload| serde_json::from_slice::<TimedOut>(payload).ok());
         timed_out.is_some_and(|attempt| attempt.id == self.id && attempt.token == self.token)
     }
 
@@ -168,7 +171,8 @@ impl Flight {
         let margin_ms = millis(visibility) * 2 / 3;
 
         loop {
-            // Without a deadline the first extension is due at once: the take may have had an older setting.
+            // Without a deadline the first extension is due at once: the take may have had an older
+            // setting.
             let deadline = *self.deadline.borrow();
             if deadline != UNKNOWN {
                 sleep(self.time_until(deadline.saturating_sub(margin_ms))).await;
@@ -184,7 +188,8 @@ impl Flight {
         }
     }
 
-    /// Returns the visibility timeout of the taker, or else that of the queue; `None` if the item is lost first.
+    /// Returns the visibility timeout of the taker, or else that of the queue; `None` if the item
+    /// is lost first.
     async fn visibility(&self) -> Option<Duration> {
         if self.queue.visibility.is_some() {
             return self.queue.visibility;
@@ -194,7 +199,9 @@ impl Flight {
         while self.check_loss().is_none() {
             match self.queue.stats().await {
                 Ok(stats) => return Some(Duration::from_millis(stats.settings.visibility_ms)),
-                Err(error) => tracing::debug!(%error, "the visibility timeout of a job is not known yet"),
+                Err(error) => {
+                    tracing::debug!(%error, "the visibility timeout of a job is not known yet")
+                }
             }
             sleep(AGAIN_AFTER).await;
         }

@@ -1,7 +1,7 @@
 //! [`Job`]: an item that this session works on, and the ways in which an attempt ends.
 //!
-//! Each job has a task that waits for its loss, and another one while it is kept alive. Not here: what these do
-//! (`flight.rs`).
+//! Each job has a task that waits for its loss, and another one while it is kept alive. Not here:
+//! what these do (`flight.rs`).
 
 use std::{
     collections::BTreeMap,
@@ -43,9 +43,11 @@ pub(super) struct TakenItem {
 pub enum Outcome {
     /// It is done, and the item is deleted.
     Done,
-    /// It has failed for this reason. The item is tried again after the queue's retry delay, or is a dead letter.
+    /// It has failed for this reason. The item is tried again after the queue's retry delay, or is
+    /// a dead letter.
     Failed(String),
-    /// It was cancelled, as for a shutdown. The item can be taken again at once, and the attempt doesn't count.
+    /// It was cancelled, as for a shutdown. The item can be taken again at once, and the attempt
+    /// doesn't count.
     Cancelled,
 }
 
@@ -59,7 +61,8 @@ enum OnDrop {
     Nothing,
 }
 
-/// An item in flight with this session. Dropping it returns it to the queue, as an attempt that failed.
+/// An item in flight with this session. Dropping it returns it to the queue, as an attempt that
+/// failed.
 #[must_use = "it is returned to the queue when it is dropped"]
 pub struct Job {
     flight: Arc<Flight>,
@@ -73,14 +76,27 @@ pub struct Job {
 }
 
 impl Job {
-    pub(super) fn new(queue: Arc<Queue>, session: SessionId, item: TakenItem, notices: Notices) -> Self {
+    pub(super) fn new(
+        queue: Arc<Queue>,
+        session: SessionId,
+        item: TakenItem,
+        notices: Notices,
+    ) -> Self {
         let flight = Arc::new(Flight::new(queue, session, item.id.clone(), item.token));
         let runtime = Handle::current();
         let watching = runtime.spawn(flight.clone().watch_for_loss(notices)).abort_handle();
 
         // It counts as an attempt only when the caller has it.
         let on_drop = OnDrop::GiveBack;
-        Self { flight, item, value: OnceLock::new(), on_drop, runtime, watching, keeping_alive: OnceLock::new() }
+        Self {
+            flight,
+            item,
+            value: OnceLock::new(),
+            on_drop,
+            runtime,
+            watching,
+            keeping_alive: OnceLock::new(),
+        }
     }
 
     pub(super) fn count_as_attempt(&mut self) {
@@ -118,7 +134,8 @@ impl Job {
     }
 
     /// Whether another client may have the item: the session is lost, or the visibility timeout or
-    /// [`Queue::time_limit`] is over. Its time began a little before it arrived here, so writes should carry the token.
+    /// [`Queue::time_limit`] is over. Its time began a little before it arrived here, so writes
+    /// should carry the token.
     pub fn is_lost(&self) -> bool {
         self.loss().is_some()
     }
@@ -128,13 +145,15 @@ impl Job {
         self.flight.check_loss()
     }
 
-    /// Waits until it is lost, and returns why. Returns `None` if the job is settled or dropped first.
+    /// Waits until it is lost, and returns why. Returns `None` if the job is settled or dropped
+    /// first.
     pub fn ended(&self) -> impl Future<Output = Option<Loss>> + Send + 'static + use<> {
         let mut lost = self.flight.lost.subscribe();
         async move { lost.wait_for(Option::is_some).await.ok().and_then(|loss| loss.clone()) }
     }
 
-    /// How long it is certainly in flight without any further contact to the cluster; zero once it is lost.
+    /// How long it is certainly in flight without any further contact to the cluster; zero once it
+    /// is lost.
     pub fn time_left(&self) -> Duration {
         self.flight.time_left()
     }
@@ -146,14 +165,16 @@ impl Job {
         self.flight.extend(self.flight.queue.visibility).await
     }
 
-    /// Extends it in the background from now on, until it is settled, dropped or lost. After [`Queue::time_limit`] it
-    /// is lost.
+    /// Extends it in the background from now on, until it is settled, dropped or lost. After
+    /// [`Queue::time_limit`] it is lost.
     pub fn keep_alive(&self) {
-        self.keeping_alive.get_or_init(|| self.runtime.spawn(self.flight.clone().keep_alive()).abort_handle());
+        self.keeping_alive
+            .get_or_init(|| self.runtime.spawn(self.flight.clone().keep_alive()).abort_handle());
     }
 
-    /// Runs `work` while the job is kept alive, and returns its result. `Ok` acknowledges the item, and `Err` is a failed
-    /// attempt. Dropping the future returns the item without counting the attempt.
+    /// Runs `work` while the job is kept alive, and returns its result. `Ok` acknowledges the item,
+    /// and `Err` is a failed attempt. Dropping the future returns the item without counting the
+    /// attempt.
     ///
     /// ```no_run
     /// # async fn send(_: &quorate_client::recipes::Value) -> std::io::Result<()> { Ok(()) }
@@ -169,7 +190,8 @@ impl Job {
     /// # }
     /// ```
     ///
-    /// Errors: `StaleFence` if the job is lost, which drops the future of `work`; those of [`Job::finish`].
+    /// Errors: `StaleFence` if the job is lost, which drops the future of `work`; those of
+    /// [`Job::finish`].
     pub async fn run<T, E: fmt::Display>(
         mut self,
         work: impl AsyncFnOnce(&Job) -> std::result::Result<T, E>,
@@ -198,8 +220,8 @@ impl Job {
         Ok(result)
     }
 
-    /// Ends the attempt according to how its work has ended. A job that is lost is a failed attempt in any case, because
-    /// its work may have stopped early for that reason.
+    /// Ends the attempt according to how its work has ended. A job that is lost is a failed attempt
+    /// in any case, because its work may have stopped early for that reason.
     ///
     /// Errors: `StaleFence` if it is lost; those of any call.
     pub async fn finish(mut self, outcome: Outcome) -> Result<()> {
@@ -232,8 +254,8 @@ impl Job {
         flight.call("ack", flight.args()).await.map(drop)
     }
 
-    /// Acknowledges any number of jobs with few calls, which together are not atomic. Returns the ids of those whose
-    /// time was over.
+    /// Acknowledges any number of jobs with few calls, which together are not atomic. Returns the
+    /// ids of those whose time was over.
     ///
     /// Errors: the first one of any call; the other calls are made all the same.
     pub async fn ack_all(jobs: impl IntoIterator<Item = Job>) -> Result<Vec<String>> {
@@ -242,7 +264,8 @@ impl Job {
         for job in jobs {
             let bytes = job.item.data.stored_len();
             let flight = job.into_flight();
-            let queue = (flight.session, flight.queue.instance.name.clone(), flight.queue.key.clone());
+            let queue =
+                (flight.session, flight.queue.instance.name.clone(), flight.queue.key.clone());
             by_queue.entry(queue).or_default().push((flight, bytes));
         }
 
@@ -252,8 +275,8 @@ impl Job {
         Ok(stale.concat())
     }
 
-    /// Returns it to the queue as an attempt that failed, for a reason, to be tried after the queue's retry delay.
-    /// Returns whether it is a dead letter now.
+    /// Returns it to the queue as an attempt that failed, for a reason, to be tried after the
+    /// queue's retry delay. Returns whether it is a dead letter now.
     ///
     /// Errors: `StaleFence`, as [`Job::ack`].
     pub async fn fail(self, reason: impl Into<Payload>) -> Result<bool> {
@@ -307,8 +330,12 @@ async fn ack_piece(flights: Vec<Arc<Flight>>) -> Result<Vec<String>> {
     let items: Vec<Args> = flights.iter().map(|flight| flight.args()).collect();
 
     match first.call("ack", Args::default().with_json("items", &items)).await {
-        Ok(called) => Ok(first.queue.instance.read::<Acked>("ack", &called.reply)?.stale.unwrap_or_default()),
-        Err(error) if error.code() == Code::StaleFence => Ok(flights.iter().map(|flight| flight.id.clone()).collect()),
+        Ok(called) => {
+            Ok(first.queue.instance.read::<Acked>("ack", &called.reply)?.stale.unwrap_or_default())
+        }
+        Err(error) if error.code() == Code::StaleFence => {
+            Ok(flights.iter().map(|flight| flight.id.clone()).collect())
+        }
         Err(error) => Err(error),
     }
 }
@@ -321,12 +348,15 @@ impl Drop for Job {
         let args = match &self.on_drop {
             OnDrop::Nothing => return,
             // Otherwise an item that makes its worker panic would be tried for ever.
-            OnDrop::GiveBack if std::thread::panicking() => self.flight.args().with("reason", "its worker panicked"),
+            OnDrop::GiveBack if std::thread::panicking() => {
+                self.flight.args().with("reason", "its worker panicked")
+            }
             OnDrop::GiveBack => self.flight.args().with("unused", true),
             OnDrop::Fail(reason) => self.flight.args().with("reason", reason.as_str()),
         };
 
-        // Sent right here, because the end of the session, which often follows, would count as an attempt.
+        // Sent right here, because the end of the session, which often follows, would count as an
+        // attempt.
         let mut call = self.flight.call("nack", args);
         let first_poll = call.poll_unpin(&mut Context::from_waker(Waker::noop()));
         self.runtime.spawn(async move {
@@ -343,6 +373,9 @@ impl Drop for Job {
 
 impl fmt::Debug for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Job").field("queue", &self.flight.queue.key).field("taken", &self.item).finish_non_exhaustive()
+        f.debug_struct("Job")
+            .field("queue", &self.flight.queue.key)
+            .field("taken", &self.item)
+            .finish_non_exhaustive()
     }
 }

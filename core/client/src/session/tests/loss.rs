@@ -42,7 +42,12 @@ fn a_new_session_is_opened_unless_the_old_one_may_have_had_ephemeral_znodes() {
     let persistent = Write::Create(Create { mode: CreateMode::Persistent, ..ephemeral() });
     let cases = [
         (Reopen::UnlessEphemerals, persistent.clone(), created(), State::Connecting),
-        (Reopen::UnlessEphemerals, Write::Create(ephemeral()), Some(Err(Code::NodeExists)), State::Connecting),
+        (
+            Reopen::UnlessEphemerals,
+            Write::Create(ephemeral()),
+            Some(Err(Code::NodeExists)),
+            State::Connecting,
+        ),
         (Reopen::UnlessEphemerals, Write::Create(ephemeral()), created(), State::Lost),
         (Reopen::UnlessEphemerals, in_multi, None, State::Lost),
         (Reopen::Always, Write::Create(ephemeral()), created(), State::Connecting),
@@ -55,7 +60,10 @@ fn a_new_session_is_opened_unless_the_old_one_may_have_had_ephemeral_znodes() {
         session.receive(1, goodbye(Code::SessionExpired));
 
         assert_eq!(session.state(), expected, "case {case}");
-        assert!(outputs(&mut session).contains(&"Lost".to_owned()), "case {case}: the loss is reported");
+        assert!(
+            outputs(&mut session).contains(&"Lost".to_owned()),
+            "case {case}: the loss is reported"
+        );
     }
 }
 
@@ -82,7 +90,10 @@ fn a_client_that_stays_lost_serves_its_watches_without_a_session() {
 
     assert_eq!(greet(&mut session, 2).kind, Some(v1::hello::Kind::Sessionless(true)));
     session.receive(2, welcome(0));
-    assert_eq!((session.state(), session.reader_state(), session.id()), (State::Lost, State::Connected, None));
+    assert_eq!(
+        (session.state(), session.reader_state(), session.id()),
+        (State::Lost, State::Connected, None)
+    );
 
     session.submit(read(false), ticket(1), u64::MAX);
     session.submit_for_watch(write("x").into(), ticket(2), u64::MAX);
@@ -91,7 +102,10 @@ fn a_client_that_stays_lost_serves_its_watches_without_a_session() {
     assert_eq!(frame.requests.len(), 1, "only the read of the watch is sent");
 
     session.receive(3, events(frame.watches[0].id, vec![changed(101, 0)]));
-    assert_eq!(outputs(&mut session), ["1 SessionExpired Never", "2 SessionExpired Never", "watch 1 (101,0)"]);
+    assert_eq!(
+        outputs(&mut session),
+        ["1 SessionExpired Never", "2 SessionExpired Never", "watch 1 (101,0)"]
+    );
 
     session.close(ticket(4), u64::MAX);
     assert_eq!(outputs(&mut session), ["4 ok", "Closed", "3 ClientClosed Safe", "watch 1 Ended"]);

@@ -1,10 +1,11 @@
-//! The session machine against a model of the cluster, driven by a seed: connections are cut, go silent or deliver
-//! late, writes are refused for now or for good, either side pauses, the history is trimmed.
+//! The session machine against a model of the cluster, driven by a seed: connections are cut, go
+//! silent or deliver late, writes are refused for now or for good, either side pauses, the history
+//! is trimmed.
 //!
-//! The model implements rules.md 11, 13 and 16 as simply as possible. The test checks which results the user got: nothing
-//! happened twice, nothing acknowledged is missing, nothing that was reported as safe to repeat has happened, the
-//! writes of a session are in the order of the calls, the client gives up before the cluster, and watches report each
-//! change once.
+//! The model implements rules.md 11, 13 and 16 as simply as possible. The test checks which results
+//! the user got: nothing happened twice, nothing acknowledged is missing, nothing that was reported
+//! as safe to repeat has happened, the writes of a session are in the order of the calls, the
+//! client gives up before the cluster, and watches report each change once.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -38,7 +39,14 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn apply(&mut self, session: u64, generation: u32, seq: u64, xid: u64, write: Write) -> v1::Reply {
+    fn apply(
+        &mut self,
+        session: u64,
+        generation: u32,
+        seq: u64,
+        xid: u64,
+        write: Write,
+    ) -> v1::Reply {
         self.zxid += 1;
         let zxid = self.zxid;
         let ignored = |code: Code| v1::Reply { xid, error: code.number(), ..Default::default() };
@@ -59,7 +67,9 @@ impl Cluster {
         }
         opened.last_seq = seq;
         let result = match write {
-            Write::Set { data: Some(data), .. } if data.starts_with(b"refused") => Err(Refused::from(Code::BadVersion)),
+            Write::Set { data: Some(data), .. } if data.starts_with(b"refused") => {
+                Err(Refused::from(Code::BadVersion))
+            }
             Write::Set { data: Some(data), .. } => {
                 self.applied.push((zxid, session, data));
                 Ok(Body::Write(Reply::Set { stat: Stat { mzxid: Zxid(zxid), ..Stat::default() } }))
@@ -132,7 +142,8 @@ impl World {
         let hosts = Hosts::new(vec!["a:1".into(), "b:1".into(), "c:1".into()], seed);
         let mut draws = Jitter::new(seed ^ 1);
         let entropy = Box::new(move |bytes: &mut [u8]| bytes.fill_with(|| draws.below(256) as u8));
-        let config = Config { timeout_ms: TIMEOUT as u32, reopen: Reopen::Always, ..super::config() };
+        let config =
+            Config { timeout_ms: TIMEOUT as u32, reopen: Reopen::Always, ..super::config() };
         let mut client = Session::new(config, hosts, entropy, 0);
         let request = WatchRequest {
             path: "/".into(),
@@ -262,7 +273,9 @@ impl World {
             if let Some(hello) = frame.hello {
                 answer = self.greet(index, hello);
             }
-            let Some((session, generation)) = self.wires[index].session.filter(|_| self.wires[index].greeted) else {
+            let Some((session, generation)) =
+                self.wires[index].session.filter(|_| self.wires[index].greeted)
+            else {
                 self.send(index, answer);
                 continue;
             };
@@ -272,19 +285,27 @@ impl World {
             }
             for request in frame.requests {
                 let xid = request.xid;
-                let reply = match decode_request(request).expect("the client sends what can be read") {
-                    (_, Op::Write { .. }) if self.fault(60) => {
-                        let codes = [Code::NoLeader, Code::Overloaded, Code::TooLarge, Code::DiskLow];
-                        v1::Reply { xid, error: codes[self.rng.below(4) as usize].number(), ..Default::default() }
-                    }
-                    (_, Op::Write { seq, write }) => self.cluster.apply(session, generation, seq, xid, write),
-                    (_, Op::Read { min_zxid, .. }) => {
-                        assert!(min_zxid.0 <= self.cluster.zxid, "from the future");
-                        let answer = Answer::Node { data: None, stat: Stat::default() };
-                        let result = Ok(Body::Read(answer));
-                        Replied { xid: Xid(xid), zxid: Zxid(self.cluster.zxid), result }.into()
-                    }
-                };
+                let reply =
+                    match decode_request(request).expect("the client sends what can be read") {
+                        (_, Op::Write { .. }) if self.fault(60) => {
+                            let codes =
+                                [Code::NoLeader, Code::Overloaded, Code::TooLarge, Code::DiskLow];
+                            v1::Reply {
+                                xid,
+                                error: codes[self.rng.below(4) as usize].number(),
+                                ..Default::default()
+                            }
+                        }
+                        (_, Op::Write { seq, write }) => {
+                            self.cluster.apply(session, generation, seq, xid, write)
+                        }
+                        (_, Op::Read { min_zxid, .. }) => {
+                            assert!(min_zxid.0 <= self.cluster.zxid, "from the future");
+                            let answer = Answer::Node { data: None, stat: Stat::default() };
+                            let result = Ok(Body::Read(answer));
+                            Replied { xid: Xid(xid), zxid: Zxid(self.cluster.zxid), result }.into()
+                        }
+                    };
                 answer.replies.push(reply);
             }
             for wire in frame.unwatch {
@@ -303,14 +324,17 @@ impl World {
             }
             if frame.ping != 0 && !self.wires[index].deaf {
                 answer.pong = frame.ping;
-                if let Some(opened) = self.cluster.sessions.get_mut(&session).filter(|opened| opened.open) {
+                if let Some(opened) =
+                    self.cluster.sessions.get_mut(&session).filter(|opened| opened.open)
+                {
                     opened.deadline = self.now + TIMEOUT;
                 }
             }
             self.send(index, answer);
         }
         let orders: Vec<u64> = self.wires[index].watches.keys().copied().collect();
-        let events: Vec<_> = orders.into_iter().flat_map(|order| self.new_events(index, order)).collect();
+        let events: Vec<_> =
+            orders.into_iter().flat_map(|order| self.new_events(index, order)).collect();
         self.send(index, v1::ServerFrame { events, ..Default::default() });
     }
 
@@ -325,7 +349,8 @@ impl World {
             path: "/w".into(),
             stat: Stat::default(),
         };
-        let messages = zxids.into_iter().map(|zxid| WatchMessage::Changed { event: event(zxid), value: None });
+        let messages =
+            zxids.into_iter().map(|zxid| WatchMessage::Changed { event: event(zxid), value: None });
         messages.map(|message| encode_event(order, message)).collect()
     }
 
@@ -386,7 +411,11 @@ impl World {
                 opened.open = false;
                 if self.client.id() == Some(SessionId(id)) {
                     let ours = self.client.deadline().expect("there is a session");
-                    assert!(ours <= opened.deadline, "ours {ours}, the cluster's {}", opened.deadline);
+                    assert!(
+                        ours <= opened.deadline,
+                        "ours {ours}, the cluster's {}",
+                        opened.deadline
+                    );
                 }
             }
         }
@@ -464,8 +493,12 @@ impl World {
     fn record_result(&mut self, id: u64, result: Result<Done, Error>) {
         if let Some(must) = self.reads.remove(&id) {
             match result {
-                Ok(done) => assert!(done.zxid.0 >= must, "read {id} went back: {} < {must}", done.zxid),
-                Err(error) => assert_ne!(error.retry(), Retry::Unknown, "a read changes nothing: {error}"),
+                Ok(done) => {
+                    assert!(done.zxid.0 >= must, "read {id} went back: {} < {must}", done.zxid)
+                }
+                Err(error) => {
+                    assert_ne!(error.retry(), Retry::Unknown, "a read changes nothing: {error}")
+                }
             }
             return;
         }
@@ -493,10 +526,15 @@ impl World {
             let took_place = zxids.get(data).map_or(&[][..], Vec::as_slice);
             match fate {
                 Fate::Done(zxid) => assert_eq!(took_place, [*zxid], "seed {seed}, write {id}"),
-                Fate::Safe | Fate::Never => assert!(took_place.is_empty(), "seed {seed}, write {id}: {fate:?}"),
+                Fate::Safe | Fate::Never => {
+                    assert!(took_place.is_empty(), "seed {seed}, write {id}: {fate:?}")
+                }
                 Fate::Unknown => assert!(took_place.len() <= 1, "seed {seed}, write {id}"),
                 Fate::Pending => {
-                    assert!(self.abandoned.contains(id), "seed {seed}, write {id} never got a result");
+                    assert!(
+                        self.abandoned.contains(id),
+                        "seed {seed}, write {id} never got a result"
+                    );
                     assert!(took_place.len() <= 1, "seed {seed}, write {id}");
                 }
             }
@@ -537,8 +575,16 @@ fn whatever_happens_users_are_told_the_truth() {
         while world.now < end {
             world.step();
         }
-        assert_eq!(world.client.state(), State::Connected, "seed {seed}: {}", world.client.trouble());
-        assert_eq!(world.client.calls.acked, world.client.calls.last_seq, "seed {seed}: numbers without an answer");
+        assert_eq!(
+            world.client.state(),
+            State::Connected,
+            "seed {seed}: {}",
+            world.client.trouble()
+        );
+        assert_eq!(
+            world.client.calls.acked, world.client.calls.last_seq,
+            "seed {seed}: numbers without an answer"
+        );
         world.check_results(seed);
         for (_, fate) in world.writes.values() {
             match fate {

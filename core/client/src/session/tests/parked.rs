@@ -20,7 +20,10 @@ fn parked(xid: u64, zxid: u64) -> v1::Reply {
 
 fn completion(seq: u64, zxid: u64) -> v1::ServerFrame {
     let completed = Completed { seq, zxid: Zxid(zxid), answer: Ok(Bytes::from_static(b"yours")) };
-    v1::ServerFrame { completions: vec![convert::encode_completion(completed)], ..Default::default() }
+    v1::ServerFrame {
+        completions: vec![convert::encode_completion(completed)],
+        ..Default::default()
+    }
 }
 
 fn write_of(request: &v1::Request) -> Write {
@@ -74,7 +77,9 @@ fn a_parked_call_waits_over_a_reconnect_and_an_early_answer_is_kept() {
 
 #[test]
 fn a_withdrawn_call_comes_to_what_the_cluster_says() {
-    for (answer, expected) in [(None, "1 Cancelled Safe"), (Some((Zxid(104), Ok(Bytes::new()))), "1 ok")] {
+    for (answer, expected) in
+        [(None, "1 Cancelled Safe"), (Some((Zxid(104), Ok(Bytes::new()))), "1 ok")]
+    {
         let mut session = up(0);
         session.submit_call(call(""), ticket(1), 50_000, 9);
         let xid = session.frame(10).expect("a frame").requests[0].xid;
@@ -82,13 +87,20 @@ fn a_withdrawn_call_comes_to_what_the_cluster_says() {
         session.withdraw(9);
         session.withdraw(9);
         let frame = session.frame(30).expect("a frame");
-        assert_eq!(frame.requests.iter().map(write_of).collect::<Vec<_>>(), [Write::Cancel { seq: 1 }], "asked once");
+        assert_eq!(
+            frame.requests.iter().map(write_of).collect::<Vec<_>>(),
+            [Write::Cancel { seq: 1 }],
+            "asked once"
+        );
         let cancelled = Reply::Cancelled { answer };
-        session.receive(40, replies(vec![reply(frame.requests[0].xid, 103, Ok(Body::Write(cancelled)))]));
+        session.receive(
+            40,
+            replies(vec![reply(frame.requests[0].xid, 103, Ok(Body::Write(cancelled)))]),
+        );
         assert_eq!(outputs(&mut session), [expected]);
     }
-    // A call that was not sent yet is cancelled at once; one in flight is cancelled as soon as it is known to be
-    // parked.
+    // A call that was not sent yet is cancelled at once; one in flight is cancelled as soon as it
+    // is known to be parked.
     let mut session = up(0);
     session.submit_call(call(""), ticket(1), 50_000, 9);
     session.withdraw(9);
@@ -101,8 +113,8 @@ fn a_withdrawn_call_comes_to_what_the_cluster_says() {
     assert_eq!(frame.requests.iter().map(write_of).collect::<Vec<_>>(), [Write::Cancel { seq: 1 }]);
 }
 
-/// The cluster's reply may take long. A grant that came before it would have no owner, and be held until the session
-/// ends.
+/// The cluster's reply may take long. A grant that came before it would have no owner, and be held
+/// until the session ends.
 #[test]
 fn a_call_that_was_withdrawn_before_it_was_put_off_waits_for_the_clusters_word() {
     let mut session = up(0);
@@ -115,7 +127,10 @@ fn a_call_that_was_withdrawn_before_it_was_put_off_waits_for_the_clusters_word()
     session.tick(21 + WITHDRAW_GRACE_MS);
     assert!(outputs(&mut session).is_empty(), "whether it was answered is not known yet");
     let cancelled = Reply::Cancelled { answer: Some((Zxid(102), Ok(Bytes::new()))) };
-    session.receive(6_000, replies(vec![reply(frame.requests[0].xid, 103, Ok(Body::Write(cancelled)))]));
+    session.receive(
+        6_000,
+        replies(vec![reply(frame.requests[0].xid, 103, Ok(Body::Write(cancelled)))]),
+    );
     assert_eq!(outputs(&mut session), ["1 ok"]);
 }
 
@@ -133,7 +148,10 @@ fn a_withdrawal_that_is_refused_for_now_is_sent_again() {
     session.tick(session.wake_at(40));
     let again = session.frame(200).expect("a frame");
     assert_eq!(again.requests.iter().map(write_of).collect::<Vec<_>>(), [Write::Cancel { seq: 1 }]);
-    session.receive(210, replies(vec![reply(xid, 103, Ok(Body::Write(Reply::Cancelled { answer: None })))]));
+    session.receive(
+        210,
+        replies(vec![reply(xid, 103, Ok(Body::Write(Reply::Cancelled { answer: None })))]),
+    );
     assert_eq!(outputs(&mut session), ["1 Cancelled Safe"]);
 }
 
@@ -148,7 +166,10 @@ fn a_call_past_its_deadline_is_withdrawn_and_told_what_came_of_it() {
     assert!(outputs(&mut session).is_empty(), "whether it was answered is not known yet");
     let frame = session.frame(1_000).expect("a frame");
     let cancelled = Reply::Cancelled { answer: None };
-    session.receive(1_010, replies(vec![reply(frame.requests[0].xid, 103, Ok(Body::Write(cancelled)))]));
+    session.receive(
+        1_010,
+        replies(vec![reply(frame.requests[0].xid, 103, Ok(Body::Write(cancelled)))]),
+    );
     assert_eq!(outputs(&mut session), ["1 OperationTimeout Safe"]);
     // Without a reply in time, it may have been answered.
     session.submit_call(call(""), ticket(2), 2_000, 10);
@@ -168,7 +189,10 @@ fn nobody_waits_for_a_call_whose_session_is_lost_and_a_dropped_one_is_withdrawn(
     session.submit_call(call(""), dropped.clone(), 50_000, 10);
     let frame = session.frame(10).expect("a frame");
     dropped.abandoned.set(true);
-    session.receive(20, replies(frame.requests.iter().map(|request| parked(request.xid, 101)).collect()));
+    session.receive(
+        20,
+        replies(frame.requests.iter().map(|request| parked(request.xid, 101)).collect()),
+    );
     let frame = session.frame(30).expect("a frame");
     assert_eq!(frame.requests.iter().map(write_of).collect::<Vec<_>>(), [Write::Cancel { seq: 2 }]);
     session.receive(40, goodbye(Code::SessionExpired));
@@ -179,7 +203,9 @@ fn nobody_waits_for_a_call_whose_session_is_lost_and_a_dropped_one_is_withdrawn(
 #[test]
 fn answers_and_notices_are_acknowledged_without_a_call_too() {
     let mut session = up(0);
-    let notice = |zxid, index| Notice { zxid: Zxid(zxid), index, instance: "i".into(), payload: None }.into();
+    let notice = |zxid, index| {
+        Notice { zxid: Zxid(zxid), index, instance: "i".into(), payload: None }.into()
+    };
     let notices = vec![notice(101, 0), notice(101, 1), notice(101, 0)];
     session.receive(20, v1::ServerFrame { notices, ..Default::default() });
     assert_eq!(outputs(&mut session), ["notice (101,0)", "notice (101,1)"]);

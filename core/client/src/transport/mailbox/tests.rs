@@ -24,7 +24,11 @@ async fn commands<C, R>(task: &TaskEnd<C, R>) -> Option<Vec<C>> {
 }
 
 fn waiters(task: &TaskEnd<Command, usize>) -> Vec<Waiter<'_, Command, usize>> {
-    block_on(commands(task)).expect("commands").into_iter().map(|(key, _)| task.waiter(key)).collect()
+    block_on(commands(task))
+        .expect("commands")
+        .into_iter()
+        .map(|(key, _)| task.waiter(key))
+        .collect()
 }
 
 fn call(handle: &HandleEnd<Command, usize>, number: usize) -> Option<CallerKey> {
@@ -36,7 +40,10 @@ fn result(handle: &HandleEnd<Command, usize>, key: &mut Option<CallerKey>) -> Po
 }
 
 fn assert_empty(handle: &HandleEnd<Command, usize>) {
-    assert_eq!((lock(&handle.0.state).slots.len(), handle.0.abandoned.load(Ordering::Relaxed)), (0, 0));
+    assert_eq!(
+        (lock(&handle.0.state).slots.len(), handle.0.abandoned.load(Ordering::Relaxed)),
+        (0, 0)
+    );
 }
 
 #[test]
@@ -51,7 +58,10 @@ fn callers_on_several_threads_get_their_own_results_while_others_leave() {
                     let left = call(handle, number);
                     let mut key = call(handle, number + 1);
                     handle.abandon(left.expect("a key"));
-                    assert_eq!(block_on(poll_fn(|context| handle.poll_result(&mut key, context))), Some(number + 1));
+                    assert_eq!(
+                        block_on(poll_fn(|context| handle.poll_result(&mut key, context))),
+                        Some(number + 1)
+                    );
                 }
             });
         }
@@ -59,7 +69,11 @@ fn callers_on_several_threads_get_their_own_results_while_others_leave() {
         while next != [EACH; 3] {
             let batch = block_on(commands(&task)).expect("commands");
             for (_, number) in &batch {
-                assert_eq!(number % EACH, next[number / EACH], "the commands of a thread keep their order");
+                assert_eq!(
+                    number % EACH,
+                    next[number / EACH],
+                    "the commands of a thread keep their order"
+                );
                 next[number / EACH] += 1;
             }
             task.deliver(batch.into_iter().map(|(key, number)| (task.waiter(key), number)));
@@ -146,6 +160,7 @@ fn the_memory_of_a_burst_is_freed() {
 #[tokio::test]
 async fn a_task_that_always_has_commands_yields_to_other_tasks() {
     let (handle, task) = ends::<(), ()>();
-    let taken = (0..1_000).take_while(|_| handle.send(()) && commands(&task).now_or_never().is_some());
+    let taken =
+        (0..1_000).take_while(|_| handle.send(()) && commands(&task).now_or_never().is_some());
     assert!((1..1_000).contains(&taken.count()));
 }

@@ -1,7 +1,9 @@
-//! A cluster of one in-process server, small enough to read: just what the client's transport tests need.
+//! A cluster of one in-process server, small enough to read: just what the client's transport tests
+//! need.
 //!
-//! It keeps sessions, numbers and recorded answers as rules.md 11 says, a flat map of znodes, and every change. It can
-//! cut connections at the worst moment. Not here: consensus, time, ACLs, quotas, limits.
+//! It keeps sessions, numbers and recorded answers as rules.md 11 says, a flat map of znodes, and
+//! every change. It can cut connections at the worst moment. Not here: consensus, time, ACLs,
+//! quotas, limits.
 
 #![allow(unreachable_pub, dead_code)] // a module of tests: no crate is above it, and each uses its part
 
@@ -14,12 +16,13 @@ use std::{
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
 use quorate_model::{
-    Answer, Call, CallAnswer, ChildEntry, Code, Event, EventKind, Notice, Query, Read, Reply, Stat, Step, StepReply,
-    WatchMode, Write, Xid, Zxid, path::is_under,
+    Answer, Call, CallAnswer, ChildEntry, Code, Event, EventKind, Notice, Query, Read, Reply, Stat,
+    Step, StepReply, WatchMode, Write, Xid, Zxid, path::is_under,
 };
 use quorate_proto::{
     convert::{
-        Body, Completed, Op, Order, Refused, Replied, WatchMessage, decode_request, encode_completion, encode_event,
+        Body, Completed, Op, Order, Refused, Replied, WatchMessage, decode_request,
+        encode_completion, encode_event,
     },
     frame, v1,
 };
@@ -119,7 +122,10 @@ impl World {
             if is_requested(&watcher.order, &event) {
                 watcher
                     .frames
-                    .send(Some(events_frame(watcher.order.id, vec![self.message_of(&watcher.order, &event)])))
+                    .send(Some(events_frame(
+                        watcher.order.id,
+                        vec![self.message_of(&watcher.order, &event)],
+                    )))
                     .ok();
             }
         }
@@ -142,7 +148,10 @@ impl World {
         self.parked.remove(&seq).expect("it waits");
         self.zxid += 1;
         let completed = Completed { seq, zxid: Zxid(self.zxid), answer };
-        self.send(&v1::ServerFrame { completions: vec![encode_completion(completed)], ..Default::default() });
+        self.send(&v1::ServerFrame {
+            completions: vec![encode_completion(completed)],
+            ..Default::default()
+        });
     }
 
     /// Sends a notice to all sessions.
@@ -157,7 +166,13 @@ impl World {
     pub fn emit(&mut self, path: &str, payload: &str) {
         self.zxid += 1;
         let stat = Stat::default();
-        let event = Event { zxid: Zxid(self.zxid), index: 0, kind: EventKind::Emitted, path: path.into(), stat };
+        let event = Event {
+            zxid: Zxid(self.zxid),
+            index: 0,
+            kind: EventKind::Emitted,
+            path: path.into(),
+            stat,
+        };
         let value = Some((Some(Bytes::copy_from_slice(payload.as_bytes())), stat));
         for watcher in self.watchers.iter().filter(|watcher| is_requested(&watcher.order, &event)) {
             let message = WatchMessage::Changed { event: event.clone(), value: value.clone() };
@@ -192,10 +207,15 @@ impl World {
                 Ok(Reply::Cancelled { answer: None })
             }
             Write::Acknowledge(_) => Ok(Reply::Acknowledged),
-            Write::Create(create) if self.nodes.contains_key(&create.path) => Err(Code::NodeExists.into()),
+            Write::Create(create) if self.nodes.contains_key(&create.path) => {
+                Err(Code::NodeExists.into())
+            }
             Write::Create(create) => {
-                let path =
-                    if create.sequential { format!("{}{:010}", create.path, self.nodes.len()) } else { create.path };
+                let path = if create.sequential {
+                    format!("{}{:010}", create.path, self.nodes.len())
+                } else {
+                    create.path
+                };
                 let (path, stat) = self.create(path, create.data, 0);
                 Ok(Reply::Created { path, stat })
             }
@@ -253,13 +273,17 @@ impl World {
                 Ok(Answer::Queried(answer.expect("a query is answered at once")))
             }
             Read::Get(path) => {
-                let (data, stat) = self.nodes.get(&path).cloned().ok_or(Refused::from(Code::NoNode))?;
+                let (data, stat) =
+                    self.nodes.get(&path).cloned().ok_or(Refused::from(Code::NoNode))?;
                 Ok(Answer::Node { data, stat })
             }
             Read::Exists(path) => Ok(Answer::Exists(self.nodes.get(&path).map(|&(_, stat)| stat))),
             Read::Children(list) => {
                 let root = format!("{}/", list.path);
-                let all = self.nodes.iter().filter_map(|(path, (_, stat))| Some((path.strip_prefix(&root)?, stat)));
+                let all = self
+                    .nodes
+                    .iter()
+                    .filter_map(|(path, (_, stat))| Some((path.strip_prefix(&root)?, stat)));
                 let after = list.after.unwrap_or_default();
                 let limit = if list.limit == 0 { usize::MAX } else { list.limit as usize };
                 let mut rest = all.filter(|&(name, _)| name > after.as_str()).peekable();
@@ -318,8 +342,14 @@ impl Fake {
         let mut answer = v1::ServerFrame { pong: frame.ping, ..Default::default() };
         if let Some(hello) = frame.hello {
             if let Some(code) = world.refuse {
-                let goodbye = v1::Goodbye { code: code.number(), message: "as told".into(), endpoints: Vec::new() };
-                frames.send(Some(v1::ServerFrame { goodbye: Some(goodbye), ..Default::default() })).ok();
+                let goodbye = v1::Goodbye {
+                    code: code.number(),
+                    message: "as told".into(),
+                    endpoints: Vec::new(),
+                };
+                frames
+                    .send(Some(v1::ServerFrame { goodbye: Some(goodbye), ..Default::default() }))
+                    .ok();
                 return false;
             }
             *session = match hello.kind {
@@ -333,7 +363,8 @@ impl Fake {
             let last_seq = world.sessions.entry(*session).or_default().last_seq;
             let zxid = world.zxid;
             let timeout_ms = 10_000;
-            let welcome = v1::Welcome { session: *session, last_seq, zxid, timeout_ms, ..Default::default() };
+            let welcome =
+                v1::Welcome { session: *session, last_seq, zxid, timeout_ms, ..Default::default() };
             answer.welcome = Some(welcome);
         }
         world.frames += usize::from(!frame.requests.is_empty());
@@ -342,14 +373,21 @@ impl Fake {
             let (xid, op) = decode_request(request).expect("the client sends what can be read");
             match op {
                 Op::Write { seq, write } => {
-                    let record = world.sessions.entry(*session).or_default().records.get(&seq).cloned();
+                    let record =
+                        world.sessions.entry(*session).or_default().records.get(&seq).cloned();
                     let mut reply = record.unwrap_or_else(|| {
                         let opened = world.sessions.entry(*session).or_default();
                         assert_eq!(opened.last_seq + 1, seq, "a gap");
                         opened.last_seq = seq;
                         let result = world.write(seq, write).map(Body::Write);
-                        let reply: v1::Reply = Replied { xid, zxid: Zxid(world.zxid), result }.into();
-                        world.sessions.entry(*session).or_default().records.insert(seq, reply.clone());
+                        let reply: v1::Reply =
+                            Replied { xid, zxid: Zxid(world.zxid), result }.into();
+                        world
+                            .sessions
+                            .entry(*session)
+                            .or_default()
+                            .records
+                            .insert(seq, reply.clone());
                         reply
                     });
                     if std::mem::take(&mut world.cut_before_answer) {
@@ -361,7 +399,9 @@ impl Fake {
                 }
                 Op::Read { read, .. } => {
                     let result = world.read(read).map(Body::Read);
-                    answer.replies.push(Replied { xid: Xid(xid.0), zxid: Zxid(world.zxid), result }.into());
+                    answer
+                        .replies
+                        .push(Replied { xid: Xid(xid.0), zxid: Zxid(world.zxid), result }.into());
                 }
             }
         }
@@ -371,15 +411,23 @@ impl Fake {
             if let Some((zxid, index)) = order.from {
                 let seen = (zxid, index.unwrap_or(u32::MAX));
                 let missed = world.changes.iter().filter(|event| (event.zxid, event.index) > seen);
-                let missed =
-                    missed.filter(|event| is_requested(&order, event)).map(|event| world.message_of(&order, event));
+                let missed = missed
+                    .filter(|event| is_requested(&order, event))
+                    .map(|event| world.message_of(&order, event));
                 frames.send(Some(events_frame(order.id, missed.collect()))).ok();
             }
-            frames.send(Some(events_frame(order.id, vec![WatchMessage::Established(Zxid(world.zxid))]))).ok();
+            frames
+                .send(Some(events_frame(
+                    order.id,
+                    vec![WatchMessage::Established(Zxid(world.zxid))],
+                )))
+                .ok();
             world.watchers.push(Watcher { frames: frames.clone(), order });
         }
         for id in frame.unwatch {
-            world.watchers.retain(|watcher| watcher.order.id != id || !watcher.frames.same_channel(frames));
+            world
+                .watchers
+                .retain(|watcher| watcher.order.id != id || !watcher.frames.same_channel(frames));
         }
         frames.send(Some(answer)).is_ok()
     }

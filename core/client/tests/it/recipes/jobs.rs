@@ -1,4 +1,5 @@
-//! Jobs and long lists against the fake cluster: what is sent for each end of an attempt, and when a job is lost.
+//! Jobs and long lists against the fake cluster: what is sent for each end of an attempt, and when
+//! a job is lost.
 
 use std::{convert::Infallible, future::pending};
 
@@ -14,7 +15,9 @@ fn queue(visibility_ms: u64) -> impl FnMut(&str, &Value) -> Option<CallAnswer> +
         let count = |field: &str| args[field].as_array().map_or(0, Vec::len);
         let item = |id: u64| json!({"id": id.to_string(), "token": 3, "data": "x", "priority": 0, "attempts": 1});
         answer(match method {
-            "take" => json!({"items": (0..args["max"].as_u64().expect("a number")).map(item).collect::<Vec<_>>()}),
+            "take" => {
+                json!({"items": (0..args["max"].as_u64().expect("a number")).map(item).collect::<Vec<_>>()})
+            }
             "put" => json!({"ids": vec!["id"; count("items")], "duplicates": 0}),
             "ack" => json!({"acked": count("items"), "stale": ["0"]}),
             "stats" => json!({
@@ -41,7 +44,10 @@ async fn called(calls: &Calls, method: &str, count: usize) {
 }
 
 fn list_lengths(calls: &Calls, method: &str) -> Vec<usize> {
-    arguments_of(calls, method).iter().map(|args| args["items"].as_array().expect("a list").len()).collect()
+    arguments_of(calls, method)
+        .iter()
+        .map(|args| args["items"].as_array().expect("a list").len())
+        .collect()
 }
 
 async fn never_ends(_: &Job) -> Result<(), Infallible> {
@@ -100,7 +106,10 @@ async fn the_work_of_a_lost_job_is_dropped() {
     let job = queue.take().await.expect("taken");
     fake.world().refuse = Some(Code::SessionExpired);
     fake.cut();
-    assert_eq!(soon(job.run(never_ends)).await.expect_err("no session").detail(), Loss::Session.to_string());
+    assert_eq!(
+        soon(job.run(never_ends)).await.expect_err("no session").detail(),
+        Loss::Session.to_string()
+    );
 }
 
 #[tokio::test]
@@ -143,13 +152,14 @@ async fn long_lists_are_split_by_count_and_by_size() {
 async fn a_list_that_was_put_in_part_is_not_safe_to_repeat() {
     let mut has_room = true;
     let mut accepting = queue(0);
-    let (_fake, client, _) =
-        start(
-            move |method, args| {
-                if std::mem::take(&mut has_room) { accepting(method, args) } else { refusal(Code::WouldBlock) }
-            },
-        )
-        .await;
+    let (_fake, client, _) = start(move |method, args| {
+        if std::mem::take(&mut has_room) {
+            accepting(method, args)
+        } else {
+            refusal(Code::WouldBlock)
+        }
+    })
+    .await;
 
     let error = client.queue("jobs").try_put_all(vec![Item::new(1); 30]).await.expect_err("full");
     assert_eq!((error.code(), error.retry()), (Code::WouldBlock, Retry::Unknown));
@@ -160,5 +170,8 @@ async fn a_list_that_was_put_in_part_is_not_safe_to_repeat() {
 async fn an_old_recipe_has_no_retry_delay() {
     let (_fake, client, _) = start(queue(500)).await;
     let stats = client.queue("jobs").all_stats().await.expect("readable");
-    assert_eq!((stats.basic.settings.visibility_ms, stats.retry_delay_ms, stats.dead_dropped), (500, None, None));
+    assert_eq!(
+        (stats.basic.settings.visibility_ms, stats.retry_delay_ms, stats.dead_dropped),
+        (500, None, None)
+    );
 }

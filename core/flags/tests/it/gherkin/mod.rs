@@ -1,7 +1,8 @@
-//! Reads the scenarios of Gherkin's `.feature` files: backgrounds, outlines with their examples, tags and tables.
+//! Reads the scenarios of Gherkin's `.feature` files: backgrounds, outlines with their examples,
+//! tags and tables.
 //!
-//! It knows only what flagd's suite uses. Rules, doc strings and languages other than English are absent; an unknown line
-//! panics, so that no scenario is skipped silently.
+//! It knows only what flagd's suite uses. Rules, doc strings and languages other than English are
+//! absent; an unknown line panics, so that no scenario is skipped silently.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,8 @@ pub(crate) struct Step {
     pub(crate) table: Vec<Vec<String>>,
 }
 
-/// A scenario as it is written, with the tables of its examples and their tags. A background is one without a name.
+/// A scenario as it is written, with the tables of its examples and their tags. A background is one
+/// without a name.
 #[derive(Default)]
 struct Outline {
     name: Option<String>,
@@ -34,10 +36,14 @@ pub(crate) fn scenarios(text: &str) -> Vec<Scenario> {
     let mut feature_tags = Vec::new();
     let mut tags = Vec::new();
     let mut outlines = Vec::<Outline>::new();
-    for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+    for line in
+        text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
+    {
         let (keyword, rest) = line.split_once([' ', ':']).unwrap_or((line, ""));
         match (keyword, outlines.last_mut()) {
-            (tag, _) if tag.starts_with('@') => tags.extend(line.split_whitespace().map(str::to_owned)),
+            (tag, _) if tag.starts_with('@') => {
+                tags.extend(line.split_whitespace().map(str::to_owned))
+            }
             ("Feature", _) => feature_tags = std::mem::take(&mut tags),
             ("Background", _) => outlines.push(Outline::default()),
             ("Scenario", _) => {
@@ -45,20 +51,29 @@ pub(crate) fn scenarios(text: &str) -> Vec<Scenario> {
                 let tags = feature_tags.iter().cloned().chain(std::mem::take(&mut tags)).collect();
                 outlines.push(Outline { name, tags, ..Outline::default() });
             }
-            ("Examples", Some(outline)) => outline.examples.push((std::mem::take(&mut tags), Vec::new())),
+            ("Examples", Some(outline)) => {
+                outline.examples.push((std::mem::take(&mut tags), Vec::new()))
+            }
             ("Given" | "When" | "Then" | "And" | "But", Some(outline)) => {
                 outline.steps.push(Step { text: rest.to_owned(), table: Vec::new() });
             }
             ("|", Some(outline)) => match outline.examples.last_mut() {
                 Some((_, rows)) => rows.push(cells(line)),
-                None => outline.steps.last_mut().expect("a table belongs to a step").table.push(cells(line)),
+                None => outline
+                    .steps
+                    .last_mut()
+                    .expect("a table belongs to a step")
+                    .table
+                    .push(cells(line)),
             },
             // Descriptions are the only other lines, and the suite has none.
             _ => panic!("{line:?} is no line of Gherkin that this reader knows"),
         }
     }
-    let (scenarios, backgrounds): (Vec<_>, Vec<_>) = outlines.into_iter().partition(|outline| outline.name.is_some());
-    let background: Vec<Step> = backgrounds.into_iter().flat_map(|background| background.steps).collect();
+    let (scenarios, backgrounds): (Vec<_>, Vec<_>) =
+        outlines.into_iter().partition(|outline| outline.name.is_some());
+    let background: Vec<Step> =
+        backgrounds.into_iter().flat_map(|background| background.steps).collect();
     scenarios.iter().flat_map(|outline| outline.scenarios(&background)).collect()
 }
 
@@ -71,13 +86,21 @@ impl Outline {
     fn scenarios(&self, background: &[Step]) -> Vec<Scenario> {
         let scenario = |tags: &[String], values: &BTreeMap<&String, &String>| {
             let fill = |text: &String| {
-                values.iter().fold(text.clone(), |text, (name, value)| text.replace(&format!("<{name}>"), value))
+                values.iter().fold(text.clone(), |text, (name, value)| {
+                    text.replace(&format!("<{name}>"), value)
+                })
             };
             let steps = background.iter().chain(&self.steps);
             Scenario {
-                name: format!("{} {:?}", self.name.as_deref().unwrap_or_default(), values.values().collect::<Vec<_>>()),
+                name: format!(
+                    "{} {:?}",
+                    self.name.as_deref().unwrap_or_default(),
+                    values.values().collect::<Vec<_>>()
+                ),
                 tags: self.tags.iter().chain(tags).cloned().collect(),
-                steps: steps.map(|step| Step { text: fill(&step.text), table: step.table.clone() }).collect(),
+                steps: steps
+                    .map(|step| Step { text: fill(&step.text), table: step.table.clone() })
+                    .collect(),
             }
         };
         if self.examples.is_empty() {

@@ -32,7 +32,8 @@ impl RecipeState {
         self.tickets.range(from).map(|(_, ticket)| ticket)
     }
 
-    /// The number of a session's calls that are deferred or not acknowledged, and the bytes of their answers.
+    /// The number of a session's calls that are deferred or not acknowledged, and the bytes of
+    /// their answers.
     pub(crate) fn held_by(&self, session: SessionId) -> (usize, usize) {
         self.tickets_of(session).fold((0, 0), |(calls, bytes), ticket| {
             let answer = match &ticket.state {
@@ -85,7 +86,10 @@ impl RecipeState {
 
     // ---- notices
 
-    pub(crate) fn notes_of(&self, session: SessionId) -> impl Iterator<Item = (Zxid, u32, &Arc<Note>)> {
+    pub(crate) fn notes_of(
+        &self,
+        session: SessionId,
+    ) -> impl Iterator<Item = (Zxid, u32, &Arc<Note>)> {
         let from = (session, Zxid(0), 0);
         let to = (session, Zxid(u64::MAX), u32::MAX);
         self.notes
@@ -97,11 +101,12 @@ impl RecipeState {
         record(b'n', key, note)
     }
 
-    /// Stores a notice. If the session has too many, all earlier ones are dropped and the new one loses its payload,
-    /// which means that notices were lost.
+    /// Stores a notice. If the session has too many, all earlier ones are dropped and the new one
+    /// loses its payload, which means that notices were lost.
     pub(crate) fn add_note(&mut self, session: SessionId, zxid: Zxid, note: Note) -> (u32, Note) {
         let count = self.notes_of(session).count();
-        let last = self.notes_of(session).last().filter(|(at, ..)| *at == zxid).map(|(_, index, _)| index);
+        let last =
+            self.notes_of(session).last().filter(|(at, ..)| *at == zxid).map(|(_, index, _)| index);
         let index = last.map_or(0, |last| last + 1);
         let note = if count >= limits::NOTICES_MAX {
             self.acknowledge_notes(session, (zxid, u32::MAX));

@@ -1,4 +1,5 @@
-//! Converts the [`RecipeState`] to and from the records of a snapshot, and checks its indexes against the records.
+//! Converts the [`RecipeState`] to and from the records of a snapshot, and checks its indexes
+//! against the records.
 
 use std::sync::Arc;
 
@@ -7,7 +8,8 @@ use quorate_model::{PluginId, SessionId, Zxid};
 
 use super::RecipeState;
 use super::records::{
-    Instance, InstanceFacts, Note, NoteKey, Pending, Plugin, Status, Ticket, TicketState, Timer, Upload, pending_record,
+    Instance, InstanceFacts, Note, NoteKey, Pending, Plugin, Status, Ticket, TicketState, Timer,
+    Upload, pending_record,
 };
 use crate::{
     recipes::migration::{Migration, MigrationFacts, Step},
@@ -48,7 +50,9 @@ impl RecipeState {
             for (number, item) in pending {
                 match item {
                     Pending::SetAside { .. } => book.set_aside(&name, item),
-                    Pending::Hook(_) | Pending::Call { .. } => book.insert_pending(&name, number, item),
+                    Pending::Hook(_) | Pending::Call { .. } => {
+                        book.insert_pending(&name, number, item)
+                    }
                 }
             }
             migrations.extend(migration.map(|migration| (name, migration)));
@@ -61,9 +65,12 @@ impl RecipeState {
             let Some((_, instance)) = book.instance(&name) else { continue };
             let mut migration = Migration::new(facts);
             for (number, step) in steps {
-                if number > migration.facts.steps || migration.steps.get_max().is_some_and(|(last, _)| *last >= number)
+                if number > migration.facts.steps
+                    || migration.steps.get_max().is_some_and(|(last, _)| *last >= number)
                 {
-                    return Err(format!("the migration of instance {name}: step {number} is out of order"));
+                    return Err(format!(
+                        "the migration of instance {name}: step {number} is out of order"
+                    ));
                 }
                 migration.push(number, step, instance);
             }
@@ -86,9 +93,17 @@ impl RecipeState {
         self.plugins.iter().for_each(|(id, plugin)| sum.add(Self::plugin_term(*id, plugin)));
         for (name, instance) in &self.instances {
             sum.add(Self::core_term(name, &instance.core));
-            instance.timers.iter().for_each(|(timer, what)| sum.add(Self::timer_term(name, timer, what)));
-            instance.pending_records().for_each(|(number, item)| sum.add(pending_record(name, number, item)));
-            instance.migration.iter().for_each(|migration| sum.add(Self::migration_term(name, migration)));
+            instance
+                .timers
+                .iter()
+                .for_each(|(timer, what)| sum.add(Self::timer_term(name, timer, what)));
+            instance
+                .pending_records()
+                .for_each(|(number, item)| sum.add(pending_record(name, number, item)));
+            instance
+                .migration
+                .iter()
+                .for_each(|migration| sum.add(Self::migration_term(name, migration)));
         }
         self.tickets.values().for_each(|ticket| sum.add(Self::ticket_term(ticket)));
         self.notes.iter().for_each(|(key, note)| sum.add(Self::note_term(key, note)));
@@ -118,17 +133,23 @@ impl RecipeState {
             if instance.parked != by_instance.remove(name).unwrap_or_default()
                 || instance.by_tag.len() != instance.parked.len()
             {
-                return Err(format!("instance {name}: its parked calls are not those of the tickets"));
+                return Err(format!(
+                    "instance {name}: its parked calls are not those of the tickets"
+                ));
             }
             if instance.runs() {
                 due.extend(
-                    instance.timers.iter().map(|(timer, what)| (what.at_ms, Arc::clone(name), Arc::clone(timer))),
+                    instance
+                        .timers
+                        .iter()
+                        .map(|(timer, what)| (what.at_ms, Arc::clone(name), Arc::clone(timer))),
                 );
                 if !instance.pending.is_empty() {
                     busy.insert(Arc::clone(name));
                 }
             }
-            let under_way = instance.migration.as_ref().filter(|migration| migration.is_under_way());
+            let under_way =
+                instance.migration.as_ref().filter(|migration| migration.is_under_way());
             if under_way.is_some() != instance.migrates() {
                 return Err(format!("instance {name}: its status is {:?}", instance.core.status));
             }
@@ -137,21 +158,34 @@ impl RecipeState {
                 busy.insert(Arc::clone(name));
                 self.check_migration(name, instance, migration)?;
             }
-            let queued = instance.pending.values().filter(|item| matches!(***item, Pending::Call { .. })).count();
+            let queued = instance
+                .pending
+                .values()
+                .filter(|item| matches!(***item, Pending::Call { .. }))
+                .count();
             if queued != instance.queued || instance.core.faults > FAULTS_MAX {
-                return Err(format!("instance {name}: {queued} calls wait, counted {}", instance.queued));
+                return Err(format!(
+                    "instance {name}: {queued} calls wait, counted {}",
+                    instance.queued
+                ));
             }
             if instance.set_aside.len() > SET_ASIDE_MAX {
-                return Err(format!("instance {name}: {} hooks are set aside", instance.set_aside.len()));
+                return Err(format!(
+                    "instance {name}: {} hooks are set aside",
+                    instance.set_aside.len()
+                ));
             }
-            if instance.runs() && instance.core.plugin.is_none_or(|plugin| !self.plugins.contains_key(&plugin)) {
+            if instance.runs()
+                && instance.core.plugin.is_none_or(|plugin| !self.plugins.contains_key(&plugin))
+            {
                 return Err(format!("instance {name} runs without a component"));
             }
         }
         if let Some((stray, _)) = by_instance.get_min() {
             return Err(format!("parked calls of {stray}, which is no instance"));
         }
-        let stored = (self.parked.clone(), self.deadlines.clone(), self.due.clone(), self.busy.clone());
+        let stored =
+            (self.parked.clone(), self.deadlines.clone(), self.due.clone(), self.busy.clone());
         if (parked, deadlines, due, busy) != stored || migrating != self.migrating {
             return Err("the indexes of recipes are not those of their records".into());
         }
@@ -159,7 +193,12 @@ impl RecipeState {
     }
 
     /// Checks the values derived from a migration's steps against the steps.
-    pub(super) fn check_migration(&self, name: &str, instance: &Instance, migration: &Migration) -> Result<(), String> {
+    pub(super) fn check_migration(
+        &self,
+        name: &str,
+        instance: &Instance,
+        migration: &Migration,
+    ) -> Result<(), String> {
         let wrong = |what: &str| Err(format!("the migration of instance {name}: {what}"));
         let facts = &migration.facts;
         if !self.plugins.contains_key(&facts.to) {

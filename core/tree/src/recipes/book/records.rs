@@ -39,7 +39,12 @@ pub(crate) struct Upload {
 
 impl Upload {
     /// Returns an upload without any bytes so far.
-    pub(crate) fn new(plugin: PluginId, author: [u8; 32], descriptor: &Descriptor, total: u64) -> Self {
+    pub(crate) fn new(
+        plugin: PluginId,
+        author: [u8; 32],
+        descriptor: &Descriptor,
+        total: u64,
+    ) -> Self {
         Self { plugin, author, descriptor: descriptor.clone(), total, bytes: Vec::new() }
     }
 }
@@ -49,11 +54,13 @@ impl Upload {
 pub enum Status {
     /// It accepts calls.
     Active,
-    /// It refuses calls, because its hooks failed too often or an operator suspended it. It keeps its component.
+    /// It refuses calls, because its hooks failed too often or an operator suspended it. It keeps
+    /// its component.
     Suspended,
     /// It has no component.
     Inactive,
-    /// Its state is being migrated to another component's layout. Calls wait, and the old component answers queries.
+    /// Its state is being migrated to another component's layout. Calls wait, and the old component
+    /// answers queries.
     Migrating,
 }
 
@@ -92,7 +99,8 @@ pub(crate) enum Pending {
     Hook(Export),
     /// A call that had to wait; void if its ticket is gone.
     Call { session: SessionId, seq: u64 },
-    /// A hook that has exceeded its largest budget with this code. It is in `Instance::set_aside`, never in the queue.
+    /// A hook that has exceeded its largest budget with this code. It is in `Instance::set_aside`,
+    /// never in the queue.
     SetAside { hook: Export, code: Code },
 }
 
@@ -108,7 +116,8 @@ pub(crate) struct Instance {
     pub(crate) pending: OrdMap<u64, Arc<Pending>>,
     /// Number of calls in `pending`.
     pub(crate) queued: usize,
-    /// Hooks that wait for an operator, the oldest first. The position of each is the number of its record.
+    /// Hooks that wait for an operator, the oldest first. The position of each is the number of its
+    /// record.
     pub(crate) set_aside: Vec<Arc<Pending>>,
     /// The migration that is under way, or the last one if it failed.
     pub(crate) migration: Option<Arc<Migration>>,
@@ -161,10 +170,11 @@ impl Instance {
         self.migrates() || self.runs() && !self.pending.is_empty()
     }
 
-    /// Whether the old component has hooks to run before the migration continues. If one of them fails, the rest is
-    /// left to the new component.
+    /// Whether the old component has hooks to run before the migration continues. If one of them
+    /// fails, the rest is left to the new component.
     pub(crate) fn has_hooks_for_old_component(&self) -> bool {
-        let was_active = self.migration.as_ref().is_some_and(|migration| migration.facts.was == Status::Active);
+        let was_active =
+            self.migration.as_ref().is_some_and(|migration| migration.facts.was == Status::Active);
         was_active && self.core.faults == 0 && self.pending.len() > self.queued
     }
 }

@@ -47,7 +47,8 @@ pub(crate) const LIST_MAX: u32 = 1_000;
 /// Greatest multiple of the limits for reads and changes that a hook gets with a larger budget.
 pub(crate) const CHANGES_FACTOR_MAX: u32 = 16;
 
-/// Timers of an instance beyond its limit, so that calls which have used all timers can't make a hook fail.
+/// Timers of an instance beyond its limit, so that calls which have used all timers can't make a
+/// hook fail.
 pub(crate) const TIMERS_RESERVED: usize = 10_000;
 
 /// Which timers of a run may use [`TIMERS_RESERVED`].
@@ -75,8 +76,8 @@ impl Lifetime {
     }
 }
 
-/// Effects of earlier runs that are not applied yet. Each step of a migration takes those of the steps before it into
-/// account.
+/// Effects of earlier runs that are not applied yet. Each step of a migration takes those of the
+/// steps before it into account.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Earlier {
     /// Parked calls that they answered.

@@ -38,7 +38,8 @@ impl Scope {
             return Err(TreeError::ReadOnly);
         }
         let full = self.resolve(relative)?;
-        if relative.is_empty() || RESERVED.contains(&relative.split('/').next().unwrap_or_default()) {
+        if relative.is_empty() || RESERVED.contains(&relative.split('/').next().unwrap_or_default())
+        {
             return Err(TreeError::OutOfScope);
         }
         Ok(full)
@@ -55,7 +56,9 @@ impl Scope {
             Ok(full) => full,
             Err(error) => return Ok(Err(error)),
         };
-        let Some(node) = self.tree.get(&full).map(|znode| Self::node(znode)) else { return Ok(Err(TreeError::NoNode)) };
+        let Some(node) = self.tree.get(&full).map(|znode| Self::node(znode)) else {
+            return Ok(Err(TreeError::NoNode));
+        };
         self.charge_read(NODE_BYTES + node.data.len())?;
         Ok(Ok(node))
     }
@@ -71,18 +74,28 @@ impl Scope {
     pub fn create(&mut self, relative: &str, data: Bytes, life: Lifetime) -> Answered<Stat> {
         self.charge_call()?;
         self.charge_written(data.len())?;
-        Ok(self.resolve_own(relative).and_then(|full| self.make(full, false, data, life).map(|(_, stat)| stat)))
+        Ok(self
+            .resolve_own(relative)
+            .and_then(|full| self.make(full, false, data, life).map(|(_, stat)| stat)))
     }
 
-    /// Creates a znode whose name is the prefix and its parent's counter with ten digits, and returns that name.
-    pub fn create_sequential(&mut self, prefix: &str, data: Bytes, life: Lifetime) -> Answered<String> {
+    /// Creates a znode whose name is the prefix and its parent's counter with ten digits, and
+    /// returns that name.
+    pub fn create_sequential(
+        &mut self,
+        prefix: &str,
+        data: Bytes,
+        life: Lifetime,
+    ) -> Answered<String> {
         self.charge_call()?;
         self.charge_written(data.len())?;
         if self.mode != Mode::Write {
             return Ok(Err(TreeError::ReadOnly));
         }
         // The prefix alone need not be a valid path: it may end in a slash.
-        if prefix.starts_with('@') || RESERVED.contains(&prefix.split('/').next().unwrap_or_default()) {
+        if prefix.starts_with('@')
+            || RESERVED.contains(&prefix.split('/').next().unwrap_or_default())
+        {
             return Ok(Err(TreeError::OutOfScope));
         }
         let full = format!("{}/{prefix}", self.instance.core.root);
@@ -97,13 +110,18 @@ impl Scope {
         life: Lifetime,
     ) -> Result<(Arc<str>, Stat), TreeError> {
         let kind = match life {
-            Lifetime::Ephemeral(session) if self.sessions.get(session).is_none() => return Err(TreeError::NoSession),
-            Lifetime::Ttl(ms) if !(1..=limits::TTL_MAX_MS).contains(&ms) => return Err(TreeError::TooLarge),
+            Lifetime::Ephemeral(session) if self.sessions.get(session).is_none() => {
+                return Err(TreeError::NoSession);
+            }
+            Lifetime::Ttl(ms) if !(1..=limits::TTL_MAX_MS).contains(&ms) => {
+                return Err(TreeError::TooLarge);
+            }
             life => life.kind(self.moment.tick_ms),
         };
         self.one_write(data.len())?;
         let root = Arc::clone(&self.instance.core.root);
-        let created = self.edit(|edit| edit.create_for_recipe(&full, sequential, &data, kind, &root))?;
+        let created =
+            self.edit(|edit| edit.create_for_recipe(&full, sequential, &data, kind, &root))?;
         self.effects.push(Effect::Create { path: Arc::clone(&created.0), data, life });
         Ok(created)
     }
@@ -125,7 +143,11 @@ impl Scope {
 
     /// As [`Scope::resolve_own`], but the root has data that the recipe may set.
     pub(super) fn resolve_set(&self, relative: &str) -> Result<String, TreeError> {
-        if relative.is_empty() && self.mode == Mode::Write { self.resolve("") } else { self.resolve_own(relative) }
+        if relative.is_empty() && self.mode == Mode::Write {
+            self.resolve("")
+        } else {
+            self.resolve_own(relative)
+        }
     }
 
     /// Removes a childless znode; with a `version`, only if the znode still has it.
@@ -142,8 +164,8 @@ impl Scope {
         }))
     }
 
-    /// Removes a znode and everything below it, and returns how many znodes were removed. If that is more than the run
-    /// may still write, it returns `TooLarge` and removes nothing.
+    /// Removes a znode and everything below it, and returns how many znodes were removed. If that
+    /// is more than the run may still write, it returns `TooLarge` and removes nothing.
     pub fn delete_tree(&mut self, relative: &str) -> Answered<u32> {
         self.charge_call()?;
         let full = match self.resolve_own(relative) {
@@ -170,13 +192,25 @@ impl Scope {
     }
 
     /// Returns names of children after `after`, ordered by bytes, at most `limit`.
-    pub fn children(&mut self, relative: &str, after: Option<&str>, limit: u32) -> Answered<Vec<String>> {
+    pub fn children(
+        &mut self,
+        relative: &str,
+        after: Option<&str>,
+        limit: u32,
+    ) -> Answered<Vec<String>> {
         self.charge_call()?;
-        self.page(relative, after, limit, |path, _| (path::name_of(path).to_owned(), path::name_of(path).len()))
+        self.page(relative, after, limit, |path, _| {
+            (path::name_of(path).to_owned(), path::name_of(path).len())
+        })
     }
 
     /// As [`Scope::children`], with data and stat of each child.
-    pub fn scan(&mut self, relative: &str, after: Option<&str>, limit: u32) -> Answered<Vec<Child>> {
+    pub fn scan(
+        &mut self,
+        relative: &str,
+        after: Option<&str>,
+        limit: u32,
+    ) -> Answered<Vec<Child>> {
         self.charge_call()?;
         self.page(relative, after, limit, |path, tree| {
             let node = tree.get(path).map(|znode| Self::node(znode));
@@ -207,7 +241,10 @@ impl Scope {
         let mut found = Vec::new();
         let mut bytes = 0;
         if let Some(children) = self.tree.children(&full) {
-            for path in children.range::<_, str>((start, Bound::Unbounded)).take(limit.min(LIST_MAX) as usize) {
+            for path in children
+                .range::<_, str>((start, Bound::Unbounded))
+                .take(limit.min(LIST_MAX) as usize)
+            {
                 let (found_item, size) = item(path, &self.tree);
                 bytes += size;
                 if bytes > self.budget.read {
@@ -228,7 +265,10 @@ impl Scope {
         Ok(())
     }
 
-    pub(super) fn edit<T>(&mut self, change: impl FnOnce(&mut Edit<'_>) -> Result<T, Code>) -> Result<T, TreeError> {
+    pub(super) fn edit<T>(
+        &mut self,
+        change: impl FnOnce(&mut Edit<'_>) -> Result<T, Code>,
+    ) -> Result<T, TreeError> {
         let RunContext { zxid, wall_ms, tick_ms, .. } = self.moment;
         let context = Context::of_server(zxid, wall_ms, tick_ms);
         let mut edit = Edit::resume(
@@ -243,8 +283,8 @@ impl Scope {
     }
 }
 
-/// Converts an expected version from the WIT to [`Edit`], where -1 means any version. No znode of a recipe has that
-/// version.
+/// Converts an expected version from the WIT to [`Edit`], where -1 means any version. No znode of a
+/// recipe has that version.
 fn expected(version: Option<u32>) -> Result<i32, TreeError> {
     match version.map(|version| version as i32) {
         None => Ok(-1),

@@ -51,7 +51,10 @@ impl State {
         let instance = Arc::clone(instance);
         let id = instance.core.plugin.expect("an instance that runs has a component");
         turn.called |= matches!(export, Export::Call { .. });
-        let is_hook = matches!(export, Export::SessionClosed { .. } | Export::CallLost(_) | Export::Timer { .. });
+        let is_hook = matches!(
+            export,
+            Export::SessionClosed { .. } | Export::CallLost(_) | Export::Timer { .. }
+        );
         let budget_factor = if is_hook { self.hook_budget(&instance.core) } else { 1 };
 
         let moment = turn.next_moment(&self.meta, caller);
@@ -115,7 +118,13 @@ impl State {
     }
 
     /// Checks the result of an export against its limits.
-    pub(super) fn check_result(&self, name: &str, plugin: &Plugin, export: &Export, done: Done) -> Result<Done, Stop> {
+    pub(super) fn check_result(
+        &self,
+        name: &str,
+        plugin: &Plugin,
+        export: &Export,
+        done: Done,
+    ) -> Result<Done, Stop> {
         match &done {
             Done::Reply(reply) if reply.len() > limits::CALL_REPLY_MAX_BYTES => Err(Stop::Limit),
             Done::More(cursor) if cursor.len() > CURSOR_MAX_BYTES => Err(Stop::Limit),
@@ -126,7 +135,8 @@ impl State {
                     }
                     _ => false,
                 };
-                let parked = self.book.instance(name).map_or(0, |(_, instance)| instance.parked.len());
+                let parked =
+                    self.book.instance(name).map_or(0, |(_, instance)| instance.parked.len());
                 let is_within_limits = park.tag.len() <= limits::RECIPE_NAME_MAX_BYTES
                     && park.note.len() <= NOTE_MAX_BYTES
                     && parked < limits::PARKED_MAX;
@@ -154,7 +164,9 @@ impl State {
             // The tree has these changes already.
             Effect::Create { .. } | Effect::Set { .. } | Effect::Delete { .. } => {}
             Effect::Complete { call, answer } => {
-                if let Some(key) = self.book.parked(call).map(|(ticket, _)| (ticket.session, ticket.seq)) {
+                if let Some(key) =
+                    self.book.parked(call).map(|(ticket, _)| (ticket.session, ticket.seq))
+                {
                     self.complete(key, answer, applied);
                 }
             }
@@ -163,7 +175,8 @@ impl State {
             }
             Effect::CancelTimer { name: timer } => drop(self.book.cancel_timer(name, &timer)),
             Effect::Emit { topic, payload } => {
-                let root = self.book.instance(name).map(|(_, instance)| Arc::clone(&instance.core.root));
+                let root =
+                    self.book.instance(name).map(|(_, instance)| Arc::clone(&instance.core.root));
                 if let Some(root) = root {
                     self.edit_as_server(turn, |edit| edit.emit(&root, &topic, payload));
                 }
@@ -172,18 +185,33 @@ impl State {
                 let zxid = self.meta.last_zxid;
                 let note = Note { instance: Arc::clone(name), payload: Some(payload) };
                 let (index, note) = self.book.add_note(session, zxid, note);
-                let notice = Notice { zxid, index, instance: note.instance.to_string(), payload: note.payload };
+                let notice = Notice {
+                    zxid,
+                    index,
+                    instance: note.instance.to_string(),
+                    payload: note.payload,
+                };
                 applied.notices.push((session, notice));
             }
         }
     }
 
     /// Answers a deferred call.
-    pub(super) fn complete(&mut self, (session, seq): (SessionId, u64), answer: CallAnswer, applied: &mut Applied) {
+    pub(super) fn complete(
+        &mut self,
+        (session, seq): (SessionId, u64),
+        answer: CallAnswer,
+        applied: &mut Applied,
+    ) {
         let Some(ticket) = self.book.remove_ticket((session, seq)) else { return };
         let zxid = self.meta.last_zxid;
         applied.completions.push((session, seq, zxid, answer.clone()));
         let state = TicketState::Answered { zxid, answer };
-        self.book.put_ticket(Ticket { session, seq, instance: Arc::clone(&ticket.instance), state });
+        self.book.put_ticket(Ticket {
+            session,
+            seq,
+            instance: Arc::clone(&ticket.instance),
+            state,
+        });
     }
 }

@@ -1,4 +1,5 @@
-//! Hooks of an instance (ended sessions, timers, lost calls): runs them in order, and handles their failures.
+//! Hooks of an instance (ended sessions, timers, lost calls): runs them in order, and handles their
+//! failures.
 
 use std::sync::Arc;
 
@@ -16,7 +17,10 @@ use crate::{
     types::{
         applied::Applied,
         effects::Child,
-        recipe::{CloseReason, Done, ENTRY_RUNS, Export, FAULTS_MAX, LostCall, LostReason, Park, RECIPES_ROOT},
+        recipe::{
+            CloseReason, Done, ENTRY_RUNS, Export, FAULTS_MAX, LostCall, LostReason, Park,
+            RECIPES_ROOT,
+        },
     },
 };
 
@@ -30,18 +34,25 @@ impl State {
         }
     }
 
-    /// Removes the tickets and notices of sessions that end now, and queues the hooks that report it. The caller
-    /// removes their znodes. Returns the instances that got hooks, in order.
-    pub(crate) fn remove_session_calls(&mut self, sessions: &[SessionId], why: CloseReason) -> Vec<Arc<str>> {
+    /// Removes the tickets and notices of sessions that end now, and queues the hooks that report
+    /// it. The caller removes their znodes. Returns the instances that got hooks, in order.
+    pub(crate) fn remove_session_calls(
+        &mut self,
+        sessions: &[SessionId],
+        why: CloseReason,
+    ) -> Vec<Arc<str>> {
         if self.book.is_empty() {
             return Vec::new();
         }
         let mut notified = Vec::new();
         for &session in sessions {
             self.book.restart_migrations_of_session(session);
-            let mut touched: std::collections::BTreeMap<Arc<str>, (Vec<Child>, Vec<LostCall>)> = Default::default();
+            let mut touched: std::collections::BTreeMap<Arc<str>, (Vec<Child>, Vec<LostCall>)> =
+                Default::default();
             for path in self.tree.ephemerals(session).into_iter().flatten() {
-                let Some(below) = path.strip_prefix(RECIPES_ROOT).and_then(|rest| rest.strip_prefix('/')) else {
+                let Some(below) =
+                    path.strip_prefix(RECIPES_ROOT).and_then(|rest| rest.strip_prefix('/'))
+                else {
                     continue;
                 };
                 let Some((name, rest)) = below.split_once('/') else { continue };
@@ -54,7 +65,8 @@ impl State {
                 self.book.remove_ticket((session, ticket.seq));
                 if let TicketState::Parked { id, park } = &ticket.state {
                     let Park { tag, note, .. } = park.clone();
-                    let lost = LostCall { id: *id, session, tag, note, reason: LostReason::SessionClosed };
+                    let lost =
+                        LostCall { id: *id, session, tag, note, reason: LostReason::SessionClosed };
                     touched.entry(Arc::clone(&ticket.instance)).or_default().1.push(lost);
                 }
             }
@@ -74,7 +86,10 @@ impl State {
                 lost.sort_unstable_by_key(|call| call.id);
                 let bytes_max = self.hook_portion_bytes();
                 for (removed, lost) in portions(removed, lost, bytes_max) {
-                    self.book.push_pending(&name, Pending::Hook(Export::SessionClosed { session, why, removed, lost }));
+                    self.book.push_pending(
+                        &name,
+                        Pending::Hook(Export::SessionClosed { session, why, removed, lost }),
+                    );
                 }
                 notified.push(name);
             }
@@ -86,14 +101,25 @@ impl State {
 
     // ---- runs
 
-    /// Runs an instance's pending hooks and calls in order, until all are done, one fails, or fuel is short.
-    pub(crate) fn run_pending(&mut self, name: &str, turn: &mut ApplyContext<'_>, applied: &mut Applied) {
+    /// Runs an instance's pending hooks and calls in order, until all are done, one fails, or fuel
+    /// is short.
+    pub(crate) fn run_pending(
+        &mut self,
+        name: &str,
+        turn: &mut ApplyContext<'_>,
+        applied: &mut Applied,
+    ) {
         while self.run_one(name, turn, applied) {}
     }
 
-    /// Runs the first pending hook or call of an instance, or the next step of its migration. Returns `false` if the
-    /// instance can do no more in this entry.
-    pub(super) fn run_one(&mut self, name: &str, turn: &mut ApplyContext<'_>, applied: &mut Applied) -> bool {
+    /// Runs the first pending hook or call of an instance, or the next step of its migration.
+    /// Returns `false` if the instance can do no more in this entry.
+    pub(super) fn run_one(
+        &mut self,
+        name: &str,
+        turn: &mut ApplyContext<'_>,
+        applied: &mut Applied,
+    ) -> bool {
         let Some((name, instance)) = self.book.instance(name) else { return false };
         let migrates = instance.migrates();
         if !(migrates || instance.runs()) || !turn.may_run() {
@@ -112,7 +138,8 @@ impl State {
             Pending::SetAside { .. } => unreachable!("such a hook is never in the queue"),
             &Pending::Call { session, seq } => {
                 let ticket = self.book.ticket_of(session, seq).cloned();
-                let Some(TicketState::Queued { method, args, caller }) = ticket.map(|ticket| ticket.state.clone())
+                let Some(TicketState::Queued { method, args, caller }) =
+                    ticket.map(|ticket| ticket.state.clone())
                 else {
                     self.book.remove_pending(&name, number);
                     return true;
@@ -134,8 +161,8 @@ impl State {
         }
     }
 
-    /// Runs the hook that is first in an instance's queue, under this number. Returns `false` if the instance can do no
-    /// more in this entry.
+    /// Runs the hook that is first in an instance's queue, under this number. Returns `false` if
+    /// the instance can do no more in this entry.
     fn run_hook(
         &mut self,
         name: &Arc<str>,
@@ -145,7 +172,10 @@ impl State {
         applied: &mut Applied,
     ) -> bool {
         // A run with a larger budget is slow, so it doesn't happen in the entry of a client.
-        let is_large = self.book.instance(name).is_some_and(|(_, instance)| self.hook_budget(&instance.core) > 1);
+        let is_large = self
+            .book
+            .instance(name)
+            .is_some_and(|(_, instance)| self.hook_budget(&instance.core) > 1);
         if is_large && !turn.is_wake {
             return false;
         }
@@ -157,7 +187,9 @@ impl State {
         };
 
         let code = stop.failure().code;
-        if self.split_hook(name, number, hook, code) || self.set_hook_aside(name, number, hook, code, turn) {
+        if self.split_hook(name, number, hook, code)
+            || self.set_hook_aside(name, number, hook, code, turn)
+        {
             return true;
         }
         self.fault(name, code, turn, applied);
@@ -165,7 +197,13 @@ impl State {
     }
 
     /// Counts the failure of a hook, and suspends the instance after too many.
-    pub(super) fn fault(&mut self, name: &Arc<str>, code: Code, turn: &mut ApplyContext<'_>, applied: &mut Applied) {
+    pub(super) fn fault(
+        &mut self,
+        name: &Arc<str>,
+        code: Code,
+        turn: &mut ApplyContext<'_>,
+        applied: &mut Applied,
+    ) {
         self.book.update(name, |core| {
             core.faults += 1;
             core.last_fault = Some(code);
@@ -185,7 +223,8 @@ impl State {
         }
     }
 
-    /// Answers the queued calls of an instance with this code, if it is neither active nor migrating.
+    /// Answers the queued calls of an instance with this code, if it is neither active nor
+    /// migrating.
     pub(crate) fn answer_queued(&mut self, name: &str, code: Code, applied: &mut Applied) {
         let Some((_, instance)) = self.book.instance(name) else { return };
         if instance.runs() || instance.migrates() || instance.queued == 0 {
@@ -221,8 +260,8 @@ impl State {
                 self.book.push_pending(&name, Pending::Hook(hook));
             }
         }
-        // One run for each instance in turn, starting with another instance in each entry, so that none starves the
-        // others.
+        // One run for each instance in turn, starting with another instance in each entry, so that
+        // none starves the others.
         let mut busy = self.book.busy();
         if !busy.is_empty() {
             let first = (self.meta.last_zxid.0 % busy.len() as u64) as usize;

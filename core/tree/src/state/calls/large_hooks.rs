@@ -1,10 +1,12 @@
 //! Hooks that are too large for one run (docs/decisions/0035).
 //!
-//! The end of a session is reported in portions. A portion that exceeds its budget is split in halves, down to a single
-//! item. A hook that can't be split gets a larger budget with each failure. Hooks keep their order throughout.
-//! If the largest budget isn't enough, the hook is set aside for an operator, and the instance continues without it.
+//! The end of a session is reported in portions. A portion that exceeds its budget is split in
+//! halves, down to a single item. A hook that can't be split gets a larger budget with each
+//! failure. Hooks keep their order throughout. If the largest budget isn't enough, the hook is set
+//! aside for an operator, and the instance continues without it.
 //!
-//! All of this begins with [`FEATURE_LEVEL_BOUNDED_HOOKS`]. Not here: running hooks and counting failures (`hooks.rs`).
+//! All of this begins with [`FEATURE_LEVEL_BOUNDED_HOOKS`]. Not here: running hooks and counting
+//! failures (`hooks.rs`).
 
 use std::sync::Arc;
 
@@ -16,15 +18,19 @@ use crate::{
     state::{FEATURE_LEVEL_BOUNDED_HOOKS, State},
     types::{
         effects::Child,
-        recipe::{Export, FAULTS_MAX, HOOK_BUDGETS, HOOK_PORTION, HOOK_PORTION_BYTES, LostCall, SET_ASIDE_MAX},
+        recipe::{
+            Export, FAULTS_MAX, HOOK_BUDGETS, HOOK_PORTION, HOOK_PORTION_BYTES, LostCall,
+            SET_ASIDE_MAX,
+        },
     },
 };
 
 /// The removed znodes and lost calls of one run of `on-session-closed`.
 type Portion = (Vec<Child>, Vec<LostCall>);
 
-/// Divides what a session has left into portions of at most [`HOOK_PORTION`] items and `bytes_max` bytes. An item that
-/// is larger gets a portion of its own. There is at least one portion, which may be empty.
+/// Divides what a session has left into portions of at most [`HOOK_PORTION`] items and `bytes_max`
+/// bytes. An item that is larger gets a portion of its own. There is at least one portion, which
+/// may be empty.
 pub(super) fn portions(removed: Vec<Child>, lost: Vec<LostCall>, bytes_max: usize) -> Vec<Portion> {
     let mut portions = Portions { full: Vec::new(), last: Portion::default(), bytes: 0, bytes_max };
     for child in removed {
@@ -87,20 +93,32 @@ fn exceeds_budget(code: Code) -> bool {
 impl State {
     /// The maximum size of a portion, in bytes.
     pub(super) fn hook_portion_bytes(&self) -> usize {
-        if self.meta.feature_level >= FEATURE_LEVEL_BOUNDED_HOOKS { HOOK_PORTION_BYTES } else { usize::MAX }
+        if self.meta.feature_level >= FEATURE_LEVEL_BOUNDED_HOOKS {
+            HOOK_PORTION_BYTES
+        } else {
+            usize::MAX
+        }
     }
 
     /// Returns the budget of an instance's next hook, as a multiple of the usual one.
     pub(super) fn hook_budget(&self, instance: &InstanceFacts) -> u32 {
-        if self.meta.feature_level < FEATURE_LEVEL_BOUNDED_HOOKS || !instance.last_fault.is_some_and(exceeds_budget) {
+        if self.meta.feature_level < FEATURE_LEVEL_BOUNDED_HOOKS
+            || !instance.last_fault.is_some_and(exceeds_budget)
+        {
             return 1;
         }
         HOOK_BUDGETS[instance.faults.min(FAULTS_MAX - 1) as usize]
     }
 
-    /// Replaces the first hook of an instance, which has failed with `code`, by its halves. Returns `false` if it can't
-    /// be split, or if less work wouldn't help.
-    pub(super) fn split_hook(&mut self, name: &Arc<str>, number: u64, hook: &Export, code: Code) -> bool {
+    /// Replaces the first hook of an instance, which has failed with `code`, by its halves. Returns
+    /// `false` if it can't be split, or if less work wouldn't help.
+    pub(super) fn split_hook(
+        &mut self,
+        name: &Arc<str>,
+        number: u64,
+        hook: &Export,
+        code: Code,
+    ) -> bool {
         // A guest that runs out of memory traps.
         let may_be_too_large = exceeds_budget(code) || code == Code::Trapped;
         if self.meta.feature_level < FEATURE_LEVEL_BOUNDED_HOOKS || !may_be_too_large {
@@ -114,8 +132,9 @@ impl State {
         true
     }
 
-    /// Takes the first hook of an instance, which has failed with `code`, out of the queue and keeps it. Returns `false`
-    /// if it has attempts left, if its size isn't the problem, or if there is no room for it.
+    /// Takes the first hook of an instance, which has failed with `code`, out of the queue and
+    /// keeps it. Returns `false` if it has attempts left, if its size isn't the problem, or if
+    /// there is no room for it.
     pub(super) fn set_hook_aside(
         &mut self,
         name: &str,
@@ -141,8 +160,8 @@ impl State {
         true
     }
 
-    /// Resumes the instances that were suspended because a hook exceeded its budget. This happens once, when the
-    /// cluster reaches the feature level from which such hooks succeed.
+    /// Resumes the instances that were suspended because a hook exceeded its budget. This happens
+    /// once, when the cluster reaches the feature level from which such hooks succeed.
     pub(crate) fn resume_instances_with_large_hooks(&mut self, turn: &mut ApplyContext<'_>) {
         let was_too_large = |facts: &InstanceFacts| {
             facts.status == Status::Suspended

@@ -25,7 +25,9 @@ use crate::{
 /// Whether this is a valid name of an instance: one element of a path that never needs quoting.
 fn valid_name(name: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
-    (1..=limits::INSTANCE_NAME_MAX_BYTES).contains(&name.len()) && name.bytes().all(plain) && !name.starts_with('.')
+    (1..=limits::INSTANCE_NAME_MAX_BYTES).contains(&name.len())
+        && name.bytes().all(plain)
+        && !name.starts_with('.')
 }
 
 impl State {
@@ -37,7 +39,8 @@ impl State {
         turn: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
-        // What an older build cannot do is refused until all members can, the same on all nodes (rules.md 5).
+        // What an older build cannot do is refused until all members can, the same on all nodes
+        // (rules.md 5).
         let second = self.meta.feature_level >= FEATURE_LEVEL_SIGNED_RECIPES;
         match order {
             RecipeCommand::PutSigned { .. } | RecipeCommand::Trust { .. } if !second => Err(failed(
@@ -139,7 +142,8 @@ impl State {
         }
     }
 
-    /// Calls `propose` without a caller. The call is never queued, because the leader proposes again if it is refused.
+    /// Calls `propose` without a caller. The call is never queued, because the leader proposes
+    /// again if it is refused.
     pub(super) fn propose(
         &mut self,
         instance: &str,
@@ -148,26 +152,40 @@ impl State {
         applied: &mut Applied,
     ) -> Result<(), Failure> {
         if self.meta.feature_level < FEATURE_LEVEL_PLANNING {
-            return Err(failed(Code::Unimplemented, "a member of the cluster is of a release without planners"));
+            return Err(failed(
+                Code::Unimplemented,
+                "a member of the cluster is of a release without planners",
+            ));
         }
         self.run_pending(instance, turn, applied);
-        let (name, found) = self.book.instance(instance).ok_or(Failure::from(Code::UnknownInstance))?;
+        let (name, found) =
+            self.book.instance(instance).ok_or(Failure::from(Code::UnknownInstance))?;
         let name = Arc::clone(name);
-        let has = |plugin: &Plugin| plugin.descriptor.method(PROPOSE).is_some_and(|method| !method.read_only);
+        let has = |plugin: &Plugin| {
+            plugin.descriptor.method(PROPOSE).is_some_and(|method| !method.read_only)
+        };
         if found.core.status != Status::Active
-            || !found.core.plugin.and_then(|id| self.book.plugin(id)).is_some_and(|plugin| has(plugin))
+            || !found
+                .core
+                .plugin
+                .and_then(|id| self.book.plugin(id))
+                .is_some_and(|plugin| has(plugin))
         {
             return Err(failed(Code::Unsupported, format!("{instance} takes no proposals now")));
         }
         if found.migrates() || !found.pending.is_empty() || turn.called || !turn.may_run() {
-            return Err(failed(Code::Conflict, format!("{instance} has something else to do first")));
+            return Err(failed(
+                Code::Conflict,
+                format!("{instance} has something else to do first"),
+            ));
         }
         let export = Export::Call { method: PROPOSE.into(), args: args.clone() };
         self.run(&name, &export, None, turn, applied).map(drop).map_err(Stop::failure)
     }
 
     pub(super) fn status_of(&self, instance: &str) -> Result<Status, Failure> {
-        let (_, found) = self.book.instance(instance).ok_or(Failure::from(Code::UnknownInstance))?;
+        let (_, found) =
+            self.book.instance(instance).ok_or(Failure::from(Code::UnknownInstance))?;
         Ok(found.core.status)
     }
 
@@ -206,19 +224,31 @@ impl State {
         if self.book.plugin(id).is_some() {
             return Ok(());
         }
-        // Checked for each piece, although the node that proposed it should have checked it already.
+        // Checked for each piece, although the node that proposed it should have checked it
+        // already.
         let signed = trust::message(&upload.author, id, &upload.descriptor);
         let keys: Vec<trust::Key> = self.book.keys().copied().collect();
         trust::check(&keys, &signed, signature).map_err(|why| {
             let name = &upload.descriptor.name;
             let problem = match why {
-                SignatureError::Unsigned => "is not signed, and the cluster's nodes trust only what is",
-                SignatureError::Malformed(_) | SignatureError::Wrong(_) => "has a signature that is not of it",
-                SignatureError::UntrustedKey(_) => "is signed with a key that the cluster's nodes do not trust",
+                SignatureError::Unsigned => {
+                    "is not signed, and the cluster's nodes trust only what is"
+                }
+                SignatureError::Malformed(_) | SignatureError::Wrong(_) => {
+                    "has a signature that is not of it"
+                }
+                SignatureError::UntrustedKey(_) => {
+                    "is signed with a key that the cluster's nodes do not trust"
+                }
             };
-            failed(Code::PluginRefused, format!("{name} {problem}; sign it with one of recipes.trusted_keys"))
+            failed(
+                Code::PluginRefused,
+                format!("{name} {problem}; sign it with one of recipes.trusted_keys"),
+            )
         })?;
-        if upload.total > limits::PLUGIN_MAX_BYTES as u64 || self.book.plugin_count() >= limits::PLUGINS_MAX {
+        if upload.total > limits::PLUGIN_MAX_BYTES as u64
+            || self.book.plugin_count() >= limits::PLUGINS_MAX
+        {
             return Err(failed(
                 Code::LimitExceeded,
                 format!(
@@ -231,20 +261,24 @@ impl State {
         }
         let total = upload.total;
         let end = offset.saturating_add(bytes.len() as u64);
-        let have =
-            self.book.upload().filter(|under_way| under_way.plugin == id).map(|upload| upload.bytes.len() as u64);
+        let have = self
+            .book
+            .upload()
+            .filter(|under_way| under_way.plugin == id)
+            .map(|upload| upload.bytes.len() as u64);
         // A repeated piece. It has the same bytes, since the whole component has one hash.
         if have.is_some_and(|have| end <= have && have < total) {
             return Ok(());
         }
         if offset == 0 {
             self.book.set_upload(Some(upload));
-        } else if self
-            .book
-            .upload()
-            .is_none_or(|under_way| under_way.plugin != id || under_way.bytes.len() as u64 != offset)
-        {
-            return Err(failed(Code::Conflict, "another component was begun meanwhile; install it again"));
+        } else if self.book.upload().is_none_or(|under_way| {
+            under_way.plugin != id || under_way.bytes.len() as u64 != offset
+        }) {
+            return Err(failed(
+                Code::Conflict,
+                "another component was begun meanwhile; install it again",
+            ));
         }
         let Some(upload) = self.book.upload_mut() else { return Err(Code::Conflict.into()) };
         upload.bytes.extend_from_slice(bytes);
@@ -273,7 +307,8 @@ impl State {
         turn: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
-        let installed = Arc::clone(self.book.plugin(plugin).ok_or(Failure::from(Code::UnknownPlugin))?);
+        let installed =
+            Arc::clone(self.book.plugin(plugin).ok_or(Failure::from(Code::UnknownPlugin))?);
         let version = installed.descriptor.state_version;
         let Some((_, instance)) = self.book.instance(name) else {
             return self.make_instance(name, plugin, version, config, turn, applied);
@@ -305,22 +340,35 @@ impl State {
             let oldest = installed.descriptor.min_state_version;
             return Err(failed(
                 Code::Conflict,
-                format!("the instance has state version {from}, the component takes {oldest} or later"),
+                format!(
+                    "the instance has state version {from}, the component takes {oldest} or later"
+                ),
             ));
         }
         self.begin_migration(name, plugin, from, status, turn);
         self.run_pending(name, turn, applied);
         // A migration that fails in the same entry makes the activation fail.
-        let migration = self.book.instance(name).and_then(|(_, instance)| instance.migration.as_ref());
+        let migration =
+            self.book.instance(name).and_then(|(_, instance)| instance.migration.as_ref());
         migration.and_then(|migration| migration.facts.failure.clone()).map_or(Ok(()), Err)
     }
 
     /// Switches an instance to a component whose layout its state has.
-    pub(crate) fn switch_component(&mut self, name: &str, plugin: PluginId, version: u32, turn: &mut ApplyContext<'_>) {
+    pub(crate) fn switch_component(
+        &mut self,
+        name: &str,
+        plugin: PluginId,
+        version: u32,
+        turn: &mut ApplyContext<'_>,
+    ) {
         self.book.end_migration(name);
         self.book.update(name, |core| {
             if core.plugin != Some(plugin) {
-                core.previous = core.plugin.replace(plugin).or(core.previous).filter(|before| *before != plugin);
+                core.previous = core
+                    .plugin
+                    .replace(plugin)
+                    .or(core.previous)
+                    .filter(|before| *before != plugin);
             }
             core.state_version = version;
             core.status = Status::Active;
@@ -331,11 +379,12 @@ impl State {
         self.write_status(name, turn);
     }
 
-    /// Installs a component outside of the log, and switches the instance to it if the instance has a component. This
-    /// is for replaying a recording with another component, never for the state of a node.
+    /// Installs a component outside of the log, and switches the instance to it if the instance has
+    /// a component. This is for replaying a recording with another component, never for the state
+    /// of a node.
     ///
-    /// After: a suspended instance is still suspended, and a migration that was under way is gone. `last_zxid` and the
-    /// history are unchanged.
+    /// After: a suspended instance is still suspended, and a migration that was under way is gone.
+    /// `last_zxid` and the history are unchanged.
     ///
     /// Errors: those of an activation and of its migration; then the instance is unchanged.
     pub fn try_component(
@@ -357,8 +406,8 @@ impl State {
         if status == Status::Inactive || found.core.plugin == Some(id) {
             return Ok(());
         }
-        // The instance is suspended meanwhile, so that no pending hooks run here. The entries of the recording run
-        // them.
+        // The instance is suspended meanwhile, so that no pending hooks run here. The entries of
+        // the recording run them.
         self.book.update(instance, |core| core.status = Status::Suspended);
         let switch_component = self
             .activate(instance, id, &Bytes::new(), &mut turn, &mut applied)
@@ -370,11 +419,17 @@ impl State {
         switch_component
     }
 
-    /// Runs an instance's migration to its end, outside of the log, as [`State::try_component`] does.
+    /// Runs an instance's migration to its end, outside of the log, as [`State::try_component`]
+    /// does.
     ///
     /// Errors: why it failed.
-    pub fn finish_migration(&mut self, instance: &str, recipes: &dyn Recipes) -> Result<(), Failure> {
-        let found = |state: &Self| state.book.instance(instance).map(|(_, found)| Arc::clone(found));
+    pub fn finish_migration(
+        &mut self,
+        instance: &str,
+        recipes: &dyn Recipes,
+    ) -> Result<(), Failure> {
+        let found =
+            |state: &Self| state.book.instance(instance).map(|(_, found)| Arc::clone(found));
         if !found(self).is_some_and(|found| found.migrates()) {
             return Ok(());
         }
@@ -400,10 +455,14 @@ impl State {
             let limit = limits::INSTANCE_NAME_MAX_BYTES;
             return Err(failed(
                 Code::BadArguments,
-                format!("an instance's name has 1 to {limit} letters, digits, '-', '_' and '.', the last not first"),
+                format!(
+                    "an instance's name has 1 to {limit} letters, digits, '-', '_' and '.', the last not first"
+                ),
             ));
         }
-        if self.book.instance_count() >= limits::INSTANCES_MAX || config.len() > limits::INSTANCE_CONFIG_MAX_BYTES {
+        if self.book.instance_count() >= limits::INSTANCES_MAX
+            || config.len() > limits::INSTANCE_CONFIG_MAX_BYTES
+        {
             let count = limits::INSTANCES_MAX;
             let size = limits::INSTANCE_CONFIG_MAX_BYTES;
             return Err(failed(
@@ -437,13 +496,19 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn remove_instance(&mut self, name: &str, turn: &mut ApplyContext<'_>, applied: &mut Applied) {
+    pub(super) fn remove_instance(
+        &mut self,
+        name: &str,
+        turn: &mut ApplyContext<'_>,
+        applied: &mut Applied,
+    ) {
         self.book.update(name, |core| core.status = Status::Inactive);
         self.answer_queued(name, Code::UnknownInstance, applied);
         let Some((_, instance)) = self.book.instance(name) else { return };
         let instance = Arc::clone(instance);
         for id in &instance.parked {
-            if let Some(key) = self.book.parked(*id).map(|(ticket, _)| (ticket.session, ticket.seq)) {
+            if let Some(key) = self.book.parked(*id).map(|(ticket, _)| (ticket.session, ticket.seq))
+            {
                 self.complete(key, Err(Code::UnknownInstance.into()), applied);
             }
         }
@@ -451,7 +516,8 @@ impl State {
         self.edit_as_server(turn, |edit| edit.remove_tree(&instance.core.root));
     }
 
-    /// Writes an instance's status to the znode `status` below its root, where users and programs can read it.
+    /// Writes an instance's status to the znode `status` below its root, where users and programs
+    /// can read it.
     pub(crate) fn write_status(&mut self, name: &str, turn: &mut ApplyContext<'_>) {
         let Some((_, instance)) = self.book.instance(name) else { return };
         let InstanceFacts { root, plugin, state_version, faults, last_fault, .. } = &instance.core;
@@ -461,7 +527,9 @@ impl State {
             status_name(&instance.core, instance.set_aside.len()),
             plugin.map(|plugin| plugin.to_string()).unwrap_or_default(),
             last_fault.map(Code::name).unwrap_or_default(),
-            migration.map(|migration| format!(r#","migrating_to":"{}""#, migration.facts.to)).unwrap_or_default(),
+            migration
+                .map(|migration| format!(r#","migrating_to":"{}""#, migration.facts.to))
+                .unwrap_or_default(),
         );
         let path = format!("{root}/status");
         // Only a quota can refuse this. What `describe` reports doesn't depend on this znode.

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_model::{
-    CallAnswer, Code, Identity, Notice, PluginId, Query, Refusal, SessionId, access::Permission, limits, path,
+    CallAnswer, Code, Identity, Notice, PluginId, Query, Refusal, SessionId, access::Permission,
+    limits, path,
 };
 
 use super::execution::{answer_of, principal};
@@ -29,7 +30,8 @@ use crate::{
 impl State {
     // ---- for the server
 
-    /// When recipes have something to run, in replicated ms: 0 for now; `None` if no timer or deadline is set.
+    /// When recipes have something to run, in replicated ms: 0 for now; `None` if no timer or
+    /// deadline is set.
     pub fn next_wake(&self) -> Option<u64> {
         self.book.next_wake()
     }
@@ -39,12 +41,14 @@ impl State {
         self.book.plugins().for_each(|(id, plugin)| recipes.prepare(id, &plugin.component));
     }
 
-    /// The engine epoch that the log may require (rules.md 25); 0 while the standard recipes are not all installed.
+    /// The engine epoch that the log may require (rules.md 25); 0 while the standard recipes are
+    /// not all installed.
     pub fn engine_epoch(&self) -> u32 {
         self.book.epoch_set()
     }
 
-    /// Keys whose signatures are trusted, in order. If there are none, components need no signature.
+    /// Keys whose signatures are trusted, in order. If there are none, components need no
+    /// signature.
     pub fn trusted_keys(&self) -> Vec<trust::Key> {
         self.book.keys().copied().collect()
     }
@@ -61,25 +65,37 @@ impl State {
 
     /// The instances that are suspended or whose hooks fail, by name.
     pub fn instance_problems(&self) -> Vec<InstanceProblem> {
-        self.book.instances().filter_map(|(name, instance)| InstanceProblem::of(name, instance)).collect()
+        self.book
+            .instances()
+            .filter_map(|(name, instance)| InstanceProblem::of(name, instance))
+            .collect()
     }
 
-    /// Answers of a session's deferred calls that are not acknowledged: number of the call, entry, answer.
-    pub fn answered(&self, session: SessionId) -> impl Iterator<Item = (u64, quorate_model::Zxid, &CallAnswer)> {
+    /// Answers of a session's deferred calls that are not acknowledged: number of the call, entry,
+    /// answer.
+    pub fn answered(
+        &self,
+        session: SessionId,
+    ) -> impl Iterator<Item = (u64, quorate_model::Zxid, &CallAnswer)> {
         self.book.tickets_of(session).filter_map(|ticket| match &ticket.state {
             TicketState::Answered { zxid, answer } => Some((ticket.seq, *zxid, answer)),
             _ => None,
         })
     }
 
-    /// Whether a client may receive messages from an instance. Answers of parked calls and notices come long after the
-    /// call, so its permissions may have changed.
+    /// Whether a client may receive messages from an instance. Answers of parked calls and notices
+    /// come long after the call, so its permissions may have changed.
     pub fn may_receive_from(&self, identities: &[Identity], instance: &str) -> bool {
         self.access.allows(identities, Permission::Call, &path::join(RECIPES_ROOT, instance))
     }
 
     /// Whether a client may receive the answer of a session's parked call.
-    pub fn may_receive_answer(&self, identities: &[Identity], session: SessionId, seq: u64) -> bool {
+    pub fn may_receive_answer(
+        &self,
+        identities: &[Identity],
+        session: SessionId,
+        seq: u64,
+    ) -> bool {
         let ticket = self.book.ticket_of(session, seq);
         ticket.is_none_or(|ticket| self.may_receive_from(identities, &ticket.instance))
     }
@@ -115,7 +131,8 @@ pub struct InstanceInfo {
 }
 
 impl InstanceInfo {
-    /// The status in one word, like [`InstanceFacts::status_name`]. It is also `degraded` while hooks are set aside.
+    /// The status in one word, like [`InstanceFacts::status_name`]. It is also `degraded` while
+    /// hooks are set aside.
     pub fn status_name(&self) -> &'static str {
         status_name(&self.facts, self.set_aside)
     }
@@ -156,9 +173,13 @@ impl InstanceProblem {
         let next = instance.pending.get_min().map(|(_, pending)| &**pending);
         let oldest_set_aside = instance.set_aside.first().map(|hook| &**hook);
         let (fault, failed) = match (facts.status, oldest_set_aside) {
-            (Status::Suspended, _) => (facts.last_fault.filter(|_| facts.faults >= FAULTS_MAX), next),
+            (Status::Suspended, _) => {
+                (facts.last_fault.filter(|_| facts.faults >= FAULTS_MAX), next)
+            }
             (Status::Active, _) if facts.faults > 0 => (facts.last_fault, next),
-            (Status::Active, Some(Pending::SetAside { code, .. })) => (Some(*code), oldest_set_aside),
+            (Status::Active, Some(Pending::SetAside { code, .. })) => {
+                (Some(*code), oldest_set_aside)
+            }
             (Status::Active | Status::Inactive | Status::Migrating, _) => return None,
         };
 
@@ -191,7 +212,8 @@ pub(super) fn status_name(facts: &InstanceFacts, set_aside: usize) -> &'static s
 }
 
 impl InstanceFacts {
-    /// The status in one word: `active`, `degraded` (hooks fail and are tried again), `suspended`, `inactive`, `migrating`.
+    /// The status in one word: `active`, `degraded` (hooks fail and are tried again), `suspended`,
+    /// `inactive`, `migrating`.
     pub fn status_name(&self) -> &'static str {
         match self.status {
             Status::Active if self.faults > 0 => "degraded",
@@ -206,8 +228,9 @@ impl InstanceFacts {
 impl View {
     /// Queries a recipe, on this node only.
     ///
-    /// Errors: the outer error is a fault of this node, which says nothing about the state. The inner one is a refusal:
-    /// UnknownInstance, Suspended, Inactive, NoAuth, UnknownMethod, Unsupported (the method changes things).
+    /// Errors: the outer error is a fault of this node, which says nothing about the state. The
+    /// inner one is a refusal: UnknownInstance, Suspended, Inactive, NoAuth, UnknownMethod,
+    /// Unsupported (the method changes things).
     pub fn run_query(
         &self,
         recipes: &dyn Recipes,
@@ -215,21 +238,32 @@ impl View {
         query: &Query,
     ) -> Result<Result<CallAnswer, Refusal>, NodeFault> {
         let refuse = |code: Code| Ok(Err(code.into()));
-        if !self.access.allows(&subject.identities, Permission::Call, &path::join(RECIPES_ROOT, &query.instance)) {
+        if !self.access.allows(
+            &subject.identities,
+            Permission::Call,
+            &path::join(RECIPES_ROOT, &query.instance),
+        ) {
             return refuse(Code::NoAuth);
         }
-        let Some((name, instance)) = self.book.instance(&query.instance) else { return refuse(Code::UnknownInstance) };
-        let (id, plugin) = match callable(&self.tree, &self.book, instance, &query.method, &subject.identities) {
-            Ok(found) => found,
-            Err(code) => return refuse(code),
+        let Some((name, instance)) = self.book.instance(&query.instance) else {
+            return refuse(Code::UnknownInstance);
         };
+        let (id, plugin) =
+            match callable(&self.tree, &self.book, instance, &query.method, &subject.identities) {
+                Ok(found) => found,
+                Err(code) => return refuse(code),
+            };
         if !plugin.descriptor.method(&query.method).is_some_and(|method| method.read_only) {
             return refuse(Code::Unsupported);
         }
-        let caller =
-            subject.session.map(|session| CallerView { session, principal: principal(&subject.identities), cxid: 0 });
+        let caller = subject.session.map(|session| CallerView {
+            session,
+            principal: principal(&subject.identities),
+            cxid: 0,
+        });
         let zxid = self.zxid();
-        let moment = RunContext { zxid, wall_ms: self.wall_ms, tick_ms: self.tick_ms, seed: zxid.0, caller };
+        let moment =
+            RunContext { zxid, wall_ms: self.wall_ms, tick_ms: self.tick_ms, seed: zxid.0, caller };
         let scope = Scope::new(
             Mode::Read,
             self.tree.clone(),
@@ -248,14 +282,18 @@ impl View {
         Ok(Ok(answer))
     }
 
-    /// What recipes want to have planned: instance, name of the group, and the last entry that changed the request.
+    /// What recipes want to have planned: instance, name of the group, and the last entry that
+    /// changed the request.
     pub fn planning_requests(&self) -> Vec<(String, String, quorate_model::Zxid)> {
         let mut wanted = Vec::new();
         for (name, instance) in self.book.instances() {
             let plugin = instance.core.plugin.and_then(|id| self.book.plugin(id));
             let plans = |plugin: &Arc<Plugin>| {
                 let has = |method: &str, read_only| {
-                    plugin.descriptor.method(method).is_some_and(|method| method.read_only == read_only)
+                    plugin
+                        .descriptor
+                        .method(method)
+                        .is_some_and(|method| method.read_only == read_only)
                 };
                 has(PLAN, true) && has(PROPOSE, false)
             };
@@ -265,23 +303,41 @@ impl View {
             let folder = path::join(&instance.core.root, PLANNING);
             for child in self.tree.children(&folder).into_iter().flatten() {
                 if let Some(node) = self.tree.get(child) {
-                    wanted.push((name.to_string(), path::name_of(child).to_owned(), node.stat().mzxid));
+                    wanted.push((
+                        name.to_string(),
+                        path::name_of(child).to_owned(),
+                        node.stat().mzxid,
+                    ));
                 }
             }
         }
         wanted
     }
 
-    /// Runs the planning query of a recipe, with the fuel and the memory of planners ([`crate::types::recipe::PLAN_FUEL`]).
+    /// Runs the planning query of a recipe, with the fuel and the memory of planners
+    /// ([`crate::types::recipe::PLAN_FUEL`]).
     ///
-    /// Errors: the outer error is a fault of this node. The inner one is the recipe's answer, `UnknownInstance` or
-    /// `Inactive`.
-    pub fn plan(&self, recipes: &dyn Recipes, instance: &str, args: Bytes) -> Result<CallAnswer, NodeFault> {
-        let Some((name, instance)) = self.book.instance(instance) else { return Ok(Err(Code::UnknownInstance.into())) };
+    /// Errors: the outer error is a fault of this node. The inner one is the recipe's answer,
+    /// `UnknownInstance` or `Inactive`.
+    pub fn plan(
+        &self,
+        recipes: &dyn Recipes,
+        instance: &str,
+        args: Bytes,
+    ) -> Result<CallAnswer, NodeFault> {
+        let Some((name, instance)) = self.book.instance(instance) else {
+            return Ok(Err(Code::UnknownInstance.into()));
+        };
         let Some(id) = instance.core.plugin else { return Ok(Err(Code::Inactive.into())) };
         let Some(plugin) = self.book.plugin(id) else { return Ok(Err(Code::Inactive.into())) };
         let zxid = self.zxid();
-        let moment = RunContext { zxid, wall_ms: self.wall_ms, tick_ms: self.tick_ms, seed: zxid.0, caller: None };
+        let moment = RunContext {
+            zxid,
+            wall_ms: self.wall_ms,
+            tick_ms: self.tick_ms,
+            seed: zxid.0,
+            caller: None,
+        };
         let scope = Scope::new(
             Mode::Read,
             self.tree.clone(),
@@ -313,10 +369,14 @@ impl View {
 
     /// The same as [`State::instance_problems`].
     pub fn instance_problems(&self) -> Vec<InstanceProblem> {
-        self.book.instances().filter_map(|(name, instance)| InstanceProblem::of(name, instance)).collect()
+        self.book
+            .instances()
+            .filter_map(|(name, instance)| InstanceProblem::of(name, instance))
+            .collect()
     }
 
-    /// The engine epoch that the log may require (rules.md 25); 0 while the standard recipes are not all installed.
+    /// The engine epoch that the log may require (rules.md 25); 0 while the standard recipes are
+    /// not all installed.
     pub fn engine_epoch(&self) -> u32 {
         self.book.epoch_set()
     }

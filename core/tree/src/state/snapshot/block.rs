@@ -1,8 +1,9 @@
-//! Blocks: a stream of bytes cut into compressed pieces with checksums, between a header and a trailer.
+//! Blocks: a stream of bytes cut into compressed pieces with checksums, between a header and a
+//! trailer.
 //!
-//! Every byte of the file is compared or under a checksum, and each block's checksum covers its number. So a flipped
-//! bit, a cut, and a missing, repeated or moved block are all detected. Numbers in the stream are LEB128, at most 64
-//! bits.
+//! Every byte of the file is compared or under a checksum, and each block's checksum covers its
+//! number. So a flipped bit, a cut, and a missing, repeated or moved block are all detected.
+//! Numbers in the stream are LEB128, at most 64 bits.
 //!
 //! Not here: what the stream means (`content.rs`).
 
@@ -37,7 +38,9 @@ pub(super) struct Trailer {
 }
 
 fn checksum(number: u64, parts: &[&[u8]]) -> u32 {
-    parts.iter().fold(crc32c::crc32c(&number.to_le_bytes()), |crc, part| crc32c::crc32c_append(crc, part))
+    parts
+        .iter()
+        .fold(crc32c::crc32c(&number.to_le_bytes()), |crc, part| crc32c::crc32c_append(crc, part))
 }
 
 fn header(version: u32) -> [u8; HEADER_BYTES] {
@@ -69,7 +72,11 @@ pub(super) struct BlockWriter<'a> {
 }
 
 impl<'a> BlockWriter<'a> {
-    pub(super) fn begin(version: u32, out: &'a mut dyn Write, pace: &'a mut dyn FnMut(u64)) -> io::Result<Self> {
+    pub(super) fn begin(
+        version: u32,
+        out: &'a mut dyn Write,
+        pace: &'a mut dyn FnMut(u64),
+    ) -> io::Result<Self> {
         out.write_all(&header(version))?;
         Ok(Self {
             out,
@@ -253,10 +260,13 @@ impl<'a> BlockReader<'a> {
         bytes[..BLOCK_HEADER_BYTES].copy_from_slice(&head);
         self.fill(&mut bytes[BLOCK_HEADER_BYTES..])?;
         let end = TRAILER_BYTES - 4;
-        if checksum(self.blocks, &[&bytes[..end]]) != u32_at(&bytes, end) || u64_at(&bytes, 4) != self.blocks {
+        if checksum(self.blocks, &[&bytes[..end]]) != u32_at(&bytes, end)
+            || u64_at(&bytes, 4) != self.blocks
+        {
             return Err(self.damaged("the trailer's checksum or number of blocks is wrong"));
         }
-        let [zxid, znodes, sessions, first, second] = [12, 20, 28, 36, 44].map(|at| u64_at(&bytes, at));
+        let [zxid, znodes, sessions, first, second] =
+            [12, 20, 28, 36, 44].map(|at| u64_at(&bytes, at));
         self.info = Some(Info {
             zxid: Zxid(zxid),
             digest: Digest(first, second),
@@ -314,7 +324,8 @@ impl<'a> BlockReader<'a> {
 
     /// A number that fits into 32 bits.
     pub(super) fn number32(&mut self) -> Result<u32, SnapshotError> {
-        u32::try_from(self.number()?).map_err(|_| SnapshotError::Content("a number has more than 32 bits".into()))
+        u32::try_from(self.number()?)
+            .map_err(|_| SnapshotError::Content("a number has more than 32 bits".into()))
     }
 
     /// Reads a length, then as many bytes.

@@ -1,9 +1,11 @@
-//! The content of a snapshot: the facts of the state, its sessions, its znodes, its history, from version 2 on the
-//! records of recipes, and from version 4 on grants, roles and tokens, in this order.
+//! The content of a snapshot: the facts of the state, its sessions, its znodes, its history, from
+//! version 2 on the records of recipes, and from version 4 on grants, roles and tokens, in this
+//! order.
 //!
-//! Writing and reading are side by side, field for field. Znodes come in the order of a walk (each before its children,
-//! siblings by name) with their depth and name only, so that the reader builds each parent's list of children in one go
-//! and checks order and uniqueness on the way. An ACL is written where it is first used and numbered from then on.
+//! Writing and reading are side by side, field for field. Znodes come in the order of a walk (each
+//! before its children, siblings by name) with their depth and name only, so that the reader builds
+//! each parent's list of children in one go and checks order and uniqueness on the way. An ACL is
+//! written where it is first used and numbered from then on.
 //!
 //! Reading computes the terms of the digest in the same pass. Not here: framing (`block.rs`).
 
@@ -39,7 +41,8 @@ use crate::{
     },
 };
 
-/// `auth` entries grow when they are expanded, so a stored list may be longer than one that is sent.
+/// `auth` entries grow when they are expanded, so a stored list may be longer than one that is
+/// sent.
 const ACL_STORED_MAX: usize = limits::ACL_MAX_ENTRIES * limits::IDENTITIES_MAX;
 
 /// The greatest zxid, because zxids are signed numbers for ZooKeeper clients.
@@ -54,7 +57,8 @@ fn wrong(what: impl Into<String>) -> SnapshotError {
 struct Writer<'a, 'b> {
     out: &'a mut BlockWriter<'b>,
     acls: BTreeMap<Arc<[Acl]>, u64>,
-    /// The list written last, with its number. Most znodes have the same ACL as the znode before them.
+    /// The list written last, with its number. Most znodes have the same ACL as the znode before
+    /// them.
     last_acl: Option<(Arc<[Acl]>, u64)>,
 }
 
@@ -63,7 +67,9 @@ pub(super) fn version_of(state: &State) -> u32 {
     if !state.access.is_empty() {
         return VERSION;
     }
-    if state.book.keys().len() > 0 || state.book.instances().any(|(_, instance)| instance.migration.is_some()) {
+    if state.book.keys().len() > 0
+        || state.book.instances().any(|(_, instance)| instance.migration.is_some())
+    {
         return VERSION_MIGRATIONS;
     }
     let recipes = !state.book.is_empty()
@@ -127,7 +133,11 @@ impl Writer<'_, '_> {
     }
 
     fn znode(&mut self, node: &Znode) -> io::Result<()> {
-        let depth = if &*node.path == "/" { 0 } else { node.path.bytes().filter(|byte| *byte == b'/').count() };
+        let depth = if &*node.path == "/" {
+            0
+        } else {
+            node.path.bytes().filter(|byte| *byte == b'/').count()
+        };
         self.out.number(depth as u64 + 1)?;
         self.out.sized(name_of(&node.path).as_bytes())?;
         match node.kind {
@@ -146,7 +156,8 @@ impl Writer<'_, '_> {
             }
         }
         self.acl(&node.acl.entries)?;
-        // Zxids and times are written as differences to czxid and ctime: most are 0, which takes one byte.
+        // Zxids and times are written as differences to czxid and ctime: most are 0, which takes
+        // one byte.
         self.out.numbers([
             node.czxid.0,
             node.mzxid.0.wrapping_sub(node.czxid.0),
@@ -189,7 +200,8 @@ impl Writer<'_, '_> {
         self.out.numbers([change.zxid.0, change.index.into()])?;
         self.out.bytes(&[history::kind_tag(change.kind), change.parent_acl.is_some().into()])?;
         self.out.sized(change.path.as_bytes())?;
-        let Stat { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, .. } = change.stat;
+        let Stat { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, .. } =
+            change.stat;
         self.out.numbers([czxid.0, mzxid.0, pzxid.0, ctime, mtime])?;
         self.out.numbers([version, cversion, aversion].map(|number| (number as u32).into()))?;
         let Stat { ephemeral_owner, data_length, num_children, .. } = change.stat;
@@ -301,13 +313,16 @@ pub(super) fn read(input: &mut BlockReader<'_>) -> Result<State, SnapshotError> 
     if let Some(orphan) = book.owners().find(|owner| sessions.get(*owner).is_none()) {
         return Err(wrong(format!("tickets of session {orphan}, which is not open")));
     }
-    if let Some((name, _)) = book.instances().find(|(_, instance)| tree.get(&instance.core.root).is_none()) {
+    if let Some((name, _)) =
+        book.instances().find(|(_, instance)| tree.get(&instance.core.root).is_none())
+    {
         return Err(wrong(format!("instance {name} has no root")));
     }
     if let Some(orphan) = tree.owners().find(|owner| sessions.get(**owner).is_none()) {
         return Err(wrong(format!("ephemerals of session {orphan}, which is not open")));
     }
-    let mut state = State { meta, tree, sessions, history, book, access, callers: Callers::default() };
+    let mut state =
+        State { meta, tree, sessions, history, book, access, callers: Callers::default() };
     state.draft_all().map_err(wrong)?;
     Ok(state)
 }
@@ -336,7 +351,9 @@ impl Reader<'_, '_> {
 
     fn text(&mut self, what: &str, limit: usize) -> Result<String, SnapshotError> {
         let bytes = self.input.sized(what, limit)?;
-        Ok(std::str::from_utf8(bytes).map_err(|_| wrong(format!("{what} is not UTF-8")))?.to_owned())
+        Ok(std::str::from_utf8(bytes)
+            .map_err(|_| wrong(format!("{what} is not UTF-8")))?
+            .to_owned())
     }
 
     fn sessions(&mut self) -> Result<Sessions, SnapshotError> {
@@ -382,7 +399,8 @@ impl Reader<'_, '_> {
             let zxid = Zxid(self.input.number()?);
             let body = match self.input.byte()? {
                 0 => {
-                    let bytes = self.input.sized("recorded answer", limits::SESSION_REPLIES_MAX_BYTES)?;
+                    let bytes =
+                        self.input.sized("recorded answer", limits::SESSION_REPLIES_MAX_BYTES)?;
                     session.ring_bytes += bytes.len();
                     if decode(bytes).is_none() {
                         return Err(wrong(format!("a recorded answer of session {id} is none")));
@@ -405,11 +423,15 @@ impl Reader<'_, '_> {
         let mut first = true;
         loop {
             let tag = self.input.number()?;
-            // The depth of a znode is the number of its ancestors, all of which are open. The end of the list counts as
-            // above the root.
+            // The depth of a znode is the number of its ancestors, all of which are open. The end
+            // of the list counts as above the root.
             let depth = tag.saturating_sub(1);
-            if depth > open.len() as u64 || (depth == 0) != (first || tag == 0) || first && tag == 0 {
-                return Err(wrong(format!("a znode of depth {depth} below {} ancestors", open.len())));
+            if depth > open.len() as u64 || (depth == 0) != (first || tag == 0) || first && tag == 0
+            {
+                return Err(wrong(format!(
+                    "a znode of depth {depth} below {} ancestors",
+                    open.len()
+                )));
             }
             while open.len() as u64 > depth
                 && let Some(parent) = open.pop()
@@ -451,7 +473,11 @@ impl Reader<'_, '_> {
     fn close(&mut self, parent: Parent, loaded: &mut Loaded) -> Result<bool, SnapshotError> {
         let Parent { mut node, num_children, children } = parent;
         if children.len() != num_children as usize {
-            return Err(wrong(format!("{}: num_children {num_children} but {} children", node.path, children.len())));
+            return Err(wrong(format!(
+                "{}: num_children {num_children} but {} children",
+                node.path,
+                children.len()
+            )));
         }
         node.children = list_of(children);
         Ok(self.tree.load(node, loaded))
@@ -467,7 +493,10 @@ impl Reader<'_, '_> {
                 let ms = self.input.number()?;
                 let since = self.input.number()?;
                 if ms > limits::TTL_MAX_MS {
-                    return Err(wrong(format!("{path:?} has a TTL of {ms} ms, limit {}", limits::TTL_MAX_MS)));
+                    return Err(wrong(format!(
+                        "{path:?} has a TTL of {ms} ms, limit {}",
+                        limits::TTL_MAX_MS
+                    )));
                 }
                 Kind::Ttl { ttl: TtlMs::new(ms), since }
             }
@@ -490,7 +519,11 @@ impl Reader<'_, '_> {
         let data = match input.number()? {
             0 => None,
             more if more - 1 > limits::DATA_MAX_BYTES as u64 => {
-                return Err(wrong(format!("{path:?} has {} bytes, limit {}", more - 1, limits::DATA_MAX_BYTES)));
+                return Err(wrong(format!(
+                    "{path:?} has {} bytes, limit {}",
+                    more - 1,
+                    limits::DATA_MAX_BYTES
+                )));
             }
             more => Some(input.take(more as usize - 1)?),
         };
@@ -547,7 +580,10 @@ impl Reader<'_, '_> {
         let mut history = History::new((Zxid(self.input.number()?), self.input.number32()?));
         let len = self.input.number()?;
         if len > limits::HISTORY_MAX_CHANGES as u64 {
-            return Err(wrong(format!("a history of {len} changes, limit {}", limits::HISTORY_MAX_CHANGES)));
+            return Err(wrong(format!(
+                "a history of {len} changes, limit {}",
+                limits::HISTORY_MAX_CHANGES
+            )));
         }
         for _ in 0..len {
             let zxid = Zxid(self.input.number()?);
@@ -571,7 +607,9 @@ impl Reader<'_, '_> {
                 tag => return Err(wrong(format!("parent tag {tag}"))),
             };
             let payload = match kind {
-                EventKind::Emitted => Some(Bytes::copy_from_slice(self.input.sized("payload", EVENT_MAX_BYTES)?)),
+                EventKind::Emitted => {
+                    Some(Bytes::copy_from_slice(self.input.sized("payload", EVENT_MAX_BYTES)?))
+                }
                 _ => None,
             };
             let change = Change {
@@ -608,8 +646,10 @@ impl Reader<'_, '_> {
     }
 }
 
-/// Maximum size of a record of recipes: a hook with [`HOOK_PORTION`] full znodes, or a call with full arguments.
-const RECORD_MAX_BYTES: usize = (HOOK_PORTION + 1) * (limits::DATA_MAX_BYTES + limits::PATH_MAX_BYTES);
+/// Maximum size of a record of recipes: a hook with [`HOOK_PORTION`] full znodes, or a call with
+/// full arguments.
+const RECORD_MAX_BYTES: usize =
+    (HOOK_PORTION + 1) * (limits::DATA_MAX_BYTES + limits::PATH_MAX_BYTES);
 
 impl Reader<'_, '_> {
     fn record<T: DeserializeOwned>(&mut self, what: &str) -> Result<T, SnapshotError> {
@@ -625,7 +665,8 @@ impl Reader<'_, '_> {
             let id = PluginId(self.array()?);
             let author = self.array()?;
             let descriptor = self.record("descriptor")?;
-            let component: Arc<[u8]> = self.input.sized("component", limits::PLUGIN_MAX_BYTES)?.into();
+            let component: Arc<[u8]> =
+                self.input.sized("component", limits::PLUGIN_MAX_BYTES)?.into();
             if <[u8; 32]>::from(Sha256::digest(&component)) != id.0 {
                 return Err(wrong(format!("component {id} has another hash")));
             }
@@ -654,7 +695,13 @@ impl Reader<'_, '_> {
                 pending.push(self.record("hook")?);
             }
             let migration = if self.input.version >= 3 { self.migration()? } else { None };
-            records.instances.push(RestoredInstance { name, core: facts, timers, pending, migration });
+            records.instances.push(RestoredInstance {
+                name,
+                core: facts,
+                timers,
+                pending,
+                migration,
+            });
         }
         for _ in 0..self.input.number()? {
             records.tickets.push(self.record("ticket")?);
@@ -665,7 +712,9 @@ impl Reader<'_, '_> {
         if self.input.version >= 3 {
             for _ in 0..self.input.number()? {
                 if records.keys.len() >= KEYS_MAX || records.keys.insert(self.array()?).is_some() {
-                    return Err(wrong(format!("a trusted key is there twice, or there are more than {KEYS_MAX}")));
+                    return Err(wrong(format!(
+                        "a trusted key is there twice, or there are more than {KEYS_MAX}"
+                    )));
                 }
             }
         }
@@ -711,7 +760,8 @@ impl Reader<'_, '_> {
     }
 }
 
-/// Checks a path. The parent's path was checked before, so only the new element is checked character by character.
+/// Checks a path. The parent's path was checked before, so only the new element is checked
+/// character by character.
 fn path_is_good(path: &str, name: &str, depth: u64) -> Result<(), SnapshotError> {
     let plain = |byte: u8| (0x20..0x7f).contains(&byte) && byte != b'/';
     let good = match depth {

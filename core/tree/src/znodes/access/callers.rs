@@ -1,7 +1,8 @@
 //! [`Callers`]: a cache of callers' permissions, so that a write doesn't search through the grants.
 //!
-//! The decoder creates the identity list of a caller once and reuses it, so the list's address identifies the caller.
-//! Nothing here is replicated or visible to clients. A clone starts empty, and every change of grants clears the cache.
+//! The decoder creates the identity list of a caller once and reuses it, so the list's address
+//! identifies the caller. Nothing here is replicated or visible to clients. A clone starts empty,
+//! and every change of grants clears the cache.
 
 use std::sync::Arc;
 
@@ -28,8 +29,9 @@ impl Rights {
     /// Errors: `NoAuth`, with the step of a multi.
     pub(crate) fn check(&self, write: &Write) -> Result<(), Refusal> {
         let Some(holdings) = &self.holdings else { return Ok(()) };
-        let allows =
-            |permission: Permission, path: &str| holdings.iter().any(|holding| holding.allows(permission, path));
+        let allows = |permission: Permission, path: &str| {
+            holdings.iter().any(|holding| holding.allows(permission, path))
+        };
         if let Some(path) = only_path(write) {
             return if allows(Permission::Write, path) { Ok(()) } else { Err(Code::NoAuth.into()) };
         }
@@ -64,7 +66,8 @@ impl Access {
             identities = named.into();
         }
         let unbound = !self.is_required() || identities.iter().any(|who| who.scheme == "super");
-        let holdings = (!unbound).then(|| self.holdings(&identities).into_iter().cloned().collect());
+        let holdings =
+            (!unbound).then(|| self.holdings(&identities).into_iter().cloned().collect());
         Ok(Rights { identities, holdings, until_ms })
     }
 }
@@ -93,11 +96,14 @@ impl Callers {
         if self.0.is_empty() {
             self.0.resize(PLACES, None);
         }
-        // Lists are at least 64 bytes apart, so the lowest 6 bits of an address don't distinguish them.
+        // Lists are at least 64 bytes apart, so the lowest 6 bits of an address don't distinguish
+        // them.
         let address = Arc::as_ptr(logged).cast::<u8>().addr();
         let place = &mut self.0[(address >> 6 ^ address >> 14) % PLACES];
         match place {
-            Some((known, rights)) if Arc::ptr_eq(known, logged) && wall_ms < rights.until_ms => Ok(Arc::clone(rights)),
+            Some((known, rights)) if Arc::ptr_eq(known, logged) && wall_ms < rights.until_ms => {
+                Ok(Arc::clone(rights))
+            }
             _ => {
                 let rights = Arc::new(access.rights(logged, wall_ms)?);
                 *place = Some((Arc::clone(logged), Arc::clone(&rights)));

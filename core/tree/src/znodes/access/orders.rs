@@ -1,8 +1,8 @@
 //! Applies an [`AccessOrder`]: changes grants, roles and tokens, or refuses the change.
 //!
-//! The permission to make them is checked here, in the state before the change. A node adds the identity `super` for
-//! clients that may administer the cluster by the node's configuration or its socket. Only these can remove the last
-//! administrator's grants, since they can undo it.
+//! The permission to make them is checked here, in the state before the change. A node adds the
+//! identity `super` for clients that may administer the cluster by the node's configuration or its
+//! socket. Only these can remove the last administrator's grants, since they can undo it.
 
 use std::sync::Arc;
 
@@ -34,7 +34,9 @@ const HOLDERS_MAX: usize = GRANTS_MAX;
 pub const NOTE_MAX_BYTES: usize = 256;
 
 fn named(what: &str, name: &str) -> Result<(), Failure> {
-    let form = format!("{name:?} is no name of a {what}: 1 to {NAME_MAX_BYTES} letters, digits, '-', '_' and '.'");
+    let form = format!(
+        "{name:?} is no name of a {what}: 1 to {NAME_MAX_BYTES} letters, digits, '-', '_' and '.'"
+    );
     if is_name(name) { Ok(()) } else { Err(failed(Code::BadArguments, form)) }
 }
 
@@ -47,8 +49,8 @@ impl Access {
     ///
     /// After: if it fails, nothing has changed.
     ///
-    /// Errors: `NoAuth` without the permission `access`; `BadArguments` for invalid arguments; `NotFound`, `Conflict`
-    /// and `LimitExceeded`. Each message names the next step.
+    /// Errors: `NoAuth` without the permission `access`; `BadArguments` for invalid arguments;
+    /// `NotFound`, `Conflict` and `LimitExceeded`. Each message names the next step.
     pub(crate) fn order(
         &mut self,
         order: &AccessOrder,
@@ -57,7 +59,10 @@ impl Access {
         wall_ms: u64,
     ) -> Result<(), Failure> {
         if !self.allows(by, Permission::Access, "/") {
-            return Err(failed(Code::NoAuth, "the permission access is needed, and was taken away meanwhile"));
+            return Err(failed(
+                Code::NoAuth,
+                "the permission access is needed, and was taken away meanwhile",
+            ));
         }
         let before = self.clone();
         let vouched = by.iter().any(|who| who.scheme == "super");
@@ -79,11 +84,16 @@ impl Access {
 
     fn within_limits(&self, before: &Self) -> Result<(), Failure> {
         let sizes = |access: &Self| [access.0.count, access.0.holders.len(), access.0.tokens.len()];
-        let limits = [("grants", GRANTS_MAX), ("identities and roles", HOLDERS_MAX), ("tokens", TOKENS_MAX)];
-        for ((now, before), (what, limit)) in sizes(self).into_iter().zip(sizes(before)).zip(limits) {
+        let limits =
+            [("grants", GRANTS_MAX), ("identities and roles", HOLDERS_MAX), ("tokens", TOKENS_MAX)];
+        for ((now, before), (what, limit)) in sizes(self).into_iter().zip(sizes(before)).zip(limits)
+        {
             if now > limit && now > before {
                 let next = "revoke some first, or grant a role or a path further up instead";
-                return Err(failed(Code::LimitExceeded, format!("{now} {what}, limit {limit}; {next}")));
+                return Err(failed(
+                    Code::LimitExceeded,
+                    format!("{now} {what}, limit {limit}; {next}"),
+                ));
             }
         }
         Ok(())
@@ -106,7 +116,9 @@ impl Access {
                         .get_mut(&*grant.path)
                         .filter(|found| found.0 & Permissions::bit(grant.permission) != 0);
                     let Some(found) = found else {
-                        let text = format!("{from} has no grant {grant}; `quorate access ls` shows what it has");
+                        let text = format!(
+                            "{from} has no grant {grant}; `quorate access ls` shows what it has"
+                        );
                         return Err(failed(Code::NotFound, text));
                     };
                     found.0 &= !Permissions::bit(grant.permission);
@@ -129,7 +141,8 @@ impl Access {
                 self.known_role(name)?;
                 self.set_holding(&role(name), None);
                 let having = self.holders().filter(|(_, holding)| holding.roles.contains(&**name));
-                let having: Vec<_> = having.map(|(who, holding)| (who.clone(), holding.clone())).collect();
+                let having: Vec<_> =
+                    having.map(|(who, holding)| (who.clone(), holding.clone())).collect();
                 for (who, mut holding) in having {
                     holding.roles.remove(&**name);
                     self.put(&who, holding);
@@ -139,7 +152,10 @@ impl Access {
                 self.known_role(name)?;
                 let to = self.holder(to)?;
                 if to.scheme == ROLE {
-                    return Err(failed(Code::BadArguments, "a role can't have roles; give it to identities"));
+                    return Err(failed(
+                        Code::BadArguments,
+                        "a role can't have roles; give it to identities",
+                    ));
                 }
                 let mut holding = self.holding(&to).cloned().unwrap_or_default();
                 holding.roles.insert(name.as_str().into());
@@ -149,7 +165,9 @@ impl Access {
                 let from = canonical(from).unwrap_or_else(|_| from.clone());
                 let mut holding = self.holding(&from).cloned().unwrap_or_default();
                 if !holding.roles.remove(&**name) {
-                    let text = format!("{from} doesn't have the role {name}; `quorate role ls` shows who has it");
+                    let text = format!(
+                        "{from} doesn't have the role {name}; `quorate role ls` shows who has it"
+                    );
                     return Err(failed(Code::NotFound, text));
                 }
                 self.put(&from, holding);
@@ -168,10 +186,18 @@ impl Access {
                 }
                 let expired = self.token(name).is_some_and(|token| token.is_over(wall_ms));
                 if self.token(name).is_some() && !expired {
-                    return Err(failed(Code::Conflict, format!("the token {name} exists; revoke it first")));
+                    return Err(failed(
+                        Code::Conflict,
+                        format!("the token {name} exists; revoke it first"),
+                    ));
                 }
                 self.revoke_token(name);
-                let created = Token { hash: *hash, created: zxid, expires_ms: *expires_ms, note: note.clone() };
+                let created = Token {
+                    hash: *hash,
+                    created: zxid,
+                    expires_ms: *expires_ms,
+                    note: note.clone(),
+                };
                 self.set_token(name, Some(created));
                 if !grants.is_empty() {
                     self.add(&Identity::new(TOKEN, name), grants)?;
@@ -194,7 +220,11 @@ impl Access {
     }
 
     fn known_role(&self, name: &str) -> Result<(), Failure> {
-        let text = || format!("there is no role {name}; make it with `quorate role create {name} PERMISSION...`");
+        let text = || {
+            format!(
+                "there is no role {name}; make it with `quorate role create {name} PERMISSION...`"
+            )
+        };
         self.holding(&role(name)).map(drop).ok_or_else(|| failed(Code::NotFound, text()))
     }
 
@@ -204,7 +234,10 @@ impl Access {
         match who.scheme.as_str() {
             ROLE => self.known_role(&who.id)?,
             TOKEN if self.token(&who.id).is_none() => {
-                let text = format!("there is no token {0}; make it with `quorate token create {0}`", who.id);
+                let text = format!(
+                    "there is no token {0}; make it with `quorate token create {0}`",
+                    who.id
+                );
                 return Err(failed(Code::NotFound, text));
             }
             _ => {}
@@ -222,7 +255,8 @@ impl Access {
         Ok(())
     }
 
-    /// Stores a holding. An identity without grants and roles is removed; a role without them stays.
+    /// Stores a holding. An identity without grants and roles is removed; a role without them
+    /// stays.
     fn put(&mut self, holder: &Identity, holding: Holding) {
         let is_nothing = holding.grants.is_empty() && holding.roles.is_empty();
         self.set_holding(holder, (holder.scheme == ROLE || !is_nothing).then_some(holding));
@@ -234,7 +268,8 @@ fn checked(grants: &[Grant]) -> Result<&[Grant], Failure> {
         return Err(failed(Code::BadArguments, "no permission is named"));
     }
     for grant in grants {
-        Grant::new(grant.permission, &grant.path).map_err(|error| failed(Code::BadArguments, error.to_string()))?;
+        Grant::new(grant.permission, &grant.path)
+            .map_err(|error| failed(Code::BadArguments, error.to_string()))?;
     }
     Ok(grants)
 }
@@ -244,8 +279,9 @@ fn checked(grants: &[Grant]) -> Result<&[Grant], Failure> {
 /// Errors: `BadArguments` for an identity that no client can have.
 fn canonical(who: &Identity) -> Result<Identity, Failure> {
     let Identity { scheme, id } = who;
-    let wrong =
-        |expected: &str| Err(failed(Code::BadArguments, format!("no client can be {who}; expected {expected}")));
+    let wrong = |expected: &str| {
+        Err(failed(Code::BadArguments, format!("no client can be {who}; expected {expected}")))
+    };
     if id.len() > limits::ACL_ID_MAX_BYTES {
         return wrong(&format!("at most {} bytes behind the scheme", limits::ACL_ID_MAX_BYTES));
     }
@@ -257,7 +293,8 @@ fn canonical(who: &Identity) -> Result<Identity, Failure> {
         "x509" if id.contains('=') => Ok(who.clone()),
         "x509" => wrong("x509: and the subject of a certificate, such as x509:CN=billing"),
         "digest" => match id.split_once(':') {
-            // A hash has 28 characters. A plain password, which must not be logged, rarely has that many.
+            // A hash has 28 characters. A plain password, which must not be logged, rarely has that
+            // many.
             Some((user, hash)) if !user.is_empty() && hash.len() == 28 => Ok(who.clone()),
             _ => Err(failed(
                 Code::BadArguments,
@@ -269,6 +306,8 @@ fn canonical(who: &Identity) -> Result<Identity, Failure> {
         ROLE | TOKEN if is_name(id) => Ok(who.clone()),
         ROLE | TOKEN => wrong("a name of letters, digits, '-', '_' and '.'"),
         "super" => Err(failed(Code::BadArguments, "the super user may do everything already")),
-        _ => wrong("x509:SUBJECT, token:NAME, ip:ADDRESS, digest:USER:HASH, world:anyone or role:NAME"),
+        _ => wrong(
+            "x509:SUBJECT, token:NAME, ip:ADDRESS, digest:USER:HASH, world:anyone or role:NAME",
+        ),
     }
 }

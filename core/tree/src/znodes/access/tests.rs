@@ -1,5 +1,5 @@
-//! Tests of grants, roles and tokens, one order after the other. What an identity may see is tested as a property in
-//! `tests/it/grants.rs`.
+//! Tests of grants, roles and tokens, one order after the other. What an identity may see is tested
+//! as a property in `tests/it/grants.rs`.
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use quorate_model::{Acl, Code, Create, Identity, Read, SessionId, Write, access:
 
 use super::*;
 use crate::{
-    Body, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_PLANNING, Origin, OriginReply, Subject, state::apply::tests::Bench,
-    state::snapshot,
+    Body, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_PLANNING, Origin, OriginReply, Subject,
+    state::apply::tests::Bench, state::snapshot,
 };
 
 fn who(text: &str) -> Identity {
@@ -47,7 +47,8 @@ impl Bench {
 
     /// Applies an order, and checks that the state survives a snapshot unchanged.
     fn order_by(&mut self, by: &str, order: AccessOrder) -> Result<(), (Code, String)> {
-        let applied = self.apply(Body::Access { order, by: [who(by)].into(), origin: Origin::default() });
+        let applied =
+            self.apply(Body::Access { order, by: [who(by)].into(), origin: Origin::default() });
         let mut bytes = Vec::new();
         snapshot::write(&self.state, b"", &mut bytes, &mut |_| ()).expect("memory takes it");
         let (read, _, _) = snapshot::read(&mut bytes.as_slice()).expect("it reads back");
@@ -64,7 +65,12 @@ impl Bench {
         self.order_by("super:", order)
     }
 
-    fn set_as(&mut self, session: SessionId, identities: Vec<Identity>, path: &str) -> Result<(), Code> {
+    fn set_as(
+        &mut self,
+        session: SessionId,
+        identities: Vec<Identity>,
+        path: &str,
+    ) -> Result<(), Code> {
         self.identities = identities;
         self.code(session, Write::Set { path: path.into(), data: None, version: -1 })
     }
@@ -98,31 +104,48 @@ fn where_grants_are_required_each_request_needs_one_and_the_acl() {
     bench.order(AccessOrder::Require(true)).expect("new");
     assert_eq!(bench.set_as(session, app(), "/a"), Ok(()));
     assert_eq!(bench.set_as(session, app(), "/a/b"), Ok(()));
-    assert_eq!(bench.set_as(session, app(), "/ab"), Err(Code::NoAuth), "a name that begins alike is not below it");
-    assert_eq!(bench.set_as(session, app(), "/no"), Err(Code::NoAuth), "nothing is said of what there is");
+    assert_eq!(
+        bench.set_as(session, app(), "/ab"),
+        Err(Code::NoAuth),
+        "a name that begins alike is not below it"
+    );
+    assert_eq!(
+        bench.set_as(session, app(), "/no"),
+        Err(Code::NoAuth),
+        "nothing is said of what there is"
+    );
     assert_eq!(bench.set_as(session, vec![who("ip:10.9.9.9")], "/ab"), Ok(()));
     assert_eq!(bench.set_as(session, vec![who("ip:11.9.9.9")], "/ab"), Err(Code::NoAuth));
     assert_eq!(bench.set_as(session, vec![who("super:")], "/ab"), Ok(()));
     // The ACL is checked as well.
     bench.identities = vec![who("super:")];
-    let closed = Acl { permissions: quorate_model::Permissions::ALL, identity: who("x509:CN=other") };
-    bench.code(session, Write::SetAcl { path: "/a/b".into(), acl: vec![closed], version: -1 }).expect("super");
+    let closed =
+        Acl { permissions: quorate_model::Permissions::ALL, identity: who("x509:CN=other") };
+    bench
+        .code(session, Write::SetAcl { path: "/a/b".into(), acl: vec![closed], version: -1 })
+        .expect("super");
     assert_eq!(bench.set_as(session, app(), "/a/b"), Err(Code::NoAuth));
     // All steps of a multi are checked before the first one is applied.
     bench.identities = app();
-    let steps =
-        ["/a/c", "/c"].map(|path| Step::Create(Create { path: path.into(), acl: Acl::open(), ..Create::default() }));
+    let steps = ["/a/c", "/c"].map(|path| {
+        Step::Create(Create { path: path.into(), acl: Acl::open(), ..Create::default() })
+    });
     let refused = bench.write(session, Write::Multi(steps.into())).expect_err("the second one");
     assert_eq!((refused.code, refused.step), (Code::NoAuth, Some(1)));
     // A sequential znode is created next to the given path, so the parent's grant counts.
-    let beside = Create { path: "/a".into(), acl: Acl::open(), sequential: true, ..Create::default() };
+    let beside =
+        Create { path: "/a".into(), acl: Acl::open(), sequential: true, ..Create::default() };
     assert_eq!(bench.code(session, Write::Create(beside)), Err(Code::NoAuth));
     let view = bench.state.view();
     let read = |identity: &str, read: Read| {
         let subject = Subject { session: None, identities: [who(identity)].into() };
         view.query(&subject, &read).map(drop).map_err(|refusal| refusal.code)
     };
-    assert_eq!(read("x509:CN=app", Read::Get("/a".into())), Err(Code::NoAuth), "writing is not reading");
+    assert_eq!(
+        read("x509:CN=app", Read::Get("/a".into())),
+        Err(Code::NoAuth),
+        "writing is not reading"
+    );
     assert_eq!(read("x509:CN=app", Read::Exists("/no".into())), Err(Code::NoAuth));
     assert_eq!(read("x509:CN=app", Read::WhoAmI), Ok(()));
     assert_eq!(read("super:", Read::Get("/a".into())), Ok(()));
@@ -132,9 +155,16 @@ fn where_grants_are_required_each_request_needs_one_and_the_acl() {
 fn a_role_gives_its_grants_to_those_who_have_it() {
     let mut bench = Bench::at_level(FEATURE_LEVEL_GRANTS);
     let role = |name: &str| name.to_owned();
-    bench.order(AccessOrder::CreateRole { role: role("ops"), grants: grants(&["members", "backup"]) }).expect("new");
+    bench
+        .order(AccessOrder::CreateRole {
+            role: role("ops"),
+            grants: grants(&["members", "backup"]),
+        })
+        .expect("new");
     bench.order(AccessOrder::Give { role: role("ops"), to: who("x509:CN=ann") }).expect("new");
-    let may = |bench: &Bench, permission| bench.state.access().allows(&[who("x509:CN=ann")], permission, "/");
+    let may = |bench: &Bench, permission| {
+        bench.state.access().allows(&[who("x509:CN=ann")], permission, "/")
+    };
     assert!(may(&bench, Permission::Members) && !may(&bench, Permission::Sessions));
     bench.order(grant("role:ops", &["sessions"])).expect("the role is there");
     assert!(may(&bench, Permission::Sessions));
@@ -166,12 +196,15 @@ fn a_revoked_token_stays_revoked_when_another_gets_its_name() {
     bench.identities = vec![first.clone()];
     let own = Create { path: "/a/own".into(), acl: Acl::creator(), ..Create::default() };
     bench.code(session, Write::Create(own)).expect("granted");
-    let acl = bench
-        .state
-        .view()
-        .query(&Subject { session: None, identities: [who("super:")].into() }, &Read::GetAcl("/a/own".into()));
-    assert!(matches!(acl, Ok(quorate_model::Answer::Acl { acl, .. }) if acl[0].identity == who("token:phone")));
-    let (code, text) = bench.order(token("phone", 2, &["write:/a"], None)).expect_err("it is there");
+    let acl = bench.state.view().query(
+        &Subject { session: None, identities: [who("super:")].into() },
+        &Read::GetAcl("/a/own".into()),
+    );
+    assert!(
+        matches!(acl, Ok(quorate_model::Answer::Acl { acl, .. }) if acl[0].identity == who("token:phone"))
+    );
+    let (code, text) =
+        bench.order(token("phone", 2, &["write:/a"], None)).expect_err("it is there");
     assert!(code == Code::Conflict && text.contains("revoke it first"), "{text}");
     bench.order(AccessOrder::RevokeToken { token: "phone".into() }).expect("there");
     assert_eq!(bench.set_as(session, vec![first.clone()], "/a"), Err(Code::AuthFailed));
@@ -190,14 +223,25 @@ fn a_revoked_token_stays_revoked_when_another_gets_its_name() {
 fn the_last_administrator_stays() {
     let mut bench = Bench::at_level(FEATURE_LEVEL_GRANTS);
     bench.order(grant("x509:CN=ann", &["admin"])).expect("new");
-    let by_ann = |bench: &mut Bench, order| bench.order_by("x509:CN=ann", order).map_err(|error| error.0);
+    let by_ann =
+        |bench: &mut Bench, order| bench.order_by("x509:CN=ann", order).map_err(|error| error.0);
     assert_eq!(by_ann(&mut bench, revoke("x509:CN=ann", &["admin"])), Err(Code::Conflict));
     by_ann(&mut bench, token("ops", 1, &["access"], Some(9_000))).expect("she may");
-    assert_eq!(by_ann(&mut bench, revoke("x509:CN=ann", &["admin"])), Err(Code::Conflict), "the token will expire");
+    assert_eq!(
+        by_ann(&mut bench, revoke("x509:CN=ann", &["admin"])),
+        Err(Code::Conflict),
+        "the token will expire"
+    );
     by_ann(&mut bench, grant("x509:CN=bob", &["access"])).expect("she may");
     by_ann(&mut bench, revoke("x509:CN=ann", &["admin"])).expect("bob is left");
-    assert_eq!(by_ann(&mut bench, grant("x509:CN=ann", &["admin"])), Err(Code::NoAuth), "she may no more");
-    let (code, text) = bench.order_by("x509:CN=bob", revoke("x509:CN=bob", &["access"])).expect_err("the last one");
+    assert_eq!(
+        by_ann(&mut bench, grant("x509:CN=ann", &["admin"])),
+        Err(Code::NoAuth),
+        "she may no more"
+    );
+    let (code, text) = bench
+        .order_by("x509:CN=bob", revoke("x509:CN=bob", &["access"]))
+        .expect_err("the last one");
     assert!(code == Code::Conflict && text.contains("admin.sock"), "{text}");
     bench.order(revoke("x509:CN=bob", &["access"])).expect("through the socket");
 }
@@ -224,9 +268,12 @@ fn what_cannot_be_is_refused_with_the_next_step() {
     assert_eq!(bench.order(order).map_err(|error| error.0), Err(Code::BadArguments));
     let (code, text) = bench.order(revoke("x509:CN=a", &["read"])).expect_err("it has none");
     assert!(code == Code::NotFound && text.contains("access ls"), "{text}");
-    let many: Vec<Grant> =
-        (0..=GRANTS_MAX).map(|n| Grant { permission: Permission::Read, path: format!("/{n}") }).collect();
-    let (code, text) = bench.order(AccessOrder::Grant { to: who("x509:CN=a"), grants: many }).expect_err("too many");
+    let many: Vec<Grant> = (0..=GRANTS_MAX)
+        .map(|n| Grant { permission: Permission::Read, path: format!("/{n}") })
+        .collect();
+    let (code, text) = bench
+        .order(AccessOrder::Grant { to: who("x509:CN=a"), grants: many })
+        .expect_err("too many");
     assert!(code == Code::LimitExceeded && text.contains("limit 10000"), "{text}");
     assert!(bench.state.access().is_empty(), "nothing is left of what was refused");
 }
@@ -241,7 +288,8 @@ fn callers_are_judged_by_the_grants_of_the_moment() {
     let identities: Arc<[Identity]> = [who("x509:CN=app")].into();
     for round in 0..3 {
         let write = |bench: &mut Bench| {
-            let caller = crate::Caller { identities: Arc::clone(&identities), ..bench.caller(session) };
+            let caller =
+                crate::Caller { identities: Arc::clone(&identities), ..bench.caller(session) };
             let write = Write::Set { path: "/a".into(), data: None, version: -1 };
             match bench.send(caller, write).reply {
                 Some((_, _, crate::Verdict::Answered { result, .. })) => result.is_ok(),
@@ -258,14 +306,20 @@ fn callers_are_judged_by_the_grants_of_the_moment() {
 #[test]
 fn removing_a_role_updates_the_index_of_addresses_holder_by_holder() {
     let mut access = Access::default();
-    let order = |access: &mut Access, order| access.order(&order, &[who("super:")], Zxid(1), 0).expect("allowed");
-    order(&mut access, AccessOrder::CreateRole { role: "fleet".into(), grants: grants(&["read:/app"]) });
+    let order = |access: &mut Access, order| {
+        access.order(&order, &[who("super:")], Zxid(1), 0).expect("allowed")
+    };
+    order(
+        &mut access,
+        AccessOrder::CreateRole { role: "fleet".into(), grants: grants(&["read:/app"]) },
+    );
     order(&mut access, grant("ip:10.0.0.0/8", &["read:/public"]));
     order(&mut access, grant("ip:192.168.0.1", &["read:/own"]));
 
     let with_role = Holding { roles: ["fleet".into()].into(), ..Holding::default() };
     for number in 0..500 {
-        let address = acl::canonical_block(&format!("10.1.{}.{}", number / 256, number % 256)).expect("an address");
+        let address = acl::canonical_block(&format!("10.1.{}.{}", number / 256, number % 256))
+            .expect("an address");
         access.set_holding(&Identity::new("ip", address), Some(with_role.clone()));
     }
     assert!(access.grants(&[who("ip:10.1.1.3")], Permission::Read, "/app"));

@@ -9,7 +9,8 @@ const META_MAX_BYTES: usize = 4096;
 /// Number of shapes that [`Draw::value`] knows.
 const SHAPES: u64 = 10;
 
-/// Draws what a client sends. Each of the first seeds uses one shape of values, and everything at its limit.
+/// Draws what a client sends. Each of the first seeds uses one shape of values, and everything at
+/// its limit.
 pub(crate) struct Draw {
     seed: u64,
     state: u64,
@@ -23,8 +24,12 @@ impl Draw {
     }
 
     fn below(&mut self, bound: u64) -> u64 {
-        // A linear congruential generator with Knuth's constants. Its high bits are random enough for sizes.
-        self.state = self.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        // A linear congruential generator with Knuth's constants. Its high bits are random enough
+        // for sizes.
+        self.state = self
+            .state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         (self.state >> 33) % bound
     }
 
@@ -40,7 +45,8 @@ impl Draw {
         }
     }
 
-    /// Returns a name that wasn't drawn before, of at most `limit` bytes. Names differ only at their end.
+    /// Returns a name that wasn't drawn before, of at most `limit` bytes. Names differ only at
+    /// their end.
     fn name(&mut self, limit: usize, filler: &str) -> String {
         self.names += 1;
         let number = self.names.to_string();
@@ -61,10 +67,13 @@ impl Draw {
         self.value(META_MAX_BYTES)
     }
 
-    /// Returns a value whose encoding has at most `limit` bytes. The shapes are those that cost most for their size.
+    /// Returns a value whose encoding has at most `limit` bytes. The shapes are those that cost
+    /// most for their size.
     pub(crate) fn value(&mut self, limit: usize) -> Value {
         let room = self.size(limit).saturating_sub(2);
-        let list = |item: Value| Value::from(vec![item.clone(); (room + 1) / (item.to_string().len() + 1)]);
+        let list = |item: Value| {
+            Value::from(vec![item.clone(); (room + 1) / (item.to_string().len() + 1)])
+        };
 
         match if self.seed < SHAPES { self.seed } else { self.below(SHAPES) } {
             0 => "x".repeat(room).into(),

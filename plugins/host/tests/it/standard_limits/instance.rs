@@ -40,13 +40,21 @@ impl Recipes for Strict {
         self.host.forget(plugin);
     }
 
-    fn run(&self, id: PluginId, bytes: &Arc<[u8]>, export: &Export, scope: Scope) -> (Scope, Result<Ran, NodeFault>) {
+    fn run(
+        &self,
+        id: PluginId,
+        bytes: &Arc<[u8]>,
+        export: &Export,
+        scope: Scope,
+    ) -> (Scope, Result<Ran, NodeFault>) {
         let (scope, ran) = self.host.run(id, bytes, export, scope);
         let what = match export {
             Export::Call { method, args } | Export::Query { method, args } => {
                 format!("{method} ({} bytes)", args.len())
             }
-            Export::SessionClosed { removed, .. } => format!("the end of a session with {} znodes", removed.len()),
+            Export::SessionClosed { removed, .. } => {
+                format!("the end of a session with {} znodes", removed.len())
+            }
             other => format!("{other:?}"),
         };
 
@@ -64,7 +72,8 @@ fn admitted(file: &str) -> Admitted {
     if let Some((_, admitted)) = known.iter().find(|(name, _)| name == file) {
         return admitted.clone();
     }
-    let bytes = fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).expect("it is committed");
+    let bytes =
+        fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).expect("it is committed");
     let admitted = common::host().admit(&bytes).expect("it is admitted");
     known.push((file.to_owned(), admitted.clone()));
     admitted
@@ -80,14 +89,16 @@ pub(crate) struct Instance {
 impl Instance {
     /// Starts with the committed component of a standard recipe. Every run must succeed.
     pub(crate) fn standard(name: &str, seed: u64) -> Self {
-        let mut instance = Self::new(name, &format!("../recipes/{name}/{name}.wasm"), FEATURE_LEVEL_LATEST);
+        let mut instance =
+            Self::new(name, &format!("../recipes/{name}/{name}.wasm"), FEATURE_LEVEL_LATEST);
         instance.bench.recipes = Arc::new(Strict { host: common::host(), seed });
         instance
     }
 
     /// Starts with a component whose file is given relative to this crate, at this feature level.
     pub(crate) fn new(name: &str, file: &str, level: u32) -> Self {
-        let mut instance = Self { bench: Bench::quick(), name: name.to_owned(), sessions: Vec::new() };
+        let mut instance =
+            Self { bench: Bench::quick(), name: name.to_owned(), sessions: Vec::new() };
         instance.raise_level(level);
         instance.activate(file);
         instance
@@ -98,7 +109,14 @@ impl Instance {
         let Admitted { plugin, author, component, descriptor } = admitted(file);
         let bytes = Bytes::copy_from_slice(&component);
         let total = bytes.len() as u64;
-        self.bench.done(RecipeCommand::PutPlugin { plugin, author, descriptor, offset: 0, total, bytes });
+        self.bench.done(RecipeCommand::PutPlugin {
+            plugin,
+            author,
+            descriptor,
+            offset: 0,
+            total,
+            bytes,
+        });
         self.bench.done(RecipeCommand::Activate {
             instance: self.name.clone(),
             plugin,
@@ -174,9 +192,15 @@ impl Instance {
     }
 
     /// Calls a method, and runs what is due afterwards.
-    pub(crate) fn send(&mut self, session: SessionId, method: &str, args: &str) -> Result<Reply, Code> {
+    pub(crate) fn send(
+        &mut self,
+        session: SessionId,
+        method: &str,
+        args: &str,
+    ) -> Result<Reply, Code> {
         let args = Bytes::copy_from_slice(args.as_bytes());
-        let call = Call { instance: self.name.clone(), method: method.into(), args, ..Call::default() };
+        let call =
+            Call { instance: self.name.clone(), method: method.into(), args, ..Call::default() };
         let reply = common::reply(&self.bench.write(session, Write::Call(call)));
         self.settle();
         reply
@@ -185,13 +209,16 @@ impl Instance {
     /// Calls a method that must answer at once.
     #[track_caller]
     pub(crate) fn call(&mut self, session: SessionId, method: &str, args: Value) -> Value {
-        serde_json::from_str(&self.call_text(session, method, &encode(args))).expect("a reply is JSON")
+        serde_json::from_str(&self.call_text(session, method, &encode(args)))
+            .expect("a reply is JSON")
     }
 
     #[track_caller]
     pub(crate) fn call_text(&mut self, session: SessionId, method: &str, args: &str) -> String {
         match self.send(session, method, args) {
-            Ok(Reply::Called(Ok(reply))) => String::from_utf8(reply.into()).expect("a reply is text"),
+            Ok(Reply::Called(Ok(reply))) => {
+                String::from_utf8(reply.into()).expect("a reply is text")
+            }
             other => panic!("{method}: {other:?}"),
         }
     }
@@ -203,13 +230,19 @@ impl Instance {
     }
 
     pub(crate) fn query(&self, method: &str, args: Value) -> Value {
-        let query = Query { instance: self.name.clone(), method: method.into(), args: encode(args).into() };
-        let result = self.bench.state.view().run_query(&*self.bench.recipes, &Subject::default(), &query);
-        let reply = result.expect("the node has no fault").expect("the query is known").expect("it is answered");
+        let query =
+            Query { instance: self.name.clone(), method: method.into(), args: encode(args).into() };
+        let result =
+            self.bench.state.view().run_query(&*self.bench.recipes, &Subject::default(), &query);
+        let reply = result
+            .expect("the node has no fault")
+            .expect("the query is known")
+            .expect("it is answered");
         serde_json::from_slice(&reply).expect("a reply is JSON")
     }
 
-    /// Returns all entries of a list whose field has the name of its query. It asks for the largest pages.
+    /// Returns all entries of a list whose field has the name of its query. It asks for the largest
+    /// pages.
     pub(crate) fn list(&self, method: &str, mut args: Value) -> Vec<Value> {
         args["limit"] = 1000.into();
         self.pages(method, method, args)

@@ -1,5 +1,5 @@
-//! The components of 0.1.0 bound their work by counting items, and clusters keep them in an upgrade. These are the ends
-//! of sessions that suspended them.
+//! The components of 0.1.0 bound their work by counting items, and clusters keep them in an
+//! upgrade. These are the ends of sessions that suspended them.
 
 use quorate_model::{Code, SessionId};
 use quorate_tree::{FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS};
@@ -17,9 +17,14 @@ fn meta(bytes: usize) -> Value {
     vec![json!({"count": 2, "id": 1000, "sku": "A-0"}); bytes / 34].into()
 }
 
-/// Ends the session that `prepare` returns, three times: before the upgrade, which has to resume the instance; after
-/// it; and after the current component has taken the state over. `check` must pass each time.
-fn end_session(recipe: &str, prepare: impl Fn(&mut Instance) -> SessionId, check: impl Fn(&mut Instance)) {
+/// Ends the session that `prepare` returns, three times: before the upgrade, which has to resume
+/// the instance; after it; and after the current component has taken the state over. `check` must
+/// pass each time.
+fn end_session(
+    recipe: &str,
+    prepare: impl Fn(&mut Instance) -> SessionId,
+    check: impl Fn(&mut Instance),
+) {
     let released = released(recipe);
     let is_healthy = |instance: &mut Instance| {
         assert_eq!(instance.bench.state.instance_problems(), []);
@@ -71,9 +76,11 @@ fn a_lock_with_many_large_readers_is_handed_over() {
 
 #[test]
 fn many_locks_semaphores_and_elections_are_handed_over() {
-    for (recipe, method, field) in
-        [("lock", "acquire", "meta"), ("semaphore", "acquire", "meta"), ("election", "campaign", "data")]
-    {
+    for (recipe, method, field) in [
+        ("lock", "acquire", "meta"),
+        ("semaphore", "acquire", "meta"),
+        ("election", "campaign", "data"),
+    ] {
         let prepare = |instance: &mut Instance| {
             let [holder, waiter] = [(); 2].map(|()| instance.open());
             for key in 0..33 {
@@ -92,11 +99,17 @@ fn the_members_of_a_session_leave_their_groups() {
     let prepare = |group: &mut Instance| {
         let session = group.open();
         for id in 0..33 {
-            group.call(session, "join", json!({"group": "g", "id": id.to_string(), "meta": meta(2048)}));
+            group.call(
+                session,
+                "join",
+                json!({"group": "g", "id": id.to_string(), "meta": meta(2048)}),
+            );
         }
         session
     };
-    end_session("group", prepare, |group| assert_eq!(group.list("groups", json!({})), [] as [Value; 0]));
+    end_session("group", prepare, |group| {
+        assert_eq!(group.list("groups", json!({})), [] as [Value; 0])
+    });
 }
 
 #[test]
@@ -109,7 +122,9 @@ fn large_items_return_to_their_queue() {
         }
         worker
     };
-    end_session("queue", prepare, |queue| assert_eq!(queue.query("stats", json!({"key": "q"}))["ready"], 32));
+    end_session("queue", prepare, |queue| {
+        assert_eq!(queue.query("stats", json!({"key": "q"}))["ready"], 32)
+    });
 }
 
 #[test]
@@ -132,7 +147,8 @@ fn a_member_of_a_group_with_a_thousand_resources_leaves() {
     let prepare = |assignment: &mut Instance| {
         let session = assignment.open();
         for resource in 0..1000 {
-            let create = json!({"group": "shop", "resource": format!("topic-{resource}"), "partitions": 3});
+            let create =
+                json!({"group": "shop", "resource": format!("topic-{resource}"), "partitions": 3});
             assignment.call(session, "create", create);
             if resource == 0 {
                 assignment.call(session, "join", json!({"group": "shop", "id": "w1"}));
@@ -140,6 +156,8 @@ fn a_member_of_a_group_with_a_thousand_resources_leaves() {
         }
         session
     };
-    let is_gone = |assignment: &mut Instance| assert_eq!(assignment.list("members", json!({"group": "shop"})).len(), 0);
+    let is_gone = |assignment: &mut Instance| {
+        assert_eq!(assignment.list("members", json!({"group": "shop"})).len(), 0)
+    };
     end_session("assignment", prepare, is_gone);
 }

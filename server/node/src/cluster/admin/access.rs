@@ -1,9 +1,9 @@
-//! Authentication of requests that carry their credentials (administration over gRPC, and HTTP), their permissions, and
-//! the `Access` service: grants, roles, tokens, the audit log.
+//! Authentication of requests that carry their credentials (administration over gRPC, and HTTP),
+//! their permissions, and the `Access` service: grants, roles, tokens, the audit log.
 //!
-//! A permission is checked in a state that has everything that was acknowledged before, so that a grant or its removal
-//! takes effect on all nodes at once. Changes are checked again in apply. Not here: what a change does (core/tree
-//! `access/`).
+//! A permission is checked in a state that has everything that was acknowledged before, so that a
+//! grant or its removal takes effect on all nodes at once. Changes are checked again in apply. Not
+//! here: what a change does (core/tree `access/`).
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -50,7 +50,8 @@ const SECRET_BYTES: usize = 32;
 /// The sender of a request.
 #[derive(Clone, Debug)]
 pub struct Requester {
-    /// The sender's identities for the log, where a token's identity also names the entry that created the token.
+    /// The sender's identities for the log, where a token's identity also names the entry that
+    /// created the token.
     pub logged: Arc<[Identity]>,
     /// The sender's identities for all other uses.
     pub identities: Arc<[Identity]>,
@@ -59,8 +60,8 @@ pub struct Requester {
 }
 
 impl Requester {
-    /// Returns the identities for a command in the log. This node vouches for clients that its configuration lets
-    /// administrate, by adding the super user's identity.
+    /// Returns the identities for a command in the log. This node vouches for clients that its
+    /// configuration lets administrate, by adding the super user's identity.
     fn by(&self) -> Arc<[Identity]> {
         let highest = self.is_administrator.then(|| Identity::new("super", ""));
         highest.into_iter().chain(self.logged.iter().cloned()).collect()
@@ -69,9 +70,13 @@ impl Requester {
 
 /// Authenticates the sender of a request by its connection and its headers.
 ///
-/// Errors: `AuthFailed` for a header that holds no valid credential, and for a token or a certificate that isn't
-/// valid.
-pub async fn requester(context: &NodeContext, caller: &Caller, headers: &HeaderMap) -> Result<Requester, RequestError> {
+/// Errors: `AuthFailed` for a header that holds no valid credential, and for a token or a
+/// certificate that isn't valid.
+pub async fn requester(
+    context: &NodeContext,
+    caller: &Caller,
+    headers: &HeaderMap,
+) -> Result<Requester, RequestError> {
     let wall_ms = context.seams().clock.wall_ms();
     let mut logged = caller.identities()?;
     check_certificate(context, caller)?;
@@ -93,7 +98,8 @@ pub async fn requester(context: &NodeContext, caller: &Caller, headers: &HeaderM
     let identities = named(&logged);
 
     let options = context.options();
-    // A proxy on this machine may connect from an address that isn't loopback, so its headers count in any case.
+    // A proxy on this machine may connect from an address that isn't loopback, so its headers count
+    // in any case.
     let is_administrator = if caller.is_forwarded() || has_proxy_header(headers) {
         options.insecure || options.administrators.include_by_identity(caller, &identities)
     } else {
@@ -107,7 +113,9 @@ pub async fn requester(context: &NodeContext, caller: &Caller, headers: &HeaderM
 /// Errors: `AuthFailed` if it has expired or was revoked.
 pub fn check_certificate(context: &NodeContext, caller: &Caller) -> Result<(), RequestError> {
     let Some(certificate) = &caller.certificate else { return Ok(()) };
-    let refused = |why: &str| RequestError::new(Code::AuthFailed, format!("the certificate of this connection {why}"));
+    let refused = |why: &str| {
+        RequestError::new(Code::AuthFailed, format!("the certificate of this connection {why}"))
+    };
 
     let expires_ms = u64::try_from(certificate.not_after).unwrap_or(0).saturating_mul(1_000);
     if expires_ms <= context.seams().clock.wall_ms() {
@@ -118,7 +126,8 @@ pub fn check_certificate(context: &NodeContext, caller: &Caller) -> Result<(), R
     endpoint.trusts(certificate).map_err(|why| refused(&format!("is not accepted any more: {why}")))
 }
 
-/// Returns the credentials in the headers of a request, each as the scheme and the secret of the native protocol.
+/// Returns the credentials in the headers of a request, each as the scheme and the secret of the
+/// native protocol.
 ///
 /// Errors: `AuthFailed` for a header of another form.
 pub fn credentials(headers: &HeaderMap) -> Result<Vec<(&'static str, Vec<u8>)>, RequestError> {
@@ -136,7 +145,8 @@ enum Credential {
     Token(String),
 }
 
-/// Parses a header `Authorization`: `Basic` with `user:password` in base64, or `Bearer` with a token.
+/// Parses a header `Authorization`: `Basic` with `user:password` in base64, or `Bearer` with a
+/// token.
 fn credential(value: &HeaderValue) -> Result<Credential, RequestError> {
     let read = || {
         let (scheme, secret) = value.to_str().ok()?.split_once(' ')?;
@@ -152,9 +162,13 @@ fn credential(value: &HeaderValue) -> Result<Credential, RequestError> {
 
 /// Checks whether the sender has a permission; a grant counts if it is in force on all nodes.
 ///
-/// Errors: `NoAuth`, which names the caller and the ways to get the permission; errors that prevent this node from
-/// catching up.
-pub async fn permit(context: &NodeContext, who: &Requester, permission: Permission) -> Result<(), RequestError> {
+/// Errors: `NoAuth`, which names the caller and the ways to get the permission; errors that prevent
+/// this node from catching up.
+pub async fn permit(
+    context: &NodeContext,
+    who: &Requester,
+    permission: Permission,
+) -> Result<(), RequestError> {
     if who.is_administrator {
         return Ok(());
     }
@@ -173,18 +187,35 @@ async fn view(active: &Active) -> Result<Arc<View>, RequestError> {
 
 /// Refuses a change that is larger than one write may be.
 fn check_size(order: &AccessOrder, by: &Arc<[Identity]>) -> Result<(), RequestError> {
-    let bytes = encode_body(&Body::Access { order: order.clone(), by: by.clone(), origin: Origin::default() }).len();
+    let bytes = encode_body(&Body::Access {
+        order: order.clone(),
+        by: by.clone(),
+        origin: Origin::default(),
+    })
+    .len();
     if bytes <= COMMAND_MAX_BYTES {
         return Ok(());
     }
-    let detail = format!("the change has {bytes} bytes, limit {COMMAND_MAX_BYTES}; send its grants in several changes");
+    let detail = format!(
+        "the change has {bytes} bytes, limit {COMMAND_MAX_BYTES}; send its grants in several changes"
+    );
     Err(RequestError::new(Code::TooLarge, detail))
 }
 
 /// Proposes a change and waits until it is applied.
-async fn carry_out(active: &Active, order: AccessOrder, by: Arc<[Identity]>) -> Result<(), RequestError> {
+async fn carry_out(
+    active: &Active,
+    order: AccessOrder,
+    by: Arc<[Identity]>,
+) -> Result<(), RequestError> {
     let make = |origin| Body::Access { order: order.clone(), by: by.clone(), origin };
-    match crate::cluster::membership::levels::propose_and_wait(active, Instant::now() + DEADLINE, make).await? {
+    match crate::cluster::membership::levels::propose_and_wait(
+        active,
+        Instant::now() + DEADLINE,
+        make,
+    )
+    .await?
+    {
         OriginReply::Failed(failure) => Err(RequestError::new(failure.code, failure.detail)),
         _ => Ok(()),
     }
@@ -196,7 +227,9 @@ struct AccessService {
 }
 
 /// Returns the `Access` service for the client port.
-pub fn service(context: Arc<NodeContext>) -> v1::access_server::AccessServer<impl v1::access_server::Access + Clone> {
+pub fn service(
+    context: Arc<NodeContext>,
+) -> v1::access_server::AccessServer<impl v1::access_server::Access + Clone> {
     v1::access_server::AccessServer::new(AccessService { context })
         .max_encoding_message_size(quorate_proto::FRAME_MAX_BYTES)
 }
@@ -231,16 +264,19 @@ fn identity_message(who: &Identity) -> v1::Identity {
 
 /// Returns the one role in a message that grants or revokes it.
 fn role_of(holder: v1::Holder) -> Result<(String, Identity), RequestError> {
-    let role =
-        <[String; 1]>::try_from(holder.roles).map_err(|_| missing("the role, of which there is one at a time,"))?;
+    let role = <[String; 1]>::try_from(holder.roles)
+        .map_err(|_| missing("the role, of which there is one at a time,"))?;
     let [role] = role;
     Ok((role, identity_of(holder.identity)?))
 }
 
 /// Converts a message to a change, and its description for the audit log.
-fn order_of(change: v1::change_access_request::Change) -> Result<(AccessOrder, String), RequestError> {
+fn order_of(
+    change: v1::change_access_request::Change,
+) -> Result<(AccessOrder, String), RequestError> {
     use v1::change_access_request::Change;
-    let text_of = |grants: &[Grant]| grants.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+    let text_of =
+        |grants: &[Grant]| grants.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
     Ok(match change {
         Change::RequireGrants(required) => {
             let mode = if required { "granted" } else { "open" };
@@ -249,13 +285,21 @@ fn order_of(change: v1::change_access_request::Change) -> Result<(AccessOrder, S
         Change::Grant(holder) => {
             let grants = grants_of(&holder.grants)?;
             let to = identity_of(holder.identity)?;
-            let text = format!("grant {} {}", quorate_common::audit::without_secret(&to), text_of(&grants));
+            let text = format!(
+                "grant {} {}",
+                quorate_common::audit::without_secret(&to),
+                text_of(&grants)
+            );
             (AccessOrder::Grant { to, grants }, text)
         }
         Change::Revoke(holder) => {
             let grants = grants_of(&holder.grants)?;
             let from = identity_of(holder.identity)?;
-            let text = format!("revoke {} {}", quorate_common::audit::without_secret(&from), text_of(&grants));
+            let text = format!(
+                "revoke {} {}",
+                quorate_common::audit::without_secret(&from),
+                text_of(&grants)
+            );
             (AccessOrder::Revoke { from, grants }, text)
         }
         Change::CreateRole(role) => {
@@ -263,7 +307,9 @@ fn order_of(change: v1::change_access_request::Change) -> Result<(AccessOrder, S
             let text = format!("create role {} {}", role.name, text_of(&grants));
             (AccessOrder::CreateRole { role: role.name, grants }, text)
         }
-        Change::RemoveRole(role) => (AccessOrder::RemoveRole { role: role.clone() }, format!("remove role {role}")),
+        Change::RemoveRole(role) => {
+            (AccessOrder::RemoveRole { role: role.clone() }, format!("remove role {role}"))
+        }
         Change::Give(holder) => {
             let (role, to) = role_of(holder)?;
             let text = format!("give role {role} {}", quorate_common::audit::without_secret(&to));
@@ -285,11 +331,14 @@ fn all_of(access: &Access, identities: &[Identity]) -> (Vec<v1::Grant>, Vec<Stri
     let anyone = Identity::new("world", "anyone");
     let holders = identities.iter().chain([&anyone]);
     let own: Vec<&Holding> = holders.filter_map(|who| access.holding(who)).collect();
-    let mut roles: Vec<String> = own.iter().flat_map(|holding| holding.roles()).map(str::to_owned).collect();
+    let mut roles: Vec<String> =
+        own.iter().flat_map(|holding| holding.roles()).map(str::to_owned).collect();
     roles.sort_unstable();
     roles.dedup();
-    let by_role = roles.iter().filter_map(|role| access.holding(&Identity::new(ROLE, role.as_str())));
-    let mut grants: Vec<Grant> = own.iter().copied().chain(by_role).flat_map(|holding| holding.grants()).collect();
+    let by_role =
+        roles.iter().filter_map(|role| access.holding(&Identity::new(ROLE, role.as_str())));
+    let mut grants: Vec<Grant> =
+        own.iter().copied().chain(by_role).flat_map(|holding| holding.grants()).collect();
     grants.sort_unstable();
     grants.dedup();
     (grants.into_iter().map(grant_message).collect(), roles)
@@ -298,7 +347,10 @@ fn all_of(access: &Access, identities: &[Identity]) -> (Vec<v1::Grant>, Vec<Stri
 /// Returns the identities, grants and roles of a client.
 ///
 /// Errors: this node belongs to no cluster, or can't catch up.
-pub async fn describe(context: &NodeContext, who: &Requester) -> Result<v1::WhoAmIReply, RequestError> {
+pub async fn describe(
+    context: &NodeContext,
+    who: &Requester,
+) -> Result<v1::WhoAmIReply, RequestError> {
     let view = view(&*context.require_active()?).await?;
     let (grants, roles) = all_of(view.access(), &who.identities);
     Ok(v1::WhoAmIReply {
@@ -318,10 +370,16 @@ impl AccessService {
     /// Authenticates the sender of a call that needs no permission.
     async fn asking<T>(&self, request: &Request<T>) -> Result<Requester, Status> {
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();
-        requester(&self.context, &caller, &request.metadata().clone().into_headers()).await.map_err(status)
+        requester(&self.context, &caller, &request.metadata().clone().into_headers())
+            .await
+            .map_err(status)
     }
 
-    async fn order(&self, request: &http::Extensions, order: AccessOrder) -> Result<Arc<Active>, Status> {
+    async fn order(
+        &self,
+        request: &http::Extensions,
+        order: AccessOrder,
+    ) -> Result<Arc<Active>, Status> {
         let active = self.active()?;
         // The guard has put it there.
         let by = request.get::<Requester>().map(Requester::by).unwrap_or_default();
@@ -381,10 +439,17 @@ impl v1::access_server::Access for AccessService {
         });
         let holders = holders.collect();
         let tokens = tokens.collect();
-        Ok(Response::new(v1::ListAccessReply { grants_required: access.is_required(), holders, tokens }))
+        Ok(Response::new(v1::ListAccessReply {
+            grants_required: access.is_required(),
+            holders,
+            tokens,
+        }))
     }
 
-    async fn change(&self, request: Request<v1::ChangeAccessRequest>) -> Answer<v1::ChangeAccessReply> {
+    async fn change(
+        &self,
+        request: Request<v1::ChangeAccessRequest>,
+    ) -> Answer<v1::ChangeAccessReply> {
         let (_, extensions, v1::ChangeAccessRequest { change }) = request.into_parts();
         let change = change.ok_or_else(|| status(missing("the change")))?;
         let (order, text) = order_of(change).map_err(status)?;
@@ -399,14 +464,19 @@ impl v1::access_server::Access for AccessService {
         Ok(about(v1::ChangeAccessReply { zxid: active.handle.zxid().0 }, text))
     }
 
-    async fn create_token(&self, request: Request<v1::CreateTokenRequest>) -> Answer<v1::CreateTokenReply> {
-        let (_, extensions, v1::CreateTokenRequest { name: token, grants, valid_ms, note }) = request.into_parts();
+    async fn create_token(
+        &self,
+        request: Request<v1::CreateTokenRequest>,
+    ) -> Answer<v1::CreateTokenReply> {
+        let (_, extensions, v1::CreateTokenRequest { name: token, grants, valid_ms, note }) =
+            request.into_parts();
         let mut bytes = [0; SECRET_BYTES];
         self.context.seams().random.fill(&mut bytes);
         let secret = format!("qt_{}", URL_SAFE_NO_PAD.encode(bytes));
         let hash = Sha256::digest(&secret).into();
         let grants = grants_of(&grants).map_err(status)?;
-        let expires_ms = (valid_ms > 0).then(|| self.context.seams().clock.wall_ms().saturating_add(valid_ms));
+        let expires_ms =
+            (valid_ms > 0).then(|| self.context.seams().clock.wall_ms().saturating_add(valid_ms));
         let text = format!("create token {token}");
         let order = AccessOrder::CreateToken { token, hash, grants, expires_ms, note };
         self.order(&extensions, order).await?;
@@ -426,7 +496,8 @@ impl v1::access_server::Access for AccessService {
             loop {
                 match live.recv().await {
                     Ok(line) => return Some((line, live)),
-                    // The client reads more slowly than entries are added: it continues with the newest.
+                    // The client reads more slowly than entries are added: it continues with the
+                    // newest.
                     Err(RecvError::Lagged(_)) => {}
                     Err(RecvError::Closed) => return None,
                 }
@@ -446,9 +517,15 @@ mod tests {
         let read = |text: &str| credential(&text.parse().expect("a header's value"));
         let basic = format!("Basic {}", STANDARD.encode("ann:secret"));
         assert!(matches!(read(&basic), Ok(Credential::Digest(secret)) if secret == b"ann:secret"));
-        assert!(matches!(read("bearer qt_abc"), Ok(Credential::Token(secret)) if secret == "qt_abc"));
+        assert!(
+            matches!(read("bearer qt_abc"), Ok(Credential::Token(secret)) if secret == "qt_abc")
+        );
         for wrong in ["Basic nobody", "Digest x", "qt_abc"] {
-            assert_eq!(read(wrong).err().map(|trouble| trouble.code), Some(Code::AuthFailed), "{wrong}");
+            assert_eq!(
+                read(wrong).err().map(|trouble| trouble.code),
+                Some(Code::AuthFailed),
+                "{wrong}"
+            );
         }
     }
 }

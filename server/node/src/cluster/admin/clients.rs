@@ -1,4 +1,5 @@
-//! Finds the addresses of the clients of sessions. Only the node that a client is connected to knows its address.
+//! Finds the addresses of the clients of sessions. Only the node that a client is connected to
+//! knows its address.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,7 +14,8 @@ const ASK_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Returns the client addresses of those sessions that are connected to this node.
 pub(crate) fn addresses_here(active: &Active, sessions: &[SessionId]) -> Vec<(SessionId, String)> {
-    let address = |session: &SessionId| Some((*session, active.registry.holder(*session)?.peer.to_string()));
+    let address =
+        |session: &SessionId| Some((*session, active.registry.holder(*session)?.peer.to_string()));
     sessions.iter().filter_map(address).collect()
 }
 
@@ -27,10 +29,14 @@ pub(crate) async fn add_addresses(active: &Active, sessions: &mut [v1::SessionIn
         if node == active.identity.node {
             return addresses_here(active, &sessions);
         }
-        let answer = active.peers.call(node, wire::CLIENT_ADDRESSES, wire::encode(&sessions), ASK_DEADLINE).await;
+        let answer = active
+            .peers
+            .call(node, wire::CLIENT_ADDRESSES, wire::encode(&sessions), ASK_DEADLINE)
+            .await;
         answer.ok().and_then(|answer| wire::decode(&answer).ok()).unwrap_or_default()
     });
-    let mut known: BTreeMap<SessionId, String> = join_all(answers).await.into_iter().flatten().collect();
+    let mut known: BTreeMap<SessionId, String> =
+        join_all(answers).await.into_iter().flatten().collect();
     for session in sessions {
         session.address = known.remove(&SessionId(session.id)).unwrap_or_default();
     }

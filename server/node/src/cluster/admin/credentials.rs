@@ -1,8 +1,10 @@
-//! Closes connections whose credentials are no longer valid: an expired token or certificate, a revoked certificate.
+//! Closes connections whose credentials are no longer valid: an expired token or certificate, a
+//! revoked certificate.
 //!
-//! Their requests are refused from that moment on; this is for clients that send no requests but have watches. Revoked
-//! tokens are part of the replicated state, and their connections are closed when that is applied
-//! (`session/deliver.rs`); this closes those that were being opened at that moment.
+//! Their requests are refused from that moment on; this is for clients that send no requests but
+//! have watches. Revoked tokens are part of the replicated state, and their connections are closed
+//! when that is applied (`session/deliver.rs`); this closes those that were being opened at that
+//! moment.
 
 use std::{
     sync::{Arc, Weak},

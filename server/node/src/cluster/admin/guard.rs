@@ -1,7 +1,8 @@
 //! `Guard`: checks the permission that each call of the client port needs, and logs the result.
 //!
-//! Calls that are not listed here need the permission `admin`, so that a new call is restricted until it is listed. Not
-//! here: which clients have a permission (`access.rs`), and the checks while a call runs (`revocation.rs`).
+//! Calls that are not listed here need the permission `admin`, so that a new call is restricted
+//! until it is listed. Not here: which clients have a permission (`access.rs`), and the checks
+//! while a call runs (`revocation.rs`).
 
 use std::{
     pin::Pin,
@@ -21,8 +22,9 @@ use super::{
 };
 use crate::node::NodeContext;
 
-/// Calls that need no permission: those of sessions, which are checked in apply; those that read feature flags, which
-/// are checked per flag set; those that show the cluster's status; and those by which clients ask about themselves.
+/// Calls that need no permission: those of sessions, which are checked in apply; those that read
+/// feature flags, which are checked per flag set; those that show the cluster's status; and those
+/// by which clients ask about themselves.
 const OPEN_CALLS: &[&str] = &[
     "/quorate.v1.Session/",
     "/flagd.sync.v1.FlagSyncService/",
@@ -53,8 +55,9 @@ const NEEDS: &[(&str, Permission)] = &[
     ("/quorate.v1.Access/", Permission::Access),
 ];
 
-/// Calls with a permission whose response is a stream. It ends when the client loses that permission. A single response
-/// is always sent, because the call itself may have removed the permission.
+/// Calls with a permission whose response is a stream. It ends when the client loses that
+/// permission. A single response is always sent, because the call itself may have removed the
+/// permission.
 const STREAMS: &[&str] =
     &["/quorate.v1.Cluster/SaveSnapshot", "/quorate.v1.Cluster/Record", "/quorate.v1.Access/Audit"];
 
@@ -85,7 +88,8 @@ impl<S> Guard<S> {
     }
 }
 
-/// Authenticates the sender of a call, and checks its permission. Refusals are written to the audit log.
+/// Authenticates the sender of a call, and checks its permission. Refusals are written to the audit
+/// log.
 ///
 /// Errors: `AuthFailed`, `NoAuth`; errors that prevent this node from catching up.
 pub async fn check(
@@ -97,9 +101,13 @@ pub async fn check(
     let refused = |who: Option<&Requester>, trouble: &RequestError| {
         log_call(context, caller, who, call, ("", Some(trouble.code)));
     };
-    let who = access::requester(context, caller, headers).await.inspect_err(|trouble| refused(None, trouble))?;
+    let who = access::requester(context, caller, headers)
+        .await
+        .inspect_err(|trouble| refused(None, trouble))?;
     if let Some(permission) = permission_of(call) {
-        access::permit(context, &who, permission).await.inspect_err(|trouble| refused(Some(&who), trouble))?;
+        access::permit(context, &who, permission)
+            .await
+            .inspect_err(|trouble| refused(Some(&who), trouble))?;
     }
     Ok(who)
 }
@@ -128,7 +136,15 @@ pub fn log_call(
     let action = call.trim_start_matches("/quorate.v1.");
     let zxid = context.active().map_or(Zxid(0), |active| active.handle.zxid());
     let address = &*caller.address;
-    context.meters().audit.log(audit::Entry { event, identities, address, action, path: about, refused, zxid });
+    context.meters().audit.log(audit::Entry {
+        event,
+        identities,
+        address,
+        action,
+        path: about,
+        refused,
+        zxid,
+    });
 }
 
 /// Returns the code that the message of a refused call begins with: `Name (number): sentence`.
@@ -183,10 +199,17 @@ where
             request.extensions_mut().insert(who.clone());
             let permit = Arc::new(Permit { context, caller, who, call, permission });
 
-            let response = inner.call(request.map(|body| permit.clone().guard_request(body))).await?;
+            let response =
+                inner.call(request.map(|body| permit.clone().guard_request(body))).await?;
             let about = response.extensions().get::<About>().map_or("", |about| &about.0);
             let refusal = refused(&response);
-            log_call(&permit.context, &permit.caller, Some(&permit.who), &permit.call, (about, refusal));
+            log_call(
+                &permit.context,
+                &permit.caller,
+                Some(&permit.who),
+                &permit.call,
+                (about, refusal),
+            );
 
             let is_stream = refusal.is_none() && STREAMS.contains(&permit.call.as_str());
             Ok(if is_stream { response.map(|body| permit.guard_response(body)) } else { response })
@@ -206,7 +229,9 @@ mod tests {
         let descriptors = FileDescriptorSet::decode(quorate_proto::DESCRIPTORS).expect("our own");
         let services = descriptors.file.iter().flat_map(|file| &file.service);
 
-        for service in services.filter(|service| ["Cluster", "Recipes", "Access"].contains(&service.name())) {
+        for service in
+            services.filter(|service| ["Cluster", "Recipes", "Access"].contains(&service.name()))
+        {
             for method in &service.method {
                 let call = format!("/quorate.v1.{}/{}", service.name(), method.name());
                 assert_eq!(STREAMS.contains(&call.as_str()), method.server_streaming(), "{call}");

@@ -1,6 +1,7 @@
 //! [`test`]: measures the disk of this host and its connections to the other nodes, for `quorate check --before-init`.
 //!
-//! It only contacts the addresses that this node was started with. Not here: the verdict (`server/cli/src/before_init.rs`).
+//! It only contacts the addresses that this node was started with. Not here: the verdict
+//! (`server/cli/src/before_init.rs`).
 
 use std::{
     io,
@@ -22,7 +23,8 @@ const SYNCS: usize = 50;
 /// Size of each write: a small batch of log entries.
 const WRITE_BYTES: usize = 4_096;
 
-/// The file that is written, in the data directory. An interrupted test leaves it there, and the next one removes it.
+/// The file that is written, in the data directory. An interrupted test leaves it there, and the
+/// next one removes it.
 const FILE: &str = "disk-test";
 
 /// Measures this host. It takes as long as 50 syncs of the disk.
@@ -32,10 +34,9 @@ pub(crate) async fn test(context: &Arc<NodeContext>) -> Result<v1::TestHostReply
     let options = context.options();
     let disk = context.seams().disk.clone();
     let folder = options.data.clone();
-    let measured = context
-        .seams()
-        .lanes
-        .blocking(move || Ok::<_, io::Error>((measure_syncs(&*disk, &folder)?, disk.free_bytes(&folder)?)));
+    let measured = context.seams().lanes.blocking(move || {
+        Ok::<_, io::Error>((measure_syncs(&*disk, &folder)?, disk.free_bytes(&folder)?))
+    });
     let ((sync_us, free_bytes), disk_error) = match measured.await {
         Ok(measured) => (measured, String::new()),
         Err(error) => (Default::default(), format!("{}: {error}", options.data.display())),
@@ -45,7 +46,9 @@ pub(crate) async fn test(context: &Arc<NodeContext>) -> Result<v1::TestHostReply
     let peers = join_all(others.map(|address| test_peer(context, address))).await;
     Ok(v1::TestHostReply {
         peer_address: own,
-        cluster: context.identity()?.map_or_else(String::new, |identity| format!("{:032x}", identity.cluster)),
+        cluster: context
+            .identity()?
+            .map_or_else(String::new, |identity| format!("{:032x}", identity.cluster)),
         sync_us,
         disk_error,
         free_bytes,

@@ -1,10 +1,11 @@
-//! Administration of recipes: the `Recipes` service, and the installation of the standard recipes in a new cluster.
+//! Administration of recipes: the `Recipes` service, and the installation of the standard recipes
+//! in a new cluster.
 //!
-//! Any node accepts any call. It checks the component itself, writes its bytes to the log in pieces, and asks the
-//! voters whether they have compiled it before it activates the instance: recipes are compiled outside the apply
-//! thread, so that an activation delays no other command. Each step is harmless to repeat. The leader adds the standard
-//! recipes to the log once, before the engine epoch is set (rules.md 24); a newer binary changes none of them by
-//! itself.
+//! Any node accepts any call. It checks the component itself, writes its bytes to the log in
+//! pieces, and asks the voters whether they have compiled it before it activates the instance:
+//! recipes are compiled outside the apply thread, so that an activation delays no other command.
+//! Each step is harmless to repeat. The leader adds the standard recipes to the log once, before
+//! the engine epoch is set (rules.md 24); a newer binary changes none of them by itself.
 //!
 //! Not here: what an order does (core/tree), which components are accepted (plugins/host).
 
@@ -19,7 +20,8 @@ use quorate_common::error::RequestError;
 use quorate_model::{Code, Failure, NodeId, PluginId, limits::PLUGIN_CHUNK_MAX_BYTES};
 use quorate_proto::v1;
 use quorate_tree::{
-    Body, FEATURE_LEVEL_SIGNED_RECIPES, OriginReply, RecipeCommand, State, View, recipe, recipe::EPOCH_FIRST,
+    Body, FEATURE_LEVEL_SIGNED_RECIPES, OriginReply, RecipeCommand, State, View, recipe,
+    recipe::EPOCH_FIRST,
 };
 use sha2::{Digest as _, Sha256};
 use tokio::{task::spawn_blocking, time::Instant};
@@ -43,10 +45,12 @@ const LOG_TARGET: &str = "quorate_server::cluster::recipes";
 /// An order is applied within this time, or the client gets an error with the reason.
 const ORDER_DEADLINE: Duration = Duration::from_secs(20);
 
-/// Maximum time for the voters to compile a component: a large one on a small machine takes seconds.
+/// Maximum time for the voters to compile a component: a large one on a small machine takes
+/// seconds.
 const COMPILE_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Time before the second check whether the voters have compiled it. It is short, because they may have it in a cache.
+/// Time before the second check whether the voters have compiled it. It is short, because they may
+/// have it in a cache.
 const COMPILED_AGAIN_FIRST: Duration = Duration::from_millis(5);
 
 /// Longest time between two such checks.
@@ -55,7 +59,8 @@ const COMPILED_AGAIN: Duration = Duration::from_millis(50);
 /// Maximum time for one voter's answer to such a check; a voter that does not answer is ignored.
 const COMPILED_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Time between two checks of the leader whether the standard recipes are installed. A new cluster waits for it.
+/// Time between two checks of the leader whether the standard recipes are installed. A new cluster
+/// waits for it.
 const STANDARD_EVERY: Duration = Duration::from_millis(25);
 
 /// Time after which the leader tries again to install them.
@@ -87,7 +92,8 @@ pub fn service(
 }
 
 fn trouble(failure: Failure) -> RequestError {
-    let detail = if failure.detail.is_empty() { failure.code.text().to_owned() } else { failure.detail };
+    let detail =
+        if failure.detail.is_empty() { failure.code.text().to_owned() } else { failure.detail };
     RequestError::new(failure.code, detail)
 }
 
@@ -106,12 +112,17 @@ pub(crate) async fn order(active: &Active, order: RecipeCommand) -> Result<(), R
 pub(crate) async fn admit(component: Bytes) -> Result<Admitted, RequestError> {
     let host = engine::host().map_err(|why| RequestError::new(Code::PluginRefused, why))?;
     let admitted = spawn_blocking(move || host.admit(&component)).await;
-    let admitted = admitted.map_err(|_| RequestError::new(Code::PluginRefused, "admission failed on this node"))?;
+    let admitted = admitted
+        .map_err(|_| RequestError::new(Code::PluginRefused, "admission failed on this node"))?;
     admitted.map_err(|refused| RequestError::new(Code::PluginRefused, refused.to_string()))
 }
 
 /// Writes an accepted component to the log, piece by piece, with its signature if it has one.
-pub(crate) async fn install(active: &Active, admitted: &Admitted, signature: &Bytes) -> Result<(), RequestError> {
+pub(crate) async fn install(
+    active: &Active,
+    admitted: &Admitted,
+    signature: &Bytes,
+) -> Result<(), RequestError> {
     // An older node would store the component, and stop at its first run.
     let needed = engine::feature_level(&admitted.component);
     levels::require(active, needed, Instant::now() + ORDER_DEADLINE).await?;
@@ -125,12 +136,21 @@ pub(crate) async fn install(active: &Active, admitted: &Admitted, signature: &By
         let plugin = admitted.plugin;
         let author = admitted.author;
         let descriptor = admitted.descriptor.clone();
-        let (offset, total, bytes) = (offset as u64, component.len() as u64, component.slice(offset..end));
+        let (offset, total, bytes) =
+            (offset as u64, component.len() as u64, component.slice(offset..end));
         let piece = match signature.is_empty() || !second {
             true => RecipeCommand::PutPlugin { plugin, author, descriptor, offset, total, bytes },
             false => {
                 let signature = signature.clone();
-                RecipeCommand::PutSigned { signature, plugin, author, descriptor, offset, total, bytes }
+                RecipeCommand::PutSigned {
+                    signature,
+                    plugin,
+                    author,
+                    descriptor,
+                    offset,
+                    total,
+                    bytes,
+                }
             }
         };
         order(active, piece).await?;
@@ -152,13 +172,20 @@ async fn wait_until_compiled(active: &Active, plugin: PluginId) -> Result<(), Re
             let ready = if voter == own {
                 engine::host().ok().map(|host| host.is_ready(plugin))
             } else {
-                let answer = active.peers.call(voter, wire::COMPILED, wire::encode(&plugin), COMPILED_DEADLINE).await;
+                let answer = active
+                    .peers
+                    .call(voter, wire::COMPILED, wire::encode(&plugin), COMPILED_DEADLINE)
+                    .await;
                 answer.ok().and_then(|answer| wire::decode::<bool>(&answer).ok())
             };
             (voter, ready)
         });
-        let missing: Vec<NodeId> =
-            join_all(checks).await.into_iter().filter(|(_, ready)| *ready == Some(false)).map(|(id, _)| id).collect();
+        let missing: Vec<NodeId> = join_all(checks)
+            .await
+            .into_iter()
+            .filter(|(_, ready)| *ready == Some(false))
+            .map(|(id, _)| id)
+            .collect();
         if missing.is_empty() {
             return Ok(());
         }
@@ -182,7 +209,10 @@ async fn view(active: &Active) -> Result<Arc<View>, RequestError> {
 
 fn plugin_of(text: &str) -> Result<PluginId, RequestError> {
     PluginId::parse(text).ok_or_else(|| {
-        RequestError::new(Code::BadArguments, format!("{text:?} is no hash of a component: 64 hex digits"))
+        RequestError::new(
+            Code::BadArguments,
+            format!("{text:?} is no hash of a component: 64 hex digits"),
+        )
     })
 }
 
@@ -190,7 +220,12 @@ fn hex(bytes: [u8; 32]) -> String {
     PluginId(bytes).to_string()
 }
 
-fn plugin_message(id: PluginId, author: [u8; 32], bytes: usize, descriptor: &recipe::Descriptor) -> v1::Plugin {
+fn plugin_message(
+    id: PluginId,
+    author: [u8; 32],
+    bytes: usize,
+    descriptor: &recipe::Descriptor,
+) -> v1::Plugin {
     let method = |method: &recipe::Method| v1::Method {
         name: method.name.clone(),
         read_only: method.read_only,
@@ -209,8 +244,9 @@ fn plugin_message(id: PluginId, author: [u8; 32], bytes: usize, descriptor: &rec
     }
 }
 
-/// Returns the author's hash of the standard component that this build contains for an instance, if the instance has
-/// another one (rules.md 24): a newer build does not replace it by itself, but reports the difference.
+/// Returns the author's hash of the standard component that this build contains for an instance, if
+/// the instance has another one (rules.md 24): a newer build does not replace it by itself, but
+/// reports the difference.
 fn shipped(info: &recipe::InstanceInfo, view: &View) -> Option<[u8; 32]> {
     // Computed once, because clients that wait for a new cluster ask for the list again and again.
     static HASHES: LazyLock<Vec<[u8; 32]>> =
@@ -269,12 +305,15 @@ pub async fn list(context: &NodeContext, name: &str) -> Result<v1::ListRecipesRe
     }
     let used = |id: &PluginId| {
         let id = id.to_string();
-        name.is_empty() || instances.iter().any(|instance| instance.plugin == id || instance.previous == id)
+        name.is_empty()
+            || instances.iter().any(|instance| instance.plugin == id || instance.previous == id)
     };
     let plugins = view
         .plugins()
         .filter(|(id, _)| used(id))
-        .map(|(id, plugin)| plugin_message(id, plugin.author, plugin.component.len(), &plugin.descriptor))
+        .map(|(id, plugin)| {
+            plugin_message(id, plugin.author, plugin.component.len(), &plugin.descriptor)
+        })
         .collect();
     let zxid = view.zxid().0;
     let epoch = view.engine_epoch();
@@ -296,7 +335,10 @@ impl RecipeService {
 
     async fn show(&self, active: &Active, name: &str) -> Answer<v1::InstanceReply> {
         let view = view(active).await.map_err(status)?;
-        let found = view.instances().find(|info| info.name == name).map(|info| instance_message(info, &view));
+        let found = view
+            .instances()
+            .find(|info| info.name == name)
+            .map(|info| instance_message(info, &view));
         // For a removed instance, only its name is returned.
         let removed = || v1::Instance { name: name.to_owned(), ..Default::default() };
         Ok(about(v1::InstanceReply { instance: Some(found.unwrap_or_else(removed)) }, name))
@@ -306,7 +348,10 @@ impl RecipeService {
         let active = self.context.require_active()?;
         let view = view(&active).await?;
         view.instances().find(|info| info.name == name).ok_or_else(|| {
-            RequestError::new(Code::UnknownInstance, format!("{name}: {}", Code::UnknownInstance.text()))
+            RequestError::new(
+                Code::UnknownInstance,
+                format!("{name}: {}", Code::UnknownInstance.text()),
+            )
         })
     }
 
@@ -343,8 +388,9 @@ impl v1::recipes_server::Recipes for RecipeService {
         let active = self.active()?;
         let id = plugin_of(&request.into_inner().plugin).map_err(status)?;
         let view = view(&active).await.map_err(status)?;
-        let found =
-            view.plugin(id).map(|plugin| plugin_message(id, plugin.author, plugin.component.len(), &plugin.descriptor));
+        let found = view.plugin(id).map(|plugin| {
+            plugin_message(id, plugin.author, plugin.component.len(), &plugin.descriptor)
+        });
         order(&active, RecipeCommand::RemovePlugin { plugin: id }).await.map_err(status)?;
         Ok(about(v1::InstallReply { plugin: found }, format!("component {id}")))
     }
@@ -356,7 +402,9 @@ impl v1::recipes_server::Recipes for RecipeService {
             return self.activate_component(instance, plugin, config, false).await;
         }
         let model = self.known(&like).await.map_err(status)?;
-        let inactive = || status(RequestError::new(Code::Inactive, format!("{like}: {}", Code::Inactive.text())));
+        let inactive = || {
+            status(RequestError::new(Code::Inactive, format!("{like}: {}", Code::Inactive.text())))
+        };
         let plugin = model.facts.plugin.ok_or_else(inactive)?;
         self.activate_component(instance, plugin, config, true).await
     }
@@ -364,7 +412,9 @@ impl v1::recipes_server::Recipes for RecipeService {
     async fn rollback(&self, request: Request<v1::InstanceRequest>) -> Answer<v1::InstanceReply> {
         let name = request.into_inner().instance;
         let info = self.known(&name).await.map_err(status)?;
-        let none = || status(RequestError::new(Code::Conflict, format!("{name} has had no other component")));
+        let none = || {
+            status(RequestError::new(Code::Conflict, format!("{name} has had no other component")))
+        };
         // A migrating instance goes back to the component that it still has.
         let current = info.facts.plugin.filter(|_| info.facts.status == recipe::Status::Migrating);
         let previous = current.or(info.facts.previous).ok_or_else(none)?;
@@ -407,7 +457,9 @@ pub async fn standard(context: Weak<NodeContext>) {
         tick.tick().await;
         let Some(context) = context.upgrade() else { return };
         let Some(active) = context.active() else { continue };
-        let known = read_state(&active.handle, |state| (state.cluster().is_some(), state.engine_epoch())).await;
+        let known =
+            read_state(&active.handle, |state| (state.cluster().is_some(), state.engine_epoch()))
+                .await;
         let Some((born, epoch)) = known else { return };
         if epoch >= EPOCH_FIRST {
             return;
@@ -430,7 +482,8 @@ pub async fn standard(context: Weak<NodeContext>) {
 
 async fn set_up(active: &Active) -> Result<(), RequestError> {
     // The next component is admitted while the cluster stores and loads the current one.
-    let admissions: Vec<_> = STANDARD.iter().map(|(_, component)| admit(Bytes::from_static(component))).collect();
+    let admissions: Vec<_> =
+        STANDARD.iter().map(|(_, component)| admit(Bytes::from_static(component))).collect();
     let mut admissions = stream::iter(admissions).buffered(2);
 
     for (name, _) in STANDARD {

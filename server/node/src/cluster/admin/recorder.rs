@@ -1,8 +1,8 @@
 //! Sends recordings: a snapshot of this node and the entries that it has applied since.
 //!
-//! A process sends one at a time, because the entries of a recording stay in memory until they are sent, even if the
-//! log has purged them meanwhile. Not here: the format (`recording.rs`), how it is used (`server/src/replay.rs`, which
-//! needs no node).
+//! A process sends one at a time, because the entries of a recording stay in memory until they are
+//! sent, even if the log has purged them meanwhile. Not here: the format (`recording.rs`), how it
+//! is used (`server/src/replay.rs`, which needs no node).
 
 use std::{io, sync::Arc};
 
@@ -66,20 +66,28 @@ impl Outgoing {
 
 /// Sends the longest recording that this node can make.
 ///
-/// Errors: `Overloaded` while another one is sent; `DataInconsistency` if there is nothing to record, or the disk
-/// fails.
+/// Errors: `Overloaded` while another one is sent; `DataInconsistency` if there is nothing to
+/// record, or the disk fails.
 pub async fn record(
     context: &Arc<NodeContext>,
     active: &Arc<Active>,
 ) -> Result<impl Stream<Item = Result<v1::RecordingChunk, Status>> + Send + use<>, RequestError> {
     let permit = UNDER_WAY.try_acquire().map_err(|_| {
-        RequestError::new(Code::Overloaded, "this node sends a recording already; ask again, or another node")
+        RequestError::new(
+            Code::Overloaded,
+            "this node sends a recording already; ask again, or another node",
+        )
     })?;
-    let failed = |error: String| RequestError::new(Code::DataInconsistency, format!("the recording failed: {error}"));
+    let failed = |error: String| {
+        RequestError::new(Code::DataInconsistency, format!("the recording failed: {error}"))
+    };
     let recorded = active.handle.recorded().await.map_err(|error| failed(error.to_string()))?;
     let Recorded { snapshot, entries, zxid, digest } = recorded;
     // Kept open, because a newer snapshot may replace the file meanwhile.
-    let file = snapshot.as_ref().map(|snapshot| context.seams().disk.open(snapshot.path(), Open::Read)).transpose();
+    let file = snapshot
+        .as_ref()
+        .map(|snapshot| context.seams().disk.open(snapshot.path(), Open::Read))
+        .transpose();
     let file = file.map_err(|error| failed(error.to_string()))?;
     let snapshot_bytes = snapshot.as_ref().map_or(0, |snapshot| snapshot.length());
     let head = Head {
@@ -92,7 +100,9 @@ pub async fn record(
     }
     .encode();
     let outgoing = Outgoing {
-        total: head.len() as u64 + snapshot_bytes + entries.iter().map(recording::length_of).sum::<u64>(),
+        total: head.len() as u64
+            + snapshot_bytes
+            + entries.iter().map(recording::length_of).sum::<u64>(),
         head: Some(head),
         snapshot: file,
         snapshot_bytes,
@@ -106,7 +116,8 @@ pub async fn record(
         match outgoing.piece() {
             Ok(None) => None,
             Ok(Some(data)) => {
-                let chunk = v1::RecordingChunk { offset: outgoing.sent, total: outgoing.total, data };
+                let chunk =
+                    v1::RecordingChunk { offset: outgoing.sent, total: outgoing.total, data };
                 outgoing.sent += chunk.data.len() as u64;
                 Some((Ok(chunk), Some(outgoing)))
             }

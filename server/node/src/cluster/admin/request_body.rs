@@ -1,8 +1,9 @@
 //! [`RequestBody`]: the body of a gRPC request, with a time limit and a common memory limit for its messages.
 //!
-//! tonic keeps what has arrived of a message until it is complete. So a message must be complete 15 s after its first
-//! byte, and large ones count as the node's partial frames, as on the native port without HTTP/2
-//! (`protocol/native/plain.rs`). Not here: the maximum length of a message, which tonic checks.
+//! tonic keeps what has arrived of a message until it is complete. So a message must be complete 15
+//! s after its first byte, and large ones count as the node's partial frames, as on the native port
+//! without HTTP/2 (`protocol/native/plain.rs`). Not here: the maximum length of a message, which
+//! tonic checks.
 
 use std::{
     pin::Pin,
@@ -73,7 +74,14 @@ pub(crate) struct RequestBody {
 
 impl RequestBody {
     pub(crate) fn new(body: Body, partials: Arc<PartialFrames>) -> Self {
-        Self { body, partials, partial: None, position: Position::default(), deadline: None, begun: None }
+        Self {
+            body,
+            partials,
+            partial: None,
+            position: Position::default(),
+            deadline: None,
+            begun: None,
+        }
     }
 }
 
@@ -81,20 +89,27 @@ impl hyper::body::Body for RequestBody {
     type Data = Bytes;
     type Error = Status;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = &mut *self;
         if this.position.arrived > SMALL_BYTES {
             let Position { arrived, missing, .. } = this.position;
-            let partial = this.partial.get_or_insert_with(|| this.partials.begin(arrived + missing));
+            let partial =
+                this.partial.get_or_insert_with(|| this.partials.begin(arrived + missing));
             if let Err(given_up) = ready!(partial.poll_more(cx, arrived)) {
                 return Poll::Ready(Some(Err(Status::resource_exhausted(given_up.to_string()))));
             }
         }
         let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(cx) else {
             let Some(begun) = this.begun else { return Poll::Pending };
-            let deadline = this.deadline.get_or_insert_with(|| Box::pin(sleep_until(begun + FRAME_DEADLINE)));
+            let deadline =
+                this.deadline.get_or_insert_with(|| Box::pin(sleep_until(begun + FRAME_DEADLINE)));
             ready!(deadline.as_mut().poll(cx));
-            return Poll::Ready(Some(Err(Status::deadline_exceeded("a message did not arrive within 15 s"))));
+            return Poll::Ready(Some(Err(Status::deadline_exceeded(
+                "a message did not arrive within 15 s",
+            ))));
         };
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
@@ -124,12 +139,17 @@ mod tests {
 
     #[test]
     fn messages_are_followed_however_they_are_cut() {
-        let bytes: Vec<u8> = [&[0, 0, 0, 0, 3, 1, 2, 3][..], &[0, 0, 0, 0, 0], &[0, 0, 0, 1, 0]].concat();
+        let bytes: Vec<u8> =
+            [&[0, 0, 0, 0, 3, 1, 2, 3][..], &[0, 0, 0, 0, 0], &[0, 0, 0, 1, 0]].concat();
         for piece in 1..bytes.len() {
             let mut position = Position::default();
             assert!(!position.is_within());
             bytes.chunks(piece).for_each(|piece| position.advance(piece));
-            assert_eq!((position.missing, position.arrived, position.is_within()), (256, 0, true), "{piece}");
+            assert_eq!(
+                (position.missing, position.arrived, position.is_within()),
+                (256, 0, true),
+                "{piece}"
+            );
             position.advance(&[7; 255]);
             assert_eq!((position.missing, position.arrived), (1, 255));
             position.advance(&[7]);

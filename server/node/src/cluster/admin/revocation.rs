@@ -1,9 +1,11 @@
 //! [`Permit`]: ends a call of administration when its sender loses the credential or the permission that it began with.
 //!
-//! The sender is checked again before each part of a body is passed on, and twice a second while none arrives. That
-//! uses the state that this node has applied, so a backup continues while the cluster has no leader.
+//! The sender is checked again before each part of a body is passed on, and twice a second while
+//! none arrives. That uses the state that this node has applied, so a backup continues while the
+//! cluster has no leader.
 //!
-//! Not here: the first check (`guard.rs`), sessions (`credentials.rs`), streams of feature flags (`flags/reading.rs`).
+//! Not here: the first check (`guard.rs`), sessions (`credentials.rs`), streams of feature flags
+//! (`flags/reading.rs`).
 
 use std::{
     future::poll_fn,
@@ -48,7 +50,8 @@ pub(crate) struct Permit {
 }
 
 impl Permit {
-    /// Returns the body of the request. It fails if the sender holds it back until the permit has ended.
+    /// Returns the body of the request. It fails if the sender holds it back until the permit has
+    /// ended.
     pub(crate) fn guard_request(self: Arc<Self>, body: Body) -> Body {
         Body::new(Frames(self.frames(body)))
     }
@@ -72,10 +75,17 @@ impl Permit {
 
     async fn next_frame(&self, body: &mut Body) -> Result<Option<Frame<Bytes>>, Status> {
         loop {
-            let next = timeout(CHECK_EVERY, poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx))).await;
+            let next =
+                timeout(CHECK_EVERY, poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx))).await;
 
             if let Err(trouble) = self.check().await {
-                log_call(&self.context, &self.caller, Some(&self.who), &self.call, ("", Some(trouble.code)));
+                log_call(
+                    &self.context,
+                    &self.caller,
+                    Some(&self.who),
+                    &self.call,
+                    ("", Some(trouble.code)),
+                );
                 return Err(status(trouble));
             }
             if let Ok(frame) = next {
@@ -84,12 +94,14 @@ impl Permit {
         }
     }
 
-    /// Errors: `AuthFailed` for a credential that is no longer valid, `NoAuth` without the permission.
+    /// Errors: `AuthFailed` for a credential that is no longer valid, `NoAuth` without the
+    /// permission.
     async fn check(&self) -> Result<(), RequestError> {
         let Self { context, caller, who, permission, .. } = self;
         check_certificate(context, caller)?;
 
-        let tokens: Vec<_> = who.logged.iter().filter(|identity| identity.scheme == TOKEN).collect();
+        let tokens: Vec<_> =
+            who.logged.iter().filter(|identity| identity.scheme == TOKEN).collect();
         if who.is_administrator && tokens.is_empty() {
             return Ok(());
         }
@@ -116,7 +128,10 @@ impl hyper::body::Body for Frames {
     type Data = Bytes;
     type Error = Status;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         self.0.poll_next_unpin(cx)
     }
 }

@@ -1,5 +1,5 @@
-//! The peer calls of other nodes (besides those of consensus), and the `Cluster` service for administrators. Adapters:
-//! they decode, call the responsible module, and encode.
+//! The peer calls of other nodes (besides those of consensus), and the `Cluster` service for
+//! administrators. Adapters: they decode, call the responsible module, and encode.
 //!
 //! Not here: who may administrate (`guard.rs`, `access.rs`).
 
@@ -59,35 +59,51 @@ impl PeerCalls {
                 Ok(Bytes::new())
             }
             wire::ADMIN => {
-                let answer = crate::cluster::membership::members::handle_request(&context, wire::decode(&data)?).await;
+                let answer = crate::cluster::membership::members::handle_request(
+                    &context,
+                    wire::decode(&data)?,
+                )
+                .await;
                 Ok(wire::encode(&answer.map_err(wire::Refused::from)))
             }
             wire::ADDRESS_REPORT => {
-                let answer =
-                    crate::cluster::membership::moving::handle_report(&context, from, wire::decode(&data)?).await;
+                let answer = crate::cluster::membership::moving::handle_report(
+                    &context,
+                    from,
+                    wire::decode(&data)?,
+                )
+                .await;
                 Ok(wire::encode(&answer.map_err(wire::Refused::from)))
             }
-            wire::MEMBERS => {
-                Ok(wire::encode(&crate::cluster::membership::joining::members(&*context.require_active()?)))
-            }
+            wire::MEMBERS => Ok(wire::encode(&crate::cluster::membership::joining::members(
+                &*context.require_active()?,
+            ))),
             wire::COMPILED => {
-                let recipes =
-                    crate::recipes::engine::host().map_err(|why| RequestError::new(Code::NotCompiled, why))?;
+                let recipes = crate::recipes::engine::host()
+                    .map_err(|why| RequestError::new(Code::NotCompiled, why))?;
                 Ok(wire::encode(&recipes.is_ready(wire::decode(&data)?)))
             }
             wire::ZOOKEEPER => Ok(wire::encode(&context.zookeeper_advertised())),
-            wire::ABILITIES => Ok(wire::encode(&crate::cluster::health::rounds::abilities(context.options()))),
+            wire::ABILITIES => {
+                Ok(wire::encode(&crate::cluster::health::rounds::abilities(context.options())))
+            }
             wire::GRANTS_REQUIRED => Ok(wire::encode(&context.options().grants_required)),
             wire::NAME => Ok(wire::encode(&context.options().name)),
-            wire::PLAN_FAILURES => Ok(wire::encode(&context.require_active()?.plan_failures.warnings())),
+            wire::PLAN_FAILURES => {
+                Ok(wire::encode(&context.require_active()?.plan_failures.warnings()))
+            }
             wire::CLIENT_ADDRESSES => {
                 let sessions: Vec<SessionId> = wire::decode(&data)?;
-                Ok(wire::encode(&super::clients::addresses_here(&*context.require_active()?, &sessions)))
+                Ok(wire::encode(&super::clients::addresses_here(
+                    &*context.require_active()?,
+                    &sessions,
+                )))
             }
             wire::STATUS => Ok(wire::encode(&node_status(&*context.require_active()?).await?)),
-            other => {
-                Err(RequestError::new(Code::Unimplemented, format!("peer call {other} is not known to this version")))
-            }
+            other => Err(RequestError::new(
+                Code::Unimplemented,
+                format!("peer call {other} is not known to this version"),
+            )),
         }
     }
 }
@@ -97,24 +113,35 @@ impl PeerHandler for PeerCalls {
         Box::pin(async move { self.answer(from, kind, data).await.map_err(status) })
     }
 
-    fn forward(&self, _from: NodeId, incoming: BoxStream<'static, Bytes>) -> BoxStream<'static, Bytes> {
+    fn forward(
+        &self,
+        _from: NodeId,
+        incoming: BoxStream<'static, Bytes>,
+    ) -> BoxStream<'static, Bytes> {
         match self.context.upgrade().and_then(|context| context.active()) {
-            Some(active) => {
-                peer::serve(incoming, active.handle.clone(), active.registry.proposer().clone(), active.relay.clone())
-            }
+            Some(active) => peer::serve(
+                incoming,
+                active.handle.clone(),
+                active.registry.proposer().clone(),
+                active.relay.clone(),
+            ),
             None => Box::pin(futures::stream::empty()),
         }
     }
 }
 
 async fn node_status(active: &Active) -> Result<wire::NodeStatus, RequestError> {
-    let state = read_state(&active.handle, |state| (state.last_zxid(), state.digest())).await.ok_or(Code::Closing)?;
+    let state = read_state(&active.handle, |state| (state.last_zxid(), state.digest()))
+        .await
+        .ok_or(Code::Closing)?;
     Ok(crate::cluster::health::status::own_status(active, state.0.0, state.1))
 }
 
-/// Converts an error to a gRPC status. The message begins with name and number of the code, for people and programs.
+/// Converts an error to a gRPC status. The message begins with name and number of the code, for
+/// people and programs.
 pub fn status(trouble: RequestError) -> Status {
-    let message = format!("{} ({}): {}", trouble.code.name(), trouble.code.number(), trouble.detail);
+    let message =
+        format!("{} ({}): {}", trouble.code.name(), trouble.code.number(), trouble.detail);
     match trouble.code {
         Code::NotInitialized | Code::NoLeader | Code::Closing | Code::Overloaded | Code::Behind => {
             Status::unavailable(message)
@@ -122,9 +149,11 @@ pub fn status(trouble: RequestError) -> Status {
         Code::BadArguments | Code::MarshallingError | Code::TooLarge | Code::PluginRefused => {
             Status::invalid_argument(message)
         }
-        Code::NoNode | Code::UnknownSession | Code::SessionExpired | Code::UnknownInstance | Code::UnknownPlugin => {
-            Status::not_found(message)
-        }
+        Code::NoNode
+        | Code::UnknownSession
+        | Code::SessionExpired
+        | Code::UnknownInstance
+        | Code::UnknownPlugin => Status::not_found(message),
         Code::NoAuth | Code::AuthFailed => Status::permission_denied(message),
         Code::Unimplemented => Status::unimplemented(message),
         _ => Status::failed_precondition(message),
@@ -142,9 +171,12 @@ pub(crate) fn about<T>(reply: T, text: impl Into<String>) -> Response<T> {
     response
 }
 
-/// Serves gRPC on the client port until the node closes: sessions of clients in other languages, administration,
-/// reflection.
-pub async fn serve_clients(context: Arc<NodeContext>, incoming: impl Stream<Item = io::Result<Accepted>>) {
+/// Serves gRPC on the client port until the node closes: sessions of clients in other languages,
+/// administration, reflection.
+pub async fn serve_clients(
+    context: Arc<NodeContext>,
+    incoming: impl Stream<Item = io::Result<Accepted>>,
+) {
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(quorate_proto::DESCRIPTORS)
         .build_v1()
@@ -229,15 +261,22 @@ pub fn member(handle: &raft::Handle, seen: raft::MemberStatus) -> v1::Member {
         client_address: client,
         http_address: http,
         role: role.into(),
-        lag_entries: seen.matched.map_or(0, |matched| handle.metrics().last_log.saturating_sub(matched)),
+        lag_entries: seen
+            .matched
+            .map_or(0, |matched| handle.metrics().last_log.saturating_sub(matched)),
         ..Default::default()
     }
 }
 
-/// Returns the sessions after an id, in order, with the addresses of their clients; `limit` 0: a full page.
+/// Returns the sessions after an id, in order, with the addresses of their clients; `limit` 0: a
+/// full page.
 ///
 /// Errors: this node can't catch up, or closes.
-pub async fn sessions(active: &Active, after: u64, limit: u32) -> Result<v1::ListSessionsReply, RequestError> {
+pub async fn sessions(
+    active: &Active,
+    after: u64,
+    limit: u32,
+) -> Result<v1::ListSessionsReply, RequestError> {
     active.reader.barrier(Instant::now() + ADMIN_DEADLINE).await?;
     let limit = match limit {
         0 => SESSIONS_PAGE_MAX,
@@ -272,13 +311,14 @@ pub async fn sessions(active: &Active, after: u64, limit: u32) -> Result<v1::Lis
 /// Errors: `UnknownSession`; `NoLeader` after ten seconds.
 pub async fn close_session(active: &Active, session: SessionId) -> Result<u64, RequestError> {
     let deadline = Instant::now() + ADMIN_DEADLINE;
-    match crate::cluster::membership::levels::propose_and_wait(active, deadline, |origin| Body::Kill {
-        session,
-        origin,
+    match crate::cluster::membership::levels::propose_and_wait(active, deadline, |origin| {
+        Body::Kill { session, origin }
     })
     .await?
     {
-        OriginReply::Refused(code) => Err(RequestError::new(code, format!("session {session}: {}", code.text()))),
+        OriginReply::Refused(code) => {
+            Err(RequestError::new(code, format!("session {session}: {}", code.text())))
+        }
         _ => Ok(active.handle.zxid().0),
     }
 }
@@ -291,16 +331,24 @@ impl v1::cluster_server::Cluster for ClientServices {
     type SaveSnapshotStream = Pin<Box<dyn Stream<Item = Result<v1::SnapshotChunk, Status>> + Send>>;
 
     async fn status(&self, _: Request<v1::StatusRequest>) -> Answer<v1::StatusReply> {
-        crate::cluster::health::status::status(&self.context).await.map(Response::new).map_err(status)
+        crate::cluster::health::status::status(&self.context)
+            .await
+            .map(Response::new)
+            .map_err(status)
     }
 
     async fn init(&self, request: Request<v1::InitRequest>) -> Answer<v1::InitReply> {
-        let identity = init::init(&self.context, request.into_inner().single).await.map_err(status)?;
+        let identity =
+            init::init(&self.context, request.into_inner().single).await.map_err(status)?;
         let active = self.active()?;
         // Before the first election is over, the members are unknown.
         let _ = active.reader.barrier(Instant::now() + ADMIN_DEADLINE).await;
-        let members = crate::cluster::health::status::status(&self.context).await.map_err(status)?.members;
-        Ok(Response::new(v1::InitReply { cluster: identity.cluster.to_be_bytes().to_vec().into(), members }))
+        let members =
+            crate::cluster::health::status::status(&self.context).await.map_err(status)?.members;
+        Ok(Response::new(v1::InitReply {
+            cluster: identity.cluster.to_be_bytes().to_vec().into(),
+            members,
+        }))
     }
 
     async fn add_member(&self, request: Request<v1::AddMemberRequest>) -> Answer<v1::MemberReply> {
@@ -318,17 +366,26 @@ impl v1::cluster_server::Cluster for ClientServices {
 
     async fn promote_member(&self, request: Request<v1::MemberRequest>) -> Answer<v1::MemberReply> {
         let node = NodeId(request.into_inner().id);
-        self.membership(crate::cluster::membership::members::MembershipChange::Promote(node), format!("node {node}"))
-            .await
+        self.membership(
+            crate::cluster::membership::members::MembershipChange::Promote(node),
+            format!("node {node}"),
+        )
+        .await
     }
 
     async fn remove_member(&self, request: Request<v1::MemberRequest>) -> Answer<v1::MemberReply> {
         let node = NodeId(request.into_inner().id);
-        self.membership(crate::cluster::membership::members::MembershipChange::Remove(node), format!("node {node}"))
-            .await
+        self.membership(
+            crate::cluster::membership::members::MembershipChange::Remove(node),
+            format!("node {node}"),
+        )
+        .await
     }
 
-    async fn replace_member(&self, request: Request<v1::ReplaceMemberRequest>) -> Answer<v1::MemberReply> {
+    async fn replace_member(
+        &self,
+        request: Request<v1::ReplaceMemberRequest>,
+    ) -> Answer<v1::MemberReply> {
         let request = request.into_inner();
         let old = NodeId(request.old);
         let new = NodeId(request.new);
@@ -339,27 +396,40 @@ impl v1::cluster_server::Cluster for ClientServices {
         .await
     }
 
-    async fn transfer_leader(&self, request: Request<v1::MemberRequest>) -> Answer<v1::MemberReply> {
+    async fn transfer_leader(
+        &self,
+        request: Request<v1::MemberRequest>,
+    ) -> Answer<v1::MemberReply> {
         let node = NodeId(request.into_inner().id);
-        self.membership(crate::cluster::membership::members::MembershipChange::Transfer(node), format!("node {node}"))
-            .await
+        self.membership(
+            crate::cluster::membership::members::MembershipChange::Transfer(node),
+            format!("node {node}"),
+        )
+        .await
     }
 
     async fn join_token(&self, _: Request<v1::JoinTokenRequest>) -> Answer<v1::JoinTokenReply> {
-        let token = crate::cluster::membership::members::token(&self.context).await.map_err(status)?;
+        let token =
+            crate::cluster::membership::members::token(&self.context).await.map_err(status)?;
         Ok(Response::new(v1::JoinTokenReply {
             token,
             valid_seconds: crate::cluster::membership::members::TOKEN_SECONDS,
         }))
     }
 
-    async fn list_sessions(&self, request: Request<v1::ListSessionsRequest>) -> Answer<v1::ListSessionsReply> {
+    async fn list_sessions(
+        &self,
+        request: Request<v1::ListSessionsRequest>,
+    ) -> Answer<v1::ListSessionsReply> {
         let v1::ListSessionsRequest { after, limit } = request.into_inner();
         let reply = sessions(&*self.active()?, after, limit).await.map_err(status)?;
         Ok(Response::new(reply))
     }
 
-    async fn close_session(&self, request: Request<v1::CloseSessionRequest>) -> Answer<v1::CloseSessionReply> {
+    async fn close_session(
+        &self,
+        request: Request<v1::CloseSessionRequest>,
+    ) -> Answer<v1::CloseSessionReply> {
         let active = self.active()?;
         let session = SessionId(request.into_inner().session);
         let zxid = close_session(&active, session).await.map_err(status)?;
@@ -384,9 +454,15 @@ impl v1::cluster_server::Cluster for ClientServices {
         super::host_check::test(&self.context).await.map(Response::new).map_err(status)
     }
 
-    async fn save_snapshot(&self, _: Request<v1::SaveSnapshotRequest>) -> Answer<Self::SaveSnapshotStream> {
+    async fn save_snapshot(
+        &self,
+        _: Request<v1::SaveSnapshotRequest>,
+    ) -> Answer<Self::SaveSnapshotStream> {
         let active = self.active()?;
-        Ok(Response::new(Box::pin(crate::cluster::health::status::snapshot(&self.context, &active))))
+        Ok(Response::new(Box::pin(crate::cluster::health::status::snapshot(
+            &self.context,
+            &active,
+        ))))
     }
 }
 
@@ -396,7 +472,9 @@ impl ClientServices {
         change: crate::cluster::membership::members::MembershipChange,
         text: String,
     ) -> Answer<v1::MemberReply> {
-        crate::cluster::membership::members::carry_out(&self.context, change).await.map_err(status)?;
+        crate::cluster::membership::members::carry_out(&self.context, change)
+            .await
+            .map_err(status)?;
         let now = crate::cluster::health::status::status(&self.context).await.map_err(status)?;
         Ok(about(v1::MemberReply { members: now.members, leader: now.leader }, text))
     }

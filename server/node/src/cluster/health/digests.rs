@@ -1,8 +1,10 @@
-//! Checks that all nodes have the same state (rules.md 26), by comparing digests at common points of the log.
+//! Checks that all nodes have the same state (rules.md 26), by comparing digests at common points
+//! of the log.
 //!
-//! Digests can be compared only at the same zxid, so every node keeps them at the same points (`session/points.rs`).
-//! Each node checks itself, every second, by the newest point that a majority of voters knows: the value of a majority
-//! is right. Not here: the reaction to a difference (`rounds.rs`), the digest itself (core/tree).
+//! Digests can be compared only at the same zxid, so every node keeps them at the same points
+//! (`session/points.rs`). Each node checks itself, every second, by the newest point that a
+//! majority of voters knows: the value of a majority is right. Not here: the reaction to a
+//! difference (`rounds.rs`), the digest itself (core/tree).
 
 use std::collections::BTreeMap;
 
@@ -33,9 +35,14 @@ pub enum Verdict {
     },
 }
 
-/// Checks this node by the newest point that a majority of `voters` knows. `answers`: the points of the other voters
-/// that answered; `votes`: whether this node is a voter itself.
-pub fn judge(own: &[Point], votes: bool, answers: &[(NodeId, Vec<Point>)], voters: usize) -> Verdict {
+/// Checks this node by the newest point that a majority of `voters` knows. `answers`: the points of
+/// the other voters that answered; `votes`: whether this node is a voter itself.
+pub fn judge(
+    own: &[Point],
+    votes: bool,
+    answers: &[(NodeId, Vec<Point>)],
+    voters: usize,
+) -> Verdict {
     let answers: Vec<(NodeId, BTreeMap<u64, Value>)> =
         answers.iter().map(|(node, points)| (*node, points.iter().copied().collect())).collect();
     for (zxid, mine) in own.iter().rev() {
@@ -45,7 +52,8 @@ pub fn judge(own: &[Point], votes: bool, answers: &[(NodeId, Vec<Point>)], voter
             continue;
         }
         let count = |value: &Value| {
-            others.iter().filter(|(_, theirs)| theirs == value).count() + usize::from(votes && mine == value)
+            others.iter().filter(|(_, theirs)| theirs == value).count()
+                + usize::from(votes && mine == value)
         };
         if count(mine) > voters / 2 {
             return Verdict::Alike;
@@ -53,7 +61,11 @@ pub fn judge(own: &[Point], votes: bool, answers: &[(NodeId, Vec<Point>)], voter
         let right = others.iter().map(|(_, value)| *value).find(|value| count(value) > voters / 2);
         return match right {
             Some(value) => {
-                let right = others.iter().filter(|(_, theirs)| *theirs == value).map(|(node, _)| *node).collect();
+                let right = others
+                    .iter()
+                    .filter(|(_, theirs)| *theirs == value)
+                    .map(|(node, _)| *node)
+                    .collect();
                 Verdict::Outvoted { zxid: *zxid, right }
             }
             None => Verdict::Split { zxid: *zxid },
@@ -86,7 +98,8 @@ mod tests {
             Verdict::Outvoted { zxid: 256, right: vec![NodeId(2), NodeId(3)] }
         );
         assert_eq!(judge(&own, true, &answers(&[B]), 2), Verdict::Split { zxid: 256 });
-        // The third node does not answer: it is unclear which of the two is right, so neither may continue.
+        // The third node does not answer: it is unclear which of the two is right, so neither may
+        // continue.
         assert_eq!(judge(&own, true, &answers(&[B]), 3), Verdict::Split { zxid: 256 });
         assert_eq!(judge(&own, true, &answers(&[A]), 3), Verdict::Alike);
         assert_eq!(judge(&own, true, &[], 3), Verdict::Unknown);

@@ -1,10 +1,11 @@
 //! Checks the disk of this node each second, and manages the reserve file.
 //!
-//! A node's disk becomes low (rules.md 4) when less than the watermark would be free after the next snapshot, and stays
-//! low until a quarter more than that is free. So writes are refused before a snapshot or the log runs out of space,
-//! however large the state is. Files that the node can remove by itself count as free: older snapshots and spare log
-//! segments. The reserve file does not. Below half of the watermark it is removed, so that the deletes that free space
-//! can still be logged. It is created again when there is enough space.
+//! A node's disk becomes low (rules.md 4) when less than the watermark would be free after the next
+//! snapshot, and stays low until a quarter more than that is free. So writes are refused before a
+//! snapshot or the log runs out of space, however large the state is. Files that the node can
+//! remove by itself count as free: older snapshots and spare log segments. The reserve file does
+//! not. Below half of the watermark it is removed, so that the deletes that free space can still be
+//! logged. It is created again when there is enough space.
 //!
 //! Not here: what a low disk means for the cluster (`rounds.rs`), which files the node removes
 //! (`server/raft/src/driver.rs`).
@@ -42,8 +43,15 @@ enum Reserve {
     Make,
 }
 
-/// Returns whether the disk is low now, and what to do with the reserve file. `reserved`: whether the file exists.
-fn judge(was_low: bool, free: u64, reserved: bool, needs: DiskNeeds, marks: Marks) -> (bool, Reserve) {
+/// Returns whether the disk is low now, and what to do with the reserve file. `reserved`: whether
+/// the file exists.
+fn judge(
+    was_low: bool,
+    free: u64,
+    reserved: bool,
+    needs: DiskNeeds,
+    marks: Marks,
+) -> (bool, Reserve) {
     let Marks { low, reserve } = marks;
     // The reserve file must be created again, so its size does not count as free.
     let free = if reserved { free } else { free.saturating_sub(reserve) };
@@ -90,7 +98,13 @@ pub(crate) async fn watch(context: &NodeContext, active: &Active) {
     }
 }
 
-async fn look(disk: &Arc<dyn Disk>, dir: &Path, was_low: bool, needs: DiskNeeds, marks: Marks) -> io::Result<bool> {
+async fn look(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    was_low: bool,
+    needs: DiskNeeds,
+    marks: Marks,
+) -> io::Result<bool> {
     let path = dir.join("reserve");
     let reserved = disk.exists(&path)?;
     let (is_low, act) = judge(was_low, disk.free_bytes(dir)?, reserved, needs, marks);
@@ -104,7 +118,8 @@ async fn look(disk: &Arc<dyn Disk>, dir: &Path, was_low: bool, needs: DiskNeeds,
             let disk = disk.clone();
             let dir = dir.to_owned();
             // An incomplete file must be removed, because it would count as a whole reserve.
-            let make = move || make_reserve(&*disk, &dir, marks.reserve).or_else(|_| disk.remove(&path));
+            let make =
+                move || make_reserve(&*disk, &dir, marks.reserve).or_else(|_| disk.remove(&path));
             spawn_blocking(make).await.map_err(io::Error::other)??;
         }
     }
@@ -133,7 +148,9 @@ mod tests {
 
     #[test]
     fn rule_04_low_begins_at_the_watermark_and_ends_a_quarter_above() {
-        let judge = |was_low, free, reserved| judge(was_low, free, reserved, NOTHING, Marks { low: 100, reserve: 10 });
+        let judge = |was_low, free, reserved| {
+            judge(was_low, free, reserved, NOTHING, Marks { low: 100, reserve: 10 })
+        };
         assert_eq!(judge(false, 100, true), (false, Reserve::Keep));
         assert_eq!(judge(false, 99, true), (true, Reserve::Keep));
         assert_eq!(judge(true, 124, true), (true, Reserve::Keep));
@@ -149,11 +166,16 @@ mod tests {
     #[test]
     fn rule_04_a_disk_without_room_for_the_next_snapshot_is_low() {
         let marks = Marks { low: 100, reserve: 10 };
-        let judge = |free, snapshot, spare| judge(false, free, true, DiskNeeds { snapshot, spare }, marks);
+        let judge =
+            |free, snapshot, spare| judge(false, free, true, DiskNeeds { snapshot, spare }, marks);
         assert_eq!(judge(1_000, 901, 0), (true, Reserve::Keep));
         assert_eq!(judge(1_000, 2_000, 0), (true, Reserve::Keep));
         assert_eq!(judge(1_000, 900, 0), (false, Reserve::Keep));
-        assert_eq!(judge(1_000, 1_300, 400), (false, Reserve::Keep), "the node gives back what is spare");
+        assert_eq!(
+            judge(1_000, 1_300, 400),
+            (false, Reserve::Keep),
+            "the node gives back what is spare"
+        );
         assert_eq!(judge(40, 0, 400), (false, Reserve::Keep), "before it gives up the reserve");
     }
 
@@ -162,10 +184,18 @@ mod tests {
         let disk: Arc<dyn Disk> = Arc::new(quorate_seam::SystemDisk);
         let dir = tempfile::tempdir().expect("a directory");
         let reserve = (PIECE_BYTES + 1) as u64;
-        assert!(!look(&disk, dir.path(), false, NOTHING, Marks { low: 1, reserve }).await.expect("looks"));
+        assert!(
+            !look(&disk, dir.path(), false, NOTHING, Marks { low: 1, reserve })
+                .await
+                .expect("looks")
+        );
         assert_eq!(std::fs::metadata(dir.path().join("reserve")).expect("made").len(), reserve);
         // The watermark is larger than any disk, so the reserve file is removed.
-        assert!(look(&disk, dir.path(), false, NOTHING, Marks { low: u64::MAX, reserve }).await.expect("looks"));
+        assert!(
+            look(&disk, dir.path(), false, NOTHING, Marks { low: u64::MAX, reserve })
+                .await
+                .expect("looks")
+        );
         assert!(!dir.path().join("reserve").exists());
     }
 }

@@ -1,7 +1,7 @@
 //! Logs when a recipe instance is suspended or degraded, and when it works again.
 //!
-//! The state machine can't log, so each node looks at its state once a second. Not here: the same facts in the status
-//! and the metrics, which are read when a client asks for them.
+//! The state machine can't log, so each node looks at its state once a second. Not here: the same
+//! facts in the status and the metrics, which are read when a client asks for them.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,17 @@ use crate::{cluster::health::warnings, node::Active, replication::leader::read_s
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::cluster::instance_log";
 
-/// The instances with a problem that was logged, with their status and the number of hooks set aside at that time.
+/// The instances with a problem that was logged, with their status and the number of hooks set
+/// aside at that time.
 #[derive(Debug, Default)]
 pub(crate) struct InstanceLog(BTreeMap<String, (&'static str, usize)>);
 
 impl InstanceLog {
     /// Logs what has changed since the last call.
     pub(crate) async fn update(&mut self, active: &Active) {
-        let Some(problems) = read_state(&active.handle, State::instance_problems).await else { return };
+        let Some(problems) = read_state(&active.handle, State::instance_problems).await else {
+            return;
+        };
         let node = active.identity.node;
 
         let mut before = std::mem::take(&mut self.0);

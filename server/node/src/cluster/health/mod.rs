@@ -1,5 +1,5 @@
-//! The checks that every node repeats, such as those of its disk and its digest, and the status and the numbers that
-//! report their results.
+//! The checks that every node repeats, such as those of its disk and its digest, and the status and
+//! the numbers that report their results.
 
 pub mod digests;
 pub(crate) mod disk;

@@ -27,13 +27,17 @@ pub async fn numbers(context: &NodeContext) -> Option<Numbers> {
     let state = view.state_stats();
     let own = active.identity.node;
     let others = membership.members.iter().filter(|seen| seen.id != own);
-    let lag = others.filter_map(|seen| Some((seen.id.0, raft.last_log.saturating_sub(seen.matched?)))).collect();
+    let lag = others
+        .filter_map(|seen| Some((seen.id.0, raft.last_log.saturating_sub(seen.matched?))))
+        .collect();
     let seconds = |us: u64| us as f64 / 1e6;
     let connections = active.registry.connections();
     let neighbours = active.neighbours.lock().clone();
     let snapshots = active.handle.snapshots();
-    let written =
-        snapshots.iter().filter_map(|snapshot| std::fs::metadata(snapshot.path()).ok()?.modified().ok()).max();
+    let written = snapshots
+        .iter()
+        .filter_map(|snapshot| std::fs::metadata(snapshot.path()).ok()?.modified().ok())
+        .max();
     let snapshot_age_seconds = written.map(|at| at.elapsed().unwrap_or_default().as_secs());
     Some(Numbers {
         has_leader: leadership.leader.is_some() && active.reader.in_service(),
@@ -57,11 +61,16 @@ pub async fn numbers(context: &NodeContext) -> Option<Numbers> {
         ephemerals: state.ephemerals as u64,
         connections: connections.len() as u64,
         fault_margin: neighbours.fault_margin,
-        peers: neighbours.answered.iter().map(|(node, took)| (node.0, took.as_secs_f64())).collect(),
+        peers: neighbours
+            .answered
+            .iter()
+            .map(|(node, took)| (node.0, took.as_secs_f64()))
+            .collect(),
         stored_bytes: raft.log.segments * context.options().log_segment_bytes
             + snapshots.iter().map(|snapshot| snapshot.length()).sum::<u64>(),
         inflight: connections.iter().map(|connection| connection.inflight()).sum(),
-        slow_readers: connections.iter().filter(|c| c.outbox.behind.load(Ordering::Relaxed)).count() as u64,
+        slow_readers: connections.iter().filter(|c| c.outbox.behind.load(Ordering::Relaxed)).count()
+            as u64,
         attached: active.registry.attached().len() as u64,
         watches: active.watches.lock().by_kind(),
         disk_low: active.disk_low.load(Ordering::Relaxed),

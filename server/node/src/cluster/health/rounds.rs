@@ -1,13 +1,13 @@
-//! Checks that every node does each second: its disk and its digest. The leader also decides whether writes are
-//! accepted, and whether the feature level and the engine epoch can rise.
+//! Checks that every node does each second: its disk and its digest. The leader also decides
+//! whether writes are accepted, and whether the feature level and the engine epoch can rise.
 //!
-//! Disk (rules.md 4): while the disks of a majority of voters are low (`disk.rs`), the leader refuses writes, except
-//! deletes and the closing of sessions. The other nodes learn of it and refuse them at admission. Both begin and end by
-//! themselves, within a second or two.
+//! Disk (rules.md 4): while the disks of a majority of voters are low (`disk.rs`), the leader
+//! refuses writes, except deletes and the closing of sessions. The other nodes learn of it and
+//! refuse them at admission. Both begin and end by themselves, within a second or two.
 //!
-//! Digest (rules.md 26): if a node's state differs from the majority's, it hands leadership over, dumps its state and
-//! gives up its identity. If there is no majority, all writes are refused, even after restarts, until a majority agrees
-//! with this node.
+//! Digest (rules.md 26): if a node's state differs from the majority's, it hands leadership over,
+//! dumps its state and gives up its identity. If there is no majority, all writes are refused, even
+//! after restarts, until a majority agrees with this node.
 //!
 //! Not here: how digests are compared (`digests.rs`), how a node comes back (`joining.rs`).
 
@@ -22,7 +22,8 @@ use futures::future::join_all;
 use quorate_model::{Code, Identity, NodeId};
 use quorate_raft as raft;
 use quorate_tree::{
-    AccessOrder, Body, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_SIGNED_RECIPES, Origin, RecipeCommand, recipe::EPOCH_FIRST,
+    AccessOrder, Body, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_SIGNED_RECIPES, Origin, RecipeCommand,
+    recipe::EPOCH_FIRST,
 };
 use tokio::{task::spawn_blocking, time::Instant};
 
@@ -77,7 +78,13 @@ pub async fn run(context: Weak<NodeContext>) {
             alarms.push(ahead_sentence(active.identity.node, applied, leaders));
         }
         if conflict && leaders.is_some() && behind.is_none() {
-            return leave(&context, &active, applied, "the leader lacks changes that were committed here".into()).await;
+            return leave(
+                &context,
+                &active,
+                applied,
+                "the leader lacks changes that were committed here".into(),
+            )
+            .await;
         }
         let verdict = compare(&active, &statuses);
         if let Verdict::Outvoted { zxid, right } = &verdict {
@@ -145,7 +152,8 @@ fn ahead_sentence(node: NodeId, applied: u64, leaders: u64) -> String {
     )
 }
 
-/// Stores the zxid of a split. If that fails, writes stay refused only while this process is running.
+/// Stores the zxid of a split. If that fails, writes stay refused only while this process is
+/// running.
 fn keep_split(context: &NodeContext, zxid: Option<u64>) {
     if let Err(error) = context.note_split(zxid) {
         tracing::error!(target: LOG_TARGET, %error, "the result of the digest comparison cannot be stored");
@@ -158,7 +166,8 @@ type MemberStatuses = Vec<(raft::MemberStatus, Option<NodeStatus>)>;
 /// Asks all other members for their status.
 async fn ask_members(active: &Active) -> MemberStatuses {
     let own = active.identity.node;
-    let others: Vec<_> = active.handle.membership().members.into_iter().filter(|seen| seen.id != own).collect();
+    let others: Vec<_> =
+        active.handle.membership().members.into_iter().filter(|seen| seen.id != own).collect();
     let answers = join_all(others.iter().map(|seen| async {
         let begun = Instant::now();
         (status_of(active, seen.id).await, begun.elapsed())
@@ -171,7 +180,11 @@ async fn ask_members(active: &Active) -> MemberStatuses {
         .map(|(seen, (_, took))| (seen.id, *took));
     let answered: Vec<_> = answered.collect();
     let here = |id: NodeId| {
-        id == own || others.iter().zip(&answers).any(|(seen, (status, _))| seen.id == id && status.is_some())
+        id == own
+            || others
+                .iter()
+                .zip(&answers)
+                .any(|(seen, (status, _))| seen.id == id && status.is_some())
     };
     let fault_margin = fault_margin(&active.handle.voter_groups(), here);
     *active.neighbours.lock() = Neighbours { answered, fault_margin };
@@ -210,7 +223,8 @@ async fn hand_over(active: &Active, right: &[NodeId]) {
     }
 }
 
-/// Writes a dump of this node's state, which differs from that of the other nodes, and gives up its identity.
+/// Writes a dump of this node's state, which differs from that of the other nodes, and gives up its
+/// identity.
 async fn leave(context: &Arc<NodeContext>, active: &Arc<Active>, zxid: u64, why: String) {
     dump(context, active, zxid).await;
     let leaving = context.clone();
@@ -226,7 +240,9 @@ async fn dump(context: &NodeContext, active: &Active, zxid: u64) {
     let at = path.clone();
     let written = spawn_blocking(move || raft::dump(&*disk, &at, &state)).await;
     match written.map_err(io::Error::other).and_then(|written| written) {
-        Ok(()) => tracing::error!(target: LOG_TARGET, %node, zxid, path = %path.display(), "the state was dumped"),
+        Ok(()) => {
+            tracing::error!(target: LOG_TARGET, %node, zxid, path = %path.display(), "the state was dumped")
+        }
         Err(error) => {
             tracing::error!(
                 target: LOG_TARGET,
@@ -240,13 +256,20 @@ async fn dump(context: &NodeContext, active: &Active, zxid: u64) {
     }
 }
 
-/// Returns the code with which writes are refused because of low disks. Only the leader decides that.
-fn disk_refusal(active: &Active, statuses: &MemberStatuses, alarms: &mut Vec<String>) -> Option<Code> {
+/// Returns the code with which writes are refused because of low disks. Only the leader decides
+/// that.
+fn disk_refusal(
+    active: &Active,
+    statuses: &MemberStatuses,
+    alarms: &mut Vec<String>,
+) -> Option<Code> {
     let (voters, votes) = voters(active);
     let own = votes && active.disk_low.load(Ordering::Relaxed);
     let low = statuses
         .iter()
-        .filter(|(seen, status)| seen.voter && status.as_ref().is_some_and(|status| status.disk_low))
+        .filter(|(seen, status)| {
+            seen.voter && status.as_ref().is_some_and(|status| status.disk_low)
+        })
         .count();
     if low + usize::from(own) <= voters / 2 {
         return None;
@@ -265,8 +288,8 @@ fn refuse_writes(active: &Active, statuses: &MemberStatuses, own: Option<Code>) 
     active.registry.proposer().refuse_writes(own.or(leader_refusal));
 }
 
-/// The leader's part of a round: the next point for digests, the feature level, settings that all members have to agree
-/// on, and `/zookeeper/config`.
+/// The leader's part of a round: the next point for digests, the feature level, settings that all
+/// members have to agree on, and `/zookeeper/config`.
 async fn lead(context: &NodeContext, active: &Active, statuses: &MemberStatuses) {
     let leadership = *active.handle.leadership().borrow();
     if !leadership.is_leader {
@@ -288,19 +311,30 @@ async fn lead(context: &NodeContext, active: &Active, statuses: &MemberStatuses)
         propose(&active.handle, &active.stamper, leadership.term, &body);
     }
     let answers = |id| statuses.iter().any(|(seen, status)| seen.id == id && status.is_some());
-    crate::cluster::membership::config::keep_published(context, active, leadership.term, answers).await;
+    crate::cluster::membership::config::keep_published(context, active, leadership.term, answers)
+        .await;
 }
 
-/// Returns whether grants are required, if the configurations of all members agree on it and differ from the state.
-async fn grants_required(context: &NodeContext, active: &Active, statuses: &MemberStatuses) -> Option<bool> {
+/// Returns whether grants are required, if the configurations of all members agree on it and differ
+/// from the state.
+async fn grants_required(
+    context: &NodeContext,
+    active: &Active,
+    statuses: &MemberStatuses,
+) -> Option<bool> {
     let own = context.options().grants_required?;
-    let state = read_state(&active.handle, |state| (state.feature_level(), state.access().is_required()));
+    let state =
+        read_state(&active.handle, |state| (state.feature_level(), state.access().is_required()));
     let (level, now) = state.await?;
     if level < FEATURE_LEVEL_GRANTS || now == own {
         return None;
     }
     let answers = statuses.iter().map(|(seen, _)| async move {
-        let answer = active.peers.call(seen.id, wire::GRANTS_REQUIRED, Bytes::new(), ABILITIES_DEADLINE).await.ok()?;
+        let answer = active
+            .peers
+            .call(seen.id, wire::GRANTS_REQUIRED, Bytes::new(), ABILITIES_DEADLINE)
+            .await
+            .ok()?;
         wire::decode::<Option<bool>>(&answer).ok()?
     });
     join_all(answers).await.into_iter().all(|answer| answer == Some(own)).then_some(own)
@@ -314,17 +348,23 @@ pub(crate) fn abilities(options: &NodeOptions) -> Abilities {
     Abilities { epochs: EPOCHS, trusted }
 }
 
-/// Returns the order that sets the engine epoch or the trusted keys, if all members, including learners, support or
-/// configure the same.
-async fn agreed(context: &NodeContext, active: &Active, statuses: &MemberStatuses) -> Option<RecipeCommand> {
-    let state =
-        read_state(&active.handle, |state| (state.feature_level(), state.engine_epoch(), state.trusted_keys())).await?;
+/// Returns the order that sets the engine epoch or the trusted keys, if all members, including
+/// learners, support or configure the same.
+async fn agreed(
+    context: &NodeContext,
+    active: &Active,
+    statuses: &MemberStatuses,
+) -> Option<RecipeCommand> {
+    let state = read_state(&active.handle, |state| {
+        (state.feature_level(), state.engine_epoch(), state.trusted_keys())
+    })
+    .await?;
     let (level, epoch, trusted) = state;
     if level < FEATURE_LEVEL_SIGNED_RECIPES {
         return None;
     }
-    // The standard recipes have to be installed first: they have no signatures, and the first epoch marks that they are
-    // installed.
+    // The standard recipes have to be installed first: they have no signatures, and the first epoch
+    // marks that they are installed.
     if context.options().standard_recipes && epoch < EPOCH_FIRST {
         return None;
     }
@@ -334,7 +374,11 @@ async fn agreed(context: &NodeContext, active: &Active, statuses: &MemberStatuse
         return None;
     }
     let answers = statuses.iter().map(|(seen, _)| async move {
-        let answer = active.peers.call(seen.id, wire::ABILITIES, Bytes::new(), ABILITIES_DEADLINE).await.ok()?;
+        let answer = active
+            .peers
+            .call(seen.id, wire::ABILITIES, Bytes::new(), ABILITIES_DEADLINE)
+            .await
+            .ok()?;
         wire::decode::<Abilities>(&answer).ok()
     });
     let mut all: Vec<Abilities> = join_all(answers).await.into_iter().collect::<Option<_>>()?;
@@ -342,7 +386,8 @@ async fn agreed(context: &NodeContext, active: &Active, statuses: &MemberStatuse
     next_order(now, &trusted, &all)
 }
 
-/// Returns the order for the next epoch, or for keys that all members configure and the state doesn't have.
+/// Returns the order for the next epoch, or for keys that all members configure and the state
+/// doesn't have.
 fn next_order(epoch: u32, trusted: &[[u8; 32]], all: &[Abilities]) -> Option<RecipeCommand> {
     let ranges: Vec<(u32, u32)> = all.iter().map(|abilities| abilities.epochs).collect();
     if let Some(epoch) = next_level(epoch, &ranges) {
@@ -373,12 +418,26 @@ mod tests {
         };
         let epoch = |epoch| Some(RecipeCommand::SetEpoch { epoch });
         assert_eq!(next_order(1, &[], &[member(2, &[]), member(3, &[])]), epoch(2));
-        assert_eq!(next_order(1, &[], &[member(2, &[]), member(1, &[]), member(3, &[])]), None, "one cannot");
-        assert_eq!(next_order(1, &[], &[Abilities { epochs: (3, 4), ..member(4, &[]) }, member(2, &[])]), None);
+        assert_eq!(
+            next_order(1, &[], &[member(2, &[]), member(1, &[]), member(3, &[])]),
+            None,
+            "one cannot"
+        );
+        assert_eq!(
+            next_order(1, &[], &[Abilities { epochs: (3, 4), ..member(4, &[]) }, member(2, &[])]),
+            None
+        );
         let keys = Some(RecipeCommand::Trust { keys: vec![[7; 32]] });
         assert_eq!(next_order(1, &[], &[member(1, &[7]), member(1, &[7])]), keys);
         assert_eq!(next_order(1, &[[7; 32]], &[member(1, &[7]), member(1, &[7])]), None);
-        assert_eq!(next_order(1, &[[7; 32]], &[member(1, &[7, 8]), member(1, &[7])]), None, "they differ");
-        assert_eq!(next_order(1, &[[7; 32]], &[member(1, &[])]), Some(RecipeCommand::Trust { keys: Vec::new() }));
+        assert_eq!(
+            next_order(1, &[[7; 32]], &[member(1, &[7, 8]), member(1, &[7])]),
+            None,
+            "they differ"
+        );
+        assert_eq!(
+            next_order(1, &[[7; 32]], &[member(1, &[])]),
+            Some(RecipeCommand::Trust { keys: Vec::new() })
+        );
     }
 }

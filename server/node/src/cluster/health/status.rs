@@ -1,7 +1,7 @@
 //! The status of the cluster: what this node knows, and what the others answer.
 //!
-//! A node that does not answer within a second is shown as unreachable; the call itself never fails for that. Not here:
-//! histories (metrics have them).
+//! A node that does not answer within a second is shown as unreachable; the call itself never fails
+//! for that. Not here: histories (metrics have them).
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -31,7 +31,8 @@ use crate::{
 const ASK_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Feature levels that this build can run, lowest and highest (rules.md 5).
-pub const LEVELS: (u32, u32) = (quorate_tree::FEATURE_LEVEL_INITIAL, quorate_tree::FEATURE_LEVEL_LATEST);
+pub const LEVELS: (u32, u32) =
+    (quorate_tree::FEATURE_LEVEL_INITIAL, quorate_tree::FEATURE_LEVEL_LATEST);
 
 /// Size of a backup's chunk in one message, in bytes.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -43,15 +44,30 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
     let Some(active) = context.active() else {
         let mut warnings = context.options().warnings.clone();
         warnings.extend(context.tls().warnings());
-        warnings.push(context.waits_for().unwrap_or_else(|| "not initialised: run `quorate cluster init`".into()));
-        return Ok(v1::StatusReply { warnings, version: env!("CARGO_PKG_VERSION").into(), ..Default::default() });
+        warnings.push(
+            context
+                .waits_for()
+                .unwrap_or_else(|| "not initialised: run `quorate cluster init`".into()),
+        );
+        return Ok(v1::StatusReply {
+            warnings,
+            version: env!("CARGO_PKG_VERSION").into(),
+            ..Default::default()
+        });
     };
     let handle = &active.handle;
     let state = read_state(handle, |state| {
-        (state.last_zxid(), state.digest(), state.stats(), state.feature_level(), state.access().is_required())
+        (
+            state.last_zxid(),
+            state.digest(),
+            state.stats(),
+            state.feature_level(),
+            state.access().is_required(),
+        )
     });
     let (zxid, digest, stats, feature_level, grants_required) = state.await.ok_or(Code::Closing)?;
-    let instance_problems = read_state(handle, State::instance_problems).await.ok_or(Code::Closing)?;
+    let instance_problems =
+        read_state(handle, State::instance_problems).await.ok_or(Code::Closing)?;
     let leadership = *handle.leadership().borrow();
     let progress = handle.metrics();
     let own = active.identity.node;
@@ -72,7 +88,8 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
             member.disk_low = status.disk_low;
             member.digest = Digest(status.digest.0, status.digest.1).to_string();
             member.digest_zxid = status.applied;
-            // Only the leader tracks replication; on other nodes the difference of the zxids is about the same.
+            // Only the leader tracks replication; on other nodes the difference of the zxids is
+            // about the same.
             member.lag_entries = member.lag_entries.max(zxid.0.saturating_sub(status.applied));
         }
         (member, level)
@@ -80,15 +97,19 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
     let would_answer = active.reader.would_answer(Instant::now() + ASK_DEADLINE);
     let plan_warnings = crate::recipes::plan_failures::warnings_of_leader(&active, ASK_DEADLINE);
     let (members, healthy, plan_warnings) =
-        futures::future::join3(futures::future::join_all(members), would_answer, plan_warnings).await;
+        futures::future::join3(futures::future::join_all(members), would_answer, plan_warnings)
+            .await;
     let levels: Vec<(NodeId, u32)> = members.iter().filter_map(|(_, level)| *level).collect();
     let members: Vec<v1::Member> = members.into_iter().map(|(member, _)| member).collect();
     let groups = handle.voter_groups();
-    let margin = fault_margin(&groups, |id| members.iter().any(|member| member.id == id.0 && member.reachable));
+    let margin = fault_margin(&groups, |id| {
+        members.iter().any(|member| member.id == id.0 && member.reachable)
+    });
     let mut warnings = context.options().warnings.clone();
     warnings.extend(context.tls().warnings());
     warnings.extend(plan_warnings);
-    if grants_required && context.options().administrators.everybody && !context.options().insecure {
+    if grants_required && context.options().administrators.everybody && !context.options().insecure
+    {
         warnings.push(LOOPBACK_WARNING.into());
     }
     if let Some(leader) = leadership.leader.filter(|_| !healthy) {
@@ -98,13 +119,15 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
         ));
     }
     warnings.extend(
-        members
-            .iter()
-            .filter(|member| !member.reachable)
-            .map(|member| format!("node {} at {} is not reachable", member.id, member.peer_address)),
+        members.iter().filter(|member| !member.reachable).map(|member| {
+            format!("node {} at {} is not reachable", member.id, member.peer_address)
+        }),
     );
     warnings.extend(
-        members.iter().filter(|member| member.disk_low).map(|member| format!("node {}: disk space is low", member.id)),
+        members
+            .iter()
+            .filter(|member| member.disk_low)
+            .map(|member| format!("node {}: disk space is low", member.id)),
     );
     warnings.extend(crate::cluster::health::warnings::of_instances(&instance_problems));
     warnings.extend(crate::cluster::health::warnings::of_releases(&levels));
@@ -133,8 +156,9 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
     })
 }
 
-/// Returns how many voters may still fail before writes stop; negative: they have stopped. `available`: which voters
-/// are available. While the voters change, each group needs a majority of its own.
+/// Returns how many voters may still fail before writes stop; negative: they have stopped.
+/// `available`: which voters are available. While the voters change, each group needs a majority of
+/// its own.
 pub(crate) fn fault_margin(groups: &[BTreeSet<NodeId>], available: impl Fn(NodeId) -> bool) -> i64 {
     let margin = |group: &BTreeSet<NodeId>| {
         group.iter().filter(|id| available(**id)).count() as i64 - (group.len() / 2 + 1) as i64
@@ -160,17 +184,19 @@ pub(crate) async fn status_of(active: &Active, id: NodeId) -> Option<NodeStatus>
     wire::decode(&answer).ok()
 }
 
-/// Returns the name of another member; empty if it has none, doesn't answer, or has an older version.
+/// Returns the name of another member; empty if it has none, doesn't answer, or has an older
+/// version.
 async fn name(active: &Active, id: NodeId) -> String {
     let answer = active.peers.call(id, wire::NAME, Bytes::new(), ASK_DEADLINE).await;
     answer.ok().and_then(|name| wire::decode(&name).ok()).unwrap_or_default()
 }
 
-/// Interval of empty chunks to a client that waits for its backup, so that it knows that the node is still working.
+/// Interval of empty chunks to a client that waits for its backup, so that it knows that the node
+/// is still working.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(1);
 
-/// Creates a snapshot and sends it in chunks; the file can be used as a backup (rules.md 7). While a large one is
-/// written to this node's disk, empty chunks are sent.
+/// Creates a snapshot and sends it in chunks; the file can be used as a backup (rules.md 7). While
+/// a large one is written to this node's disk, empty chunks are sent.
 pub fn snapshot(
     context: &Arc<NodeContext>,
     active: &Arc<Active>,
@@ -193,7 +219,11 @@ pub fn snapshot(
         };
         let mut chunks = match chunks {
             Ok(chunks) => chunks,
-            Err(trouble) => return drop(sender.send(Err(crate::cluster::admin::service::status(trouble))).await),
+            Err(trouble) => {
+                return drop(
+                    sender.send(Err(crate::cluster::admin::service::status(trouble))).await,
+                );
+            }
         };
         while let Some(chunk) = chunks.next().await {
             if sender.send(chunk).await.is_err() {
@@ -211,10 +241,14 @@ async fn written(
     context: &Arc<NodeContext>,
     active: &Arc<Active>,
 ) -> Result<BoxStream<'static, Result<v1::SnapshotChunk, Status>>, RequestError> {
-    let failed = |error: String| RequestError::new(Code::DataInconsistency, format!("the snapshot failed: {error}"));
+    let failed = |error: String| {
+        RequestError::new(Code::DataInconsistency, format!("the snapshot failed: {error}"))
+    };
     let snapshot = active.handle.snapshot_now().await.map_err(|error| failed(error.to_string()))?;
     let disk = context.seams().disk.clone();
-    let file = disk.open(snapshot.path(), quorate_seam::Open::Read).map_err(|error| failed(error.to_string()))?;
+    let file = disk
+        .open(snapshot.path(), quorate_seam::Open::Read)
+        .map_err(|error| failed(error.to_string()))?;
     let total = snapshot.length();
     let chunks = stream::unfold(0, move |offset| {
         let file = file.clone();

@@ -12,7 +12,8 @@ const INSTANCES_SHOWN: usize = 20;
 
 /// Returns a warning for each instance, with the reason and the next step.
 pub fn of_instances(problems: &[InstanceProblem]) -> Vec<String> {
-    let mut warnings: Vec<String> = problems.iter().take(INSTANCES_SHOWN).map(of_instance).collect();
+    let mut warnings: Vec<String> =
+        problems.iter().take(INSTANCES_SHOWN).map(of_instance).collect();
     if problems.len() > INSTANCES_SHOWN {
         let more = problems.len() - INSTANCES_SHOWN;
         warnings
@@ -41,16 +42,23 @@ pub fn of_instance(problem: &InstanceProblem) -> String {
         "degraded" => "calls wait while it is tried again".to_owned(),
         _ => format!("all calls are refused; {next_step}"),
     };
-    format!("{RECIPE_INSTANCE}{name} is {status}: its hook for {hook} has failed with {}; {consequence}", fault.name())
+    format!(
+        "{RECIPE_INSTANCE}{name} is {status}: its hook for {hook} has failed with {}; {consequence}",
+        fault.name()
+    )
 }
 
 /// Returns a warning if the members don't all support the same highest feature level.
 pub fn of_releases(levels: &[(NodeId, u32)]) -> Option<String> {
     let newest = levels.iter().map(|(_, level)| *level).max()?;
     let older = levels.iter().filter(|(_, level)| *level < newest);
-    let older: Vec<String> = older.map(|(node, level)| format!("node {node} has feature level {level}")).collect();
+    let older: Vec<String> =
+        older.map(|(node, level)| format!("node {node} has feature level {level}")).collect();
     if older.is_empty() {
         return None;
     }
-    Some(format!("{RELEASES_DIFFER}: {}, the newest has {newest}; finish the upgrade", older.join(", ")))
+    Some(format!(
+        "{RELEASES_DIFFER}: {}, the newest has {newest}; finish the upgrade",
+        older.join(", ")
+    ))
 }

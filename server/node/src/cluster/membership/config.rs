@@ -1,12 +1,15 @@
-//! `/zookeeper/config`: the leader writes to the state who the members are, and where ZooKeeper's clients reach them.
+//! `/zookeeper/config`: the leader writes to the state who the members are, and where ZooKeeper's
+//! clients reach them.
 //!
-//! After each change of membership and once a second, the leader asks every member for the address of its ZooKeeper
-//! port, and proposes the list if it differs from the current one. So the list also follows a member that comes back at
-//! another port, and if a leader fails before it has published a change, the next leader does. The last known address
-//! of a member that does not answer is kept. A cluster that never had a second member leaves the list empty, as a
-//! standalone server does.
+//! After each change of membership and once a second, the leader asks every member for the address
+//! of its ZooKeeper port, and proposes the list if it differs from the current one. So the list
+//! also follows a member that comes back at another port, and if a leader fails before it has
+//! published a change, the next leader does. The last known address of a member that does not
+//! answer is kept. A cluster that never had a second member leaves the list empty, as a standalone
+//! server does.
 //!
-//! Not here: the text and when it changes (core/tree `config.rs`), the feature level below which nothing is proposed.
+//! Not here: the text and when it changes (core/tree `config.rs`), the feature level below which
+//! nothing is proposed.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -30,7 +33,8 @@ use crate::{
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::cluster::config";
 
-/// If a member doesn't report the address of its ZooKeeper port within this time, the last known one is kept.
+/// If a member doesn't report the address of its ZooKeeper port within this time, the last known
+/// one is kept.
 const ASK_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Time between two checks whether a change has been applied here.
@@ -39,11 +43,12 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// Maximum time to publish a change, including elections.
 const TELL_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Updates `/zookeeper/config` once the membership is applied here, if this node leads and the list has changed.
-/// Returns when the new list is applied, too. The caller holds the lock on changes of membership, so that an older list
-/// never follows a newer one.
+/// Updates `/zookeeper/config` once the membership is applied here, if this node leads and the list
+/// has changed. Returns when the new list is applied, too. The caller holds the lock on changes of
+/// membership, so that an older list never follows a newer one.
 ///
-/// Errors: `NoLeader` if it could not be published in time; the leader tries again within a second or two.
+/// Errors: `NoLeader` if it could not be published in time; the leader tries again within a second
+/// or two.
 pub(crate) async fn publish(context: &NodeContext, active: &Active) -> Result<(), RequestError> {
     let deadline = Instant::now() + TELL_DEADLINE;
     while settled(active).is_none() {
@@ -57,7 +62,8 @@ pub(crate) async fn publish(context: &NodeContext, active: &Active) -> Result<()
     super::levels::propose_and_wait(active, deadline, make).await.map(drop)
 }
 
-/// Publishes a finished change of membership. If that fails now, the change is still valid and is published later.
+/// Publishes a finished change of membership. If that fails now, the change is still valid and is
+/// published later.
 pub(crate) async fn publish_later(context: &NodeContext, active: &Active) {
     let _changing = active.admission.changing.lock().await;
     if reconfiguring(active) {
@@ -73,8 +79,14 @@ pub(crate) async fn publish_later(context: &NodeContext, active: &Active) {
     }
 }
 
-/// Proposes the current list without waiting, in the leader's rounds; asks only the members that are known to answer.
-pub(crate) async fn keep_published(context: &NodeContext, active: &Active, term: u64, answer: impl Fn(NodeId) -> bool) {
+/// Proposes the current list without waiting, in the leader's rounds; asks only the members that
+/// are known to answer.
+pub(crate) async fn keep_published(
+    context: &NodeContext,
+    active: &Active,
+    term: u64,
+    answer: impl Fn(NodeId) -> bool,
+) {
     // A running change of membership publishes its result itself.
     let Ok(_changing) = active.admission.changing.try_lock() else { return };
     if reconfiguring(active) {
@@ -100,9 +112,11 @@ fn settled(active: &Active) -> Option<MembershipStatus> {
 
 /// Returns the published list; `None` if the feature level has none.
 async fn published_config(active: &Active) -> Result<Option<Config>, RequestError> {
-    read_state(&active.handle, |state| (state.feature_level() >= FEATURE_LEVEL_SIGNED_RECIPES).then(|| state.config()))
-        .await
-        .ok_or_else(|| Code::Closing.into())
+    read_state(&active.handle, |state| {
+        (state.feature_level() >= FEATURE_LEVEL_SIGNED_RECIPES).then(|| state.config())
+    })
+    .await
+    .ok_or_else(|| Code::Closing.into())
 }
 
 /// Returns the current list, if it differs from the published one.
@@ -121,7 +135,9 @@ async fn changed_servers(
     }
     let own = active.identity.node;
     let members = now.members.iter().map(|seen| seen.id).filter(|id| *id == own || answer(*id));
-    let answers = join_all(members.map(|id| async move { Some((id, reached(context, active, id).await?)) })).await;
+    let answers =
+        join_all(members.map(|id| async move { Some((id, reached(context, active, id).await?)) }))
+            .await;
     let clients: BTreeMap<NodeId, Option<String>> = answers.into_iter().flatten().collect();
     let known = |id: NodeId, peer: &str| {
         before.servers.iter().find(|server| server.id == id && server.peer == peer)?.client.clone()
@@ -130,15 +146,17 @@ async fn changed_servers(
         .members
         .into_iter()
         .map(|seen| {
-            let client = clients.get(&seen.id).cloned().unwrap_or_else(|| known(seen.id, &seen.member.peer));
+            let client =
+                clients.get(&seen.id).cloned().unwrap_or_else(|| known(seen.id, &seen.member.peer));
             Server { id: seen.id, peer: seen.member.peer, voter: seen.voter, client }
         })
         .collect();
-    (Config { servers: servers.clone(), version: before.version }.text() != before.text()).then_some(servers)
+    (Config { servers: servers.clone(), version: before.version }.text() != before.text())
+        .then_some(servers)
 }
 
-/// Returns the address at which ZooKeeper's clients reach a member, if it has one; the outer `None`: it does not
-/// answer.
+/// Returns the address at which ZooKeeper's clients reach a member, if it has one; the outer
+/// `None`: it does not answer.
 async fn reached(context: &NodeContext, active: &Active, id: NodeId) -> Option<Option<String>> {
     if id == active.identity.node {
         return Some(context.zookeeper_advertised());

@@ -1,9 +1,10 @@
-//! Creates a cluster (rules.md 6): `cluster init` asks every node of `--join` for a promise. Only when all have
-//! promised, on disk, does the node that received the command start consensus.
+//! Creates a cluster (rules.md 6): `cluster init` asks every node of `--join` for a promise. Only
+//! when all have promised, on disk, does the node that received the command start consensus.
 //!
-//! An interrupted init is finished by running it again: promises to the same cluster are kept, and the founder
-//! initialises consensus whenever it starts with an empty log. Init fails if a peer cannot be reached, belongs to a
-//! cluster, has promised to belong to another one, or was started with other peers.
+//! An interrupted init is finished by running it again: promises to the same cluster are kept, and
+//! the founder initialises consensus whenever it starts with an empty log. Init fails if a peer
+//! cannot be reached, belongs to a cluster, has promised to belong to another one, or was started
+//! with other peers.
 //!
 //! Not here: later joins (`members.rs`).
 
@@ -22,8 +23,8 @@ use crate::{
 /// If a peer does not answer within this time, init fails and names it as unreachable.
 const ASK_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Before it answers, a peer writes its promise to disk, and allocates, writes and syncs its log: on a slow disk this
-/// takes many seconds. A failed peer was already found by the question before.
+/// Before it answers, a peer writes its promise to disk, and allocates, writes and syncs its log:
+/// on a slow disk this takes many seconds. A failed peer was already found by the question before.
 const PROMISE_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Creates the cluster from this node.
@@ -34,14 +35,20 @@ pub async fn init(context: &Arc<NodeContext>, single: bool) -> Result<Identity, 
     context.run_to_completion(async move { create_cluster(&founding, single).await }).await
 }
 
-async fn create_cluster(context: &Arc<NodeContext>, single: bool) -> Result<Identity, RequestError> {
+async fn create_cluster(
+    context: &Arc<NodeContext>,
+    single: bool,
+) -> Result<Identity, RequestError> {
     if let Some(what) = context.waits_for().filter(|_| context.is_starting()) {
         return Err(RequestError::new(Code::Behind, what));
     }
     if let Some(identity) = context.identity()?
         && context.info().await.alive
     {
-        return Err(refuse(format!("this node belongs to cluster {:032x} already", identity.cluster)));
+        return Err(refuse(format!(
+            "this node belongs to cluster {:032x} already",
+            identity.cluster
+        )));
     }
     if let Some(Identity { lost: Some(_), cluster, .. }) = context.identity()? {
         return Err(refuse(lost_sentence(cluster)));
@@ -50,7 +57,9 @@ async fn create_cluster(context: &Arc<NodeContext>, single: bool) -> Result<Iden
     let mut addresses = context.options().join.clone();
     if addresses.is_empty() || single {
         if !single {
-            return Err(refuse("this node was started without --join; list all nodes there, or ask for a single node"));
+            return Err(refuse(
+                "this node was started without --join; list all nodes there, or ask for a single node",
+            ));
         }
         addresses = vec![own.peer.clone()];
     }
@@ -59,7 +68,10 @@ async fn create_cluster(context: &Arc<NodeContext>, single: bool) -> Result<Iden
         infos.push((address.clone(), info_of(context, address).await?));
     }
     if !infos.iter().any(|(_, info)| info.address == own) {
-        return Err(refuse(format!("--join does not list this node itself: its peer address is {}", own.peer)));
+        return Err(refuse(format!(
+            "--join does not list this node itself: its peer address is {}",
+            own.peer
+        )));
     }
     let listed: BTreeSet<&String> = addresses.iter().collect();
     for (address, info) in &infos {
@@ -79,7 +91,8 @@ async fn create_cluster(context: &Arc<NodeContext>, single: bool) -> Result<Iden
     }
     let mut members: Vec<(NodeId, Member)> = Vec::new();
     for (at, (address, info)) in infos.iter().enumerate() {
-        // With TLS a node's certificate has its member number; otherwise its position in the list decides.
+        // With TLS a node's certificate has its member number; otherwise its position in the list
+        // decides.
         let node = NodeId(number(context, address, None).await?.unwrap_or(at as u64 + 1));
         if let Some((_, other)) = members.iter().find(|(seen, _)| *seen == node) {
             return Err(refuse(format!(
@@ -90,7 +103,8 @@ async fn create_cluster(context: &Arc<NodeContext>, single: bool) -> Result<Iden
         }
         members.push((node, info.address.clone()));
     }
-    // An interrupted init has left promises: its cluster id is used again, so that they remain valid.
+    // An interrupted init has left promises: its cluster id is used again, so that they remain
+    // valid.
     let before = infos.iter().find_map(|(_, info)| info.cluster);
     let cluster = before.unwrap_or_else(|| context.random_u128());
     for ((node, _), (address, info)) in members.iter().zip(&infos) {
@@ -104,11 +118,17 @@ async fn create_cluster(context: &Arc<NodeContext>, single: bool) -> Result<Iden
             continue;
         }
         let promise = Promise { cluster, node: *node, members: members.clone() };
-        let answer =
-            context.peers().call_address(address, wire::PROMISE, wire::encode(&promise), PROMISE_DEADLINE).await;
+        let answer = context
+            .peers()
+            .call_address(address, wire::PROMISE, wire::encode(&promise), PROMISE_DEADLINE)
+            .await;
         answer.map_err(|error| refuse(format!("{address} did not agree to join: {error}")))?;
     }
-    let node = members.iter().find(|(_, member)| *member == own).map(|(node, _)| *node).expect("checked above");
+    let node = members
+        .iter()
+        .find(|(_, member)| *member == own)
+        .map(|(node, _)| *node)
+        .expect("checked above");
     let identity = Identity { cluster, node, members, founder: true, ..Identity::default() };
     let _becoming = context.becoming().lock().await;
     context.promise(identity.clone()).await?;
@@ -124,8 +144,12 @@ pub async fn promise(context: &Arc<NodeContext>, promise: Promise) -> Result<(),
 }
 
 async fn store_promise(context: &Arc<NodeContext>, promise: Promise) -> Result<(), RequestError> {
-    let identity =
-        Identity { cluster: promise.cluster, node: promise.node, members: promise.members, ..Identity::default() };
+    let identity = Identity {
+        cluster: promise.cluster,
+        node: promise.node,
+        members: promise.members,
+        ..Identity::default()
+    };
     let _becoming = context.becoming().lock().await;
     match context.identity()? {
         Some(Identity { lost: Some(_), cluster, .. }) => Err(refuse(lost_sentence(cluster))),
@@ -134,7 +158,10 @@ async fn store_promise(context: &Arc<NodeContext>, promise: Promise) -> Result<(
             before.cluster, identity.cluster
         ))),
         Some(before) if before.node != identity.node || before.members != identity.members => {
-            Err(refuse(format!("this node has agreed to join as node {} with another list of members", before.node)))
+            Err(refuse(format!(
+                "this node has agreed to join as node {} with another list of members",
+                before.node
+            )))
         }
         Some(_) => Ok(()),
         None => context.promise(identity).await,
@@ -144,7 +171,10 @@ async fn store_promise(context: &Arc<NodeContext>, promise: Promise) -> Result<(
 /// Asks a node for its state.
 ///
 /// Errors: `BadArguments` if it can't be reached.
-pub(crate) async fn info_of(context: &Arc<NodeContext>, address: &str) -> Result<Info, RequestError> {
+pub(crate) async fn info_of(
+    context: &Arc<NodeContext>,
+    address: &str,
+) -> Result<Info, RequestError> {
     if address == context.address().peer {
         return Ok(context.info().await);
     }
@@ -152,7 +182,9 @@ pub(crate) async fn info_of(context: &Arc<NodeContext>, address: &str) -> Result
         .peers()
         .call_address(address, wire::INFO, bytes::Bytes::new(), ASK_DEADLINE)
         .await
-        .map_err(|error| refuse(format!("{error}; start it with the same --join line and ask again")))?;
+        .map_err(|error| {
+            refuse(format!("{error}; start it with the same --join line and ask again"))
+        })?;
     wire::decode(&answer)
 }
 

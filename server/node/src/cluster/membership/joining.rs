@@ -1,16 +1,17 @@
-//! How a node joins a running cluster by itself: with a one-time token, or in place of the member that it was before
-//! its data were lost (rules.md 1).
+//! How a node joins a running cluster by itself: with a one-time token, or in place of the member
+//! that it was before its data were lost (rules.md 1).
 //!
-//! A node that is not active asks the addresses of `--join` and of the members it once knew, every second. A running
-//! cluster adds it under a new id, as a learner. Once it has caught up, it asks again and gets its vote, in one joint
-//! change with the id that it replaces. A node that lost its data has no vote until then, so it counts in no quorum:
-//! without a majority of the others it stays dormant, serves no clients, and reports why.
+//! A node that is not active asks the addresses of `--join` and of the members it once knew, every
+//! second. A running cluster adds it under a new id, as a learner. Once it has caught up, it asks
+//! again and gets its vote, in one joint change with the id that it replaces. A node that lost its
+//! data has no vote until then, so it counts in no quorum: without a majority of the others it
+//! stays dormant, serves no clients, and reports why.
 //!
-//! This module also finds out that the node is no longer a member, or never became one: it asks the members that it
-//! knows, and accepts the answer of a majority.
+//! This module also finds out that the node is no longer a member, or never became one: it asks the
+//! members that it knows, and accepts the answer of a majority.
 //!
-//! Not here: the leader's part (`members.rs`), creating a cluster (`init.rs`), what counts as damage
-//! (`server/raft/src/`, the log).
+//! Not here: the leader's part (`members.rs`), creating a cluster (`init.rs`), what counts as
+//! damage (`server/raft/src/`, the log).
 
 use std::{
     collections::BTreeMap,
@@ -36,15 +37,16 @@ const LOG_TARGET: &str = "quorate_server::cluster::joining";
 /// Time between two attempts.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// A member without contact to a leader for this long, in ms, asks each second whether it is still a member.
+/// A member without contact to a leader for this long, in ms, asks each second whether it is still
+/// a member.
 const SILENCE_MS: u64 = 3_000;
 
 /// A member with contact to a leader asks only every so many seconds.
 const ASK_EVERY: u32 = 5;
 
-/// If a majority has not known a joining node for this long, it was not added. The node is asked to join only after a
-/// majority has logged it as a member, so one answer would be enough; the time is for a leader that is about to try
-/// again.
+/// If a majority has not known a joining node for this long, it was not added. The node is asked to
+/// join only after a majority has logged it as a member, so one answer would be enough; the time is
+/// for a leader that is about to try again.
 const UNKNOWN_FOR: Duration = Duration::from_secs(3);
 
 /// A node that does not answer within this time is skipped.
@@ -68,7 +70,8 @@ pub fn waiting(identity: &Identity) -> String {
 pub async fn run(context: Weak<NodeContext>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    // Whether this node has become the member that it was to be, and since when the other members do not know it.
+    // Whether this node has become the member that it was to be, and since when the other members
+    // do not know it.
     let mut belonged = false;
     let mut unknown = None;
     let mut rounds = 0_u32;
@@ -82,8 +85,10 @@ pub async fn run(context: Weak<NodeContext>) {
         };
         rounds += 1;
         belonged = belonged || has_become_member(&active);
-        // Checked before anything that waits for a leader: a leader that does not know this node never answers it.
-        let checks_membership = rounds.is_multiple_of(ASK_EVERY) || !belongs(&active) || !in_contact(&active);
+        // Checked before anything that waits for a leader: a leader that does not know this node
+        // never answers it.
+        let checks_membership =
+            rounds.is_multiple_of(ASK_EVERY) || !belongs(&active) || !in_contact(&active);
         if !checks_membership || !was_removed(&context, &active, belonged).await {
             unknown = None;
             settle(&context, &active).await;
@@ -95,19 +100,28 @@ pub async fn run(context: Weak<NodeContext>) {
         if belonged {
             context.leave(format!("node {node} is no member of cluster {cluster:032x} any more"));
         } else if since.elapsed() >= UNKNOWN_FOR {
-            let why = format!("cluster {cluster:032x} does not know node {node}: it was not added after all");
-            // In a task of its own, so that this loop does not wait until the services have stopped.
+            let why = format!(
+                "cluster {cluster:032x} does not know node {node}: it was not added after all"
+            );
+            // In a task of its own, so that this loop does not wait until the services have
+            // stopped.
             let leaving = context.clone();
             context.spawn(async move { leaving.abandon_join(why).await });
         }
     }
 }
 
-/// Whether this node's own log has it as the member that it was to become. If it was promised a vote and never got it,
-/// adding it may have been cancelled, and it asks again to be added.
+/// Whether this node's own log has it as the member that it was to become. If it was promised a
+/// vote and never got it, adding it may have been cancelled, and it asks again to be added.
 fn has_become_member(active: &Active) -> bool {
     let Identity { node, joiner, votes, .. } = active.identity;
-    !joiner || active.handle.membership().members.iter().any(|seen| seen.id == node && (seen.voter || !votes))
+    !joiner
+        || active
+            .handle
+            .membership()
+            .members
+            .iter()
+            .any(|seen| seen.id == node && (seen.voter || !votes))
 }
 
 /// Whether this node had contact with a leader that has a quorum lately.
@@ -122,7 +136,8 @@ fn belongs(active: &Active) -> bool {
 /// Returns the membership, if this node knows that it is committed and not changing.
 pub fn members(active: &Active) -> Option<Members> {
     let now = active.handle.membership();
-    let index = now.index.filter(|index| *index <= active.handle.metrics().committed && !now.joint)?;
+    let index =
+        now.index.filter(|index| *index <= active.handle.metrics().committed && !now.joint)?;
     Some(Members {
         index,
         voters: now.members.iter().filter(|seen| seen.voter).map(|seen| seen.id).collect(),
@@ -130,9 +145,9 @@ pub fn members(active: &Active) -> Option<Members> {
     })
 }
 
-/// Whether the cluster has removed this node: a majority of the voters of a later membership says so. Its own log may
-/// not show it, because the end of the change is not sent to it. Silence of the leader does not show it either, because
-/// the link stays open.
+/// Whether the cluster has removed this node: a majority of the voters of a later membership says
+/// so. Its own log may not show it, because the end of the change is not sent to it. Silence of the
+/// leader does not show it either, because the link stays open.
 async fn was_removed(context: &Arc<NodeContext>, active: &Active, belonged: bool) -> bool {
     let own = active.identity.node;
     let here = belongs(active);
@@ -142,7 +157,8 @@ async fn was_removed(context: &Arc<NodeContext>, active: &Active, belonged: bool
     targets.extend(known.members.iter().map(|seen| (seen.member.peer.clone(), seen.id)));
     targets.retain(|peer, id| *peer != context.address().peer && *id != own);
     let ask_member = |(peer, id): (String, NodeId)| async move {
-        let call = context.peers().call_at(&peer, Some(id), wire::MEMBERS, Bytes::new(), INFO_DEADLINE);
+        let call =
+            context.peers().call_at(&peer, Some(id), wire::MEMBERS, Bytes::new(), INFO_DEADLINE);
         let (members, info) = futures::future::join(call, info(context, &peer, Some(id))).await;
         let info = info.filter(|info| info.cluster == Some(active.identity.cluster))?;
         Some((info.node?, wire::decode::<Option<Members>>(&members.ok()?).ok()??))
@@ -151,17 +167,24 @@ async fn was_removed(context: &Arc<NodeContext>, active: &Active, belonged: bool
         join_all(targets.into_iter().map(ask_member)).await.into_iter().flatten().collect();
     majority_removed(
         own,
-        if belonged && here { known.index.map_or(0, |index| index + 1) } else { known.index.unwrap_or(0) },
+        if belonged && here {
+            known.index.map_or(0, |index| index + 1)
+        } else {
+            known.index.unwrap_or(0)
+        },
         &answers,
     )
 }
 
-/// Whether a majority of the voters of the latest membership, at `least` or later, says that a node is not a member.
+/// Whether a majority of the voters of the latest membership, at `least` or later, says that a node
+/// is not a member.
 fn majority_removed(node: NodeId, least: u64, answers: &[(NodeId, Members)]) -> bool {
     let later = answers.iter().map(|(_, members)| members).filter(|members| members.index >= least);
     let Some(latest) = later.max_by_key(|members| members.index) else { return false };
-    let agree =
-        answers.iter().filter(|(who, members)| latest.voters.contains(who) && !members.all.contains(&node)).count();
+    let agree = answers
+        .iter()
+        .filter(|(who, members)| latest.voters.contains(who) && !members.all.contains(&node))
+        .count();
     !latest.all.contains(&node) && agree > latest.voters.len() / 2
 }
 
@@ -173,7 +196,8 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
         return;
     }
     let own = context.address();
-    // The member that is expected at each address; at the addresses of `--join`, any node may answer.
+    // The member that is expected at each address; at the addresses of `--join`, any node may
+    // answer.
     let mut targets: BTreeMap<&String, Option<NodeId>> =
         context.options().join.iter().map(|peer| (peer, None)).collect();
     let once_known = identity.iter().flat_map(|identity| &identity.members);
@@ -187,7 +211,9 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
         .into_iter()
         .zip(infos)
         .filter_map(|(target, info)| Some((target, info?)))
-        .filter(|(_, info)| info.alive && cluster.is_none_or(|cluster| info.cluster == Some(cluster)))
+        .filter(|(_, info)| {
+            info.alive && cluster.is_none_or(|cluster| info.cluster == Some(cluster))
+        })
         .filter(|(_, info)| token.is_some() || cluster.is_some() || member(info))
         .map(|(target, _)| target)
         .collect();
@@ -206,7 +232,10 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
             was: identity.as_ref().map(|identity| identity.node),
             token: token.clone(),
         });
-        let answer = context.peers().call_at(address, id, wire::ADMIN, wire::encode(&request), TAKE_IN_DEADLINE).await;
+        let answer = context
+            .peers()
+            .call_at(address, id, wire::ADMIN, wire::encode(&request), TAKE_IN_DEADLINE)
+            .await;
         if context.active().is_some() {
             return;
         }
@@ -222,10 +251,18 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
     }
 }
 
-/// Returns what the node at an address reports about itself, if it answers in time. `member`: the member that is
-/// expected there.
-pub(crate) async fn info(context: &NodeContext, address: &str, member: Option<NodeId>) -> Option<Info> {
-    let answer = context.peers().call_at(address, member, wire::INFO, Bytes::new(), INFO_DEADLINE).await.ok()?;
+/// Returns what the node at an address reports about itself, if it answers in time. `member`: the
+/// member that is expected there.
+pub(crate) async fn info(
+    context: &NodeContext,
+    address: &str,
+    member: Option<NodeId>,
+) -> Option<Info> {
+    let answer = context
+        .peers()
+        .call_at(address, member, wire::INFO, Bytes::new(), INFO_DEADLINE)
+        .await
+        .ok()?;
     wire::decode(&answer).ok()
 }
 
@@ -235,10 +272,17 @@ async fn settle(context: &Arc<NodeContext>, active: &Active) {
     if !identity.joiner || !identity.votes || settled(active, identity.node, identity.replaces) {
         return;
     }
-    let request =
-        JoinRequest { address: context.address(), node: Some(identity.node), was: identity.replaces, token: None };
-    // A failure is normal here: the leader knows why the node can't vote yet, and this node asks again.
-    if let Err(trouble) = members::send_to_leader(context, LeaderRequest::JoinRequest(request), TAKE_IN_DEADLINE).await
+    let request = JoinRequest {
+        address: context.address(),
+        node: Some(identity.node),
+        was: identity.replaces,
+        token: None,
+    };
+    // A failure is normal here: the leader knows why the node can't vote yet, and this node asks
+    // again.
+    if let Err(trouble) =
+        members::send_to_leader(context, LeaderRequest::JoinRequest(request), TAKE_IN_DEADLINE)
+            .await
     {
         tracing::info!(target: LOG_TARGET, node = %identity.node, reason = %trouble, "this node does not vote yet");
     }
@@ -311,8 +355,14 @@ mod tests {
             !majority_removed(node, 10, &[(NodeId(1), new.clone()), (NodeId(2), new)]),
             "it has seen a later one itself"
         );
-        assert!(!majority_removed(node, 5, &[(NodeId(1), old.clone()), (NodeId(2), old)]), "it is there");
+        assert!(
+            !majority_removed(node, 5, &[(NodeId(1), old.clone()), (NodeId(2), old)]),
+            "it is there"
+        );
         assert!(!majority_removed(node, 0, &[]));
-        assert!(majority_removed(node, 6, &[(NodeId(1), members(9, &[1]))]), "all that are left say so");
+        assert!(
+            majority_removed(node, 6, &[(NodeId(1), members(9, &[1]))]),
+            "all that are left say so"
+        );
     }
 }

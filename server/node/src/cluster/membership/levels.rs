@@ -1,7 +1,8 @@
-//! The feature level of the cluster (rules.md 5): raises it, and refuses requests that need a higher one.
+//! The feature level of the cluster (rules.md 5): raises it, and refuses requests that need a
+//! higher one.
 //!
-//! Consensus drops every command above the level, whoever proposes it. The check here comes first, on the node of the
-//! client, so that the client learns which members must be upgraded.
+//! Consensus drops every command above the level, whoever proposes it. The check here comes first,
+//! on the node of the client, so that the client learns which members must be upgraded.
 //!
 //! Not here: which command needs which level (`Body::feature_level`).
 
@@ -9,8 +10,8 @@ use futures::future::join_all;
 use quorate_common::error::RequestError;
 use quorate_model::{Code, NodeId};
 use quorate_tree::{
-    Body, FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_SIGNED_RECIPES,
-    Origin, OriginReply,
+    Body, FEATURE_LEVEL_BOUNDED_HOOKS, FEATURE_LEVEL_GRANTS, FEATURE_LEVEL_PLANNING,
+    FEATURE_LEVEL_SIGNED_RECIPES, Origin, OriginReply,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -20,7 +21,8 @@ use crate::{
     replication::leader,
 };
 
-/// Proposes a command of an administrator, and waits until this node has applied it. `make` gets the command's ticket.
+/// Proposes a command of an administrator, and waits until this node has applied it. `make` gets
+/// the command's ticket.
 ///
 /// Errors: those of [`require`], before anything is proposed; `NoLeader` at the deadline.
 pub(crate) async fn propose_and_wait(
@@ -33,10 +35,16 @@ pub(crate) async fn propose_and_wait(
     active.registry.propose_and_wait(None, deadline, make).await
 }
 
-/// Returns when the cluster has this feature level. If all members support it, the level rises within a second or two.
+/// Returns when the cluster has this feature level. If all members support it, the level rises
+/// within a second or two.
 ///
-/// Errors: `Unimplemented`, with the members that have an older release or don't answer; those of a read barrier.
-pub(crate) async fn require(active: &Active, needed: u32, deadline: Instant) -> Result<(), RequestError> {
+/// Errors: `Unimplemented`, with the members that have an older release or don't answer; those of a
+/// read barrier.
+pub(crate) async fn require(
+    active: &Active,
+    needed: u32,
+    deadline: Instant,
+) -> Result<(), RequestError> {
     let is_reached = || active.handle.feature_level() >= needed;
     if is_reached() {
         return Ok(());
@@ -53,7 +61,9 @@ pub(crate) async fn require(active: &Active, needed: u32, deadline: Instant) -> 
         .iter()
         .filter_map(|(id, levels)| match levels {
             None => Some(format!("node {id} doesn't answer")),
-            Some((_, highest)) if *highest < needed => Some(format!("node {id} runs an older release")),
+            Some((_, highest)) if *highest < needed => {
+                Some(format!("node {id} runs an older release"))
+            }
             Some(_) => None,
         })
         .collect();
@@ -86,15 +96,21 @@ fn feature_name(level: u32) -> String {
     }
 }
 
-/// Asks each other member for the lowest and the highest level that it supports; `None` if it doesn't answer.
+/// Asks each other member for the lowest and the highest level that it supports; `None` if it
+/// doesn't answer.
 async fn supported_levels(active: &Active) -> Vec<(NodeId, Option<(u32, u32)>)> {
     let members = active.handle.membership().members;
-    let others = members.into_iter().map(|member| member.id).filter(|id| *id != active.identity.node);
-    join_all(others.map(|id| async move { (id, status_of(active, id).await.map(|status| status.levels)) })).await
+    let others =
+        members.into_iter().map(|member| member.id).filter(|id| *id != active.identity.node);
+    join_all(
+        others
+            .map(|id| async move { (id, status_of(active, id).await.map(|status| status.levels)) }),
+    )
+    .await
 }
 
-/// Proposes the next feature level, if this node leads and all other members have reported that they support it.
-/// Returns whether it has proposed one.
+/// Proposes the next feature level, if this node leads and all other members have reported that
+/// they support it. Returns whether it has proposed one.
 pub(crate) fn raise(active: &Active, others: impl Iterator<Item = Option<(u32, u32)>>) -> bool {
     let leadership = *active.handle.leadership().borrow();
     let ranges: Option<Vec<(u32, u32)>> = others.chain([Some(LEVELS)]).collect();

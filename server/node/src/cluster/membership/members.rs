@@ -1,13 +1,16 @@
-//! Adds and removes members: always as a learner first, always through the leader, one change at a time.
+//! Adds and removes members: always as a learner first, always through the leader, one change at a
+//! time.
 //!
-//! Any node accepts a request and passes it to the leader. A node that joins later shows a one-time token (rules.md 6),
-//! or is found at the address of the member that it was (rules.md 1): then its new id replaces the old one in one joint
-//! change. A voter is removed only if the remaining voters that answer are a quorum without it. The leader hands
-//! leadership over before it is removed or replaced. Ids are drawn at random and never used again. With TLS, the number
-//! in a node's certificate is part of its id, so that the certificate stays valid for it.
+//! Any node accepts a request and passes it to the leader. A node that joins later shows a one-time
+//! token (rules.md 6), or is found at the address of the member that it was (rules.md 1): then its
+//! new id replaces the old one in one joint change. A voter is removed only if the remaining voters
+//! that answer are a quorum without it. The leader hands leadership over before it is removed or
+//! replaced. Ids are drawn at random and never used again. With TLS, the number in a node's
+//! certificate is part of its id, so that the certificate stays valid for it.
 //!
-//! Tokens are kept hashed in the leader's memory: a new leader knows none of them, and the operator has to create
-//! another. Not here: creating a cluster (`init.rs`), the joining node's own part (`joining.rs`).
+//! Tokens are kept hashed in the leader's memory: a new leader knows none of them, and the operator
+//! has to create another. Not here: creating a cluster (`init.rs`), the joining node's own part
+//! (`joining.rs`).
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -46,7 +49,8 @@ const ASK_DEADLINE: Duration = Duration::from_secs(3);
 /// Maximum time for a node to join: it has to create an empty log before it answers.
 const JOIN_DEADLINE: Duration = Duration::from_secs(40);
 
-/// A learner with at most this lag, in entries, has caught up: the rest arrives while the change is agreed.
+/// A learner with at most this lag, in entries, has caught up: the rest arrives while the change is
+/// agreed.
 const LAG_MAX_ENTRIES: u64 = 64;
 
 /// A change of membership or leadership that an administrator requests.
@@ -74,8 +78,8 @@ pub enum MembershipChange {
     Transfer(NodeId),
 }
 
-/// What a leader needs to change its membership: the locks for one change at a time, and the join tokens that it
-/// created.
+/// What a leader needs to change its membership: the locks for one change at a time, and the join
+/// tokens that it created.
 #[derive(Debug, Default)]
 pub struct Admission {
     pub(crate) changing: tokio::sync::Mutex<()>,
@@ -85,7 +89,8 @@ pub struct Admission {
     tokens: Mutex<BTreeMap<[u8; 32], u64>>,
 }
 
-/// Returns the voter that should lead when this node hands over: the one that lags least among those that answer.
+/// Returns the voter that should lead when this node hands over: the one that lags least among
+/// those that answer.
 pub fn successor(active: &Active) -> Option<NodeId> {
     successor_among(active, |_| true)
 }
@@ -95,12 +100,18 @@ pub(crate) fn successor_among(active: &Active, may: impl Fn(NodeId) -> bool) -> 
     let members = active.handle.membership().members;
     members
         .into_iter()
-        .filter(|member| member.voter && member.id != active.identity.node && may(member.id) && answers(active, member))
+        .filter(|member| {
+            member.voter
+                && member.id != active.identity.node
+                && may(member.id)
+                && answers(active, member)
+        })
         .max_by_key(|member| member.matched)
         .map(|member| member.id)
 }
 
-/// Resolves when a member does not answer, or reports that it is about to stop: it can't take the leadership over.
+/// Resolves when a member does not answer, or reports that it is about to stop: it can't take the
+/// leadership over.
 pub async fn wait_until_unavailable(active: &Active, node: NodeId) {
     loop {
         if active.peers.call(node, wire::STATUS, bytes::Bytes::new(), ASK_DEADLINE).await.is_err() {
@@ -112,24 +123,33 @@ pub async fn wait_until_unavailable(active: &Active, node: NodeId) {
 
 /// Carries out an administrator's request, from any node.
 ///
-/// Errors: a sentence with the next step; `NoLeader` if there was no leader in time (nothing was done),
-/// `OperationTimeout` if it may still happen.
-pub async fn carry_out(context: &Arc<NodeContext>, change: MembershipChange) -> Result<(), RequestError> {
-    send_to_leader(context, LeaderRequest::MembershipChange(change), CHANGE_DEADLINE).await.map(drop)
+/// Errors: a sentence with the next step; `NoLeader` if there was no leader in time (nothing was
+/// done), `OperationTimeout` if it may still happen.
+pub async fn carry_out(
+    context: &Arc<NodeContext>,
+    change: MembershipChange,
+) -> Result<(), RequestError> {
+    send_to_leader(context, LeaderRequest::MembershipChange(change), CHANGE_DEADLINE)
+        .await
+        .map(drop)
 }
 
-/// Creates a token with which one node may join within [`TOKEN_SECONDS`]: 128 random bits in hexadecimal.
+/// Creates a token with which one node may join within [`TOKEN_SECONDS`]: 128 random bits in
+/// hexadecimal.
 ///
 /// Errors: as [`carry_out`]; `LimitExceeded` if there are too many unused ones.
 pub async fn token(context: &Arc<NodeContext>) -> Result<String, RequestError> {
     send_to_leader(context, LeaderRequest::Token, CHANGE_DEADLINE).await
 }
 
-/// Handles a request that another node sent to this one as the leader. It is not passed on if this node does not lead:
-/// the sender then looks for the leader again.
+/// Handles a request that another node sent to this one as the leader. It is not passed on if this
+/// node does not lead: the sender then looks for the leader again.
 ///
 /// Errors: as [`carry_out`].
-pub async fn handle_request(context: &Arc<NodeContext>, request: LeaderRequest) -> Result<String, RequestError> {
+pub async fn handle_request(
+    context: &Arc<NodeContext>,
+    request: LeaderRequest,
+) -> Result<String, RequestError> {
     match request {
         // A node that asks to be added cannot know the leader.
         LeaderRequest::JoinRequest(request) if request.node.is_none() => {
@@ -160,13 +180,16 @@ pub(crate) async fn send_to_leader(
             Some(leader) if leader == active.identity.node && now.is_leader => {
                 lead_in_task(context, &active, request.clone()).await
             }
-            Some(leader) if leader != active.identity.node => ask_leader(&active, leader, &request, limit).await,
+            Some(leader) if leader != active.identity.node => {
+                ask_leader(&active, leader, &request, limit).await
+            }
             _ => Err(active.registry.proposer().no_leader()),
         };
         match outcome {
             Err(trouble) if trouble.code == Code::NoLeader && Instant::now() < deadline => {
                 // Elections and hand-overs take a moment; `NoLeader` means that nothing was done.
-                let _ = tokio::time::timeout(Duration::from_millis(100), leadership.changed()).await;
+                let _ =
+                    tokio::time::timeout(Duration::from_millis(100), leadership.changed()).await;
             }
             outcome => return outcome,
         }
@@ -181,7 +204,9 @@ async fn ask_leader(
 ) -> Result<String, RequestError> {
     match active.peers.call(leader, wire::ADMIN, wire::encode(request), limit).await {
         Ok(answer) => wire::decode::<Result<String, Refused>>(&answer)?.map_err(RequestError::from),
-        Err(raft::PeerError::Unknown(_) | raft::PeerError::Refused { .. }) => Err(Code::NoLeader.into()),
+        Err(raft::PeerError::Unknown(_) | raft::PeerError::Refused { .. }) => {
+            Err(Code::NoLeader.into())
+        }
         Err(error) => Err(RequestError::new(
             Code::OperationTimeout,
             format!("{error}; it may have been done: look at `quorate member ls`"),
@@ -189,7 +214,8 @@ async fn ask_leader(
     }
 }
 
-/// Carries out a request in a task of the node, so that a change is finished even if the client disconnects.
+/// Carries out a request in a task of the node, so that a change is finished even if the client
+/// disconnects.
 async fn lead_in_task(
     context: &Arc<NodeContext>,
     active: &Arc<Active>,
@@ -200,7 +226,11 @@ async fn lead_in_task(
     context.run_to_completion(async move { lead(&of_task, &active, request).await }).await
 }
 
-async fn lead(context: &Arc<NodeContext>, active: &Active, request: LeaderRequest) -> Result<String, RequestError> {
+async fn lead(
+    context: &Arc<NodeContext>,
+    active: &Active,
+    request: LeaderRequest,
+) -> Result<String, RequestError> {
     if request != LeaderRequest::Token {
         ask_silent_voters(active).await;
     }
@@ -209,7 +239,9 @@ async fn lead(context: &Arc<NodeContext>, active: &Active, request: LeaderReques
         LeaderRequest::Reconfig(request) => return reconfig::lead(context, active, request).await,
         LeaderRequest::JoinRequest(request) => handle_join(context, active, request).await?,
         LeaderRequest::MembershipChange(MembershipChange::Transfer(node)) => {
-            return execute_change(context, active, MembershipChange::Transfer(node)).await.map(|()| String::new());
+            return execute_change(context, active, MembershipChange::Transfer(node))
+                .await
+                .map(|()| String::new());
         }
         LeaderRequest::MembershipChange(change) => execute_change(context, active, change).await?,
     }
@@ -227,7 +259,9 @@ async fn execute_change(
     match change {
         MembershipChange::Add { peer, voter } => {
             let (node, votes, replaces) = match added_before(context, active, &peer).await {
-                Some((node, replaces)) if replaces.is_some() || (voter && !member(active, node)?.voter) => {
+                Some((node, replaces))
+                    if replaces.is_some() || (voter && !member(active, node)?.voter) =>
+                {
                     (node, true, replaces)
                 }
                 // This refuses a member for which nothing is left to do.
@@ -251,7 +285,9 @@ async fn execute_change(
         }
         MembershipChange::Replace { old, new } => {
             if !member(active, old)?.voter {
-                return Err(refuse(format!("node {old} does not vote: remove it, and promote node {new}")));
+                return Err(refuse(format!(
+                    "node {old} does not vote: remove it, and promote node {new}"
+                )));
             }
             if member(active, new)?.voter {
                 return Err(refuse(format!("node {new} votes already: remove node {old} instead")));
@@ -264,24 +300,37 @@ async fn execute_change(
         },
         MembershipChange::Transfer(node) => {
             if !member(active, node)?.voter {
-                return Err(refuse(format!("node {node} does not vote, so it cannot lead: promote it first")));
+                return Err(refuse(format!(
+                    "node {node} does not vote, so it cannot lead: promote it first"
+                )));
             }
             if node != active.identity.node && !answers(active, &member(active, node)?) {
-                return Err(refuse(format!("node {node} does not answer, so it cannot lead: choose another")));
+                return Err(refuse(format!(
+                    "node {node} does not answer, so it cannot lead: choose another"
+                )));
             }
             handle.transfer_leader(node).await.map_err(trouble)
         }
     }
 }
 
-/// Returns the id of the node at an address if it is a member with this address already, and the voter that it has still
-/// to replace. A repeated `member add` then does only what is left.
-async fn added_before(context: &NodeContext, active: &Active, peer: &str) -> Option<(NodeId, Option<NodeId>)> {
+/// Returns the id of the node at an address if it is a member with this address already, and the
+/// voter that it has still to replace. A repeated `member add` then does only what is left.
+async fn added_before(
+    context: &NodeContext,
+    active: &Active,
+    peer: &str,
+) -> Option<(NodeId, Option<NodeId>)> {
     let members = active.handle.membership().members;
     let expected = members.iter().find(|seen| seen.member.peer == peer).map(|seen| seen.id);
-    let answer = context.peers().call_at(peer, expected, wire::INFO, bytes::Bytes::new(), ASK_DEADLINE).await.ok()?;
+    let answer = context
+        .peers()
+        .call_at(peer, expected, wire::INFO, bytes::Bytes::new(), ASK_DEADLINE)
+        .await
+        .ok()?;
     let info: Info = wire::decode(&answer).ok()?;
-    let node = info.node.filter(|_| !info.dormant && info.cluster == Some(active.identity.cluster))?;
+    let node =
+        info.node.filter(|_| !info.dormant && info.cluster == Some(active.identity.cluster))?;
 
     let at_its_address = || members.iter().filter(|seen| seen.member.peer == info.address.peer);
     let is_member = at_its_address().any(|seen| seen.id == node);
@@ -290,11 +339,18 @@ async fn added_before(context: &NodeContext, active: &Active, peer: &str) -> Opt
 }
 
 /// Handles a request of a joining node: to be added, or to get its vote.
-async fn handle_join(context: &Arc<NodeContext>, active: &Active, request: JoinRequest) -> Result<(), RequestError> {
+async fn handle_join(
+    context: &Arc<NodeContext>,
+    active: &Active,
+    request: JoinRequest,
+) -> Result<(), RequestError> {
     if let Some(node) = request.node {
         let found = member(active, node)?;
         if found.member.peer != request.address.peer {
-            return Err(refuse(format!("node {node} is at {}, not at {}", found.member.peer, request.address.peer)));
+            return Err(refuse(format!(
+                "node {node} is at {}, not at {}",
+                found.member.peer, request.address.peer
+            )));
         }
         if settled(active, node, request.was) {
             return Ok(());
@@ -330,8 +386,9 @@ async fn handle_join(context: &Arc<NodeContext>, active: &Active, request: JoinR
     Ok(())
 }
 
-/// Gives the node at an address a new id, adds it as a learner and asks it to join. Returns its id, whether it is to
-/// vote, and the member that it replaces: `was`, or the one at the same address, which has lost its data.
+/// Gives the node at an address a new id, adds it as a learner and asks it to join. Returns its id,
+/// whether it is to vote, and the member that it replaces: `was`, or the one at the same address,
+/// which has lost its data.
 pub(crate) async fn add_as_learner(
     context: &Arc<NodeContext>,
     active: &Active,
@@ -342,21 +399,26 @@ pub(crate) async fn add_as_learner(
     // The new node looks for its leader at the addresses in the membership.
     moving::correct(context, active).await?;
     let _changing = active.admission.changing.lock().await;
-    // The recorded address is called, not one that the sender names: only the node that listens there can be the one.
-    // If a member at this address has lost its data, its certificate is still valid for that member, and perhaps not
-    // for the host's address.
+    // The recorded address is called, not one that the sender names: only the node that listens
+    // there can be the one. If a member at this address has lost its data, its certificate is still
+    // valid for that member, and perhaps not for the host's address.
     let members = active.handle.membership().members;
     let lost = members.iter().find(|seen| seen.member.peer == peer).map(|seen| seen.id);
-    let answer = context.peers().call_at(peer, lost, wire::INFO, bytes::Bytes::new(), ASK_DEADLINE).await;
-    let info: Info =
-        wire::decode(&answer.map_err(|error| refuse(format!("{error}; start it first, on an empty directory")))?)?;
+    let answer =
+        context.peers().call_at(peer, lost, wire::INFO, bytes::Bytes::new(), ASK_DEADLINE).await;
+    let info: Info = wire::decode(
+        &answer
+            .map_err(|error| refuse(format!("{error}; start it first, on an empty directory")))?,
+    )?;
     if !info.dormant {
         return Err(refuse(match info.cluster {
             Some(cluster) if cluster == active.identity.cluster => {
                 format!("{peer} is node {} of this cluster already", info.node.unwrap_or_default())
             }
             Some(cluster) => {
-                format!("{peer} belongs to cluster {cluster:032x}; start it on an empty directory and ask again")
+                format!(
+                    "{peer} belongs to cluster {cluster:032x}; start it on an empty directory and ask again"
+                )
             }
             None => format!("{peer} is about to join a cluster; look at `quorate member ls`"),
         }));
@@ -369,11 +431,16 @@ pub(crate) async fn add_as_learner(
     let (before, stale): (Vec<_>, Vec<_>) =
         active.handle.membership().members.into_iter().filter(same).partition(|seen| seen.voter);
     if let Some(lost) = before.iter().find(|seen| seen.id == active.identity.node) {
-        return Err(refuse(format!("node {} leads and is healthy; {peer} is its own address", lost.id)));
+        return Err(refuse(format!(
+            "node {} leads and is healthy; {peer} is its own address",
+            lost.id
+        )));
     }
     if let Some(number) = number
         && let Some(other) = active.handle.membership().members.iter().find(|seen| {
-            seen.id.0 % MEMBERS_MAX == number && seen.member.peer != info.address.peer && was != Some(seen.id)
+            seen.id.0 % MEMBERS_MAX == number
+                && seen.member.peer != info.address.peer
+                && was != Some(seen.id)
         })
     {
         return Err(refuse(format!(
@@ -390,10 +457,14 @@ pub(crate) async fn add_as_learner(
     let votes = votes || replaces.is_some();
     let node = fresh_id(context, active, number);
     active.handle.add_learner(node, info.address.clone()).await.map_err(trouble)?;
-    let members = active.handle.membership().members.into_iter().map(|seen| (seen.id, seen.member)).collect();
+    let members =
+        active.handle.membership().members.into_iter().map(|seen| (seen.id, seen.member)).collect();
     let join = Join { cluster: active.identity.cluster, node, members, votes, replaces };
-    if let Err(error) = context.peers().call_at(peer, lost, wire::JOIN, wire::encode(&join), JOIN_DEADLINE).await {
-        // It may have joined nevertheless; then it asks for its vote, learns that it is not a member, and gets none.
+    if let Err(error) =
+        context.peers().call_at(peer, lost, wire::JOIN, wire::encode(&join), JOIN_DEADLINE).await
+    {
+        // It may have joined nevertheless; then it asks for its vote, learns that it is not a
+        // member, and gets none.
         active.handle.remove(node).await.map_err(trouble)?;
         return Err(refuse(format!("{error}; it was not added: try again")));
     }
@@ -401,13 +472,21 @@ pub(crate) async fn add_as_learner(
     Ok((node, votes, replaces))
 }
 
-/// Checks whether the node at `peer` may replace a member: it must be the same machine, or the member must be
-/// unavailable, and with TLS the certificate must have that member's number. A token lets a node in, but removes no
-/// running member.
+/// Checks whether the node at `peer` may replace a member: it must be the same machine, or the
+/// member must be unavailable, and with TLS the certificate must have that member's number. A token
+/// lets a node in, but removes no running member.
 ///
 /// Errors: `BadArguments` with the next step.
-fn check_replaceable(active: &Active, old: NodeId, peer: &str, number: Option<u64>) -> Result<(), RequestError> {
-    let Some(seen) = active.handle.membership().members.into_iter().find(|seen| seen.id == old) else { return Ok(()) };
+fn check_replaceable(
+    active: &Active,
+    old: NodeId,
+    peer: &str,
+    number: Option<u64>,
+) -> Result<(), RequestError> {
+    let Some(seen) = active.handle.membership().members.into_iter().find(|seen| seen.id == old)
+    else {
+        return Ok(());
+    };
     if seen.member.peer == peer {
         return Ok(());
     }
@@ -427,8 +506,8 @@ fn check_replaceable(active: &Active, old: NodeId, peer: &str, number: Option<u6
     }
 }
 
-/// Returns the member number in the certificate of the node at an address; `None` without TLS. `lost`: the member that
-/// is expected there.
+/// Returns the member number in the certificate of the node at an address; `None` without TLS.
+/// `lost`: the member that is expected there.
 ///
 /// Errors: `BadArguments` if the certificate is not trusted, or has no such number.
 pub(crate) async fn number(
@@ -439,7 +518,11 @@ pub(crate) async fn number(
     let certificate = if address == context.address().peer {
         context.tls().peer().map(|endpoint| endpoint.certificate())
     } else {
-        context.peers().certificate(address, lost).await.map_err(|error| refuse(error.to_string()))?
+        context
+            .peers()
+            .certificate(address, lost)
+            .await
+            .map_err(|error| refuse(error.to_string()))?
     };
     let Some(certificate) = certificate else { return Ok(None) };
     let number = certificate.members.first().copied().ok_or_else(|| {
@@ -451,7 +534,8 @@ pub(crate) async fn number(
     Ok(Some(number))
 }
 
-/// Returns an unused id: 31 random bits, and below them the number in the certificate, if there is one.
+/// Returns an unused id: 31 random bits, and below them the number in the certificate, if there is
+/// one.
 fn fresh_id(context: &NodeContext, active: &Active, number: Option<u64>) -> NodeId {
     let members = active.handle.membership().members;
     loop {
@@ -492,7 +576,11 @@ async fn make_voter(
 /// Waits until a learner has caught up.
 ///
 /// Errors: `NoLeader` if this node no longer leads, `OperationTimeout` with the next step.
-pub(crate) async fn caught_up(active: &Active, node: NodeId, limit: Duration) -> Result<(), RequestError> {
+pub(crate) async fn caught_up(
+    active: &Active,
+    node: NodeId,
+    limit: Duration,
+) -> Result<(), RequestError> {
     let deadline = Instant::now() + limit;
     loop {
         let seen = member(active, node)?;
@@ -517,13 +605,14 @@ pub(crate) async fn caught_up(active: &Active, node: NodeId, limit: Duration) ->
     }
 }
 
-/// Hands the leadership over if this node itself is to be removed. The error `NoLeader` then sends the caller to the
-/// new leader.
+/// Hands the leadership over if this node itself is to be removed. The error `NoLeader` then sends
+/// the caller to the new leader.
 async fn hand_over_if_leaving(active: &Active, removed: NodeId) -> Result<(), RequestError> {
     if removed != active.identity.node {
         return Ok(());
     }
-    let successor = successor(active).ok_or_else(|| refuse("the last voter cannot be removed; add another first"))?;
+    let successor = successor(active)
+        .ok_or_else(|| refuse("the last voter cannot be removed; add another first"))?;
     active.handle.transfer_leader(successor).await.map_err(trouble)?;
     Err(Code::NoLeader.into())
 }
@@ -531,10 +620,16 @@ async fn hand_over_if_leaving(active: &Active, removed: NodeId) -> Result<(), Re
 /// Checks that a quorum of the voters without `going` and with `coming` answers.
 ///
 /// Errors: `NewConfigNoQuorum` if there would be no voters, or too few of them answer.
-pub(crate) fn quorum_without(active: &Active, removed: &[NodeId], added: &[NodeId]) -> Result<(), RequestError> {
+pub(crate) fn quorum_without(
+    active: &Active,
+    removed: &[NodeId],
+    added: &[NodeId],
+) -> Result<(), RequestError> {
     let members = active.handle.membership().members;
-    let voters: Vec<&MemberStatus> =
-        members.iter().filter(|seen| (seen.voter && !removed.contains(&seen.id)) || added.contains(&seen.id)).collect();
+    let voters: Vec<&MemberStatus> = members
+        .iter()
+        .filter(|seen| (seen.voter && !removed.contains(&seen.id)) || added.contains(&seen.id))
+        .collect();
     let here = voters.iter().filter(|seen| answers(active, seen)).count();
     if here > voters.len() / 2 {
         return Ok(());
@@ -542,7 +637,8 @@ pub(crate) fn quorum_without(active: &Active, removed: &[NodeId], added: &[NodeI
     Err(RequestError::new(
         Code::NewConfigNoQuorum,
         match voters.len() {
-            0 => "the last voter cannot be removed; add another first, with `quorate member add`".to_owned(),
+            0 => "the last voter cannot be removed; add another first, with `quorate member add`"
+                .to_owned(),
             voters => format!(
                 "only {here} of the {voters} remaining voters answer, {} are needed; start the others or add new \
                  ones first",
@@ -552,9 +648,9 @@ pub(crate) fn quorum_without(active: &Active, removed: &[NodeId], added: &[NodeI
     ))
 }
 
-/// A leader that was elected a moment ago has had contact with few voters, which says nothing about the others. So they
-/// are asked, and if they answer, this waits for their next acknowledgement. Otherwise a request would fail for lack of
-/// a quorum in a healthy cluster.
+/// A leader that was elected a moment ago has had contact with few voters, which says nothing about
+/// the others. So they are asked, and if they answer, this waits for their next acknowledgement.
+/// Otherwise a request would fail for lack of a quorum in a healthy cluster.
 async fn ask_silent_voters(active: &Active) {
     let is_silent = |node: NodeId| {
         let members = active.handle.membership().members;
@@ -565,7 +661,10 @@ async fn ask_silent_voters(active: &Active) {
             return;
         }
         let deadline = Instant::now() + ASK_DEADLINE;
-        while is_silent(node) && active.handle.leadership().borrow().is_leader && Instant::now() < deadline {
+        while is_silent(node)
+            && active.handle.leadership().borrow().is_leader
+            && Instant::now() < deadline
+        {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -576,16 +675,16 @@ async fn ask_silent_voters(active: &Active) {
 
 /// Whether the leader has had an answer of a member lately.
 pub(crate) fn answers(active: &Active, seen: &MemberStatus) -> bool {
-    seen.id == active.identity.node || seen.silent.is_some_and(|silent| silent < Duration::from_secs(3))
+    seen.id == active.identity.node
+        || seen.silent.is_some_and(|silent| silent < Duration::from_secs(3))
 }
 
 fn member(active: &Active, node: NodeId) -> Result<MemberStatus, RequestError> {
     let members = active.handle.membership().members;
     let known: Vec<String> = members.iter().map(|seen| seen.id.to_string()).collect();
-    members
-        .into_iter()
-        .find(|seen| seen.id == node)
-        .ok_or_else(|| refuse(format!("node {node} is no member; the members are {}", known.join(", "))))
+    members.into_iter().find(|seen| seen.id == node).ok_or_else(|| {
+        refuse(format!("node {node} is no member; the members are {}", known.join(", ")))
+    })
 }
 
 fn create_join_token(context: &NodeContext, active: &Active) -> Result<String, RequestError> {
@@ -596,15 +695,17 @@ fn create_join_token(context: &NodeContext, active: &Active) -> Result<String, R
     if tokens.len() >= TOKENS_MAX {
         return Err(RequestError::new(
             Code::LimitExceeded,
-            format!("there are {TOKENS_MAX} unused join tokens already; use them, or wait until they expire"),
+            format!(
+                "there are {TOKENS_MAX} unused join tokens already; use them, or wait until they expire"
+            ),
         ));
     }
     tokens.insert(Sha256::digest(&token).into(), now + u64::from(TOKEN_SECONDS) * 1_000);
     Ok(token)
 }
 
-/// Returns the hash of a token that is valid now. Looked up by hash, so that the time of the comparison reveals nothing
-/// about the token.
+/// Returns the hash of a token that is valid now. Looked up by hash, so that the time of the
+/// comparison reveals nothing about the token.
 fn known_token(context: &NodeContext, active: &Active, token: &str) -> Option<[u8; 32]> {
     let hash: [u8; 32] = Sha256::digest(token.trim()).into();
     let now = context.seams().clock.boot_ms();

@@ -1,5 +1,5 @@
-//! Who belongs to the cluster: creating it, joining, changes of members and their addresses, and the feature level that
-//! all members support.
+//! Who belongs to the cluster: creating it, joining, changes of members and their addresses, and
+//! the feature level that all members support.
 
 pub mod config;
 pub mod init;

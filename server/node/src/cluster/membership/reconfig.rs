@@ -1,17 +1,20 @@
 //! ZooKeeper's `reconfig`, as changes of the membership: the leader's part.
 //!
-//! The checks have ZooKeeper's order: another reconfig in progress, the version, the servers' syntax, a quorum of the
-//! new voters, the permission to write `/zookeeper/config`. Then new servers are added as learners and catch up, and
-//! all votes are given and removed in one joint change. A leader that is to be removed hands over before anything is
-//! changed, and the request is sent to the new leader.
+//! The checks have ZooKeeper's order: another reconfig in progress, the version, the servers'
+//! syntax, a quorum of the new voters, the permission to write `/zookeeper/config`. Then new
+//! servers are added as learners and catch up, and all votes are given and removed in one joint
+//! change. A leader that is to be removed hands over before anything is changed, and the request is
+//! sent to the new leader.
 //!
-//! A server is identified by its number, or, if no member has it, by its peer address; a new one gets a new number
-//! (rules.md 1). Requests that the membership can't express are refused: a member at another address, a voter that
-//! becomes an observer, several addresses of one server. Ports for elections and clients are parsed and ignored: there
-//! is no election port, and each node reports its own client port (`config.rs`).
+//! A server is identified by its number, or, if no member has it, by its peer address; a new one
+//! gets a new number (rules.md 1). Requests that the membership can't express are refused: a member
+//! at another address, a voter that becomes an observer, several addresses of one server. Ports for
+//! elections and clients are parsed and ignored: there is no election port, and each node reports
+//! its own client port (`config.rs`).
 //!
-//! Not here: whether a listener accepts such requests, and the encoding of the reply (`protocol/zookeeper`). Source:
-//! ZooKeeper server/PrepRequestProcessor.java `OpCode.reconfig`; server/quorum/QuorumPeer.java `QuorumServer`.
+//! Not here: whether a listener accepts such requests, and the encoding of the reply
+//! (`protocol/zookeeper`). Source: ZooKeeper server/PrepRequestProcessor.java `OpCode.reconfig`;
+//! server/quorum/QuorumPeer.java `QuorumServer`.
 
 use std::{
     collections::BTreeSet,
@@ -43,7 +46,8 @@ use crate::{
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::cluster::reconfig";
 
-/// If the lock is not free within this time, another reconfig is in progress; a mere check of the lock is shorter.
+/// If the lock is not free within this time, another reconfig is in progress; a mere check of the
+/// lock is shorter.
 const LOCK_DEADLINE: Duration = Duration::from_millis(100);
 
 /// Maximum time to wait for another change of membership.
@@ -55,8 +59,8 @@ const BARRIER_DEADLINE: Duration = Duration::from_secs(10);
 /// Maximum time for the node that received the request to apply the result.
 const REACH_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Maximum time for a new cluster to reach the feature level that all its members support, and the time between two
-/// checks.
+/// Maximum time for a new cluster to reach the feature level that all its members support, and the
+/// time between two checks.
 const LEVEL_DEADLINE: Duration = Duration::from_secs(10);
 const LEVEL_EVERY: Duration = Duration::from_millis(50);
 
@@ -86,13 +90,19 @@ impl Reconfigure for ReconfigForwarder {
     }
 }
 
-/// Carries out a `reconfig` from any node. Returns the zxid from which on this node shows the result.
+/// Carries out a `reconfig` from any node. Returns the zxid from which on this node shows the
+/// result.
 ///
-/// Errors: ZooKeeper's codes; `NoLeader` if there was no leader in time, `OperationTimeout` if it may still happen.
-pub async fn carry_out(context: &Arc<NodeContext>, request: Reconfig) -> Result<Zxid, RequestError> {
+/// Errors: ZooKeeper's codes; `NoLeader` if there was no leader in time, `OperationTimeout` if it
+/// may still happen.
+pub async fn carry_out(
+    context: &Arc<NodeContext>,
+    request: Reconfig,
+) -> Result<Zxid, RequestError> {
     let active = context.require_active()?;
     wait_for_level(&active).await?;
-    let version = members::send_to_leader(context, LeaderRequest::Reconfig(request), CHANGE_DEADLINE).await?;
+    let version =
+        members::send_to_leader(context, LeaderRequest::Reconfig(request), CHANGE_DEADLINE).await?;
     let zxid = Zxid(version.parse().map_err(|_| RequestError::from(Code::MarshallingError))?);
     let mut applied = active.handle.applied();
     let reached = async { while active.handle.zxid() < zxid && applied.changed().await.is_ok() {} };
@@ -106,16 +116,24 @@ pub async fn carry_out(context: &Arc<NodeContext>, request: Reconfig) -> Result<
     Ok(zxid)
 }
 
-/// Waits until the cluster has the feature level for `reconfig`. A new cluster reaches it within a second or two.
+/// Waits until the cluster has the feature level for `reconfig`. A new cluster reaches it within a
+/// second or two.
 ///
 /// Errors: a member has an older release, which as the leader would not understand the request.
 async fn wait_for_level(active: &Active) -> Result<(), RequestError> {
     let deadline = Instant::now() + LEVEL_DEADLINE;
     while config_version(active, &[]).await?.is_none() {
         let own = active.identity.node;
-        let others = active.handle.membership().members.into_iter().map(|seen| seen.id).filter(|id| *id != own);
+        let others = active
+            .handle
+            .membership()
+            .members
+            .into_iter()
+            .map(|seen| seen.id)
+            .filter(|id| *id != own);
         let statuses = join_all(others.map(|id| status::status_of(active, id))).await;
-        let is_old = statuses.iter().flatten().any(|status| status.levels.1 < FEATURE_LEVEL_SIGNED_RECIPES);
+        let is_old =
+            statuses.iter().flatten().any(|status| status.levels.1 < FEATURE_LEVEL_SIGNED_RECIPES);
         if is_old || Instant::now() >= deadline {
             return Err(too_old());
         }
@@ -124,9 +142,12 @@ async fn wait_for_level(active: &Active) -> Result<(), RequestError> {
     Ok(())
 }
 
-/// Returns the version of `/zookeeper/config`, and whether these identities may write it; `None` below the level for
-/// `reconfig`.
-async fn config_version(active: &Active, identities: &[Identity]) -> Result<Option<(Zxid, bool)>, RequestError> {
+/// Returns the version of `/zookeeper/config`, and whether these identities may write it; `None`
+/// below the level for `reconfig`.
+async fn config_version(
+    active: &Active,
+    identities: &[Identity],
+) -> Result<Option<(Zxid, bool)>, RequestError> {
     let identities = identities.to_vec();
     let version = read_state(&active.handle, move |state| {
         let known = state.feature_level() >= FEATURE_LEVEL_SIGNED_RECIPES;
@@ -136,7 +157,10 @@ async fn config_version(active: &Active, identities: &[Identity]) -> Result<Opti
 }
 
 fn too_old() -> RequestError {
-    RequestError::new(Code::Unimplemented, "a member of the cluster runs a release without reconfig; upgrade it first")
+    RequestError::new(
+        Code::Unimplemented,
+        "a member of the cluster runs a release without reconfig; upgrade it first",
+    )
 }
 
 /// Carries out a `reconfig` as the leader. Returns the resulting version, as a number.
@@ -145,15 +169,21 @@ pub(crate) async fn lead(
     active: &Active,
     request: Reconfig,
 ) -> Result<String, RequestError> {
-    let Ok(_reconfiguring) = timeout(LOCK_DEADLINE, active.admission.reconfiguring.lock()).await else {
+    let Ok(_reconfiguring) = timeout(LOCK_DEADLINE, active.admission.reconfiguring.lock()).await
+    else {
         return Err(Code::ReconfigInProgress.into());
     };
     active.reader.barrier(Instant::now() + BARRIER_DEADLINE).await?;
-    let Some((version, allowed)) = config_version(active, &request.identities).await? else { return Err(too_old()) };
+    let Some((version, allowed)) = config_version(active, &request.identities).await? else {
+        return Err(too_old());
+    };
     if request.version != -1 && request.version != version.as_i64() {
         return Err(RequestError::new(
             Code::BadVersion,
-            format!("the configuration has version {:x}, not {:x}; read it again", version.0, request.version),
+            format!(
+                "the configuration has version {:x}, not {:x}; read it again",
+                version.0, request.version
+            ),
         ));
     }
     let members = active.handle.membership().members;
@@ -166,8 +196,8 @@ pub(crate) async fn lead(
         ));
     }
     if plan.removed.contains(&active.identity.node) {
-        let successor =
-            members::successor_among(active, |node| !plan.removed.contains(&node)).ok_or(Code::NewConfigNoQuorum)?;
+        let successor = members::successor_among(active, |node| !plan.removed.contains(&node))
+            .ok_or(Code::NewConfigNoQuorum)?;
         active.handle.transfer_leader(successor).await.map_err(members::trouble)?;
         return Err(Code::NoLeader.into());
     }
@@ -199,9 +229,11 @@ impl Plan {
         let mut plan = Self::default();
         let mut named = BTreeSet::new();
         if let Some(list) = &request.members {
-            // Clients may send the content of a file, with comments and the version that it was written with.
-            let is_server =
-                |line: &&str| !line.is_empty() && !line.starts_with(['#', '!']) && !line.starts_with("version=");
+            // Clients may send the content of a file, with comments and the version that it was
+            // written with.
+            let is_server = |line: &&str| {
+                !line.is_empty() && !line.starts_with(['#', '!']) && !line.starts_with("version=")
+            };
             for line in list.split([',', '\n']).map(str::trim).filter(is_server) {
                 plan.add_server(ServerSpec::read(line)?, members, &mut named)?;
             }
@@ -212,9 +244,13 @@ impl Plan {
             plan.removed = all.difference(&named).copied().collect();
         } else {
             for number in listed(&request.leaving) {
-                // Like ZooKeeper: an invalid number is an error, and the number of an unknown server is ignored.
+                // Like ZooKeeper: an invalid number is an error, and the number of an unknown
+                // server is ignored.
                 let id = number.parse().map(NodeId).map_err(|_| {
-                    RequestError::new(Code::MarshallingError, format!("{number:?} is not the number of a server"))
+                    RequestError::new(
+                        Code::MarshallingError,
+                        format!("{number:?} is not the number of a server"),
+                    )
                 })?;
                 plan.removed.extend(members.iter().map(|seen| seen.id).filter(|seen| *seen == id));
             }
@@ -228,9 +264,12 @@ impl Plan {
             // A server that both leaves and joins in one request stays.
             plan.removed.retain(|id| !named.contains(id));
         }
-        let stay = members.iter().filter(|seen| seen.voter && !plan.removed.contains(&seen.id)).count();
+        let stay =
+            members.iter().filter(|seen| seen.voter && !plan.removed.contains(&seen.id)).count();
         if stay + plan.promoted.len() + plan.added.iter().filter(|(_, votes)| *votes).count() == 0 {
-            return Err(bad("no participant would be left; the new configuration needs one at least"));
+            return Err(bad(
+                "no participant would be left; the new configuration needs one at least",
+            ));
         }
         Ok(plan)
     }
@@ -281,7 +320,9 @@ impl Plan {
     fn quorum(&self, active: &Active, members: &[MemberStatus]) -> Result<(), RequestError> {
         let rest: Vec<&MemberStatus> = members
             .iter()
-            .filter(|seen| (seen.voter || self.promoted.contains(&seen.id)) && !self.removed.contains(&seen.id))
+            .filter(|seen| {
+                (seen.voter || self.promoted.contains(&seen.id)) && !self.removed.contains(&seen.id)
+            })
             .collect();
         let added = self.added.iter().filter(|(_, votes)| *votes).count();
         let here = added + rest.iter().filter(|seen| members::answers(active, seen)).count();
@@ -298,11 +339,16 @@ impl Plan {
         ))
     }
 
-    async fn carry_out(self, context: &Arc<NodeContext>, active: &Active) -> Result<(), RequestError> {
+    async fn carry_out(
+        self,
+        context: &Arc<NodeContext>,
+        active: &Active,
+    ) -> Result<(), RequestError> {
         let Self { added, mut promoted, mut removed } = self;
         for (peer, votes) in added {
             // As a learner: it gets its vote together with the others, not by asking for it.
-            let (node, _, replaces) = members::add_as_learner(context, active, &peer, false, None).await?;
+            let (node, _, replaces) =
+                members::add_as_learner(context, active, &peer, false, None).await?;
             if votes || replaces.is_some() {
                 promoted.insert(node);
             }
@@ -311,13 +357,15 @@ impl Plan {
         for node in &promoted {
             members::caught_up(active, *node, CHANGE_DEADLINE / 2).await?;
         }
-        let Ok(_changing) = timeout(CHANGING_DEADLINE, active.admission.changing.lock()).await else {
+        let Ok(_changing) = timeout(CHANGING_DEADLINE, active.admission.changing.lock()).await
+        else {
             return Err(Code::ReconfigInProgress.into());
         };
         let now = active.handle.membership();
         let votes = |node: &NodeId| now.members.iter().any(|seen| seen.id == *node && seen.voter);
         let is_member = |node: &NodeId| now.members.iter().any(|seen| seen.id == *node);
-        let promoted: BTreeSet<NodeId> = promoted.into_iter().filter(|node| is_member(node) && !votes(node)).collect();
+        let promoted: BTreeSet<NodeId> =
+            promoted.into_iter().filter(|node| is_member(node) && !votes(node)).collect();
         let (voters, learners): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
             removed.into_iter().filter(is_member).partition(votes);
         if !promoted.is_empty() || !voters.is_empty() {
@@ -332,7 +380,9 @@ impl Plan {
         config::publish(context, active).await.map_err(|trouble| {
             RequestError::new(
                 Code::OperationTimeout,
-                format!("the members are changed, but /zookeeper/config is updated later: {trouble}"),
+                format!(
+                    "the members are changed, but /zookeeper/config is updated later: {trouble}"
+                ),
             )
         })
     }
@@ -362,20 +412,27 @@ impl ServerSpec {
             None => (value.trim(), None),
         };
         if place.contains('|') {
-            return Err(wrong("several addresses of one server are not supported: a node has one peer address"));
+            return Err(wrong(
+                "several addresses of one server are not supported: a node has one peer address",
+            ));
         }
         let (host, rest) = match place.strip_prefix('[').and_then(|rest| rest.split_once("]:")) {
             Some((host, rest)) => (format!("[{host}]"), rest),
-            None => {
-                place.split_once(':').map(|(host, rest)| (host.to_owned(), rest)).ok_or_else(|| wrong("no port"))?
-            }
+            None => place
+                .split_once(':')
+                .map(|(host, rest)| (host.to_owned(), rest))
+                .ok_or_else(|| wrong("no port"))?,
         };
         if host.is_empty() {
             return Err(wrong("there is no host"));
         }
         let mut parts = rest.split(':');
         let mut port = |what: &str| {
-            parts.next().and_then(|port| port.parse::<u16>().ok()).filter(|port| *port > 0).ok_or_else(|| wrong(what))
+            parts
+                .next()
+                .and_then(|port| port.parse::<u16>().ok())
+                .filter(|port| *port > 0)
+                .ok_or_else(|| wrong(what))
         };
         let peer_port = port("the peer port is invalid")?;
         if port("the election port is invalid")? == peer_port {
@@ -420,7 +477,10 @@ mod tests {
     fn a_server_is_read_as_zookeeper_reads_it() {
         let good = |id, peer: &str, votes, client| Ok((id, peer.to_owned(), votes, client));
         assert_eq!(parse("server.2=zk2:2888:3888;2181"), good(2, "zk2:2888", true, true));
-        assert_eq!(parse("server.2 = zk2:2888:3888:participant;[::1]:2181"), good(2, "zk2:2888", true, true));
+        assert_eq!(
+            parse("server.2 = zk2:2888:3888:participant;[::1]:2181"),
+            good(2, "zk2:2888", true, true)
+        );
         assert_eq!(parse("server.9=[::1]:2888:3888:observer"), good(9, "[::1]:2888", false, false));
         for bad in [
             "",
@@ -455,7 +515,8 @@ mod tests {
 
     fn plan(joining: &str, leaving: &str) -> Result<Plan, Code> {
         let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-        let request = Reconfig { joining: some(joining), leaving: some(leaving), ..Reconfig::default() };
+        let request =
+            Reconfig { joining: some(joining), leaving: some(leaving), ..Reconfig::default() };
         Plan::of(&request, &members()).map_err(|trouble| trouble.code)
     }
 
@@ -471,18 +532,27 @@ mod tests {
     #[test]
     fn a_plan_says_who_comes_and_goes() {
         assert_eq!(plan("", ""), Ok(Plan::default()), "nothing is no error");
-        assert_eq!(plan("", "3, 9,4"), Ok(Plan { removed: ids(&[3, 4]), ..Plan::default() }), "9 is nobody's");
+        assert_eq!(
+            plan("", "3, 9,4"),
+            Ok(Plan { removed: ids(&[3, 4]), ..Plan::default() }),
+            "9 is nobody's"
+        );
         assert_eq!(plan("", "x"), Err(Code::MarshallingError));
         assert_eq!(plan("", "1,2,3"), Err(Code::BadArguments), "nobody would vote");
         assert_eq!(
             plan("server.4=n4:1:2;3", "1"),
             Ok(Plan { promoted: ids(&[4]), removed: ids(&[1]), ..Plan::default() })
         );
-        assert_eq!(plan("server.7=n7:1:2;3,server.8=n8:1:2:observer;3", "").map(|plan| plan.added), {
-            Ok(vec![("n7:1".to_owned(), true), ("n8:1".to_owned(), false)])
-        });
+        assert_eq!(
+            plan("server.7=n7:1:2;3,server.8=n8:1:2:observer;3", "").map(|plan| plan.added),
+            { Ok(vec![("n7:1".to_owned(), true), ("n8:1".to_owned(), false)]) }
+        );
         assert_eq!(plan("server.77=n1:1:2;3", ""), Ok(Plan::default()), "known by its address");
-        assert_eq!(plan("server.1=n1:1:2;3", "1"), Ok(Plan::default()), "who leaves and joins stays");
+        assert_eq!(
+            plan("server.1=n1:1:2;3", "1"),
+            Ok(Plan::default()),
+            "who leaves and joins stays"
+        );
         for refused in [
             "server.7=n7:1:2",
             "server.1=n9:1:2;3",
@@ -497,9 +567,14 @@ mod tests {
     #[test]
     fn a_plan_of_all_members_lets_the_others_go() {
         let all = "# all\nserver.1=N1:1:2;3\nserver.4=n4:1:2:observer,server.7=n7:1:2\nversion=0";
-        let expected = Plan { added: vec![("n7:1".into(), true)], removed: ids(&[2, 3]), ..Plan::default() };
+        let expected =
+            Plan { added: vec![("n7:1".into(), true)], removed: ids(&[2, 3]), ..Plan::default() };
         assert_eq!(plan_all(all), Ok(expected));
-        assert_eq!(plan_all("server.4=n4:1:2:observer;3"), Err(Code::BadArguments), "nobody would vote");
+        assert_eq!(
+            plan_all("server.4=n4:1:2:observer;3"),
+            Err(Code::BadArguments),
+            "nobody would vote"
+        );
         assert_eq!(plan_all(" ,\n"), Err(Code::BadArguments));
         assert_eq!(plan_all("junk"), Err(Code::BadArguments));
     }

@@ -58,7 +58,9 @@ async fn a_member_that_is_started_at_another_address_is_followed() {
     let id = cluster.id(leader).expect("has an id");
     let now = cluster.leader().await;
     if now != leader {
-        carry_out(&cluster.node(now).context().clone(), MembershipChange::Transfer(id)).await.expect("hands over");
+        carry_out(&cluster.node(now).context().clone(), MembershipChange::Transfer(id))
+            .await
+            .expect("hands over");
         wait("the moved one to lead", || cluster.leads(leader).then_some(())).await;
     }
     for at in 0..3 {
@@ -87,9 +89,14 @@ async fn a_cluster_whose_nodes_have_all_moved_finds_itself() {
 async fn a_restored_node_is_recorded_where_it_is_before_others_join() {
     let mut cluster = Cluster::start(1, 3).await;
     cluster.write(0, "/kept").await;
-    let snapshot = cluster.active(0).expect("active").handle.snapshot_now().await.expect("a snapshot");
+    let snapshot =
+        cluster.active(0).expect("active").handle.snapshot_now().await.expect("a snapshot");
     // The addresses that `snapshot restore` writes by default.
-    let default = Member { peer: "127.0.0.1:2381".into(), client: "127.0.0.1:2281".into(), ..Member::default() };
+    let default = Member {
+        peer: "127.0.0.1:2381".into(),
+        client: "127.0.0.1:2281".into(),
+        ..Member::default()
+    };
     offline::restore(snapshot.path(), cluster.places[1].dir.path(), default).expect("restores");
     cluster.down(0).await;
     for at in 1..=3 {
@@ -102,7 +109,9 @@ async fn a_restored_node_is_recorded_where_it_is_before_others_join() {
         assert!(cluster.reads(at, "/kept").await);
     }
     let third = cluster.id(2).expect("has an id");
-    carry_out(cluster.node(1).context(), MembershipChange::Transfer(third)).await.expect("hands over");
+    carry_out(cluster.node(1).context(), MembershipChange::Transfer(third))
+        .await
+        .expect("hands over");
     wait("the heir to lead", || cluster.leads(2).then_some(())).await;
     assert!(cluster.reads(1, "/kept").await, "the restored one follows");
     cluster.down(2).await;
@@ -121,7 +130,8 @@ async fn a_copy_of_a_running_node_does_not_take_its_address() {
     let before = cluster.node(copied).context().address();
     cluster.all_recorded().await;
     cluster.up(3).await;
-    let refused = || cluster.node(3).context().notice().filter(|notice| notice.contains("is running at"));
+    let refused =
+        || cluster.node(3).context().notice().filter(|notice| notice.contains("is running at"));
     let notice = wait("a refusal", refused).await;
     assert!(notice.contains(&before.peer) && notice.contains("stop one of the two"), "{notice}");
     assert_eq!(cluster.recorded(id), Some(before));
@@ -159,8 +169,9 @@ async fn rule_01_a_node_with_a_damaged_identity_is_a_new_node() {
             let identity = identity.and_then(|store| store.load()).expect("whole").expect("there");
             let start = postcard::to_stdvec(&(identity.cluster, identity.node)).expect("fits");
             bytes = fs::read(&file).expect("reads");
-            let places: Vec<usize> =
-                (0..bytes.len() - start.len()).filter(|at| bytes[*at..].starts_with(&start)).collect();
+            let places: Vec<usize> = (0..bytes.len() - start.len())
+                .filter(|at| bytes[*at..].starts_with(&start))
+                .collect();
             assert!(!places.is_empty());
             for at in places {
                 bytes[at + start.len() - 1] ^= 1;
@@ -171,14 +182,17 @@ async fn rule_01_a_node_with_a_damaged_identity_is_a_new_node() {
         let fresh = wait("a new id", || cluster.id(damaged)).await;
         assert!(fresh != old && fresh.0 > 3, "{fresh}");
         let joined = || {
-            cluster
-                .active(damaged)
-                .filter(|active| crate::cluster::membership::joining::settled(active, fresh, Some(old)))
+            cluster.active(damaged).filter(|active| {
+                crate::cluster::membership::joining::settled(active, fresh, Some(old))
+            })
         };
         wait("its vote", joined).await;
         assert!(cluster.reads(damaged, "/acked").await);
     }
-    assert!(cluster.places[damaged].dir.path().join("damaged-2").join(FILE).exists(), "what was left is kept");
+    assert!(
+        cluster.places[damaged].dir.path().join("damaged-2").join(FILE).exists(),
+        "what was left is kept"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -229,14 +243,19 @@ async fn a_node_killed_while_it_was_taken_in_is_taken_in_again() {
     let store = IdentityStore::open(&SystemDisk, cluster.places[joiner].dir.path()).expect("opens");
     store.save(&half).expect("writes");
     drop(store);
-    // A node that waited for the leader's answer instead of asking the members would miss the deadline.
-    const { assert!(PATIENCE.as_secs() <= crate::cluster::membership::joining::TAKE_IN_DEADLINE.as_secs()) };
+    // A node that waited for the leader's answer instead of asking the members would miss the
+    // deadline.
+    const {
+        assert!(
+            PATIENCE.as_secs() <= crate::cluster::membership::joining::TAKE_IN_DEADLINE.as_secs()
+        )
+    };
     cluster.up(joiner).await;
     let fresh = wait("another id", || cluster.id(joiner).filter(|id| *id != half.node)).await;
     let joined = || {
-        cluster
-            .active(joiner)
-            .filter(|active| crate::cluster::membership::joining::settled(active, fresh, Some(old.node)))
+        cluster.active(joiner).filter(|active| {
+            crate::cluster::membership::joining::settled(active, fresh, Some(old.node))
+        })
     };
     wait("its vote", joined).await;
     assert!(cluster.reads(joiner, "/acked").await);
@@ -251,9 +270,11 @@ async fn a_node_with_a_slow_disk_can_join() {
     let stop = Arc::new(tokio::sync::Notify::new());
     let stopped = stop.clone();
     let (sender, started) = tokio::sync::oneshot::channel();
-    // One thread for the network, as in `quorate serve`: if it waited for the disk, the node would not answer.
+    // One thread for the network, as in `quorate serve`: if it waited for the disk, the node would
+    // not answer.
     let node = std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
             let node = Node::start(options, seams(Arc::new(disk.clone()))).await.expect("starts");
             sender.send(node.context().clone()).expect("somebody waits");
@@ -289,9 +310,12 @@ async fn a_token_puts_no_healthy_member_out() {
         .expect_err("it is running");
     assert!(refused.detail.contains(&format!("node {healthy} at")), "{refused}");
     // The member can't be replaced in two steps either.
-    members::handle_request(&context, LeaderRequest::JoinRequest(JoinRequest { was: None, ..request.clone() }))
-        .await
-        .expect("the token is good still");
+    members::handle_request(
+        &context,
+        LeaderRequest::JoinRequest(JoinRequest { was: None, ..request.clone() }),
+    )
+    .await
+    .expect("the token is good still");
     let fresh = wait("an id", || cluster.id(3)).await;
     let refused = members::handle_request(
         &context,
@@ -300,8 +324,8 @@ async fn a_token_puts_no_healthy_member_out() {
     .await;
     assert!(refused.expect_err("it is running").detail.contains("is running"));
     assert!(voters.iter().all(|id| {
-        cluster
-            .active(leader)
-            .is_some_and(|active| active.handle.membership().members.iter().any(|seen| seen.id == *id && seen.voter))
+        cluster.active(leader).is_some_and(|active| {
+            active.handle.membership().members.iter().any(|seen| seen.id == *id && seen.voter)
+        })
     }));
 }

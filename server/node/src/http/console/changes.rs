@@ -7,7 +7,8 @@
 //! | `resync` | changes may have been missed: read again |
 //! | `refused` | the stream has ended, and why; for example because the token was revoked |
 //!
-//! `after` continues a stream after a zxid. Browsers read it by `fetch`, because `EventSource` can't send credentials.
+//! `after` continues a stream after a zxid. Browsers read it by `fetch`, because `EventSource`
+//! can't send credentials.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -27,7 +28,8 @@ use serde_json::{Value, json};
 
 use super::{Console, Refused, Visitor, bad_request, client};
 
-/// Interval of comments in a stream without events, by which both sides notice that the other has gone.
+/// Interval of comments in a stream without events, by which both sides notice that the other has
+/// gone.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 #[derive(Deserialize)]
@@ -73,16 +75,21 @@ pub(super) async fn changes(
 ) -> Result<Response, Refused> {
     let client = client::reader(&console.context, &visitor).await?;
     let path = query.path.as_deref().unwrap_or("/");
-    // Anybody may watch, but gets only events that its permissions allow. Silence would not say which one is missing.
+    // Anybody may watch, but gets only events that its permissions allow. Silence would not say
+    // which one is missing.
     client.exists(path).await?;
     let mut watching = client.watch(path).recursive().acl_events();
     if let Some(after) = &query.after {
-        let zxid = after.parse().map_err(|_| bad_request(format!("after={after:?}: expected a zxid")))?;
+        let zxid =
+            after.parse().map_err(|_| bad_request(format!("after={after:?}: expected a zxid")))?;
         watching = watching.from(Zxid(zxid));
     }
     let watch = watching.await?;
     let ready = event("ready", &json!({"zxid": id(watch.established().0)}));
     let closing = console.context.closing().clone().cancelled_owned();
-    let events = stream::iter([ready]).chain(watch.map(event_of)).take_until(closing).map(Ok::<_, Infallible>);
+    let events = stream::iter([ready])
+        .chain(watch.map(event_of))
+        .take_until(closing)
+        .map(Ok::<_, Infallible>);
     Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response())
 }

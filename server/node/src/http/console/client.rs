@@ -1,8 +1,9 @@
 //! A client of this node that acts for the sender of an HTTP request.
 //!
-//! It is the Rust client, connected by memory instead of a socket. The node treats the connection like one of the client
-//! port: it has the sender's address and certificate, and the client sends the credentials of the request. Reads open no
-//! session. A change opens one, and closes it afterwards.
+//! It is the Rust client, connected by memory instead of a socket. The node treats the connection
+//! like one of the client port: it has the sender's address and certificate, and the client sends
+//! the credentials of the request. Reads open no session. A change opens one, and closes it
+//! afterwards.
 //!
 //! Not here: any permission; the node checks them as for all clients.
 
@@ -47,7 +48,8 @@ impl Connect for InProcess {
 
 /// Returns a client without a session, for reads and watches.
 ///
-/// Errors: `AuthFailed` for credentials that aren't valid; this node belongs to no cluster, or has too many connections.
+/// Errors: `AuthFailed` for credentials that aren't valid; this node belongs to no cluster, or has
+/// too many connections.
 pub(super) async fn reader(context: &NodeContext, visitor: &Visitor) -> Result<Client, Refused> {
     connect(context, visitor, true).await
 }
@@ -66,10 +68,15 @@ pub(super) async fn change<T, F: Future<Output = Result<T, Error>> + Send>(
     Ok(done?)
 }
 
-async fn connect(context: &NodeContext, visitor: &Visitor, reads_only: bool) -> Result<Client, Refused> {
+async fn connect(
+    context: &NodeContext,
+    visitor: &Visitor,
+    reads_only: bool,
+) -> Result<Client, Refused> {
     let active = context.require_active()?;
     let connector = InProcess { native: active.native.clone(), caller: visitor.caller.clone() };
-    let mut builder = Client::builder().connector(Arc::new(connector)).operation_timeout(DEADLINE).fail_fast();
+    let mut builder =
+        Client::builder().connector(Arc::new(connector)).operation_timeout(DEADLINE).fail_fast();
     for (scheme, secret) in credentials(&visitor.headers)? {
         builder = builder.credential(scheme, secret);
     }

@@ -1,9 +1,11 @@
-//! The web console on the HTTP port, and the JSON routes that it needs besides those of `http/mod.rs`.
+//! The web console on the HTTP port, and the JSON routes that it needs besides those of
+//! `http/mod.rs`.
 //!
-//! The console is a client like any other. Everything below a path, and every change, goes through the native protocol
-//! inside this process with the caller's address, certificate and credentials (`client.rs`), so that grants, ACLs,
-//! limits, metrics and the audit log are those of the client port. What gRPC guards by a permission is guarded by the
-//! same table here (`cluster/admin/guard.rs`).
+//! The console is a client like any other. Everything below a path, and every change, goes through
+//! the native protocol inside this process with the caller's address, certificate and credentials
+//! (`client.rs`), so that grants, ACLs, limits, metrics and the audit log are those of the client
+//! port. What gRPC guards by a permission is guarded by the same table here
+//! (`cluster/admin/guard.rs`).
 //!
 //! | file | what it has |
 //! |---|---|
@@ -40,7 +42,8 @@ mod reads;
 mod recipes;
 mod writes;
 
-/// What the page may load: its own files. `require-trusted-types-for` makes the browser refuse HTML from text.
+/// What the page may load: its own files. `require-trusted-types-for` makes the browser refuse HTML
+/// from text.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
     img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types 'none'";
@@ -58,13 +61,15 @@ struct Console {
     writes: Arc<Semaphore>,
 }
 
-/// Returns the routes, for a router of any state. Without `listen.console`, there are only the reads.
+/// Returns the routes, for a router of any state. Without `listen.console`, there are only the
+/// reads.
 pub(crate) fn router<S: Clone + Send + Sync + 'static>(context: Arc<NodeContext>) -> Router<S> {
     let mut secret = [0; CSRF_BYTES];
     context.seams().random.fill(&mut secret);
     let csrf: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
     let has_page = context.options().console;
-    let console = Console { context, csrf: csrf.into(), writes: Arc::new(Semaphore::new(writes::AT_ONCE)) };
+    let console =
+        Console { context, csrf: csrf.into(), writes: Arc::new(Semaphore::new(writes::AT_ONCE)) };
     let mut routes = Router::new()
         .route("/v1/whoami", get(reads::who_am_i))
         .route("/v1/acl", get(reads::acl))
@@ -118,7 +123,11 @@ impl<S: Send + Sync> FromRequestParts<S> for Visitor {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        let caller = parts.extensions.get::<ConnectInfo<Caller>>().map(|info| info.0.clone()).unwrap_or_default();
+        let caller = parts
+            .extensions
+            .get::<ConnectInfo<Caller>>()
+            .map(|info| info.0.clone())
+            .unwrap_or_default();
         Ok(Self { caller, headers: parts.headers.clone() })
     }
 }
@@ -143,7 +152,8 @@ impl From<RequestError> for Refused {
 impl From<Error> for Refused {
     /// The details of a refusal name the client, what it lacks, and the next step.
     fn from(error: Error) -> Self {
-        let is_complete = matches!(error.code(), Code::NoAuth | Code::AuthFailed) && !error.detail().is_empty();
+        let is_complete =
+            matches!(error.code(), Code::NoAuth | Code::AuthFailed) && !error.detail().is_empty();
         let detail = if is_complete { error.detail().to_owned() } else { error.to_string() };
         Self(RequestError::new(error.code(), detail))
     }

@@ -1,7 +1,7 @@
 //! The files of the page, which are part of the binary.
 //!
-//! Every screen has the same HTML; `page/main.js` shows the screen of the address. Browsers keep the files, and ask by
-//! their ETag whether they have changed. Not here: data.
+//! Every screen has the same HTML; `page/main.js` shows the screen of the address. Browsers keep
+//! the files, and ask by their ETag whether they have changed. Not here: data.
 
 use axum::{
     extract::Path,
@@ -47,13 +47,15 @@ pub(super) async fn page(headers: HeaderMap) -> Response {
 pub(super) async fn asset(Path(name): Path<String>, headers: HeaderMap) -> Response {
     match ASSETS.iter().find(|(known, ..)| *known == name) {
         Some((_, kind, content)) => file(kind, content, &headers),
-        None => (StatusCode::NOT_FOUND, "the console has no such file; reload the page\n").into_response(),
+        None => (StatusCode::NOT_FOUND, "the console has no such file; reload the page\n")
+            .into_response(),
     }
 }
 
 fn file(kind: &'static str, content: &'static [u8], headers: &HeaderMap) -> Response {
     let etag = format!("\"{:032x}\"", xxh3_128(content));
-    let is_known = headers.get(header::IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == etag.as_bytes());
+    let is_known =
+        headers.get(header::IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == etag.as_bytes());
     let caching = [(header::ETAG, etag), (header::CACHE_CONTROL, "no-cache".into())];
     if is_known {
         return (StatusCode::NOT_MODIFIED, caching).into_response();
@@ -72,7 +74,10 @@ mod tests {
         assert!(bytes < 150_000, "{bytes} bytes, even without compression");
         let html = String::from_utf8_lossy(HTML);
         for (name, ..) in ASSETS {
-            assert!(html.contains(&format!("/console/assets/{name}")), "{name} is not loaded ahead");
+            assert!(
+                html.contains(&format!("/console/assets/{name}")),
+                "{name} is not loaded ahead"
+            );
         }
         for text in all.iter().map(|content| String::from_utf8_lossy(content)) {
             assert!(!text.contains("innerHTML") && !text.contains("https://"), "{text}");

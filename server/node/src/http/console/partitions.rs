@@ -1,4 +1,5 @@
-//! Groups that share partitions: members, owners, moves under way, and why a partition is where it is.
+//! Groups that share partitions: members, owners, moves under way, and why a partition is where it
+//! is.
 //!
 //! Not here: changes; the page shows their commands.
 
@@ -39,7 +40,8 @@ impl InstanceQuery {
 }
 
 fn no_resource(group: &str, resource: &str) -> Refused {
-    let detail = format!("the group `{group}` has no resource `{resource}`, or not this partition of it");
+    let detail =
+        format!("the group `{group}` has no resource `{resource}`, or not this partition of it");
     RequestError::new(Code::NotFound, detail).into()
 }
 
@@ -53,7 +55,8 @@ pub(super) async fn groups(
     let names = query.group(&client, "").groups().await?;
     let mut rows = Vec::new();
     for name in names.iter().take(GROUPS_MAX) {
-        let GroupSettings { resources, maintenance, frozen, .. } = query.group(&client, name).info().await?;
+        let GroupSettings { resources, maintenance, frozen, .. } =
+            query.group(&client, name).info().await?;
         rows.push(json!({"group": name, "resources": resources, "maintenance": maintenance, "frozen": frozen}));
     }
     Ok(Json(json!({"groups": rows, "count": names.len()})))
@@ -95,8 +98,9 @@ pub(super) async fn resource(
     let stored = state.resource(&resource).ok_or_else(|| no_resource(&group, &resource))?;
     let begin = query.after.map_or(0, |after| after.saturating_add(1));
     let rows = (0..).zip(stored.partitions()).skip(begin as usize).take(PARTITIONS_PAGE);
-    let rows: Vec<Value> =
-        rows.map(|(number, entry)| partitions::partition(&state, &resource, number, &entry)).collect();
+    let rows: Vec<Value> = rows
+        .map(|(number, entry)| partitions::partition(&state, &resource, number, &entry))
+        .collect();
     let more = (begin as usize).saturating_add(rows.len()) < stored.settings.partitions as usize;
     Ok(Json(json!({"group": group, "resource": resource, "partitions": rows, "more": more})))
 }
@@ -111,8 +115,13 @@ pub(super) async fn why(
     let client = client::reader(&console.context, &visitor).await?;
     let state = query.group(&client, &group).read_for_planning().await?;
     let name = resource.clone();
-    // On another thread, because this can take long for large groups, and the network's thread serves other clients.
-    let explained =
-        console.context.seams().lanes.blocking(move || partitions::explanation(&state, &name, partition)).await;
+    // On another thread, because this can take long for large groups, and the network's thread
+    // serves other clients.
+    let explained = console
+        .context
+        .seams()
+        .lanes
+        .blocking(move || partitions::explanation(&state, &name, partition))
+        .await;
     Ok(Json(explained.ok_or_else(|| no_resource(&group, &resource))?))
 }

@@ -22,7 +22,10 @@ pub(super) async fn who_am_i(State(console): State<Console>, visitor: Visitor) -
     let call = "/quorate.v1.Access/WhoAmI";
     let who = guard::check(&console.context, &visitor.caller, &visitor.headers, call).await?;
     let about = access::describe(&console.context, &who).await?;
-    let grants = about.grants.iter().map(|grant| json!({"permission": grant.permission, "path": grant.path}));
+    let grants = about
+        .grants
+        .iter()
+        .map(|grant| json!({"permission": grant.permission, "path": grant.path}));
     Ok(Json(json!({
         "identities": who.identities.iter().map(without_secret).collect::<Vec<_>>(),
         "roles": about.roles,
@@ -40,7 +43,11 @@ pub(super) struct AclQuery {
 }
 
 /// Returns the ACL of a znode. Hashes of passwords are masked.
-pub(super) async fn acl(State(console): State<Console>, visitor: Visitor, Query(query): Query<AclQuery>) -> Answer {
+pub(super) async fn acl(
+    State(console): State<Console>,
+    visitor: Visitor,
+    Query(query): Query<AclQuery>,
+) -> Answer {
     let path = query.path.unwrap_or_else(|| "/".into());
     let (acl, about) = client::reader(&console.context, &visitor).await?.get_acl(&path).await?;
     Ok(Json(json!({"path": path, "acl": json::acl(&acl), "stat": stat(&about)})))
@@ -61,7 +68,9 @@ pub(super) async fn sessions(
     let call = "/quorate.v1.Cluster/ListSessions";
     guard::check(&console.context, &visitor.caller, &visitor.headers, call).await?;
     let after = query.after.as_deref().unwrap_or("0");
-    let after = after.parse().map_err(|_| bad_request(format!("after={after:?}: expected the id of a session")))?;
+    let after = after
+        .parse()
+        .map_err(|_| bad_request(format!("after={after:?}: expected the id of a session")))?;
     let limit = query.limit.unwrap_or(SESSIONS_PAGE);
     let page = service::sessions(&*console.context.require_active()?, after, limit).await?;
     let sessions: Vec<Value> = page.sessions.iter().map(json::session).collect();

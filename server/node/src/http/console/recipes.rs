@@ -1,7 +1,7 @@
 //! Recipes: instances, the names in use in an instance, the state behind a name, and any query.
 //!
-//! The names are children of the instance's znodes, so listing them runs no recipe. Not here: partitions
-//! (`partitions.rs`), changes (`writes.rs`).
+//! The names are children of the instance's znodes, so listing them runs no recipe. Not here:
+//! partitions (`partitions.rs`), changes (`writes.rs`).
 
 use axum::{
     Json,
@@ -43,7 +43,11 @@ const LETTERS_PAGE: u32 = 20;
 
 /// Returns the name of the recipe that an instance runs; empty if it is not active.
 fn recipe_of<'a>(listed: &'a v1::ListRecipesReply, instance: &v1::Instance) -> &'a str {
-    listed.plugins.iter().find(|plugin| plugin.id == instance.plugin).map_or("", |plugin| &plugin.name)
+    listed
+        .plugins
+        .iter()
+        .find(|plugin| plugin.id == instance.plugin)
+        .map_or("", |plugin| &plugin.name)
 }
 
 /// Lists the instances of all recipes.
@@ -64,7 +68,9 @@ pub(super) async fn instances(State(console): State<Console>) -> Answer {
         })
     };
     let instances: Vec<Value> = listed.instances.iter().map(instance).collect();
-    Ok(Json(json!({"instances": instances, "standard_pending": listed.standard_pending, "zxid": id(listed.zxid)})))
+    Ok(Json(
+        json!({"instances": instances, "standard_pending": listed.standard_pending, "zxid": id(listed.zxid)}),
+    ))
 }
 
 async fn recipe_named(console: &Console, instance: &str) -> Result<String, Refused> {
@@ -79,8 +85,8 @@ pub(super) struct KeysQuery {
     limit: Option<u32>,
 }
 
-/// Lists the names in use in an instance: locks, queues, and so on. `kind` selects one kind, whose pages can be read
-/// with `after`.
+/// Lists the names in use in an instance: locks, queues, and so on. `kind` selects one kind, whose
+/// pages can be read with `after`.
 pub(super) async fn keys(
     State(console): State<Console>,
     visitor: Visitor,
@@ -88,10 +94,13 @@ pub(super) async fn keys(
     Query(query): Query<KeysQuery>,
 ) -> Answer {
     let recipe = recipe_named(&console, &instance).await?;
-    let folders = FOLDERS.iter().find(|(name, _)| *name == recipe).map_or(&[][..], |(_, folders)| *folders);
+    let folders =
+        FOLDERS.iter().find(|(name, _)| *name == recipe).map_or(&[][..], |(_, folders)| *folders);
     let client = client::reader(&console.context, &visitor).await?;
     let mut kinds = Vec::new();
-    for (folder, kind) in folders.iter().filter(|(_, kind)| query.kind.as_ref().is_none_or(|only| only == kind)) {
+    for (folder, kind) in
+        folders.iter().filter(|(_, kind)| query.kind.as_ref().is_none_or(|only| only == kind))
+    {
         let limit = query.limit.unwrap_or(NAMES_PAGE).clamp(1, NAMES_PAGE);
         let path = format!("{RECIPES_ROOT}/{instance}/{folder}");
         let mut listing = client.children(path).with_stat().page_size(limit);
@@ -111,9 +120,14 @@ pub(super) async fn keys(
     Ok(Json(json!({"instance": instance, "recipe": recipe, "kinds": kinds})))
 }
 
-/// Returns a name with the number of clients; for a queue, with the number of its items. `None`: it was deleted in the
-/// meantime.
-async fn row(client: &Client, instance: &str, recipe: &str, entry: ChildEntry) -> Result<Option<Value>, Error> {
+/// Returns a name with the number of clients; for a queue, with the number of its items. `None`: it
+/// was deleted in the meantime.
+async fn row(
+    client: &Client,
+    instance: &str,
+    recipe: &str,
+    entry: ChildEntry,
+) -> Result<Option<Value>, Error> {
     if recipe != "queue" {
         let count = entry.stat.map(|stat| stat.num_children);
         return Ok(Some(json!({"key": entry.name, "count": count})));
@@ -133,7 +147,8 @@ pub(super) struct StateQuery {
     after: Option<String>,
 }
 
-/// Returns the state behind a name: who holds a lock and who waits for it, the items of a queue, and so on.
+/// Returns the state behind a name: who holds a lock and who waits for it, the items of a queue,
+/// and so on.
 pub(super) async fn state(
     State(console): State<Console>,
     visitor: Visitor,
@@ -171,7 +186,11 @@ pub(super) async fn state(
             let letters = dead_letters(&client, on, &key, query.after.as_deref()).await?;
             json!({"stats": stats, "dead_letters": letters.items, "next": letters.next})
         }
-        _ => return Err(bad_request(format!("{instance} is no standard recipe; `quorate query {instance}` reads it"))),
+        _ => {
+            return Err(bad_request(format!(
+                "{instance} is no standard recipe; `quorate query {instance}` reads it"
+            )));
+        }
     };
     Ok(Json(json!({"instance": instance, "recipe": recipe, "key": key, "state": state})))
 }
@@ -190,8 +209,14 @@ struct Letters {
     next: Option<String>,
 }
 
-/// Returns a page of dead letters. The client's own method reads them all, which can be hundreds of megabytes.
-async fn dead_letters(client: &Client, instance: &str, key: &str, after: Option<&str>) -> Result<Letters, Refused> {
+/// Returns a page of dead letters. The client's own method reads them all, which can be hundreds of
+/// megabytes.
+async fn dead_letters(
+    client: &Client,
+    instance: &str,
+    key: &str,
+    after: Option<&str>,
+) -> Result<Letters, Refused> {
     let mut arguments = json!({"key": key, "limit": LETTERS_PAGE});
     if let Some(after) = after {
         arguments["after"] = after.into();
@@ -201,7 +226,11 @@ async fn dead_letters(client: &Client, instance: &str, key: &str, after: Option<
 }
 
 fn unreadable(instance: &str, error: &serde_json::Error) -> Refused {
-    RequestError::new(Code::MarshallingError, format!("the answer of {instance} is not as expected: {error}")).into()
+    RequestError::new(
+        Code::MarshallingError,
+        format!("the answer of {instance} is not as expected: {error}"),
+    )
+    .into()
 }
 
 #[derive(Deserialize)]

@@ -1,9 +1,11 @@
-//! What users can change in the console: set a value, close a session, break a lock, return a dead letter to its queue.
+//! What users can change in the console: set a value, close a session, break a lock, return a dead
+//! letter to its queue.
 //!
-//! Each change is made with the identities of its sender (`client.rs`) and is in the audit log as on the client port.
-//! Another web page that the user has open can't make changes: a request needs the type `application/json`, an Origin
-//! that is this port, and the secret of `/v1/whoami`, which other pages can't read. These are checked before the body is
-//! read. Not here: the confirmation by the user, which is the page's.
+//! Each change is made with the identities of its sender (`client.rs`) and is in the audit log as
+//! on the client port. Another web page that the user has open can't make changes: a request needs
+//! the type `application/json`, an Origin that is this port, and the secret of `/v1/whoami`, which
+//! other pages can't read. These are checked before the body is read. Not here: the confirmation by
+//! the user, which is the page's.
 
 use std::time::Duration;
 
@@ -31,7 +33,8 @@ use crate::cluster::admin::{guard, service};
 /// The header that repeats the secret.
 const CSRF: &str = "x-quorate-csrf";
 
-/// Maximum size of a request, in bytes: a value of 1 MiB in base64, or as text with escaped characters.
+/// Maximum size of a request, in bytes: a value of 1 MiB in base64, or as text with escaped
+/// characters.
 const REQUEST_MAX_BYTES: usize = 4 << 20;
 
 /// Maximum time for a request to arrive.
@@ -45,33 +48,56 @@ fn is_own_page(headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let is_own_site = text("sec-fetch-site").is_none_or(|site| site == "same-origin");
     let is_own_origin = text(header::ORIGIN.as_str()).is_none_or(|origin| {
-        let authority = origin.parse::<Uri>().ok().and_then(|origin| origin.authority().map(ToString::to_string));
-        authority.is_some_and(|own| text(header::HOST.as_str()).is_some_and(|host| host.eq_ignore_ascii_case(&own)))
+        let authority = origin
+            .parse::<Uri>()
+            .ok()
+            .and_then(|origin| origin.authority().map(ToString::to_string));
+        authority.is_some_and(|own| {
+            text(header::HOST.as_str()).is_some_and(|host| host.eq_ignore_ascii_case(&own))
+        })
     });
-    is_own_site && is_own_origin && !(headers.contains_key(header::ORIGIN) && text(header::ORIGIN.as_str()).is_none())
+    is_own_site
+        && is_own_origin
+        && !(headers.contains_key(header::ORIGIN) && text(header::ORIGIN.as_str()).is_none())
 }
 
 /// Checks that a change was sent by the console, then reads it.
-async fn receive<T: DeserializeOwned>(console: &Console, headers: &HeaderMap, body: Body) -> Result<T, Refused> {
+async fn receive<T: DeserializeOwned>(
+    console: &Console,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<T, Refused> {
     let refused = |detail: &str| Err(RequestError::new(Code::NoAuth, detail).into());
     if !is_own_page(headers) {
-        return refused("changes are accepted only from the console's own page; a proxy must pass the Host header on");
+        return refused(
+            "changes are accepted only from the console's own page; a proxy must pass the Host header on",
+        );
     }
-    let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-    if kind.split(';').next().is_none_or(|kind| !kind.trim().eq_ignore_ascii_case("application/json")) {
+    let kind =
+        headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    if kind
+        .split(';')
+        .next()
+        .is_none_or(|kind| !kind.trim().eq_ignore_ascii_case("application/json"))
+    {
         return Err(bad_request("a change is sent with the header Content-Type: application/json"));
     }
     // Hashes are compared, so that the time doesn't show how much of the secret is right.
     let secret = headers.get(CSRF).map(|secret| Sha256::digest(secret.as_bytes()));
     if secret != Some(Sha256::digest(console.csrf.as_bytes())) {
-        return refused("the header X-Quorate-CSRF doesn't have the value of /v1/whoami; reload the page");
+        return refused(
+            "the header X-Quorate-CSRF doesn't have the value of /v1/whoami; reload the page",
+        );
     }
     let read = timeout(REQUEST_DEADLINE, to_bytes(body, REQUEST_MAX_BYTES)).await;
     let read = read.map_err(|_| bad_request("the request did not arrive within 15 s"))?;
     let body = read.map_err(|error| {
-        bad_request(format!("the request can't be read: {error}; it has at most {REQUEST_MAX_BYTES} bytes"))
+        bad_request(format!(
+            "the request can't be read: {error}; it has at most {REQUEST_MAX_BYTES} bytes"
+        ))
     })?;
-    serde_json::from_slice(&body).map_err(|error| bad_request(format!("the change can't be read: {error}")))
+    serde_json::from_slice(&body)
+        .map_err(|error| bad_request(format!("the change can't be read: {error}")))
 }
 
 /// Counts a change that is under way until the returned value is dropped.
@@ -79,7 +105,11 @@ async fn receive<T: DeserializeOwned>(console: &Console, headers: &HeaderMap, bo
 /// Errors: `Overloaded` if there are too many.
 fn begin(console: &Console) -> Result<OwnedSemaphorePermit, Refused> {
     let detail = || format!("{AT_ONCE} changes are under way on this node; try again");
-    console.writes.clone().try_acquire_owned().map_err(|_| RequestError::new(Code::Overloaded, detail()).into())
+    console
+        .writes
+        .clone()
+        .try_acquire_owned()
+        .map_err(|_| RequestError::new(Code::Overloaded, detail()).into())
 }
 
 #[derive(Deserialize)]
@@ -98,11 +128,15 @@ pub(super) async fn set(State(console): State<Console>, visitor: Visitor, body: 
     let Set { path, data, encoding, version } = receive(&console, &visitor.headers, body).await?;
     let data = match encoding.as_str() {
         "utf8" => data.into_bytes(),
-        "base64" => STANDARD.decode(data).map_err(|error| bad_request(format!("data is not base64: {error}")))?,
+        "base64" => STANDARD
+            .decode(data)
+            .map_err(|error| bad_request(format!("data is not base64: {error}")))?,
         other => return Err(bad_request(format!("encoding {other:?}: expected utf8 or base64"))),
     };
     let target = path.clone();
-    let set = |client: Client| async move { client.set(target, data).version(version.unwrap_or(-1)).await };
+    let set = |client: Client| async move {
+        client.set(target, data).version(version.unwrap_or(-1)).await
+    };
     let about = client::change(&console.context, &visitor, set).await?;
     Ok(Json(json!({"path": path, "stat": stat(&about)})))
 }
@@ -113,10 +147,16 @@ struct CloseSession {
 }
 
 /// Ends a session, with the permission `sessions`.
-pub(super) async fn close_session(State(console): State<Console>, visitor: Visitor, body: Body) -> Answer {
+pub(super) async fn close_session(
+    State(console): State<Console>,
+    visitor: Visitor,
+    body: Body,
+) -> Answer {
     let _place = begin(&console)?;
     let CloseSession { session } = receive(&console, &visitor.headers, body).await?;
-    let session = session.parse().map_err(|_| bad_request(format!("{session:?} is not the id of a session")))?;
+    let session = session
+        .parse()
+        .map_err(|_| bad_request(format!("{session:?} is not the id of a session")))?;
     let session = SessionId(session);
     let call = "/quorate.v1.Cluster/CloseSession";
     let who = guard::check(&console.context, &visitor.caller, &visitor.headers, call).await?;
@@ -137,13 +177,22 @@ struct BreakLock {
 }
 
 /// Takes a lock from its holders.
-pub(super) async fn break_lock(State(console): State<Console>, visitor: Visitor, body: Body) -> Answer {
+pub(super) async fn break_lock(
+    State(console): State<Console>,
+    visitor: Visitor,
+    body: Body,
+) -> Answer {
     let _place = begin(&console)?;
-    let BreakLock { instance, key, reason, token } = receive(&console, &visitor.headers, body).await?;
-    let token = token.map(|token| token.parse().map_err(|_| bad_request(format!("{token:?} is no fencing token"))));
+    let BreakLock { instance, key, reason, token } =
+        receive(&console, &visitor.headers, body).await?;
+    let token = token.map(|token| {
+        token.parse().map_err(|_| bad_request(format!("{token:?} is no fencing token")))
+    });
     let token = token.transpose()?.map(Zxid);
     let lock = key.clone();
-    let take = |client: Client| async move { client.lock(lock).on(&instance).take_away(reason, token).await };
+    let take = |client: Client| async move {
+        client.lock(lock).on(&instance).take_away(reason, token).await
+    };
     let broken = client::change(&console.context, &visitor, take).await?;
     Ok(Json(json!({"key": key, "broken": broken})))
 }
@@ -161,7 +210,8 @@ pub(super) async fn revive(State(console): State<Console>, visitor: Visitor, bod
     let Revive { instance, key, id } = receive(&console, &visitor.headers, body).await?;
     let queue = key.clone();
     let letter = id.clone();
-    let revive = |client: Client| async move { client.queue(queue).on(&instance).revive(&letter).await };
+    let revive =
+        |client: Client| async move { client.queue(queue).on(&instance).revive(&letter).await };
     client::change(&console.context, &visitor, revive).await?;
     Ok(Json(json!({"key": key, "id": id})))
 }
@@ -182,11 +232,19 @@ mod tests {
         let host = ("host", "db1:9181");
         assert!(check(&[host]), "a program");
         assert!(check(&[host, ("origin", "http://DB1:9181"), ("sec-fetch-site", "same-origin")]));
-        for origin in
-            ["http://evil.example", "http://db1", "http://db1:9182", "null", "", "http://db1:9181.evil.example"]
-        {
+        for origin in [
+            "http://evil.example",
+            "http://db1",
+            "http://db1:9182",
+            "null",
+            "",
+            "http://db1:9181.evil.example",
+        ] {
             assert!(!check(&[host, ("origin", origin)]), "{origin}");
         }
-        assert!(!check(&[host, ("sec-fetch-site", "cross-site")]) && !check(&[("origin", "http://db1:9181")]));
+        assert!(
+            !check(&[host, ("sec-fetch-site", "cross-site")])
+                && !check(&[("origin", "http://db1:9181")])
+        );
     }
 }

@@ -1,11 +1,13 @@
 //! [`Sets`]: the flag sets of this node, for OpenFeature clients: flagd's providers (`sync.rs`) and those of OFREP
 //! (`ofrep.rs`).
 //!
-//! A flag set `app` is the data of the znode `/flags/app`. Each version of it is read, parsed and encoded once, however
-//! many clients follow it, and they are woken only by changes. A missing set counts as an empty one. An invalid
-//! document is never served: the version before it stays, and the log says why.
+//! A flag set `app` is the data of the znode `/flags/app`. Each version of it is read, parsed and
+//! encoded once, however many clients follow it, and they are woken only by changes. A missing set
+//! counts as an empty one. An invalid document is never served: the version before it stays, and
+//! the log says why.
 //!
-//! Not here: writing and checking documents, evaluation (`core/flags`). Nothing of this is in the replicated state.
+//! Not here: writing and checking documents, evaluation (`core/flags`). Nothing of this is in the
+//! replicated state.
 
 pub mod ofrep;
 mod origins;
@@ -36,15 +38,18 @@ pub use sync::SyncService;
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::flags";
 
-/// Documents that no stream follows stay in memory up to this size in bytes; beyond it, they are read again when needed.
+/// Documents that no stream follows stay in memory up to this size in bytes; beyond it, they are
+/// read again when needed.
 const UNUSED_MAX_BYTES: usize = 64 * 1024 * 1024;
 
-/// Maximum number of requests that are evaluated at the same time. Each may use a processor and some 100 MB.
+/// Maximum number of requests that are evaluated at the same time. Each may use a processor and
+/// some 100 MB.
 const EVALUATIONS_MAX: usize = 4;
 
 /// What clients of a missing set receive.
-static EMPTY: LazyLock<Arc<Document>> =
-    LazyLock::new(|| Arc::new(Document::parse(br#"{"flags":{}}"#).expect("an empty set is well-formed")));
+static EMPTY: LazyLock<Arc<Document>> = LazyLock::new(|| {
+    Arc::new(Document::parse(br#"{"flags":{}}"#).expect("an empty set is well-formed"))
+});
 
 /// One version of a flag set.
 #[derive(Debug)]
@@ -63,9 +68,10 @@ impl Document {
         let flags = FlagSet::parse(data)?;
         let text = quorate_flags::text(data)?.into_owned();
         let encoded = SyncFlagsResponse { flag_configuration: text }.encode_to_vec();
-        // The header has one byte that says that the message isn't compressed, and four with its length: a znode has at
-        // most 1 MiB.
-        let head = [&[0], &u32::try_from(encoded.len()).unwrap_or(u32::MAX).to_be_bytes()[..]].concat();
+        // The header has one byte that says that the message isn't compressed, and four with its
+        // length: a znode has at most 1 MiB.
+        let head =
+            [&[0], &u32::try_from(encoded.len()).unwrap_or(u32::MAX).to_be_bytes()[..]].concat();
         Ok(Self { flags, message: [head, encoded].concat().into() })
     }
 }
@@ -73,10 +79,11 @@ impl Document {
 /// The latest known version of a flag set.
 #[derive(Clone, Debug, Default)]
 struct Version {
-    /// Zxid of the entry that wrote the data, or of the state in which the set was missing; 0: not read yet.
+    /// Zxid of the entry that wrote the data, or of the state in which the set was missing; 0: not
+    /// read yet.
     since: Zxid,
-    /// Version of the znode's ACL, and number of changes of credentials: when one of them changes, the clients of the
-    /// set are checked again.
+    /// Version of the znode's ACL, and number of changes of credentials: when one of them changes,
+    /// the clients of the set are checked again.
     judged: (i32, u64),
     /// The document to serve; `None`: there was no valid one since this node began to read the set.
     document: Option<Arc<Document>>,
@@ -112,7 +119,8 @@ impl std::fmt::Debug for Sets {
 }
 
 impl Sets {
-    /// Starts without sets. `news` notifies of changes in the state; streams end when `closing` fires.
+    /// Starts without sets. `news` notifies of changes in the state; streams end when `closing`
+    /// fires.
     pub fn new(
         context: &NodeContext,
         reader: Reader,
@@ -129,12 +137,15 @@ impl Sets {
             news,
             added: Notify::new(),
             sets: Mutex::default(),
-            streams: Arc::new(Semaphore::new(context.options().connections_max.min(Semaphore::MAX_PERMITS))),
+            streams: Arc::new(Semaphore::new(
+                context.options().connections_max.min(Semaphore::MAX_PERMITS),
+            )),
             evaluations: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
         }
     }
 
-    /// Checks the permissions of all open streams again, for example after a certificate was revoked.
+    /// Checks the permissions of all open streams again, for example after a certificate was
+    /// revoked.
     pub fn check_credentials(&self) {
         self.news.send_modify(|news| news.credentials += 1);
     }
@@ -166,8 +177,8 @@ impl Sets {
         }
     }
 
-    /// Returns a receiver for the versions of a set. If no other client has requested the set, its first version
-    /// follows soon.
+    /// Returns a receiver for the versions of a set. If no other client has requested the set, its
+    /// first version follows soon.
     fn follow(&self, name: &str) -> watch::Receiver<Version> {
         let mut sets = self.sets.lock();
         if let Some(set) = sets.get(name) {
@@ -180,7 +191,12 @@ impl Sets {
     }
 
     async fn refresh(&self, view: &View, credentials: u64) {
-        let known: Vec<_> = self.sets.lock().iter().map(|(name, set)| (name.clone(), set.borrow().clone())).collect();
+        let known: Vec<_> = self
+            .sets
+            .lock()
+            .iter()
+            .map(|(name, set)| (name.clone(), set.borrow().clone()))
+            .collect();
         for (name, before) in known {
             let since = before.since;
             let judged = before.judged;
@@ -192,7 +208,9 @@ impl Sets {
             }
         }
         let mut sets = self.sets.lock();
-        let size = |version: &Version| version.document.as_ref().map_or(0, |document| document.message.len());
+        let size = |version: &Version| {
+            version.document.as_ref().map_or(0, |document| document.message.len())
+        };
         let unused = sets.values().filter(|set| set.receiver_count() == 0);
         let is_full = unused.map(|set| size(&set.borrow())).sum::<usize>() > UNUSED_MAX_BYTES;
         sets.retain(|_, set| set.receiver_count() > 0 || !is_full && set.borrow().exists);
@@ -206,7 +224,14 @@ impl Sets {
             let since = if is_known { before.since } else { view.zxid() };
             let document = Some(EMPTY.clone());
             let judged = (0, credentials);
-            return Version { since, judged, document, is_present: true, acl: Acl::open().into(), exists: false };
+            return Version {
+                since,
+                judged,
+                document,
+                is_present: true,
+                acl: Acl::open().into(),
+                exists: false,
+            };
         };
         let judged = (stat.aversion, credentials);
         if before.since == stat.mzxid {
@@ -222,7 +247,8 @@ impl Sets {
         let exists = true;
         match parsed {
             Ok(document) => {
-                // If the bytes are the same, keep the old document, so that clients don't receive it again.
+                // If the bytes are the same, keep the old document, so that clients don't receive
+                // it again.
                 let same = before.document.filter(|old| old.message == document.message);
                 let document = Some(same.unwrap_or_else(|| Arc::new(document)));
                 Version { since, judged, document, is_present: true, acl: acl(view, path), exists }

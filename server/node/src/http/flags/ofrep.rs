@@ -1,9 +1,10 @@
-//! OFREP on the HTTP port: evaluates flags on the server, for browsers and other clients that can't do it themselves.
+//! OFREP on the HTTP port: evaluates flags on the server, for browsers and other clients that can't
+//! do it themselves.
 //!
-//! `POST /flags/{set}/ofrep/v1/evaluate/flags/{key}` evaluates one flag, without the key all of them, with an ETag by
-//! which a client learns that nothing has changed for it. Without `/flags/{set}`, the only set is used. A request needs
-//! the same permissions as reading the set's znode. Not here: OFREP's optional parts (its configuration endpoint, event
-//! streams).
+//! `POST /flags/{set}/ofrep/v1/evaluate/flags/{key}` evaluates one flag, without the key all of
+//! them, with an ETag by which a client learns that nothing has changed for it. Without
+//! `/flags/{set}`, the only set is used. A request needs the same permissions as reading the set's
+//! znode. Not here: OFREP's optional parts (its configuration endpoint, event streams).
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -92,15 +93,22 @@ async fn evaluate(
     let key = parameters.get("key").cloned();
     let set = parameters.get("set").map_or("", String::as_str);
     match answer(&node, caller, &headers, set, key.clone(), body).await {
-        Ok(answer) => answered(answer, key.is_none().then(|| headers.get(header::IF_NONE_MATCH)).flatten()),
+        Ok(answer) => {
+            answered(answer, key.is_none().then(|| headers.get(header::IF_NONE_MATCH)).flatten())
+        }
         Err(mut refused) => {
-            if refused.status == StatusCode::FORBIDDEN && !headers.contains_key(header::AUTHORIZATION) {
+            if refused.status == StatusCode::FORBIDDEN
+                && !headers.contains_key(header::AUTHORIZATION)
+            {
                 refused.status = StatusCode::UNAUTHORIZED;
             }
             let status = refused.status;
-            let mut response = (status, axum::Json(failure(key.as_deref(), refused))).into_response();
+            let mut response =
+                (status, axum::Json(failure(key.as_deref(), refused))).into_response();
             if status == StatusCode::UNAUTHORIZED {
-                response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+                response
+                    .headers_mut()
+                    .insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
             }
             response
         }
@@ -136,14 +144,21 @@ async fn answer(
     let place = evaluations.acquire_owned().await.map_err(|_| RequestError::from(Code::Closing))?;
     let Some(document) = reading.current().await? else {
         let details = "the flag set is invalid; `quorate flags check` shows why".into();
-        return Err(Refused { status: StatusCode::INTERNAL_SERVER_ERROR, code: "PARSE_ERROR", details });
+        return Err(Refused {
+            status: StatusCode::INTERNAL_SERVER_ERROR,
+            code: "PARSE_ERROR",
+            details,
+        });
     };
     let unix_time = node.seams().clock.wall_ms() / 1_000;
-    // Evaluated on another thread, because rules can be long and the network's thread serves other clients.
+    // Evaluated on another thread, because rules can be long and the network's thread serves other
+    // clients.
     let evaluated = node.seams().lanes.blocking(move || {
         let _place = place;
         match key {
-            Some(key) => Ok(value(&document.flags, &key, &context, unix_time, &mut Budget::default())?),
+            Some(key) => {
+                Ok(value(&document.flags, &key, &context, unix_time, &mut Budget::default())?)
+            }
             None => Ok(values(&document.flags, &context, unix_time)),
         }
     });
@@ -153,13 +168,17 @@ async fn answer(
 /// Parses the evaluation context in the body of a request.
 async fn context(body: Body) -> Result<Context, Refused> {
     let timeout_error = |_| Refused::context("the request did not arrive within 10 s".into());
-    let read = timeout(REQUEST_DEADLINE, to_bytes(body, REQUEST_MAX_BYTES)).await.map_err(timeout_error)?;
+    let read = timeout(REQUEST_DEADLINE, to_bytes(body, REQUEST_MAX_BYTES))
+        .await
+        .map_err(timeout_error)?;
     let body = read.map_err(|error| {
-        Refused::context(format!("the request can't be read: {error}; it has at most {REQUEST_MAX_BYTES} bytes"))
+        Refused::context(format!(
+            "the request can't be read: {error}; it has at most {REQUEST_MAX_BYTES} bytes"
+        ))
     })?;
     let form = "expected a JSON object such as {\"context\": {\"targetingKey\": \"ann\"}}";
-    let mut request: Map<String, Value> =
-        serde_json::from_slice(&body).map_err(|error| Refused::context(format!("{form}: {error}")))?;
+    let mut request: Map<String, Value> = serde_json::from_slice(&body)
+        .map_err(|error| Refused::context(format!("{form}: {error}")))?;
     match request.remove("context") {
         Some(Value::Object(context)) => Ok(context.into()),
         None | Some(Value::Null) => Ok(Context::default()),
@@ -167,7 +186,8 @@ async fn context(body: Body) -> Result<Context, Refused> {
     }
 }
 
-/// Returns OFREP's form of a flag's value, as JSON. It has no value if the app's own default applies.
+/// Returns OFREP's form of a flag's value, as JSON. It has no value if the app's own default
+/// applies.
 fn value(
     flags: &FlagSet,
     key: &str,
@@ -189,12 +209,15 @@ fn value(
     Ok(Value::from(answer).to_string())
 }
 
-/// Returns the answer for all flags, as JSON. They share one budget of steps and bytes; the flags beyond it have errors.
+/// Returns the answer for all flags, as JSON. They share one budget of steps and bytes; the flags
+/// beyond it have errors.
 fn values(flags: &FlagSet, context: &Context, unix_time: u64) -> String {
     let mut budget = Budget::default();
     let mut bytes = 0;
     let too_large = || {
-        let text = format!("the answer is too large, limit {ANSWER_MAX_BYTES} bytes; ask for this flag alone");
+        let text = format!(
+            "the answer is too large, limit {ANSWER_MAX_BYTES} bytes; ask for this flag alone"
+        );
         EvaluationError::Failed(text)
     };
 
@@ -206,7 +229,8 @@ fn values(flags: &FlagSet, context: &Context, unix_time: u64) -> String {
         bytes += value.len();
         if bytes > ANSWER_MAX_BYTES { Err(too_large()) } else { Ok(value) }
     };
-    let entry = |key| evaluate(key).unwrap_or_else(|error| failure(Some(key), error.into()).to_string());
+    let entry =
+        |key| evaluate(key).unwrap_or_else(|error| failure(Some(key), error.into()).to_string());
     let entries: Vec<String> = flags.names().map(entry).collect();
 
     format!(r#"{{"flags":[{}],"metadata":{}}}"#, entries.join(","), json!(flags.metadata()))

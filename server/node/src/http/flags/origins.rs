@@ -1,7 +1,8 @@
 //! CORS for OFREP: which web pages may read flags.
 //!
-//! Pages on this machine and those in `flags.origins` may. Browsers send no cookies and no certificates of their own
-//! here: a page sends a token, or has the permissions of its user's address. Not here: any other path of the HTTP port.
+//! Pages on this machine and those in `flags.origins` may. Browsers send no cookies and no
+//! certificates of their own here: a page sends a token, or has the permissions of its user's
+//! address. Not here: any other path of the HTTP port.
 
 use std::sync::Arc;
 
@@ -14,11 +15,16 @@ use axum::{
 
 use crate::node::NodeContext;
 
-/// How long a browser may use the answer to a preflight request, in seconds; browsers have limits of their own.
+/// How long a browser may use the answer to a preflight request, in seconds; browsers have limits
+/// of their own.
 const PREFLIGHT_MAX_AGE: HeaderValue = HeaderValue::from_static("7200");
 
 /// Answers preflight requests, and adds the headers of CORS to the other responses.
-pub(super) async fn answer(State(context): State<Arc<NodeContext>>, request: Request, next: Next) -> Response {
+pub(super) async fn answer(
+    State(context): State<Arc<NodeContext>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let origin = request.headers().get(header::ORIGIN).cloned();
     let is_preflight = request.method() == Method::OPTIONS;
     let allowed = origin.filter(|origin| may_read(origin, &context.options().flag_origins));
@@ -26,8 +32,7 @@ pub(super) async fn answer(State(context): State<Arc<NodeContext>>, request: Req
         (false, _) => next.run(request).await,
         (true, Some(_)) => StatusCode::NO_CONTENT.into_response(),
         (true, None) => {
-            let text =
-                "pages of this origin may not read flags here; add it to flags.origins in the node's configuration\n";
+            let text = "pages of this origin may not read flags here; add it to flags.origins in the node's configuration\n";
             (StatusCode::FORBIDDEN, text).into_response()
         }
     };
@@ -73,12 +78,21 @@ mod tests {
             let listed: Vec<String> = listed.iter().map(|&one| one.to_owned()).collect();
             may_read(&HeaderValue::from_static(origin), &listed)
         };
-        for local in ["http://localhost", "https://localhost:8443", "http://127.0.0.1:3000", "http://[::1]:3000"] {
+        for local in [
+            "http://localhost",
+            "https://localhost:8443",
+            "http://127.0.0.1:3000",
+            "http://[::1]:3000",
+        ] {
             assert!(may(local, &[]), "{local}");
         }
-        for other in
-            ["https://app.example", "http://localhost.evil.example", "http://localhost@evil.example", "null", ""]
-        {
+        for other in [
+            "https://app.example",
+            "http://localhost.evil.example",
+            "http://localhost@evil.example",
+            "null",
+            "",
+        ] {
             assert!(!may(other, &["https://other.example"]), "{other}");
             assert!(may(other, &["*"]), "{other}");
         }

@@ -1,8 +1,8 @@
 //! [`Reading`]: one client that reads a flag set, once or as long as its stream is open.
 //!
-//! It needs the same permissions as on the other endpoints: credentials, grants and the ACL. They are checked before
-//! each document that it receives, and whenever one of them has changed. So a stream ends when its token is revoked or
-//! expires.
+//! It needs the same permissions as on the other endpoints: credentials, grants and the ACL. They
+//! are checked before each document that it receives, and whenever one of them has changed. So a
+//! stream ends when its token is revoked or expires.
 //!
 //! Not here: the protocols.
 
@@ -30,8 +30,8 @@ use crate::{
 /// Maximum time for a node to catch up or to read a document.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// Maximum time between two checks whether the credentials of an open stream have expired: the clock may be set
-/// meanwhile.
+/// Maximum time between two checks whether the credentials of an open stream have expired: the
+/// clock may be set meanwhile.
 const EXPIRY_CHECK: Duration = Duration::from_secs(60);
 
 /// Maximum number of flag sets that an error message lists.
@@ -58,9 +58,11 @@ struct Client {
 }
 
 impl Reading {
-    /// Starts reading the set that a selector names; without a selector, the only set that the client may read.
+    /// Starts reading the set that a selector names; without a selector, the only set that the
+    /// client may read.
     ///
-    /// Errors: `AuthFailed`, `NoAuth`; `BadArguments` for an invalid or missing selector; `NoNode` if there is no set.
+    /// Errors: `AuthFailed`, `NoAuth`; `BadArguments` for an invalid or missing selector; `NoNode`
+    /// if there is no set.
     pub(super) async fn begin(
         context: &NodeContext,
         caller: Caller,
@@ -94,17 +96,21 @@ impl Reading {
     /// Errors: `Overloaded` if the node has too many.
     pub(super) fn reserve_stream(mut self) -> Result<Self, RequestError> {
         let place = self.sets.streams.clone().try_acquire_owned();
-        let text = "this node has too many open streams (limits.connections); connect to another node";
+        let text =
+            "this node has too many open streams (limits.connections); connect to another node";
         self._place = Some(place.map_err(|_| RequestError::new(Code::Overloaded, text))?);
         Ok(self)
     }
 
-    /// Returns the current document; `None`: the set has never been valid since this node began to read it.
+    /// Returns the current document; `None`: the set has never been valid since this node began to
+    /// read it.
     ///
-    /// Errors: why the client may not read it, or no longer; `Behind` if this node is too busy; `Closing`.
+    /// Errors: why the client may not read it, or no longer; `Behind` if this node is too busy;
+    /// `Closing`.
     pub(super) async fn current(&mut self) -> Result<Option<Arc<Document>>, RequestError> {
-        let timeout_error =
-            |_| RequestError::new(Code::Behind, "this node is too busy to read the flag set; try again");
+        let timeout_error = |_| {
+            RequestError::new(Code::Behind, "this node is too busy to read the flag set; try again")
+        };
         timeout(DEADLINE, self.newest()).await.map_err(timeout_error)?
     }
 
@@ -134,7 +140,10 @@ impl Reading {
                     None => version.since > Zxid(0) && !version.exists,
                 };
                 let subject = self.client.subject();
-                if is_newest && (version.is_present || view.allows(&version.acl, &subject, Permissions::READ)) {
+                if is_newest
+                    && (version.is_present
+                        || view.allows(&version.acl, &subject, Permissions::READ))
+                {
                     return Ok(version.document);
                 }
                 if is_newest {
@@ -161,16 +170,28 @@ impl Client {
         Subject { session: None, identities: self.who.identities.clone() }
     }
 
-    /// Checks whether the client may read a znode now. Returns the stat; `None`: there is no such znode.
-    fn check(&mut self, sets: &Sets, view: &View, path: &str) -> Result<Option<Stat>, RequestError> {
-        let checked = self.known(sets, view).and_then(|()| match view.stat(&self.subject(), path) {
-            Ok(stat) => Ok(Some(stat)),
-            Err(Code::NoNode) => Ok(None),
-            Err(code) => {
-                let missing = view.access().missing(&self.who.identities, &needs_of_read(&Read::Get(path.to_owned())));
-                Err(RequestError::new(code, explain(&self.who.identities, missing.as_ref(), path)))
-            }
-        });
+    /// Checks whether the client may read a znode now. Returns the stat; `None`: there is no such
+    /// znode.
+    fn check(
+        &mut self,
+        sets: &Sets,
+        view: &View,
+        path: &str,
+    ) -> Result<Option<Stat>, RequestError> {
+        let checked =
+            self.known(sets, view).and_then(|()| match view.stat(&self.subject(), path) {
+                Ok(stat) => Ok(Some(stat)),
+                Err(Code::NoNode) => Ok(None),
+                Err(code) => {
+                    let missing = view
+                        .access()
+                        .missing(&self.who.identities, &needs_of_read(&Read::Get(path.to_owned())));
+                    Err(RequestError::new(
+                        code,
+                        explain(&self.who.identities, missing.as_ref(), path),
+                    ))
+                }
+            });
         checked.inspect_err(|trouble| {
             log_refusal(sets, &self.who.identities, &self.caller, self.action, path, trouble.code);
         })
@@ -182,18 +203,24 @@ impl Client {
         let wall_ms = sets.clock.wall_ms();
         let mut tokens = self.who.logged.iter().filter(|who| who.scheme == TOKEN);
         if tokens.any(|who| !view.access().is_valid(who, wall_ms)) {
-            return refused("the token was revoked or has expired; connect with another one".into());
+            return refused(
+                "the token was revoked or has expired; connect with another one".into(),
+            );
         }
         let Some(certificate) = &self.caller.certificate else { return Ok(()) };
         if expiry_ms(certificate.not_after) <= wall_ms {
-            return refused("the certificate of this connection has expired; connect with a new one".into());
+            return refused(
+                "the certificate of this connection has expired; connect with a new one".into(),
+            );
         }
         let generation = sets.tls_endpoint.as_ref().map(|tls_endpoint| tls_endpoint.generation());
         if std::mem::replace(&mut self.trusted, generation) != generation
             && let Some(tls_endpoint) = &sets.tls_endpoint
             && let Err(why) = tls_endpoint.trusts(certificate)
         {
-            return refused(format!("the certificate of this connection is not accepted any more: {why}"));
+            return refused(format!(
+                "the certificate of this connection is not accepted any more: {why}"
+            ));
         }
         Ok(())
     }
@@ -201,9 +228,11 @@ impl Client {
     /// Returns the time until its credentials may have expired.
     fn expires_in(&self, sets: &Sets) -> Duration {
         let view = sets.reader.view_at(Zxid(0));
-        let token = |who: &Identity| view.as_ref()?.access().token(who.id.rsplit_once('@')?.0)?.expires_ms;
+        let token =
+            |who: &Identity| view.as_ref()?.access().token(who.id.rsplit_once('@')?.0)?.expires_ms;
         let tokens = self.who.logged.iter().filter(|who| who.scheme == TOKEN).filter_map(token);
-        let certificate = self.caller.certificate.as_ref().map(|certificate| expiry_ms(certificate.not_after));
+        let certificate =
+            self.caller.certificate.as_ref().map(|certificate| expiry_ms(certificate.not_after));
         let Some(first) = tokens.chain(certificate).min() else { return Duration::MAX };
         Duration::from_millis(first.saturating_sub(sets.clock.wall_ms())).min(EXPIRY_CHECK)
     }
@@ -226,7 +255,10 @@ impl Client {
                 if found.len() > LISTED_MAX {
                     found[LISTED_MAX] = "...";
                 }
-                let text = format!("there are several flag sets, choose one of them: {}", found.join(", "));
+                let text = format!(
+                    "there are several flag sets, choose one of them: {}",
+                    found.join(", ")
+                );
                 Err(RequestError::new(Code::BadArguments, text))
             }
         }
@@ -238,7 +270,14 @@ fn expiry_ms(not_after: i64) -> u64 {
     u64::try_from(not_after).unwrap_or(0).saturating_mul(1_000)
 }
 
-fn log_refusal(sets: &Sets, identities: &[Identity], caller: &Caller, action: &str, path: &str, code: Code) {
+fn log_refusal(
+    sets: &Sets,
+    identities: &[Identity],
+    caller: &Caller,
+    action: &str,
+    path: &str,
+    code: Code,
+) {
     let event = if code == Code::NoAuth { audit::Event::Denied } else { audit::Event::AuthFailed };
     let address = &*caller.address;
     let refused = Some(code);
@@ -249,7 +288,10 @@ fn log_refusal(sets: &Sets, identities: &[Identity], caller: &Caller, action: &s
 /// Returns the name in a selector: `app`, `flagSetId=app` or `/flags/app`; `None` for an empty one.
 fn name_of(selector: &str) -> Result<Option<String>, RequestError> {
     let selector = selector.trim();
-    let name = selector.strip_prefix("flagSetId=").or(selector.strip_prefix("/flags/")).unwrap_or(selector);
+    let name = selector
+        .strip_prefix("flagSetId=")
+        .or(selector.strip_prefix("/flags/"))
+        .unwrap_or(selector);
     if selector.is_empty() || is_set_name(name) {
         return Ok((!selector.is_empty()).then(|| name.to_owned()));
     }
@@ -264,10 +306,22 @@ mod tests {
     #[test]
     fn selectors_have_three_forms() {
         for selector in ["app", "flagSetId=app", "/flags/app", " app "] {
-            assert_eq!(name_of(selector).expect("well-formed").as_deref(), Some("app"), "{selector}");
+            assert_eq!(
+                name_of(selector).expect("well-formed").as_deref(),
+                Some("app"),
+                "{selector}"
+            );
         }
         assert_eq!(name_of("").expect("well-formed"), None);
-        for wrong in [".history", "flagSetId=", "/flags/", "/other/app", "a/b", "source=app", &"a".repeat(129)] {
+        for wrong in [
+            ".history",
+            "flagSetId=",
+            "/flags/",
+            "/other/app",
+            "a/b",
+            "source=app",
+            &"a".repeat(129),
+        ] {
             assert_eq!(name_of(wrong).expect_err("is refused").code, Code::BadArguments, "{wrong}");
         }
     }

@@ -1,8 +1,8 @@
 //! [`SyncService`]: flagd's protocol `flagd.sync.v1` on the client port, by which flagd's own providers read flag sets.
 //!
-//! The messages of all streams share their bytes, while tonic's codec would copy the document for each of 10,000
-//! clients. So the few parts of gRPC that are needed here are implemented directly. Not here: permissions
-//! (`reading.rs`).
+//! The messages of all streams share their bytes, while tonic's codec would copy the document for
+//! each of 10,000 clients. So the few parts of gRPC that are needed here are implemented directly.
+//! Not here: permissions (`reading.rs`).
 
 use std::{
     convert::Infallible,
@@ -69,7 +69,9 @@ impl tower::Service<Request<Body>> for SyncService {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let context = self.context.clone();
-        Box::pin(async move { Ok(answer(&context, request).await.unwrap_or_else(Status::into_http)) })
+        Box::pin(
+            async move { Ok(answer(&context, request).await.unwrap_or_else(Status::into_http)) },
+        )
     }
 }
 
@@ -79,12 +81,22 @@ async fn answer(context: &NodeContext, request: Request<Body>) -> Result<Respons
         Some("SyncFlags") => true,
         Some("FetchAllFlags") => false,
         // Older providers need an answer before they read flags; the message is empty.
-        Some("GetMetadata") => return Ok(response(stream::iter([Ok(Bytes::from_static(&[0; HEAD_BYTES]))]))),
-        _ => return Err(Status::unimplemented("the service has the calls SyncFlags, FetchAllFlags and GetMetadata")),
+        Some("GetMetadata") => {
+            return Ok(response(stream::iter([Ok(Bytes::from_static(&[0; HEAD_BYTES]))])));
+        }
+        _ => {
+            return Err(Status::unimplemented(
+                "the service has the calls SyncFlags, FetchAllFlags and GetMetadata",
+            ));
+        }
     };
     // Both requests have the same fields.
     let request = message(body).await?;
-    let selector = parts.headers.get(SELECTOR).and_then(|selector| selector.to_str().ok()).unwrap_or(&request.selector);
+    let selector = parts
+        .headers
+        .get(SELECTOR)
+        .and_then(|selector| selector.to_str().ok())
+        .unwrap_or(&request.selector);
     let caller = parts.extensions.get::<Caller>().cloned().unwrap_or_default();
     let action = if follows { "flagd/SyncFlags" } else { "flagd/FetchAllFlags" };
     let reading = Reading::begin(context, caller, &parts.headers, selector, action).await;
@@ -100,7 +112,8 @@ async fn answer(context: &NodeContext, request: Request<Body>) -> Result<Respons
         });
         return Ok(response(documents));
     }
-    let invalid = || Status::failed_precondition("the flag set is invalid; `quorate flags check` shows why");
+    let invalid =
+        || Status::failed_precondition("the flag set is invalid; `quorate flags check` shows why");
     let document = reading.current().await.map_err(status)?.ok_or_else(invalid)?;
     Ok(response(stream::iter([Ok(document.message.clone())])))
 }
@@ -109,17 +122,20 @@ async fn answer(context: &NodeContext, request: Request<Body>) -> Result<Respons
 async fn message(body: Body) -> Result<SyncFlagsRequest, Status> {
     let read = axum::body::to_bytes(axum::body::Body::new(body), REQUEST_MAX_BYTES);
     let timeout_error = |_| Status::deadline_exceeded("the request did not arrive within 15 s");
-    let mut bytes = timeout(REQUEST_DEADLINE, read).await.map_err(timeout_error)?.map_err(|error| {
-        Status::invalid_argument(format!(
-            "the request can't be read: {error}; it has at most {REQUEST_MAX_BYTES} bytes"
-        ))
-    })?;
+    let mut bytes =
+        timeout(REQUEST_DEADLINE, read).await.map_err(timeout_error)?.map_err(|error| {
+            Status::invalid_argument(format!(
+                "the request can't be read: {error}; it has at most {REQUEST_MAX_BYTES} bytes"
+            ))
+        })?;
     let malformed = || Status::invalid_argument("the request is not one message of flagd.sync.v1");
     if bytes.len() < HEAD_BYTES {
         return Err(malformed());
     }
     if bytes.get_u8() != 0 {
-        return Err(Status::unimplemented("compressed requests are not supported; send this one as it is"));
+        return Err(Status::unimplemented(
+            "compressed requests are not supported; send this one as it is",
+        ));
     }
     if bytes.get_u32() as usize != bytes.len() {
         return Err(malformed());
@@ -128,7 +144,9 @@ async fn message(body: Body) -> Result<SyncFlagsRequest, Status> {
 }
 
 /// Returns a response with these messages, and a final status.
-fn response(messages: impl Stream<Item = Result<Bytes, Status>> + Send + 'static) -> Response<Body> {
+fn response(
+    messages: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
+) -> Response<Body> {
     let end = stream::iter([Err(Status::new(Code::Ok, ""))]);
     let frames = messages.chain(end).scan(false, |has_ended, message| {
         let frame = match message {
@@ -156,7 +174,10 @@ impl<S: Stream<Item = Frame<Bytes>>> hyper::body::Body for Frames<S> {
     type Data = Bytes;
     type Error = Infallible;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         self.0.as_mut().poll_next(cx).map(|frame| frame.map(Ok))
     }
 }

@@ -1,10 +1,12 @@
-//! The session service without HTTP/2: the same frames on a connection of their own (`quorate_proto::frame`).
+//! The session service without HTTP/2: the same frames on a connection of their own
+//! (`quorate_proto::frame`).
 //!
-//! Steps 3 and 11 in the path of a write, for Quorate's own clients; all others can use the gRPC stream (`native.rs`).
-//! Each connection has one task, which incoming data and the outbox wake. A round handles the frames that have arrived,
-//! then writes the messages of the outbox. While a client does not read its answers, its requests are not read either.
-//! It is disconnected after 30 s of that, or if it sends nothing for five minutes. A frame must arrive within 15 s, and
-//! the memory for all large ones is bounded (`server/common/src/partial.rs`).
+//! Steps 3 and 11 in the path of a write, for Quorate's own clients; all others can use the gRPC
+//! stream (`native.rs`). Each connection has one task, which incoming data and the outbox wake. A
+//! round handles the frames that have arrived, then writes the messages of the outbox. While a
+//! client does not read its answers, its requests are not read either. It is disconnected after 30
+//! s of that, or if it sends nothing for five minutes. A frame must arrive within 15 s, and the
+//! memory for all large ones is bounded (`server/common/src/partial.rs`).
 //!
 //! Not here: the meaning of a frame, and the content of the answers (`native.rs`).
 
@@ -44,7 +46,8 @@ use crate::protocol::{RegisteredConnection, RequestError};
 /// Time between two checks whether a client is still alive.
 const CHECK_EVERY: Duration = Duration::from_secs(15);
 
-/// Number of checks without a frame after which a client is disconnected: it pings three times per session timeout.
+/// Number of checks without a frame after which a client is disconnected: it pings three times per
+/// session timeout.
 const SILENT_CHECKS_MAX: u32 = limits::SESSION_TIMEOUT_MAX_MS / 1000 / CHECK_EVERY.as_secs() as u32;
 
 /// Number of bytes that are read at once.
@@ -53,8 +56,9 @@ const READ_BYTES: usize = 16 * 1024;
 /// Number of unwritten bytes at which nothing more is encoded or read.
 const OUTPUT_HIGH_BYTES: usize = 256 * 1024;
 
-/// If a connection has had at most this many frames or writes since the last check, it frees its buffers after each
-/// one. Otherwise ten thousand devices that follow a znode would each keep a copy of it.
+/// If a connection has had at most this many frames or writes since the last check, it frees its
+/// buffers after each one. Otherwise ten thousand devices that follow a znode would each keep a
+/// copy of it.
 const FEW: u32 = 64;
 
 /// Number of frames that are handled in one round, and number of rounds before other tasks run.
@@ -63,8 +67,8 @@ const ROUNDS: usize = 16;
 
 type Line = Framed<Stream, Frames<v1::ClientFrame>>;
 
-/// Serves connections until the task is stopped, which closes them all. `service` is called for each; if it returns an
-/// error, the client gets it as a goodbye.
+/// Serves connections until the task is stopped, which closes them all. `service` is called for
+/// each; if it returns an error, the client gets it as a goodbye.
 pub async fn serve(
     accepted: impl futures::Stream<Item = (Caller, Stream)>,
     service: impl Fn() -> Result<Native, RequestError>,
@@ -113,7 +117,10 @@ pub async fn run(native: Result<Native, RequestError>, caller: Caller, io: Strea
             drop(driver.connection);
         }
         Err(RequestError { code, detail }) => {
-            drop(timeout(CHECK_EVERY, line.send(v1::ServerFrame::goodbye_because(code, detail))).await);
+            drop(
+                timeout(CHECK_EVERY, line.send(v1::ServerFrame::goodbye_because(code, detail)))
+                    .await,
+            );
         }
     }
     let _ = timeout(CHECK_EVERY, linger(line.into_inner())).await;
@@ -154,7 +161,8 @@ impl Driver<'_> {
             if self.over && all_written {
                 return Poll::Ready(());
             }
-            // If reading or encoding stopped because of its own limit, nothing will wake this task: continue.
+            // If reading or encoding stopped because of its own limit, nothing will wake this task:
+            // continue.
             if !all_written || all_read && all_encoded {
                 return self.check_progress(cx);
             }
@@ -179,13 +187,18 @@ impl Driver<'_> {
                 let missing = frame::missing(&self.input).unwrap_or(0);
                 let partial = self.partial.get_or_insert_with(|| partials.begin(arrived + missing));
                 match partial.poll_more(cx, arrived) {
-                    // Reserved all at once: growing step by step would copy the data, and use twice the memory.
+                    // Reserved all at once: growing step by step would copy the data, and use twice
+                    // the memory.
                     Poll::Ready(Ok(())) => self.input.reserve(missing),
                     Poll::Ready(Err(given_up)) => {
-                        return Poll::Ready(Some(Err(io::Error::new(io::ErrorKind::QuotaExceeded, given_up))));
+                        return Poll::Ready(Some(Err(io::Error::new(
+                            io::ErrorKind::QuotaExceeded,
+                            given_up,
+                        ))));
                     }
                     Poll::Pending => {
-                        // The frame waits for memory, not for the client, so its time limit starts again.
+                        // The frame waits for memory, not for the client, so its time limit starts
+                        // again.
                         self.frame_started = Some(Instant::now());
                         return Poll::Pending;
                     }
@@ -212,15 +225,16 @@ impl Driver<'_> {
         (self.input, self.frame_started, self.partial) = (BytesMut::new(), None, None);
     }
 
-    /// Handles frames. Returns `true` if no more have arrived, `false` if it stopped at a limit; an error: the client
-    /// has disconnected.
+    /// Handles frames. Returns `true` if no more have arrived, `false` if it stopped at a limit; an
+    /// error: the client has disconnected.
     fn read(&mut self, cx: &mut Context<'_>) -> Result<bool, ()> {
         let Some(connection) = self.connection.as_deref().cloned() else { return Ok(true) };
         for _ in 0..FRAMES {
             if self.reading_stopped || self.over {
                 return Ok(true);
             }
-            // A client that sends requests faster than it reads answers has to wait until the answers are sent.
+            // A client that sends requests faster than it reads answers has to wait until the
+            // answers are sent.
             if !self.outgoing.queue.is_empty() || !connection.outbox.has_room() {
                 self.frame_started = self.frame_started.map(|_| Instant::now());
                 return Ok(false);
@@ -232,7 +246,10 @@ impl Driver<'_> {
                     self.frames = self.frames.saturating_add(1);
                     let handled = match Requested::from_bytes(frame.message(&self.input)) {
                         Ok(requested) => self.native.handle_frame(&connection, requested),
-                        Err(error) => Err(RequestError::new(Code::MarshallingError, format!("frame refused: {error}"))),
+                        Err(error) => Err(RequestError::new(
+                            Code::MarshallingError,
+                            format!("frame refused: {error}"),
+                        )),
                     };
                     frame.remove(&mut self.input);
                     if let Err(trouble) = handled {
@@ -241,7 +258,9 @@ impl Driver<'_> {
                     }
                 }
                 Poll::Ready(Some(Err(error))) if error.kind() == io::ErrorKind::InvalidData => {
-                    connection.outbox.close(Code::MarshallingError, format!("frame refused: {error}"));
+                    connection
+                        .outbox
+                        .close(Code::MarshallingError, format!("frame refused: {error}"));
                     self.stop_reading();
                 }
                 // The client did nothing wrong, and may connect again.
@@ -270,8 +289,8 @@ impl Driver<'_> {
         false
     }
 
-    /// Writes as much as the socket accepts. Returns `true` if everything is written. One buffer is written at a time,
-    /// because vectored writes cost the system more.
+    /// Writes as much as the socket accepts. Returns `true` if everything is written. One buffer is
+    /// written at a time, because vectored writes cost the system more.
     fn write(&mut self, cx: &mut Context<'_>) -> Result<bool, ()> {
         let mut output = std::mem::take(self.line.write_buffer_mut());
         let io = self.line.get_mut();
@@ -313,16 +332,21 @@ impl Driver<'_> {
                 (self.frames, self.writes) = (0, 0);
                 self.next_check = now + CHECK_EVERY;
             }
-            // The time limit is checked only here, so that a frame that arrives at once needs no timer.
+            // The time limit is checked only here, so that a frame that arrives at once needs no
+            // timer.
             let frame_ends = self.frame_started.map(|frame_started| frame_started + FRAME_DEADLINE);
             if let Some(connection) = &self.connection
                 && frame_ends.is_some_and(|ends| ends <= now)
             {
-                connection.outbox.close(Code::OperationTimeout, "a frame did not arrive within 15 s");
+                connection
+                    .outbox
+                    .close(Code::OperationTimeout, "a frame did not arrive within 15 s");
                 self.stop_reading();
                 continue;
             }
-            self.clock.as_mut().reset(frame_ends.map_or(self.next_check, |ends| ends.min(self.next_check)));
+            self.clock
+                .as_mut()
+                .reset(frame_ends.map_or(self.next_check, |ends| ends.min(self.next_check)));
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Converts ZooKeeper's requests to writes, and replies and error codes to ZooKeeper's.
 //!
-//! Only tables that cover every case. Not here: reads (`reads.rs`), any check that the state machine makes. Source:
-//! ZooKeeper server/PrepRequestProcessor.java `pRequest2TxnCreate`, Op.java `create`; MultiResponse.java.
+//! Only tables that cover every case. Not here: reads (`reads.rs`), any check that the state
+//! machine makes. Source: ZooKeeper server/PrepRequestProcessor.java `pRequest2TxnCreate`, Op.java
+//! `create`; MultiResponse.java.
 
 use bytes::BytesMut;
 use quorate_jute::{
@@ -9,7 +10,9 @@ use quorate_jute::{
     codes::{RUNTIME_INCONSISTENCY, create},
     end_frame, put,
 };
-use quorate_model::{Code, Create, CreateMode, Refusal, Reply, Step, StepReply, Write, path::parent_of};
+use quorate_model::{
+    Code, Create, CreateMode, Refusal, Reply, Step, StepReply, Write, path::parent_of,
+};
 
 /// The form of the reply to a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,8 +39,12 @@ pub(super) fn write(request: Request) -> Result<(Write, Form), i32> {
         Request::CreateContainer(request) => (Write::Create(container(request)?), Form::PathStat),
         Request::CreateTtl(request) => (Write::Create(ttl(request)?), Form::PathStat),
         Request::Delete { path, version } => (Write::Delete { path, version }, Form::Empty),
-        Request::SetData { path, data, version } => (Write::Set { path, data, version }, Form::Stat),
-        Request::SetAcl { path, acl, version } => (Write::SetAcl { path, acl, version }, Form::Stat),
+        Request::SetData { path, data, version } => {
+            (Write::Set { path, data, version }, Form::Stat)
+        }
+        Request::SetAcl { path, acl, version } => {
+            (Write::SetAcl { path, acl, version }, Form::Stat)
+        }
         Request::CloseSession => (Write::CloseSession, Form::Empty),
         Request::Multi(requests) => {
             let mut forms = Vec::with_capacity(requests.len());
@@ -58,7 +65,8 @@ fn create_of(request: CreateRequest, mode: CreateMode, sequential: bool) -> Crea
     Create { path, data, acl, mode, sequential }
 }
 
-/// In ZooKeeper, the operation decides whether a container or a TTL znode is created, and the flags decide the rest.
+/// In ZooKeeper, the operation decides whether a container or a TTL znode is created, and the flags
+/// decide the rest.
 fn plain(request: CreateRequest) -> Result<Create, i32> {
     let (mode, sequential) = match request.flags {
         create::PERSISTENT | create::CONTAINER => (CreateMode::Persistent, false),
@@ -93,8 +101,8 @@ fn ttl(request: CreateRequest) -> Result<Create, i32> {
     Ok(create_of(request, CreateMode::Ttl(ms), sequential))
 }
 
-/// Converts a step of a multi, and returns whether its result has a stat. Errors of a step are found only when it is
-/// executed, because an earlier one may be refused first.
+/// Converts a step of a multi, and returns whether its result has a stat. Errors of a step are
+/// found only when it is executed, because an earlier one may be refused first.
 fn step(request: Request) -> Result<(Step, bool), i32> {
     /// A TTL of 0 is invalid: the state machine answers `BadArguments`.
     fn refused() -> Create {
@@ -102,12 +110,16 @@ fn step(request: Request) -> Result<(Step, bool), i32> {
     }
     Ok(match request {
         // In a multi the flags decide: with `CONTAINER`, every operation creates a container.
-        Request::Create(request) | Request::Create2(request) | Request::CreateContainer(request)
+        Request::Create(request)
+        | Request::Create2(request)
+        | Request::CreateContainer(request)
             if request.flags == create::CONTAINER =>
         {
             (Step::Create(container(request).unwrap_or_else(|_| refused())), true)
         }
-        Request::Create(request) | Request::Create2(request) | Request::CreateContainer(request)
+        Request::Create(request)
+        | Request::Create2(request)
+        | Request::CreateContainer(request)
             if matches!(request.flags, create::TTL | create::TTL_SEQUENTIAL) =>
         {
             // ZooKeeper then expects a record with a TTL, and fails to decode this one.
@@ -117,13 +129,23 @@ fn step(request: Request) -> Result<(Step, bool), i32> {
             (Step::Create(container(request).unwrap_or_else(|_| refused())), true)
         }
         // These modes have no TTL, so it is ignored.
-        Request::CreateTtl(request) if (create::PERSISTENT..=create::EPHEMERAL_SEQUENTIAL).contains(&request.flags) => {
+        Request::CreateTtl(request)
+            if (create::PERSISTENT..=create::EPHEMERAL_SEQUENTIAL).contains(&request.flags) =>
+        {
             (Step::Create(plain(request).unwrap_or_else(|_| refused())), false)
         }
-        Request::Create(request) => (Step::Create(plain(request).unwrap_or_else(|_| refused())), false),
-        Request::Create2(request) => (Step::Create(plain(request).unwrap_or_else(|_| refused())), true),
-        Request::CreateContainer(request) => (Step::Create(container(request).unwrap_or_else(|_| refused())), true),
-        Request::CreateTtl(request) => (Step::Create(ttl(request).unwrap_or_else(|_| refused())), true),
+        Request::Create(request) => {
+            (Step::Create(plain(request).unwrap_or_else(|_| refused())), false)
+        }
+        Request::Create2(request) => {
+            (Step::Create(plain(request).unwrap_or_else(|_| refused())), true)
+        }
+        Request::CreateContainer(request) => {
+            (Step::Create(container(request).unwrap_or_else(|_| refused())), true)
+        }
+        Request::CreateTtl(request) => {
+            (Step::Create(ttl(request).unwrap_or_else(|_| refused())), true)
+        }
         Request::Delete { path, version } => (Step::Delete { path, version }, false),
         Request::SetData { path, data, version } => (Step::Set { path, data, version }, false),
         Request::Check { path, version } => (Step::Check { path, version }, false),
@@ -132,7 +154,8 @@ fn step(request: Request) -> Result<(Step, bool), i32> {
     })
 }
 
-/// Whether the answer to a read, or a watch that it sets, may depend on whether the write was applied.
+/// Whether the answer to a read, or a watch that it sets, may depend on whether the write was
+/// applied.
 pub(super) fn shows(read: &Request, write: &Write) -> bool {
     match read {
         Request::GetData { path, .. }
@@ -149,7 +172,9 @@ pub(super) fn shows(read: &Request, write: &Write) -> bool {
 fn touches(write: &Write, path: &str) -> bool {
     let moves = |changed: &str| changed == path || parent_of(changed) == Some(path);
     // The name of a new sequential znode begins with the requested one.
-    let makes = |create: &Create| moves(&create.path) || create.sequential && path.starts_with(&create.path);
+    let makes = |create: &Create| {
+        moves(&create.path) || create.sequential && path.starts_with(&create.path)
+    };
     match write {
         Write::Create(create) => makes(create),
         Write::Delete { path: changed, .. } => moves(changed),
@@ -165,8 +190,9 @@ fn touches(write: &Write, path: &str) -> bool {
     }
 }
 
-/// Returns the number of a code in the protocol: ZooKeeper's own, and for Quorate's codes the nearest one that its
-/// clients know. `None`: there is none; the connection is closed, and the client tries another server.
+/// Returns the number of a code in the protocol: ZooKeeper's own, and for Quorate's codes the
+/// nearest one that its clients know. `None`: there is none; the connection is closed, and the
+/// client tries another server.
 pub(super) fn number(code: Code) -> Option<i32> {
     /// `SYSTEMERROR`: the request itself is not wrong.
     const SYSTEM_ERROR: i32 = -1;
@@ -192,7 +218,11 @@ pub(super) fn number(code: Code) -> Option<i32> {
         | Code::QuotaExceeded
         | Code::Throttled => code.number(),
         Code::TooLarge | Code::GuardFailed => Code::BadArguments.number(),
-        Code::DiskLow | Code::DigestSplit | Code::LimitExceeded | Code::OutOfOrder | Code::Resync => SYSTEM_ERROR,
+        Code::DiskLow
+        | Code::DigestSplit
+        | Code::LimitExceeded
+        | Code::OutOfOrder
+        | Code::Resync => SYSTEM_ERROR,
         Code::NotInitialized | Code::WrongCluster => SYSTEM_ERROR,
         // Codes of recipes, which ZooKeeper's clients can't call.
         Code::UnknownInstance
@@ -237,19 +267,31 @@ pub(super) fn put_error(out: &mut BytesMut, xid: i32, zxid: i64, error: i32) {
 }
 
 /// Appends a reply with a record.
-pub(super) fn put_reply(out: &mut BytesMut, xid: i32, zxid: i64, record: impl FnOnce(&mut BytesMut)) {
+pub(super) fn put_reply(
+    out: &mut BytesMut,
+    xid: i32,
+    zxid: i64,
+    record: impl FnOnce(&mut BytesMut),
+) {
     put_partial(out, xid, zxid, 0, record);
 }
 
 /// Appends a reply with an error, and the record of the results before it.
-pub(super) fn put_partial(out: &mut BytesMut, xid: i32, zxid: i64, error: i32, record: impl FnOnce(&mut BytesMut)) {
+pub(super) fn put_partial(
+    out: &mut BytesMut,
+    xid: i32,
+    zxid: i64,
+    error: i32,
+    record: impl FnOnce(&mut BytesMut),
+) {
     let at = begin_frame(out);
     ReplyHeader { xid, zxid, error }.encode(out);
     record(out);
     end_frame(out, at);
 }
 
-/// Appends the reply to a write. Returns `false` if there is none, and the connection has to be closed.
+/// Appends the reply to a write. Returns `false` if there is none, and the connection has to be
+/// closed.
 #[must_use]
 pub(super) fn put_written(
     out: &mut BytesMut,
@@ -267,14 +309,22 @@ pub(super) fn put_written(
         }),
         (Ok(Reply::Set { stat }), _) => put_reply(out, xid, zxid, |out| put::stat(out, &stat)),
         (Ok(Reply::Multi(results)), Form::Multi(forms)) => {
-            let results = results.into_iter().zip(forms).map(|(result, with_stat)| multi_result(result, *with_stat));
+            let results = results
+                .into_iter()
+                .zip(forms)
+                .map(|(result, with_stat)| multi_result(result, *with_stat));
             let response = Response::Multi(results.collect());
             put_reply(out, xid, zxid, |out| response.encode(out));
         }
         (Ok(Reply::Deleted | Reply::Closed), _) => put_error(out, xid, zxid, 0),
         // Requests of this protocol don't have these replies.
-        (Ok(Reply::Multi(_) | Reply::Txn { .. } | Reply::DeletedTree { .. }), _) => put_error(out, xid, zxid, 0),
-        (Ok(Reply::Called(_) | Reply::Parked | Reply::Cancelled { .. } | Reply::Acknowledged), _) => {
+        (Ok(Reply::Multi(_) | Reply::Txn { .. } | Reply::DeletedTree { .. }), _) => {
+            put_error(out, xid, zxid, 0)
+        }
+        (
+            Ok(Reply::Called(_) | Reply::Parked | Reply::Cancelled { .. } | Reply::Acknowledged),
+            _,
+        ) => {
             put_error(out, xid, zxid, 0);
         }
         (Err(Refusal { code, step: Some(failed) }), Form::Multi(forms)) => {
@@ -297,7 +347,9 @@ pub(super) fn put_written(
 
 fn multi_result(result: StepReply, with_stat: bool) -> MultiResult {
     match result {
-        StepReply::Created { path, stat } => MultiResult::Created { path, stat: with_stat.then_some(stat) },
+        StepReply::Created { path, stat } => {
+            MultiResult::Created { path, stat: with_stat.then_some(stat) }
+        }
         StepReply::Set { stat } => MultiResult::Set { stat },
         StepReply::Deleted => MultiResult::Deleted,
         // The last two are results of steps that this protocol doesn't have.
@@ -326,7 +378,12 @@ mod tests {
     fn the_operation_decides_the_kind_and_the_flags_the_rest() {
         use CreateMode::{Container, Ephemeral, Persistent, Ttl};
         let bad = Err(-8);
-        let rows = [Ok((Persistent, false)), Ok((Ephemeral, false)), Ok((Persistent, true)), Ok((Ephemeral, true))];
+        let rows = [
+            Ok((Persistent, false)),
+            Ok((Ephemeral, false)),
+            Ok((Persistent, true)),
+            Ok((Ephemeral, true)),
+        ];
         for (flags, expected) in rows.into_iter().enumerate() {
             assert_eq!(mode(Request::Create(request(flags as i32, 0))), expected);
             assert_eq!(mode(Request::Create2(request(flags as i32, 0))), expected);
@@ -335,7 +392,11 @@ mod tests {
         assert_eq!(mode(Request::Create(request(77, 0))), bad);
         assert_eq!(mode(Request::CreateContainer(request(4, 0))), Ok((Container, false)));
         assert_eq!(mode(Request::CreateTtl(request(5, 7))), Ok((Ttl(7), false)));
-        assert_eq!(mode(Request::CreateTtl(request(6, -7))), Ok((Ttl(0), true)), "refused by the state machine");
+        assert_eq!(
+            mode(Request::CreateTtl(request(6, -7))),
+            Ok((Ttl(0), true)),
+            "refused by the state machine"
+        );
         assert_eq!(mode(Request::CreateTtl(request(0, 7))), bad);
     }
 

@@ -1,9 +1,10 @@
 //! The HTTP commands of ZooKeeper's AdminServer, as JSON under its names.
 //!
-//! Every answer has `command` and `error` (null, or a sentence). All commands only read: nothing here changes or resets
-//! anything, and lists of sessions or watches are bounded by what the node has. Sizes are in bytes, times in ms;
-//! session ids are printed as by the four-letter words. Not here: HTTP itself (`http/mod.rs`), `snapshot`, `restore` and
-//! `shed_connections` (`quorate snapshot` and `quorate member drain` do that with permissions). Source: ZooKeeper
+//! Every answer has `command` and `error` (null, or a sentence). All commands only read: nothing
+//! here changes or resets anything, and lists of sessions or watches are bounded by what the node
+//! has. Sizes are in bytes, times in ms; session ids are printed as by the four-letter words. Not
+//! here: HTTP itself (`http/mod.rs`), `snapshot`, `restore` and `shed_connections`
+//! (`quorate snapshot` and `quorate member drain` do that with permissions). Source: ZooKeeper
 //! server/admin/Commands.java.
 
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
@@ -85,19 +86,25 @@ pub async fn answer(service: &ZooKeeperService, name: &str, permitted: bool) -> 
         }),
         "dump" => match words::sessions(service).await {
             Some(sessions) => {
-                let owned: BTreeMap<String, Vec<String>> =
-                    sessions.into_iter().map(|(id, paths)| (format!("0x{:x}", id.0), paths)).collect();
+                let owned: BTreeMap<String, Vec<String>> = sessions
+                    .into_iter()
+                    .map(|(id, paths)| (format!("0x{:x}", id.0), paths))
+                    .collect();
                 json!({"session_id_to_ephemeral_paths": owned})
             }
             None => json!({"error": "the node is stopping"}),
         },
-        "environment" => words::environment().into_iter().map(|(key, value)| (key, Value::from(value))).collect(),
+        "environment" => {
+            words::environment().into_iter().map(|(key, value)| (key, Value::from(value))).collect()
+        }
         "hash" => match words::digest(service).await {
             Some((zxid, digest)) => json!({"digests": [{"zxid": zxid.0, "digest": digest}]}),
             None => json!({"error": "the node is stopping"}),
         },
         "is_read_only" => json!({"read_only": false}),
-        "last_snapshot" => json!({"zxid": format!("0x{:x}", service.services.handle.metrics().snapshot)}),
+        "last_snapshot" => {
+            json!({"zxid": format!("0x{:x}", service.services.handle.metrics().snapshot)})
+        }
         "leader" => {
             let facts = service.facts().await;
             let members = service.services.handle.membership().members;
@@ -111,11 +118,17 @@ pub async fn answer(service: &ZooKeeperService, name: &str, permitted: bool) -> 
         "monitor" => monitor(service).await,
         "observers" => {
             let members = service.services.handle.membership().members;
-            let peers: Vec<_> = members.into_iter().filter(|seen| !seen.voter).map(|seen| seen.member.peer).collect();
+            let peers: Vec<_> = members
+                .into_iter()
+                .filter(|seen| !seen.voter)
+                .map(|seen| seen.member.peer)
+                .collect();
             json!({"synced_observers": peers.len(), "observers": peers})
         }
         "ruok" => json!({}),
-        "server_stats" => json!({"version": VERSION, "read_only": false, "server_stats": server_stats(service).await}),
+        "server_stats" => {
+            json!({"version": VERSION, "read_only": false, "server_stats": server_stats(service).await})
+        }
         "stats" => json!({
             "version": VERSION,
             "read_only": false,
@@ -142,12 +155,16 @@ pub async fn answer(service: &ZooKeeperService, name: &str, permitted: bool) -> 
             })
         }
         "watches" => {
-            let found: BTreeMap<String, Vec<String>> =
-                words::by_session(service).into_iter().map(|(id, paths)| (format!("0x{:x}", id.0), paths)).collect();
+            let found: BTreeMap<String, Vec<String>> = words::by_session(service)
+                .into_iter()
+                .map(|(id, paths)| (format!("0x{:x}", id.0), paths))
+                .collect();
             json!({"session_id_to_watched_paths": found})
         }
         "watches_by_path" => {
-            let hex = |ids: Vec<quorate_model::SessionId>| ids.into_iter().map(|id| format!("0x{:x}", id.0)).collect();
+            let hex = |ids: Vec<quorate_model::SessionId>| {
+                ids.into_iter().map(|id| format!("0x{:x}", id.0)).collect()
+            };
             let found: BTreeMap<String, Vec<String>> =
                 words::by_path(service).into_iter().map(|(path, ids)| (path, hex(ids))).collect();
             json!({"path_to_session_ids": found})
@@ -179,7 +196,10 @@ async fn configuration(service: &ZooKeeperService) -> Value {
 async fn monitor(service: &ZooKeeperService) -> Value {
     let values = service.facts().await.monitor();
     // The four-letter word has the prefix `zk_`, this command doesn't.
-    values.into_iter().map(|(key, value)| (key.trim_start_matches("zk_"), number_or_text(value))).collect()
+    values
+        .into_iter()
+        .map(|(key, value)| (key.trim_start_matches("zk_"), number_or_text(value)))
+        .collect()
 }
 
 fn number_or_text(text: String) -> Value {

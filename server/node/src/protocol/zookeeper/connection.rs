@@ -1,15 +1,16 @@
 //! One connection: opens its session, then reads requests and writes replies and notifications.
 //!
-//! One task per connection. A round reads what has arrived, gets the newest view, drains the outbox, answers what can
-//! be answered, and writes. It gets the view before it drains the outbox, so that every event that the view shows is
-//! sent before any answer from it. Requests wait in one queue. The front one is answered when its write was applied,
-//! or, if it is a read, as soon as it is at the front and the view is not older than anything the client was sent
-//! ([`Driver::floor`]).
+//! One task per connection. A round reads what has arrived, gets the newest view, drains the
+//! outbox, answers what can be answered, and writes. It gets the view before it drains the outbox,
+//! so that every event that the view shows is sent before any answer from it. Requests wait in one
+//! queue. The front one is answered when its write was applied, or, if it is a read, as soon as it
+//! is at the front and the view is not older than anything the client was sent ([`Driver::floor`]).
 //!
-//! Limits: the size of a frame, the queue, the session's unanswered writes, the bytes not yet written; at each of them
-//! reading stops. If a frame is not complete after 15 s, or a client reads nothing for as long, the connection is
-//! closed. Not here: the answers to reads (`reads.rs`), the form of a reply to a write (`codes.rs`). Source: ZooKeeper
-//! server/NIOServerCnxn.java; server/ZooKeeperServer.java `processConnectRequest`, `processPacket`.
+//! Limits: the size of a frame, the queue, the session's unanswered writes, the bytes not yet
+//! written; at each of them reading stops. If a frame is not complete after 15 s, or a client reads
+//! nothing for as long, the connection is closed. Not here: the answers to reads (`reads.rs`), the
+//! form of a reply to a write (`codes.rs`). Source: ZooKeeper server/NIOServerCnxn.java;
+//! server/ZooKeeperServer.java `processConnectRequest`, `processPacket`.
 
 mod handshake;
 mod replies;
@@ -45,11 +46,12 @@ use crate::session::{handle::Connection, outbox::Out};
 
 pub(super) use handshake::run;
 
-/// Maximum time for the first frame, and for each later one from its first byte; also how long a client may read
-/// nothing.
+/// Maximum time for the first frame, and for each later one from its first byte; also how long a
+/// client may read nothing.
 const STUCK: Duration = Duration::from_secs(15);
 
-/// How long this node may need to reach the state that a client has seen, before the client has to try another node.
+/// How long this node may need to reach the state that a client has seen, before the client has to
+/// try another node.
 const CATCH_UP: Duration = Duration::from_millis(500);
 
 /// Number of bytes that are read at once.
@@ -76,7 +78,13 @@ const TRY_AGAIN: Duration = Duration::from_millis(5);
 /// A request in the queue.
 enum Slot {
     /// A write that was submitted.
-    Write { xid: i32, seq: u64, form: Form, since: Instant, done: Option<(Zxid, Result<Reply, Refusal>)> },
+    Write {
+        xid: i32,
+        seq: u64,
+        form: Form,
+        since: Instant,
+        done: Option<(Zxid, Result<Reply, Refusal>)>,
+    },
     /// A `sync` that waits for its barrier.
     Sync { xid: i32, number: u64, path: Option<String>, done: Option<(Zxid, Option<Code>)> },
     /// A read; answered when it is at the front.
@@ -101,7 +109,8 @@ struct Driver<'a> {
     service: &'a ZooKeeperService,
     connection: &'a Arc<Connection>,
     session: SessionId,
-    /// Session timeout, in ms. Without contact to a leader for this long, this node must not answer.
+    /// Session timeout, in ms. Without contact to a leader for this long, this node must not
+    /// answer.
     timeout_ms: u64,
     /// Session and identities, for permission checks.
     subject: Subject,
@@ -115,8 +124,8 @@ struct Driver<'a> {
     written: usize,
     queue: VecDeque<Slot>,
     inbox: VecDeque<Out>,
-    /// A request that cannot be handled yet: an auth or reconfig after other requests, a write that a waiting read
-    /// would show too early, or a write beyond the node's limit.
+    /// A request that cannot be handled yet: an auth or reconfig after other requests, a write that
+    /// a waiting read would show too early, or a write beyond the node's limit.
     postponed: Option<(RequestHeader, Bytes)>,
     /// Set while a write waits for the node's limit, or an unknown token for this node to catch up.
     again: Option<Pin<Box<Sleep>>>,
@@ -213,7 +222,8 @@ impl<'a> Driver<'a> {
             }
             let service = self.service;
             self.poll_reconfigs(cx);
-            // Both are read before the outbox is drained, so that no reply shows more than the events before it.
+            // Both are read before the outbox is drained, so that no reply shows more than the
+            // events before it.
             self.applied = service.services.handle.zxid();
             let view = service.services.handle.newest_view();
             let drained = self.drain(cx);
@@ -227,7 +237,8 @@ impl<'a> Driver<'a> {
                 return Poll::Ready(());
             }
             // A closed outbox does not wake this task any more.
-            let goes_on = self.stalled && (self.ending || self.caught_up()) || emptied && self.answerable();
+            let goes_on =
+                self.stalled && (self.ending || self.caught_up()) || emptied && self.answerable();
             if goes_on || !waits && !self.full() || !drained && self.pending() < OUTPUT_HIGH_BYTES {
                 continue;
             }
@@ -244,7 +255,8 @@ impl<'a> Driver<'a> {
         line.received.fetch_add(self.received, Relaxed);
         // Every request has either got one answer, or is still waiting.
         let before = line.queued.swap(queued, Relaxed);
-        line.sent.fetch_add((self.received + before).saturating_sub(queued) + self.notified, Relaxed);
+        line.sent
+            .fetch_add((self.received + before).saturating_sub(queued) + self.notified, Relaxed);
         (self.received, self.notified) = (0, 0);
         line.last_xid.store(self.last_xid.into(), Relaxed);
         line.last_zxid.store(self.floor.0, Relaxed);
@@ -267,7 +279,8 @@ impl<'a> Driver<'a> {
         self.output.len() - self.written
     }
 
-    /// Reads once, unless no request could be handled. Returns `None` if the client has disconnected.
+    /// Reads once, unless no request could be handled. Returns `None` if the client has
+    /// disconnected.
     fn fill(&mut self, cx: &mut Context<'_>) -> Poll<Option<()>> {
         if self.full() {
             return Poll::Ready(Some(()));
@@ -296,7 +309,8 @@ impl<'a> Driver<'a> {
         Poll::Ready(Some(()))
     }
 
-    /// Handles the messages in the outbox. Returns `true` if there are no more, and the outbox will wake this task.
+    /// Handles the messages in the outbox. Returns `true` if there are no more, and the outbox will
+    /// wake this task.
     fn drain(&mut self, cx: &mut Context<'_>) -> bool {
         while self.pending() < OUTPUT_HIGH_BYTES {
             let mut inbox = mem::take(&mut self.inbox);
@@ -345,8 +359,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Requests the view that the front read waits for. Returns whether it exists already; otherwise it wakes this
-    /// task.
+    /// Requests the view that the front read waits for. Returns whether it exists already;
+    /// otherwise it wakes this task.
     fn caught_up(&mut self) -> bool {
         let services = &self.service.services;
         services.watches.lock().wait(self.connection);

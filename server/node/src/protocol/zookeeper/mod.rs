@@ -1,8 +1,9 @@
 //! ZooKeeper's wire protocol: existing clients only need to change an address.
 //!
-//! Steps 3 and 11 in the path of a write, for ZooKeeper's clients. They share sessions, znodes and watches with native
-//! clients: each sees what the other creates. One task serves a connection, reads many requests at once and writes many
-//! replies at once; a read is answered from the published view without leaving the task.
+//! Steps 3 and 11 in the path of a write, for ZooKeeper's clients. They share sessions, znodes and
+//! watches with native clients: each sees what the other creates. One task serves a connection,
+//! reads many requests at once and writes many replies at once; a read is answered from the
+//! published view without leaving the task.
 //!
 //! | file | what it does |
 //! |---|---|
@@ -14,9 +15,10 @@
 //! | `commands.rs` | the AdminServer's commands |
 //! | `monitor.rs` | the values that both of them return |
 //!
-//! It guarantees, like ZooKeeper: replies leave in the order of the requests; a notification leaves before any reply
-//! that shows the reported change; a read sees the session's earlier writes. docs/zookeeper.md says what differs and
-//! why. Not here: every decision about the state (core/tree); TLS, which `server/common/src/listener.rs` has removed.
+//! It guarantees, like ZooKeeper: replies leave in the order of the requests; a notification leaves
+//! before any reply that shows the reported change; a read sees the session's earlier writes.
+//! docs/zookeeper.md says what differs and why. Not here: every decision about the state
+//! (core/tree); TLS, which `server/common/src/listener.rs` has removed.
 
 mod codes;
 pub mod commands;
@@ -67,8 +69,8 @@ pub struct Reconfig {
     pub joining: Option<String>,
     /// Numbers, separated by commas: servers that are removed.
     pub leaving: Option<String>,
-    /// `server.N=...`, separated by commas or lines: all members of the new configuration; the other two fields are
-    /// then ignored.
+    /// `server.N=...`, separated by commas or lines: all members of the new configuration; the
+    /// other two fields are then ignored.
     pub members: Option<String>,
     /// The expected version of the configuration; -1: any.
     pub version: i64,
@@ -78,8 +80,8 @@ pub struct Reconfig {
 
 /// Carries out a `reconfig`; implemented in `cluster/`.
 pub trait Reconfigure: Send + Sync {
-    /// Starts it. The receiver gets the zxid from which on this node shows the result. It continues even if the
-    /// receiver is dropped.
+    /// Starts it. The receiver gets the zxid from which on this node shows the result. It continues
+    /// even if the receiver is dropped.
     fn begin(&self, request: Reconfig) -> oneshot::Receiver<Result<Zxid, RequestError>>;
 }
 
@@ -117,7 +119,12 @@ pub struct ZooKeeperService {
 
 impl ZooKeeperService {
     /// Creates an adapter for a node's services.
-    pub fn new(services: AdapterServices, settings: Settings, about: About, reconfigure: Box<dyn Reconfigure>) -> Self {
+    pub fn new(
+        services: AdapterServices,
+        settings: Settings,
+        about: About,
+        reconfigure: Box<dyn Reconfigure>,
+    ) -> Self {
         Self { services, settings, about, reconfigure, traffic: monitor::Traffic::default() }
     }
 }
@@ -155,9 +162,9 @@ impl Drop for Place {
     }
 }
 
-/// Accepts connections until the task is stopped, which closes them all. `service` is called for each; while it returns
-/// `None` (the node belongs to no cluster yet), a connection is closed at once, as by a ZooKeeper server that does not
-/// serve.
+/// Accepts connections until the task is stopped, which closes them all. `service` is called for
+/// each; while it returns `None` (the node belongs to no cluster yet), a connection is closed at
+/// once, as by a ZooKeeper server that does not serve.
 pub async fn serve(
     accepted: impl futures::Stream<Item = io::Result<(Caller, Stream)>>,
     limit: usize,
@@ -194,7 +201,8 @@ pub async fn serve(
                 }
             }
             Some(Err(error)) => {
-                // Usually there are no free file descriptors: open connections continue; try again shortly.
+                // Usually there are no free file descriptors: open connections continue; try again
+                // shortly.
                 tracing::warn!(target: LOG_TARGET, %error, "a connection could not be accepted");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }

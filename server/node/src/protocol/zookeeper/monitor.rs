@@ -1,9 +1,10 @@
 //! Values for monitoring tools about the ZooKeeper adapter, under ZooKeeper's names.
 //!
-//! Each connection counts its own [`Traffic`], and the counts are added up only when a tool asks, so that requests
-//! share no counter. [`ZooKeeperService::facts`] returns the values for both the four-letter words (`words.rs`) and the
-//! HTTP commands (`commands.rs`). Not here: Quorate's own metrics (`/metrics`), and anything about native connections
-//! except their number. Source: ZooKeeper server/ServerStats.java; server/command/MonitorCommand.java.
+//! Each connection counts its own [`Traffic`], and the counts are added up only when a tool asks,
+//! so that requests share no counter. [`ZooKeeperService::facts`] returns the values for both the
+//! four-letter words (`words.rs`) and the HTTP commands (`commands.rs`). Not here: Quorate's own
+//! metrics (`/metrics`), and anything about native connections except their number. Source:
+//! ZooKeeper server/ServerStats.java; server/command/MonitorCommand.java.
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +23,8 @@ use super::ZooKeeperService;
 use crate::metrics;
 
 /// The ZooKeeper release that this server reports, for clients that choose features by it.
-pub(super) const VERSION: &str = concat!("3.9.3-quorate, built on quorate ", env!("CARGO_PKG_VERSION"));
+pub(super) const VERSION: &str =
+    concat!("3.9.3-quorate, built on quorate ", env!("CARGO_PKG_VERSION"));
 
 /// Maximum time to wait for the state: its thread may be busy with a large batch.
 pub(super) const STATE_DEADLINE: Duration = Duration::from_secs(5);
@@ -132,7 +134,12 @@ pub(super) struct Traffic {
 
 impl Default for Traffic {
     fn default() -> Self {
-        Self { since: Instant::now(), next: AtomicU64::new(0), lines: Mutex::default(), ended: Mutex::default() }
+        Self {
+            since: Instant::now(),
+            next: AtomicU64::new(0),
+            lines: Mutex::default(),
+            ended: Mutex::default(),
+        }
     }
 }
 
@@ -196,7 +203,8 @@ pub(super) struct Facts {
     pub(super) traffic: Sums,
     /// Open files, and the limit.
     pub(super) files: Option<(u64, u64)>,
-    /// On the leader: number of followers, of synced voters among them, and of synced non-voters among them.
+    /// On the leader: number of followers, of synced voters among them, and of synced non-voters
+    /// among them.
     pub(super) followers: Option<(usize, usize, usize)>,
     pub(super) leader: Option<NodeId>,
 }
@@ -213,13 +221,19 @@ impl ZooKeeperService {
         let membership = services.handle.membership();
         // If the node is stopping, the last view is used.
         let fresh = services.reads.reader().view(Instant::now() + STATE_DEADLINE).await;
-        let view = fresh.unwrap_or_else(|_| arc_swap::Guard::into_inner(services.handle.newest_view()));
+        let view =
+            fresh.unwrap_or_else(|_| arc_swap::Guard::into_inner(services.handle.newest_view()));
         let stats = view.state_stats();
         let leadership = *services.handle.leadership().borrow();
         let mode = match leadership.is_leader {
             _ if membership.members.len() < 2 => "standalone",
             true => "leader",
-            false if membership.members.iter().any(|seen| seen.id == services.registry.node() && !seen.voter) => {
+            false
+                if membership
+                    .members
+                    .iter()
+                    .any(|seen| seen.id == services.registry.node() && !seen.voter) =>
+            {
                 "observer"
             }
             false => "follower",
@@ -229,8 +243,9 @@ impl ZooKeeperService {
             let last = services.handle.metrics().last_log;
             let others: Vec<_> = membership.members.iter().filter(|seen| seen.id != own).collect();
             let synced = |voter: bool| {
-                let near =
-                    |matched: Option<u64>| matched.is_some_and(|matched| last.saturating_sub(matched) < SYNCED_LAG);
+                let near = |matched: Option<u64>| {
+                    matched.is_some_and(|matched| last.saturating_sub(matched) < SYNCED_LAG)
+                };
                 others.iter().filter(|seen| seen.voter == voter && near(seen.matched)).count()
             };
             (others.len(), synced(true), synced(false))
@@ -301,13 +316,19 @@ mod tests {
         first.line.received.store(3, Relaxed);
         first.line.queued.store(2, Relaxed);
         first.line.latency.lock().add(Duration::from_millis(4));
-        assert_eq!((traffic.sums().received, traffic.sums().queued, traffic.lines().len()), (3, 2, 1));
+        assert_eq!(
+            (traffic.sums().received, traffic.sums().queued, traffic.lines().len()),
+            (3, 2, 1)
+        );
         drop(first);
         let second = traffic.enter(Line::new("a:2".into(), SessionId(2), 10));
         second.line.latency.lock().add(Duration::from_millis(8));
         let sums = traffic.sums();
         assert_eq!((sums.received, sums.queued, sums.latency.ms()), (3, 0, (4, 6.0, 8)));
         traffic.reset();
-        assert_eq!((traffic.sums().received, traffic.sums().latency.count, traffic.lines().len()), (0, 0, 1));
+        assert_eq!(
+            (traffic.sums().received, traffic.sums().latency.count, traffic.lines().len()),
+            (0, 0, 1)
+        );
     }
 }

@@ -1,8 +1,8 @@
 //! Answers reads, and registers the watches that they set.
 //!
-//! Each read is answered from one published view. A watch is registered only if that view shows every change whose
-//! events were sent before, so that no change is lost between the read and the watch; otherwise the read waits for the
-//! next view.
+//! Each read is answered from one published view. A watch is registered only if that view shows
+//! every change whose events were sent before, so that no change is lost between the read and the
+//! watch; otherwise the read waits for the next view.
 //!
 //! Not here: when a read is answered (`connection.rs`), permissions (core/tree). Source: ZooKeeper
 //! server/FinalRequestProcessor.java; server/DataTree.java `setWatches`.
@@ -112,10 +112,16 @@ impl Reader<'_> {
         }
     }
 
-    fn try_answer(&self, xid: i32, request: &Request, out: &mut BytesMut) -> Result<(), Unanswered> {
+    fn try_answer(
+        &self,
+        xid: i32,
+        request: &Request,
+        out: &mut BytesMut,
+    ) -> Result<(), Unanswered> {
         let zxid = self.zxid();
-        let reply =
-            |out: &mut BytesMut, response: Response| codes::put_reply(out, xid, zxid, |out| response.encode(out));
+        let reply = |out: &mut BytesMut, response: Response| {
+            codes::put_reply(out, xid, zxid, |out| response.encode(out))
+        };
         match request {
             Request::GetData { path, watch } => {
                 self.found(path, *watch, DATA)?;
@@ -163,14 +169,18 @@ impl Reader<'_> {
                 }
                 _ => return Err(Code::MarshallingError.into()),
             },
-            Request::GetAllChildrenNumber { path } => match self.query(&Read::CountDescendants(place(path).into()))? {
-                Answer::Count(count) => reply(out, Response::Number(count as i32)),
-                _ => return Err(Code::MarshallingError.into()),
-            },
+            Request::GetAllChildrenNumber { path } => {
+                match self.query(&Read::CountDescendants(place(path).into()))? {
+                    Answer::Count(count) => reply(out, Response::Number(count as i32)),
+                    _ => return Err(Code::MarshallingError.into()),
+                }
+            }
             Request::MultiRead(reads) => {
                 // A write among them ends the list; the results before it are still returned.
-                let results: Vec<_> = reads.iter().map_while(|read| self.one_of_many(read)).collect();
-                let error = if results.len() == reads.len() { 0 } else { Code::MarshallingError.number() };
+                let results: Vec<_> =
+                    reads.iter().map_while(|read| self.one_of_many(read)).collect();
+                let error =
+                    if results.len() == reads.len() { 0 } else { Code::MarshallingError.number() };
                 let response = Response::Multi(results);
                 codes::put_partial(out, xid, zxid, error, |out| response.encode(out));
             }
@@ -186,7 +196,10 @@ impl Reader<'_> {
             Request::CheckWatches { path, kind } => {
                 let watches = self.services.watches.lock();
                 let id = self.connection.id;
-                if !lists(*kind).iter().any(|(mode, kind)| watches.registered(id, path, *mode, *kind)) {
+                if !lists(*kind)
+                    .iter()
+                    .any(|(mode, kind)| watches.registered(id, path, *mode, *kind))
+                {
                     return Err(Code::NoWatcher.into());
                 }
                 codes::put_error(out, xid, zxid, 0);
@@ -194,7 +207,9 @@ impl Reader<'_> {
             Request::RemoveWatches { path, kind } => {
                 let mut watches = self.services.watches.lock();
                 let id = self.connection.id;
-                let removed = lists(*kind).iter().filter(|(mode, kind)| watches.unregister(id, path, *mode, *kind));
+                let removed = lists(*kind)
+                    .iter()
+                    .filter(|(mode, kind)| watches.unregister(id, path, *mode, *kind));
                 if removed.count() == 0 {
                     return Err(Code::NoWatcher.into());
                 }
@@ -216,7 +231,12 @@ impl Reader<'_> {
     }
 
     /// Registers the watch of a read, if the client may read the znode and it exists.
-    fn found(&self, path: &str, watch: bool, list: (WatchMode, WatchKind)) -> Result<(), Unanswered> {
+    fn found(
+        &self,
+        path: &str,
+        watch: bool,
+        list: (WatchMode, WatchKind),
+    ) -> Result<(), Unanswered> {
         if watch {
             self.view.stat(self.subject, place(path))?;
             self.register(path, list)?;
@@ -252,9 +272,12 @@ impl Reader<'_> {
             Some(stat) if last(&stat).as_i64() > since => Some(kind),
             Some(_) => None,
         };
-        let mut each = |paths: &[String], list: (WatchMode, WatchKind), missed: &dyn Fn(&str) -> Option<i32>| {
+        let mut each = |paths: &[String],
+                        list: (WatchMode, WatchKind),
+                        missed: &dyn Fn(&str) -> Option<i32>| {
             for path in paths {
-                // A client without read permission gets no event for the path, but its watch is registered.
+                // A client without read permission gets no event for the path, but its watch is
+                // registered.
                 match missed(path).filter(|_| self.view.may_read(self.subject, place(path))) {
                     Some(kind) => put_event(out, -1, kind, path),
                     None => watches.register(self.connection, seen, path, list.0, list.1)?,
@@ -263,16 +286,20 @@ impl Reader<'_> {
             Ok(())
         };
         let view = self.view;
-        let all =
-            each(&request.data, DATA, &|path| changed(view.peek(place(path)), |stat| stat.mzxid, event::DATA_CHANGED))
-                .and_then(|()| each(&request.exist, DATA, &|path| view.peek(place(path)).map(|_| event::CREATED)))
-                .and_then(|()| {
-                    let missed =
-                        |path: &str| changed(view.peek(place(path)), |stat| stat.pzxid, event::CHILDREN_CHANGED);
-                    each(&request.child, CHILDREN, &missed)
-                })
-                .and_then(|()| each(&request.persistent, PERSISTENT, &|_| None))
-                .and_then(|()| each(&request.recursive, RECURSIVE, &|_| None));
+        let all = each(&request.data, DATA, &|path| {
+            changed(view.peek(place(path)), |stat| stat.mzxid, event::DATA_CHANGED)
+        })
+        .and_then(|()| {
+            each(&request.exist, DATA, &|path| view.peek(place(path)).map(|_| event::CREATED))
+        })
+        .and_then(|()| {
+            let missed = |path: &str| {
+                changed(view.peek(place(path)), |stat| stat.pzxid, event::CHILDREN_CHANGED)
+            };
+            each(&request.child, CHILDREN, &missed)
+        })
+        .and_then(|()| each(&request.persistent, PERSISTENT, &|_| None))
+        .and_then(|()| each(&request.recursive, RECURSIVE, &|_| None));
         all.map_err(|trouble: quorate_common::error::RequestError| {
             tracing::warn!(target: LOG_TARGET, peer = %self.connection.peer, "{trouble}");
             Unanswered::from(trouble.code)
@@ -281,9 +308,12 @@ impl Reader<'_> {
 
     fn one_of_many(&self, read: &Request) -> Option<MultiResult> {
         let result = match read {
-            Request::GetData { path, .. } => self.view.with_data(self.subject, place(path), |data, stat| {
-                MultiResult::Data { data: data.map(bytes::Bytes::copy_from_slice), stat }
-            }),
+            Request::GetData { path, .. } => {
+                self.view.with_data(self.subject, place(path), |data, stat| MultiResult::Data {
+                    data: data.map(bytes::Bytes::copy_from_slice),
+                    stat,
+                })
+            }
             Request::GetChildren { path, .. } => self
                 .view
                 .names(self.subject, place(path))

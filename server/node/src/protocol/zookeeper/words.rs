@@ -1,10 +1,12 @@
-//! Four-letter words: if the first four bytes of a connection are one, it is answered with text and closed.
+//! Four-letter words: if the first four bytes of a connection are one, it is answered with text and
+//! closed.
 //!
-//! Every word is longer than any frame when read as a length, so the two cannot be confused. Only words that the
-//! operator has set (`zookeeper.words`) are answered. The default leaves out those that list sessions, connections or
-//! watches, that reset something, or that are rarely used. With the default, `stat` and `conf` leave out the addresses
-//! of clients and servers, and the data directory. The text has ZooKeeper's layout, for tools that parse it. Source:
-//! ZooKeeper server/command/FourLetterCommands.java, StatCommand.java, MonitorCommand.java, ConfCommand.java.
+//! Every word is longer than any frame when read as a length, so the two cannot be confused. Only
+//! words that the operator has set (`zookeeper.words`) are answered. The default leaves out those
+//! that list sessions, connections or watches, that reset something, or that are rarely used. With
+//! the default, `stat` and `conf` leave out the addresses of clients and servers, and the data
+//! directory. The text has ZooKeeper's layout, for tools that parse it. Source: ZooKeeper
+//! server/command/FourLetterCommands.java, StatCommand.java, MonitorCommand.java, ConfCommand.java.
 
 use std::{collections::BTreeMap, fmt::Write as _, sync::atomic::Ordering::Relaxed};
 
@@ -19,8 +21,8 @@ use super::{
 
 /// All words that can be allowed.
 pub const WORDS: &[&str] = &[
-    "conf", "cons", "crst", "dirs", "dump", "envi", "hash", "isro", "mntr", "ruok", "srst", "srvr", "stat", "wchc",
-    "wchp", "wchs",
+    "conf", "cons", "crst", "dirs", "dump", "envi", "hash", "isro", "mntr", "ruok", "srst", "srvr",
+    "stat", "wchc", "wchp", "wchs",
 ];
 
 /// Words that are allowed by default.
@@ -33,7 +35,11 @@ const ALWAYS: &[&str] = &["envi", "isro", "ruok"];
 pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 
 /// Returns the answer to the first bytes of a connection; `None`: they are not a known word.
-pub(super) async fn answer(word: [u8; 4], service: &ZooKeeperService, caller: &Caller) -> Option<String> {
+pub(super) async fn answer(
+    word: [u8; 4],
+    service: &ZooKeeperService,
+    caller: &Caller,
+) -> Option<String> {
     let word = std::str::from_utf8(&word).ok()?;
     let known = WORDS.iter().find(|known| **known == word)?;
     if !service.settings.words.iter().any(|allowed| allowed == word || allowed == "*") {
@@ -48,7 +54,10 @@ pub(super) async fn answer(word: [u8; 4], service: &ZooKeeperService, caller: &C
     }
     Some(match *known {
         "conf" => conf(service).await,
-        "cons" => service.traffic.lines().iter().fold(String::new(), |text, line| text + &full(line)) + "\n",
+        "cons" => {
+            service.traffic.lines().iter().fold(String::new(), |text, line| text + &full(line))
+                + "\n"
+        }
         "crst" => {
             service.traffic.reset();
             "Connection stats reset.\n".into()
@@ -62,9 +71,9 @@ pub(super) async fn answer(word: [u8; 4], service: &ZooKeeperService, caller: &C
             format!("datadir_size: {}\nlogdir_size: {bytes}\n", service.facts().await.data_bytes)
         }
         "dump" => dump(service).await,
-        "envi" => environment()
-            .iter()
-            .fold("Environment:\n".to_owned(), |text, (key, value)| text + &format!("{key}={value}\n")),
+        "envi" => environment().iter().fold("Environment:\n".to_owned(), |text, (key, value)| {
+            text + &format!("{key}={value}\n")
+        }),
         "hash" => {
             let (zxid, digest) = digest(service).await?;
             format!("{:x}: {digest}\n", zxid.0)
@@ -81,20 +90,30 @@ pub(super) async fn answer(word: [u8; 4], service: &ZooKeeperService, caller: &C
         "stat" => {
             let lines = if is_customized(service) { service.traffic.lines() } else { Vec::new() };
             let lines = lines.iter().fold(String::new(), |text, line| text + &short(line));
-            let (version, rest) = server(service).await.split_once('\n').map(|(a, b)| (a.to_owned(), b.to_owned()))?;
+            let (version, rest) = server(service)
+                .await
+                .split_once('\n')
+                .map(|(a, b)| (a.to_owned(), b.to_owned()))?;
             format!("{version}\nClients:\n{lines}\n{rest}")
         }
         "wchs" => {
             let watches = service.services.watches.lock();
             let connections = watches.connections();
             let paths = watches.paths();
-            format!("{connections} connections watching {paths} paths\nTotal watches:{}\n", watches.count())
+            format!(
+                "{connections} connections watching {paths} paths\nTotal watches:{}\n",
+                watches.count()
+            )
         }
         "wchc" => by_session(service).iter().fold(String::new(), |text, (session, paths)| {
-            paths.iter().fold(text + &format!("0x{:x}\n", session.0), |text, path| text + &format!("\t{path}\n"))
+            paths.iter().fold(text + &format!("0x{:x}\n", session.0), |text, path| {
+                text + &format!("\t{path}\n")
+            })
         }),
         "wchp" => by_path(service).iter().fold(String::new(), |text, (path, sessions)| {
-            sessions.iter().fold(text + &format!("{path}\n"), |text, session| text + &format!("\t0x{:x}\n", session.0))
+            sessions.iter().fold(text + &format!("{path}\n"), |text, session| {
+                text + &format!("\t0x{:x}\n", session.0)
+            })
         }),
         _ => return None,
     })
@@ -105,7 +124,8 @@ fn is_customized(service: &ZooKeeperService) -> bool {
     !service.settings.words.iter().map(String::as_str).eq(WORDS_DEFAULT.split(','))
 }
 
-/// Whether a client may see other clients, their sessions and paths. If grants are required, it needs one for that.
+/// Whether a client may see other clients, their sessions and paths. If grants are required, it
+/// needs one for that.
 fn may_see_clients(service: &ZooKeeperService, caller: &Caller) -> bool {
     let view = service.services.handle.newest_view();
     let identities = caller.identities().unwrap_or_default();
@@ -209,8 +229,13 @@ pub(super) async fn digest(service: &ZooKeeperService) -> Option<(Zxid, String)>
 }
 
 /// Returns all sessions with their ephemerals.
-pub(super) async fn sessions(service: &ZooKeeperService) -> Option<BTreeMap<SessionId, Vec<String>>> {
-    on_state(service, |state| state.sessions().map(|(id, _)| (id, state.ephemeral_paths(id))).collect()).await
+pub(super) async fn sessions(
+    service: &ZooKeeperService,
+) -> Option<BTreeMap<SessionId, Vec<String>>> {
+    on_state(service, |state| {
+        state.sessions().map(|(id, _)| (id, state.ephemeral_paths(id))).collect()
+    })
+    .await
 }
 
 async fn dump(service: &ZooKeeperService) -> String {
@@ -227,7 +252,8 @@ async fn dump(service: &ZooKeeperService) -> String {
             let _ = writeln!(text, "\t{path}");
         }
     }
-    text + "Connections dump:\n" + &service.traffic.lines().iter().fold(String::new(), |text, line| text + &short(line))
+    text + "Connections dump:\n"
+        + &service.traffic.lines().iter().fold(String::new(), |text, line| text + &short(line))
 }
 
 /// Returns the watched paths of ZooKeeper's sessions.

@@ -1,8 +1,9 @@
-//! Compiled recipes at the end of the program's own file, so that the first start of a node compiles nothing.
+//! Compiled recipes at the end of the program's own file, so that the first start of a node
+//! compiles nothing.
 //!
-//! Each one is compressed with zstd and followed by its id (32 bytes), its length (8 bytes, little-endian) and `MARK`,
-//! so they are found from the end. The system's loader ignores all of this. Not here: checking the code, which the
-//! engine does.
+//! Each one is compressed with zstd and followed by its id (32 bytes), its length (8 bytes,
+//! little-endian) and `MARK`, so they are found from the end. The system's loader ignores all of
+//! this. Not here: checking the code, which the engine does.
 
 use std::{
     fs::File,
@@ -24,10 +25,14 @@ const ZSTD_LEVEL: i32 = 19;
 /// Writes a copy of this program that contains these components as machine code.
 ///
 /// Errors: those of reading and writing; a component is refused.
-pub fn write_program<'a>(out: &mut File, components: impl IntoIterator<Item = &'a [u8]>) -> io::Result<()> {
+pub fn write_program<'a>(
+    out: &mut File,
+    components: impl IntoIterator<Item = &'a [u8]>,
+) -> io::Result<()> {
     io::copy(&mut File::open(PROGRAM)?, out)?;
     for component in components {
-        let (plugin, code) = quorate_plugin_host::precompile(component).map_err(io::Error::other)?;
+        let (plugin, code) =
+            quorate_plugin_host::precompile(component).map_err(io::Error::other)?;
         if find(plugin).is_none_or(|contained| contained != code) {
             append(out, plugin, &code)?;
         }
@@ -37,7 +42,9 @@ pub fn write_program<'a>(out: &mut File, components: impl IntoIterator<Item = &'
 
 fn append(out: &mut File, plugin: PluginId, code: &[u8]) -> io::Result<()> {
     let compressed = zstd::bulk::compress(code, ZSTD_LEVEL)?;
-    out.write_all(&[&compressed[..], &plugin.0, &(compressed.len() as u64).to_le_bytes(), &MARK].concat())
+    out.write_all(
+        &[&compressed[..], &plugin.0, &(compressed.len() as u64).to_le_bytes(), &MARK].concat(),
+    )
 }
 
 /// Returns the machine code of a component, if this program contains it.

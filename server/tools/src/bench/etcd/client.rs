@@ -1,7 +1,8 @@
 //! [`Client`]: the calls of etcd's gRPC API that the loads need.
 //!
-//! Names of methods and numbers of fields are those of etcd's `rpc.proto` and `v3lock.proto`. Not here: fields that the
-//! loads don't use. They are skipped in answers, which keeps the client cheap.
+//! Names of methods and numbers of fields are those of etcd's `rpc.proto` and `v3lock.proto`. Not
+//! here: fields that the loads don't use. They are skipped in answers, which keeps the client
+//! cheap.
 
 use std::time::Duration;
 
@@ -88,17 +89,27 @@ impl Client {
     ///
     /// Errors: Usage for an invalid address; Unreachable.
     pub(super) async fn connect(host: &str, timeout: Duration) -> Outcome<Self> {
-        let endpoint = Endpoint::from_shared(format!("http://{host}")).ok().filter(|at| at.uri().port().is_some());
-        let endpoint = endpoint.ok_or_else(|| Failure::usage(format!("{host:?} is no address; write HOST:PORT")))?;
-        let channel = endpoint.connect_timeout(timeout).timeout(timeout).connect().await.map_err(|error| {
-            let error = anyhow::Error::from(error);
-            Failure::new(Exit::Unreachable, format!("{host}: {}; is etcd running there?", error.root_cause()))
-        })?;
+        let endpoint = Endpoint::from_shared(format!("http://{host}"))
+            .ok()
+            .filter(|at| at.uri().port().is_some());
+        let endpoint = endpoint
+            .ok_or_else(|| Failure::usage(format!("{host:?} is no address; write HOST:PORT")))?;
+        let channel = endpoint.connect_timeout(timeout).timeout(timeout).connect().await.map_err(
+            |error| {
+                let error = anyhow::Error::from(error);
+                Failure::new(
+                    Exit::Unreachable,
+                    format!("{host}: {}; is etcd running there?", error.root_cause()),
+                )
+            },
+        )?;
         Ok(Self { grpc: Grpc::new(channel), host: host.into() })
     }
 
     fn failure(&self, status: &Status) -> Failure {
-        Failure::failed(format!("etcd at {}: {:?} {}", self.host, status.code(), status.message()).trim_end())
+        Failure::failed(
+            format!("etcd at {}: {:?} {}", self.host, status.code(), status.message()).trim_end(),
+        )
     }
 
     async fn ready(&self) -> Outcome<Grpc<Channel>> {
@@ -107,13 +118,15 @@ impl Client {
         Ok(grpc)
     }
 
-    /// Calls a method. A number or bytes as the request stand for a message that has them as its first field.
+    /// Calls a method. A number or bytes as the request stand for a message that has them as its
+    /// first field.
     async fn call<A>(&self, method: &'static str, request: impl Message + 'static) -> Outcome<A>
     where
         A: Message + Default + 'static,
     {
         let method = PathAndQuery::from_static(method);
-        let answer = self.ready().await?.unary(Request::new(request), method, ProstCodec::default()).await;
+        let answer =
+            self.ready().await?.unary(Request::new(request), method, ProstCodec::default()).await;
         Ok(answer.map_err(|status| self.failure(&status))?.into_inner())
     }
 
@@ -148,7 +161,9 @@ impl Client {
 
     /// Waits for a lock, and returns the key that releases it.
     pub(super) async fn lock(&self, name: &str, lease: i64) -> Outcome<Bytes> {
-        self.call("/v3lockpb.Lock/Lock", Lock { name: name.into(), lease }).await.map(|Locked { key }| key)
+        self.call("/v3lockpb.Lock/Lock", Lock { name: name.into(), lease })
+            .await
+            .map(|Locked { key }| key)
     }
 
     pub(super) async fn unlock(&self, key: Bytes) -> Outcome {
@@ -160,7 +175,11 @@ impl Client {
         let create = Watch { create: Some(Range { key: key.into(), ..Range::default() }) };
         let requests = Request::new(stream::iter([create]).chain(stream::pending()));
         let method = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
-        let answers = self.ready().await?.streaming(requests, method, ProstCodec::<Watch, Watched>::default()).await;
+        let answers = self
+            .ready()
+            .await?
+            .streaming(requests, method, ProstCodec::<Watch, Watched>::default())
+            .await;
         let mut answers = answers.map_err(|status| self.failure(&status))?.into_inner();
         // The first message confirms the watch.
         answers.message().await.map_err(|status| self.failure(&status))?;

@@ -1,8 +1,9 @@
-//! Shared by the tests: a log on a simulated disk, a model of it, a seeded workload, and the check after a crash.
+//! Shared by the tests: a log on a simulated disk, a model of it, a seeded workload, and the check
+//! after a crash.
 //!
-//! The check: after a crash, the content is exactly that of the model after some record, not before the last
-//! acknowledged one. So no acknowledged data are lost, nothing is reordered, and nothing truncated or never written
-//! appears.
+//! The check: after a crash, the content is exactly that of the model after some record, not before
+//! the last acknowledged one. So no acknowledged data are lost, nothing is reordered, and nothing
+//! truncated or never written appears.
 
 // Each test binary is a crate of its own and uses only a part of this.
 #![allow(dead_code, unreachable_pub)]
@@ -23,7 +24,12 @@ pub fn dir() -> PathBuf {
 }
 
 pub fn options(segment_bytes: u64) -> Options {
-    Options { segment_bytes, lane: WorkerKind::task(), random: Arc::new(SimRandom::new(7)), ..Options::default() }
+    Options {
+        segment_bytes,
+        lane: WorkerKind::task(),
+        random: Arc::new(SimRandom::new(7)),
+        ..Options::default()
+    }
 }
 
 pub fn open(disk: &SimDisk) -> Result<(Wal, Recovered), OpenError> {
@@ -37,7 +43,11 @@ pub fn open_holding(disk: &SimDisk, memory_bytes: u64) -> Result<(Wal, Recovered
 
 /// Runs a future on a paused, single-threaded runtime, so that each run is the same.
 pub fn run<T>(future: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build()
+        .unwrap();
     runtime.block_on(future)
 }
 
@@ -75,7 +85,9 @@ pub struct View {
 }
 
 pub fn view(wal: &Wal) -> View {
-    let read = |range, most| wal.read(range, most).unwrap().into_iter().map(|e| (e.index, e.term, e.payload));
+    let read = |range, most| {
+        wal.read(range, most).unwrap().into_iter().map(|e| (e.index, e.term, e.payload))
+    };
     let entries: Vec<_> = read(0..u64::MAX, usize::MAX).collect();
     assert_eq!(wal.last(), entries.last().map(|e| (e.0, e.1)));
     for entry in &entries {
@@ -104,7 +116,9 @@ impl Model {
             Record::Append(e) => self.view.entries.push((e.index, e.term, e.payload.clone())),
             Record::Vote(bytes) => self.view.vote = Some(bytes.clone()),
             Record::Committed(bytes) => self.view.committed = Some(bytes.clone()),
-            Record::TruncateAfter(after) => self.view.entries.retain(|e| after.is_some_and(|after| e.0 <= after)),
+            Record::TruncateAfter(after) => {
+                self.view.entries.retain(|e| after.is_some_and(|after| e.0 <= after))
+            }
             Record::Purge { index, meta } => {
                 self.view.entries.retain(|e| e.0 > *index);
                 self.purged = Some(*index);
@@ -116,7 +130,8 @@ impl Model {
 
 /// Calls a log with a seeded workload and stores the model after each record.
 pub struct Workload {
-    /// Limit for the entries in memory, by the seed: no limit, one entry or a few, none that is written.
+    /// Limit for the entries in memory, by the seed: no limit, one entry or a few, none that is
+    /// written.
     pub memory_bytes: u64,
     pub random: SimRandom,
     pub model: Model,
@@ -206,8 +221,11 @@ impl Workload {
             }
             17..=19 if !self.riding.1 => {
                 let Some(last) = self.model.last() else { return };
-                let index =
-                    if self.random.below(12) == 0 { last + 5 } else { last.saturating_sub(self.random.below(9)) };
+                let index = if self.random.below(12) == 0 {
+                    last + 5
+                } else {
+                    last.saturating_sub(self.random.below(9))
+                };
                 if self.model.purged < Some(index) {
                     self.riding.1 = true;
                     let meta = self.bytes(30);

@@ -4,7 +4,9 @@ use std::future::poll_fn;
 
 use bytes::{Bytes, BytesMut};
 use quorate_common::{auth::Caller, error::RequestError, meters::Proto};
-use quorate_jute::{ConnectRequest, ConnectResponse, begin_frame, codes::PASSWORD_BYTES, end_frame, take_frame};
+use quorate_jute::{
+    ConnectRequest, ConnectResponse, begin_frame, codes::PASSWORD_BYTES, end_frame, take_frame,
+};
 use quorate_model::{Code, SessionId, Zxid, limits};
 use quorate_seam::Stream;
 use tokio::{
@@ -22,12 +24,17 @@ use crate::protocol::{
 const LOG_TARGET: &str = "quorate_server::protocol::zookeeper::connection::handshake";
 
 /// Serves one accepted connection until it is closed.
-pub(in crate::protocol::zookeeper) async fn run(service: &ZooKeeperService, mut io: Stream, caller: Caller) {
+pub(in crate::protocol::zookeeper) async fn run(
+    service: &ZooKeeperService,
+    mut io: Stream,
+    caller: Caller,
+) {
     let mut input = BytesMut::new();
     let limit = service.settings.max_buffer_bytes;
     let first = match timeout(STUCK, first_frame(&mut io, &mut input, limit)).await {
         Ok(Some(first)) => first,
-        // Nothing complete arrived in time, the client disconnected, or the frame has an impossible length.
+        // Nothing complete arrived in time, the client disconnected, or the frame has an impossible
+        // length.
         Ok(None) | Err(_) => return,
     };
     let frame = match first {
@@ -64,7 +71,8 @@ pub(in crate::protocol::zookeeper) async fn run(service: &ZooKeeperService, mut 
             );
             registry.meters().refuse_connection(trouble.code);
             service.services.refused(&caller, &trouble);
-            // Only these two mean that the session has ended; after other errors the client tries another server.
+            // Only these two mean that the session has ended; after other errors the client tries
+            // another server.
             if !matches!(trouble.code, Code::SessionExpired | Code::AuthFailed) {
                 return;
             }
@@ -73,7 +81,8 @@ pub(in crate::protocol::zookeeper) async fn run(service: &ZooKeeperService, mut 
     };
     let mut output = BytesMut::new();
     let at = begin_frame(&mut output);
-    let attached = opened.as_ref().and_then(|(connection, password)| Some((connection.attached()?, password)));
+    let attached =
+        opened.as_ref().and_then(|(connection, password)| Some((connection.attached()?, password)));
     if let Some((attached, password)) = attached {
         response.session = attached.session.0 as i64;
         response.timeout_ms = attached.timeout_ms as i32;
@@ -83,7 +92,10 @@ pub(in crate::protocol::zookeeper) async fn run(service: &ZooKeeperService, mut 
     end_frame(&mut output, at);
     match opened {
         Some((connection, _)) => {
-            let Some(mut driver) = Driver::new(service, &connection, &caller, io, input, output) else { return };
+            let Some(mut driver) = Driver::new(service, &connection, &caller, io, input, output)
+            else {
+                return;
+            };
             poll_fn(|cx| driver.poll(cx)).await;
             let _ = timeout(STUCK, driver.io.shutdown()).await;
         }
@@ -139,16 +151,20 @@ async fn open(
         return Err(services.registry.proposer().no_leader());
     }
     reach(&services.handle, Zxid(u64::try_from(request.last_zxid_seen).unwrap_or(0)), wait).await?;
-    let connection = services.register(Proto::ZooKeeper, caller, "zookeeper".into(), caller.identities()?)?;
+    let connection =
+        services.register(Proto::ZooKeeper, caller, "zookeeper".into(), caller.identities()?)?;
     if request.session == 0 {
         let mut bytes = [0; 16 + PASSWORD_BYTES];
         services.random.fill(&mut bytes);
         let (nonce, password) = bytes.split_at(16);
         let nonce = u128::from_be_bytes(nonce.try_into().expect("sixteen bytes"));
         let requested = u32::try_from(request.timeout_ms).unwrap_or(0);
+        let timeout_ms = requested.clamp(
+            service.settings.min_session_timeout_ms,
+            service.settings.max_session_timeout_ms,
+        );
         let timeout_ms =
-            requested.clamp(service.settings.min_session_timeout_ms, service.settings.max_session_timeout_ms);
-        let timeout_ms = timeout_ms.clamp(limits::SESSION_TIMEOUT_MIN_MS, limits::SESSION_TIMEOUT_MAX_MS);
+            timeout_ms.clamp(limits::SESSION_TIMEOUT_MIN_MS, limits::SESSION_TIMEOUT_MAX_MS);
         services.open(&connection, nonce, password, timeout_ms).await?;
         return Ok((connection, Bytes::copy_from_slice(password)));
     }

@@ -1,4 +1,5 @@
-//! Sends replies in the order of their requests, and notifications before any reply that shows what they report.
+//! Sends replies in the order of their requests, and notifications before any reply that shows what
+//! they report.
 
 use std::{
     mem::{self},
@@ -35,7 +36,8 @@ impl<'a> Driver<'a> {
         });
         let frame = !self.full()
             && self.input.first_chunk::<4>().is_some_and(|length| {
-                usize::try_from(i32::from_be_bytes(*length)).is_ok_and(|length| self.input.len() >= 4 + length)
+                usize::try_from(i32::from_be_bytes(*length))
+                    .is_ok_and(|length| self.input.len() >= 4 + length)
             });
         front || frame
     }
@@ -90,7 +92,9 @@ impl<'a> Driver<'a> {
         while self.pending() < OUTPUT_HIGH_BYTES {
             let Some(front) = self.queue.front_mut() else { return };
             match front {
-                Slot::Write { done: None, .. } | Slot::Sync { done: None, .. } | Slot::Reconfig { done: None, .. } => {
+                Slot::Write { done: None, .. }
+                | Slot::Sync { done: None, .. }
+                | Slot::Reconfig { done: None, .. } => {
                     return;
                 }
                 Slot::Write { done: Some(_), .. } => {
@@ -104,7 +108,9 @@ impl<'a> Driver<'a> {
                     None => {
                         self.floor = self.floor.max(*zxid);
                         let response = Response::Path(path.take());
-                        codes::put_reply(&mut self.output, *xid, self.floor.as_i64(), |out| response.encode(out));
+                        codes::put_reply(&mut self.output, *xid, self.floor.as_i64(), |out| {
+                            response.encode(out)
+                        });
                     }
                     // There was no quorum: the client tries another server.
                     Some(_) => return self.end(),
@@ -129,8 +135,8 @@ impl<'a> Driver<'a> {
                         codes::put_error(&mut self.output, *xid, zxid.as_i64(), error);
                     }
                 },
-                // The client gets no more events, and the view may show changes without theirs: it would assume that it
-                // has them.
+                // The client gets no more events, and the view may show changes without theirs: it
+                // would assume that it has them.
                 Slot::Read { .. } if self.ending => return self.end(),
                 Slot::Read { xid, request, since } => {
                     let xid = *xid;
@@ -140,7 +146,9 @@ impl<'a> Driver<'a> {
                         true if self.ending => return,
                         true => {}
                         false => {
-                            if let Some(Slot::Read { request: waiting, .. }) = self.queue.front_mut() {
+                            if let Some(Slot::Read { request: waiting, .. }) =
+                                self.queue.front_mut()
+                            {
                                 *waiting = request;
                             }
                             return;
@@ -178,10 +186,17 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Answers the read at the front of the queue. Returns `false` if it has to wait for a newer view.
+    /// Answers the read at the front of the queue. Returns `false` if it has to wait for a newer
+    /// view.
     ///
     /// `since`: when it arrived; `None` if it has just arrived.
-    pub(super) fn try_read(&mut self, view: &View, xid: i32, request: &Request, since: Option<Instant>) -> bool {
+    pub(super) fn try_read(
+        &mut self,
+        view: &View,
+        xid: i32,
+        request: &Request,
+        since: Option<Instant>,
+    ) -> bool {
         // Then the next applied entries end with a new view.
         self.service.services.handle.want_view();
         self.required_zxid = self.floor.max(self.applied);
@@ -189,18 +204,35 @@ impl<'a> Driver<'a> {
             self.stalled = true;
             return false;
         }
-        let reader =
-            Reader { services: &self.service.services, connection: self.connection, subject: &self.subject, view };
+        let reader = Reader {
+            services: &self.service.services,
+            connection: self.connection,
+            subject: &self.subject,
+            view,
+        };
         match reader.answer(xid, request, &mut self.output) {
             Tried::Answered(refused) => {
                 let took = since.map_or(Duration::ZERO, |since| since.elapsed());
                 let outcome = if refused.is_some() { Outcome::Refused } else { Outcome::Done };
                 self.latency.add(took);
                 let op = reads::op(request);
-                self.connection.ended(u64::from(xid as u32), view.zxid(), op, outcome, refused, took);
+                self.connection.ended(
+                    u64::from(xid as u32),
+                    view.zxid(),
+                    op,
+                    outcome,
+                    refused,
+                    took,
+                );
                 if refused == Some(Code::NoAuth) {
                     let path = reads::path_of(request);
-                    self.connection.audit(audit::Event::Denied, op.label(), path, refused, view.zxid());
+                    self.connection.audit(
+                        audit::Event::Denied,
+                        op.label(),
+                        path,
+                        refused,
+                        view.zxid(),
+                    );
                 }
                 self.floor = view.zxid();
                 true

@@ -40,8 +40,9 @@ impl<'a> Driver<'a> {
         if self.input.is_empty() || self.full() {
             return self.wait_again(cx);
         }
-        // If a node has had no contact with a leader for a session's timeout, it stops answering that session: on other
-        // nodes, the session may have ended and its locks may have new owners.
+        // If a node has had no contact with a leader for a session's timeout, it stops answering
+        // that session: on other nodes, the session may have ended and its locks may have new
+        // owners.
         let services = &self.service.services;
         if services.reads.reader().contact().age_ms() > self.timeout_ms
             || self.connection.is_over(services.clock.wall_ms())
@@ -67,8 +68,8 @@ impl<'a> Driver<'a> {
         self.wait_again(cx);
     }
 
-    /// Gets the results of `reconfig` requests. Called before the outbox is drained, so that their events leave before
-    /// the replies.
+    /// Gets the results of `reconfig` requests. Called before the outbox is drained, so that their
+    /// events leave before the replies.
     pub(super) fn poll_reconfigs(&mut self, cx: &mut Context<'_>) {
         for slot in &mut self.queue {
             if let Slot::Reconfig { result, done: done @ None, .. } = slot
@@ -92,7 +93,13 @@ impl<'a> Driver<'a> {
         }
     }
 
-    pub(super) fn request(&mut self, header: RequestHeader, frame: Bytes, view: &View, cx: &mut Context<'_>) {
+    pub(super) fn request(
+        &mut self,
+        header: RequestHeader,
+        frame: Bytes,
+        view: &View,
+        cx: &mut Context<'_>,
+    ) {
         /// Size of a request's header, in bytes.
         const HEADER_BYTES: usize = 8;
         let RequestHeader { xid, op } = header;
@@ -117,10 +124,15 @@ impl<'a> Driver<'a> {
             }
             // If credentials can't be decoded, the connection is closed.
             Err(_) if matches!(op, op::AUTH | op::SASL) => return self.end(),
-            Err(_) => return self.queue_up(Slot::Error { xid, error: Code::MarshallingError.number() }, view),
+            Err(_) => {
+                return self
+                    .queue_up(Slot::Error { xid, error: Code::MarshallingError.number() }, view);
+            }
         };
         match request {
-            Request::Ping => self.service.services.expiry.pinged(self.session, self.connection.id, 0),
+            Request::Ping => {
+                self.service.services.expiry.pinged(self.session, self.connection.id, 0)
+            }
             Request::Auth { scheme, auth, .. } => {
                 if self.queue.is_empty() {
                     if !self.authenticate(xid, &scheme, &auth, view) {
@@ -128,7 +140,8 @@ impl<'a> Driver<'a> {
                         self.again = Some(Box::pin(sleep_until(Instant::now() + TRY_AGAIN)));
                     }
                 } else {
-                    // Earlier requests must be answered with the identities that the client had then.
+                    // Earlier requests must be answered with the identities that the client had
+                    // then.
                     self.postponed = Some((header, frame));
                 }
             }
@@ -136,13 +149,28 @@ impl<'a> Driver<'a> {
             Request::Sync { path } => {
                 self.syncs += 1;
                 let reads = &self.service.services.reads;
-                reads.submit(self.connection, self.syncs, Read::Sync, false, Zxid(0), Instant::now());
+                reads.submit(
+                    self.connection,
+                    self.syncs,
+                    Read::Sync,
+                    false,
+                    Zxid(0),
+                    Instant::now(),
+                );
                 self.queue.push_back(Slot::Sync { xid, number: self.syncs, path, done: None });
             }
-            Request::Reconfig { joining, leaving, new_members, config } if self.service.settings.reconfig_enabled => {
+            Request::Reconfig { joining, leaving, new_members, config }
+                if self.service.settings.reconfig_enabled =>
+            {
                 if self.queue.is_empty() {
                     let identities = self.subject.identities.to_vec();
-                    let reconfig = Reconfig { joining, leaving, members: new_members, version: config, identities };
+                    let reconfig = Reconfig {
+                        joining,
+                        leaving,
+                        members: new_members,
+                        version: config,
+                        identities,
+                    };
                     self.reconfig(xid, reconfig, cx);
                 } else {
                     // An earlier request may still change the permission for this one.
@@ -178,8 +206,16 @@ impl<'a> Driver<'a> {
         }
     }
 
-    pub(super) fn submit(&mut self, header: RequestHeader, frame: Bytes, write: &Write, form: Form, view: &View) {
-        // An earlier read must not show this write, but the view that answers the read may be newer than the write.
+    pub(super) fn submit(
+        &mut self,
+        header: RequestHeader,
+        frame: Bytes,
+        write: &Write,
+        form: Form,
+        view: &View,
+    ) {
+        // An earlier read must not show this write, but the view that answers the read may be newer
+        // than the write.
         let shows = |slot: &Slot| matches!(slot, Slot::Read { request, .. } if codes::shows(request, write));
         if self.queue.iter().any(shows) {
             self.postponed = Some((header, frame));
@@ -191,7 +227,13 @@ impl<'a> Driver<'a> {
             Ok(()) => {
                 self.submitted = seq;
                 self.leaving = matches!(write, Write::CloseSession);
-                self.queue.push_back(Slot::Write { xid: header.xid, seq, form, since: Instant::now(), done: None });
+                self.queue.push_back(Slot::Write {
+                    xid: header.xid,
+                    seq,
+                    form,
+                    since: Instant::now(),
+                    done: None,
+                });
             }
             Err(trouble) if trouble.code == Code::Overloaded => {
                 self.postponed = Some((header, frame));
@@ -208,14 +250,29 @@ impl<'a> Driver<'a> {
     }
 
     /// Looks a token up in the newest state of this node.
-    pub(super) fn find_token(&self, secret: &[u8], view: &View) -> Result<Option<tokens::TokenClient>, RequestError> {
+    pub(super) fn find_token(
+        &self,
+        secret: &[u8],
+        view: &View,
+    ) -> Result<Option<tokens::TokenClient>, RequestError> {
         let services = &self.service.services;
         let newest = services.handle.view(services.handle.zxid());
-        tokens::find(newest.as_deref().map_or(view, |newest| newest), secret, services.clock.wall_ms())
+        tokens::find(
+            newest.as_deref().map_or(view, |newest| newest),
+            secret,
+            services.clock.wall_ms(),
+        )
     }
 
-    /// Handles an auth request. Returns `false` if the credential is a token that this node doesn't know yet.
-    pub(super) fn authenticate(&mut self, xid: i32, scheme: &str, credential: &[u8], view: &View) -> bool {
+    /// Handles an auth request. Returns `false` if the credential is a token that this node doesn't
+    /// know yet.
+    pub(super) fn authenticate(
+        &mut self,
+        xid: i32,
+        scheme: &str,
+        credential: &[u8],
+        view: &View,
+    ) -> bool {
         let known = match scheme {
             TOKEN => match self.find_token(credential, view) {
                 Ok(Some(known)) => {
@@ -243,7 +300,13 @@ impl<'a> Driver<'a> {
             Err(trouble) => {
                 tracing::warn!(target: LOG_TARGET, peer = %self.connection.peer, "{trouble}");
                 self.service.services.registry.meters().auth_failures.fetch_add(1, Relaxed);
-                self.connection.audit(audit::Event::AuthFailed, "auth", "", Some(trouble.code), Zxid(0));
+                self.connection.audit(
+                    audit::Event::AuthFailed,
+                    "auth",
+                    "",
+                    Some(trouble.code),
+                    Zxid(0),
+                );
                 codes::put_error(&mut self.output, xid, 0, Code::AuthFailed.number());
                 self.end();
             }
