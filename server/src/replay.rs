@@ -573,6 +573,7 @@ mod tests {
                 first: 0,
                 entries: vec![Entry { index: 0, term: 1, command: Bytes::new() }],
             };
+
             cluster.apply(Body::Init { cluster: 7, zxid_base: 0 });
             let Admitted { plugin, author, component, descriptor } = cluster.basic.clone();
             let total = component.len() as u64;
@@ -585,12 +586,14 @@ mod tests {
                 total,
                 bytes,
             });
+
             cluster.order(RecipeCommand::Activate {
                 instance: "it".into(),
                 plugin,
                 config: Bytes::new(),
                 new: true,
             });
+
             cluster
         }
 
@@ -731,6 +734,7 @@ mod tests {
             (served, "call", Some(server))
         );
         assert_eq!(divergence.call, Some(("free".into(), Bytes::from_static(b"{\"n\":1}"))));
+
         let answer = |session, answer| VisibleOutput::Answer { session, seq: 1, answer };
         assert_eq!(
             divergence.recorded,
@@ -739,6 +743,7 @@ mod tests {
                 answer(waiter, Ok(Bytes::from_static(b"{\"n\":1}")))
             ]
         );
+
         let text = Code::UnknownMethod.to_string();
         assert_eq!(divergence.against, [VisibleOutput::Written { session: server, seq: 1, text }]);
     }
@@ -771,6 +776,7 @@ mod tests {
             level: FEATURE_LEVEL_SIGNED_RECIPES,
             origin: Origin::default(),
         });
+
         let moving = include_bytes!("../../plugins/host/tests/guests/moving.wasm");
         let moving = cluster.host.admit(moving).expect("admitted");
         let Admitted { plugin, author, component, descriptor } = moving.clone();
@@ -784,6 +790,7 @@ mod tests {
             total,
             bytes,
         });
+
         let session = cluster.open();
         let before = cluster.state.clone();
         let activate = RecipeCommand::Activate {
@@ -792,12 +799,14 @@ mod tests {
             config: Bytes::new(),
             new: false,
         };
+
         cluster.order(activate.clone());
         cluster.call(session, "echo", b"meanwhile");
         let migrates = |cluster: &Cluster| {
             cluster.state.instance("it").expect("there").facts.status == Status::Migrating
         };
         assert!(migrates(&cluster));
+
         while cluster.state.next_wake() == Some(0) {
             cluster.apply(Body::Wake);
         }
@@ -810,18 +819,22 @@ mod tests {
             None,
             "with the old one there is nothing to bring over"
         );
+
         let divergence = cluster.replay(&without_echo).divergence.expect("it answers nothing");
         assert_eq!(divergence.recorded.len(), 1, "{divergence:?}");
+
         // A recording that begins in the middle of the migration.
         (cluster.state, cluster.index) = (before.clone(), before.last_zxid().0);
         cluster.order(activate);
         cluster.call(session, "echo", b"meanwhile");
         assert!(migrates(&cluster));
+
         cluster.snapshot();
         while cluster.state.next_wake() == Some(0) {
             cluster.apply(Body::Wake);
         }
         assert_eq!(cluster.replay(&moving).divergence, None);
+
         cluster.call(session, "echo", b"afterwards");
         let divergence =
             cluster.replay(&without_echo).divergence.expect("it answers the later one not");
@@ -838,15 +851,18 @@ mod tests {
         cluster.order(RecipeCommand::Deactivate { instance: "it".into() });
         cluster.call(session, "echo", b"inactive");
         let plugin = cluster.basic.plugin;
+
         cluster.order(RecipeCommand::Activate {
             instance: "it".into(),
             plugin,
             config: Bytes::new(),
             new: false,
         });
+
         cluster.call(session, "echo", b"active");
         let same = other(&cluster.basic, |_| {});
         assert_eq!(cluster.replay(&same).divergence, None);
+
         // An inactive instance migrates when it is activated.
         cluster.order(RecipeCommand::Deactivate { instance: "it".into() });
         cluster.snapshot();
@@ -856,6 +872,7 @@ mod tests {
             config: Bytes::new(),
             new: false,
         });
+
         let called = cluster.call(session, "echo", b"again").zxid;
         let without_echo = other(&cluster.basic, |descriptor| {
             descriptor.methods.retain(|method| method.name != "echo")

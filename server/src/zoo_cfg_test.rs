@@ -41,6 +41,7 @@ fn an_ensemble_becomes_a_cluster() {
     assert_eq!(setting(&reading, "zookeeper.max_session_timeout_ms"), Some("40000"));
     assert_eq!(setting(&reading, "zookeeper.max_client_cnxns"), Some("100"));
     assert_eq!(setting(&reading, "zookeeper.words"), Some("ruok,mntr"));
+
     let origin = &reading
         .settings
         .iter()
@@ -139,6 +140,7 @@ fn mistakes_say_where_and_what_to_do() {
         error("skipACL=yes"),
         "z:1: skipACL=yes cannot be honoured: ACLs are always enforced; remove the line"
     );
+
     let lost =
         read("z", "dataDir=/d\nserver.1=h:1:2\n", &no_file).expect_err("no myid").to_string();
     assert!(

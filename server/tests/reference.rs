@@ -91,6 +91,7 @@ fn argument_row(argument: &Arg) -> String {
     if !text.ends_with('.') {
         text.push('.');
     }
+
     let values = argument.get_possible_values();
     if takes_value && !values.is_empty() {
         let values = values.iter().filter(|value| !value.is_hide_set()).map(|value| {
@@ -101,11 +102,13 @@ fn argument_row(argument: &Arg) -> String {
         });
         text += &format!(" Values: {}.", values.collect::<Vec<_>>().join(", "));
     }
+
     let defaults = argument.get_default_values();
     if takes_value && !defaults.is_empty() && !defaults[0].is_empty() {
         let defaults: Vec<_> = defaults.iter().map(|value| value.to_string_lossy()).collect();
         text += &format!(" Default: `{}`.", defaults.join(" "));
     }
+
     if let Some(variable) = argument.get_env() {
         text += &format!(" Environment: `{}`.", variable.to_string_lossy());
     }
@@ -122,6 +125,7 @@ fn describe(command: &Command, name: &str, out: &mut String) {
         .unwrap_or_default();
     *out += &paragraphs(&about);
     let after = command.get_after_long_help().or(command.get_after_help());
+
     *out += &paragraphs(&after.map(ToString::to_string).unwrap_or_default());
     let is_help = |argument: &Arg| {
         let action = argument.get_action();
@@ -130,6 +134,7 @@ fn describe(command: &Command, name: &str, out: &mut String) {
             ArgAction::Help | ArgAction::HelpShort | ArgAction::HelpLong | ArgAction::Version
         )
     };
+
     let is_listed = |argument: &&Arg| {
         !argument.is_hide_set() && !argument.is_global_set() && !is_help(argument)
     };
@@ -169,6 +174,7 @@ fn range(unit: &str, min: u64, max: u64) -> String {
         let groups = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy);
         groups.collect::<Vec<_>>().join(",")
     };
+
     let bytes = |number: u64| {
         let units = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
         let exact_unit =
@@ -178,6 +184,7 @@ fn range(unit: &str, min: u64, max: u64) -> String {
             |(size, unit)| format!("{} {unit}", thousands(number / size)),
         )
     };
+
     if unit == "bytes" {
         format!("{} to {}", bytes(min), bytes(max))
     } else {
@@ -195,6 +202,7 @@ fn the_configuration_reference_is_that_of_the_program() {
             section = here;
             text += &format!("\n## {section}\n\n| key | default | meaning |\n|---|---|---|\n");
         }
+
         let default =
             if key.default.is_empty() { String::new() } else { format!("`{}`", key.default) };
         let range = match key.kind {
@@ -209,8 +217,10 @@ fn the_configuration_reference_is_that_of_the_program() {
             }
             _ => String::new(),
         };
+
         text += &format!("| `{}` | {default} | {}{range} |\n", key.name, markdown(key.about));
     }
+
     compare("reference/configuration.md", &format!("{}\n", text.trim_start()));
 }
 

@@ -157,6 +157,7 @@ fn replies() -> Vec<(i32, Response, String)> {
         MultiResult::Data { data: None, stat: stat() },
         MultiResult::Error(-102),
     ];
+
     vec![
         (op::CREATE, R::Path(Some("/a".into())), a.into()),
         (op::SYNC, R::Path(None), "ffffffff".into()),
@@ -240,6 +241,7 @@ fn connect_records_come_in_two_lengths() {
         };
         let bytes = encoded(|out| request.encode(out));
         assert_eq!((bytes.len(), ConnectRequest::decode(&bytes)), (request_length, Ok(request)));
+
         let response = ConnectResponse {
             protocol_version: 0,
             timeout_ms: 4000,
@@ -260,10 +262,12 @@ fn headers_and_events() {
         (hex(&bytes), RequestHeader::decode(&mut Reader::new(&bytes))),
         ("fffffffe0000000b".into(), Ok(header))
     );
+
     let header = ReplyHeader { xid: 1, zxid: 2, error: -101 };
     let bytes = encoded(|out| header.encode(out));
     assert_eq!(hex(&bytes), "000000010000000000000002ffffff9b");
     assert_eq!(ReplyHeader::decode(&mut Reader::new(&bytes)), Ok(header));
+
     let event = WatcherEvent {
         kind: codes::event::DELETED,
         state: codes::SYNC_CONNECTED,
@@ -336,6 +340,7 @@ fn hostile_bytes_give_errors_and_nothing_worse() {
         .into_iter()
         .map(|(_, hex)| hex)
         .chain(replies().into_iter().map(|(_, _, hex)| hex));
+
     // A generator of its own, so that a failure repeats: xorshift64 (Marsaglia 2003).
     let mut seed = 0x9e37_79b9_7f4a_7c15_u64;
     let mut random = || {
@@ -344,6 +349,7 @@ fn hostile_bytes_give_errors_and_nothing_worse() {
         seed ^= seed << 17;
         seed
     };
+
     for record in records {
         let good = unhex(&record);
         for cut in 0..good.len() {

@@ -139,6 +139,7 @@ mod tests {
                 Acl { permissions: Permissions(bits), identity: Identity::new("world", "anyone") };
             Write::SetAcl { path: "/a".into(), acl: vec![entry; count], version: -1 }
         };
+
         let multi =
             |count: usize| Write::Multi(vec![Step::CheckAbsent { path: "/a".into() }; count]);
         let txn = |count: usize| Write::Txn {
@@ -146,6 +147,7 @@ mod tests {
             then: vec![Step::Check { path: "x".repeat(limits::PATH_MAX_BYTES), version: 0 }],
             or_else: Vec::new(),
         };
+
         let call =
             |size: usize| Write::Call(Call { args: vec![0; size].into(), ..Call::default() });
         let acks = |count| Write::Acknowledge(Acks { calls: vec![1; count], ..Acks::default() });
@@ -161,6 +163,7 @@ mod tests {
         ] {
             assert_eq!(good.check_limits(), Ok(()));
         }
+
         for (bad, thing) in [
             (set(limits::DATA_MAX_BYTES + 1), "data bytes"),
             (acl(limits::ACL_MAX_ENTRIES + 1, 31), "ACL entries"),

@@ -300,6 +300,7 @@ mod tests {
         let first = resolver.resolve("db1:1").await.expect("answered");
         resolver.names.lock().get_mut("db1:1").expect("known").answered = None;
         assert_eq!(resolver.resolve("db1:1").await.expect("known"), first);
+
         server.answer();
         let new_address = async {
             loop {

@@ -184,6 +184,7 @@ fn stored_acl(requested: &[Acl], identities: &[Identity]) -> Result<Vec<Acl>, Co
             }
             _ => false,
         };
+
         if !is_valid || entry.permissions.0 > 31 {
             return Err(Code::InvalidAcl);
         }
@@ -191,12 +192,14 @@ fn stored_acl(requested: &[Acl], identities: &[Identity]) -> Result<Vec<Acl>, Co
             stored.push(entry.clone());
         }
     }
+
     let mut once: Vec<Acl> = Vec::new();
     stored.into_iter().for_each(|entry| {
         if !once.contains(&entry) {
             once.push(entry)
         }
     });
+
     if once.is_empty() { Err(Code::InvalidAcl) } else { Ok(once) }
 }
 
@@ -253,6 +256,7 @@ impl Model {
             };
             nodes.insert(path.to_owned(), node);
         }
+
         Self {
             nodes,
             clients: BTreeMap::new(),
@@ -357,6 +361,7 @@ impl Model {
         {
             return Err(Code::BadArguments);
         }
+
         if !create.path.contains('/') || create.path.contains('\0') {
             return Err(Code::BadArguments);
         }
@@ -369,6 +374,7 @@ impl Model {
         } else {
             create.path.clone()
         };
+
         if !valid(&path) {
             return Err(Code::BadArguments);
         }
@@ -379,6 +385,7 @@ impl Model {
             return Err(Code::NoChildrenForEphemerals);
         }
         self.quota(&path, 1, create.data.as_ref().map_or(0, |data| data.len() as i64))?;
+
         let zxid = self.zxid;
         let node = Node {
             data: create.data.clone(),
@@ -400,6 +407,7 @@ impl Model {
             },
             touched: self.tick,
         };
+
         self.nodes.insert(path.clone(), node);
         let above = self.nodes.get_mut(&above).unwrap();
         above.cversion = above.cversion.wrapping_add(1);
@@ -457,6 +465,7 @@ impl Model {
         let length = |data: &Option<Bytes>| data.as_ref().map_or(0, |data| data.len() as i64);
         self.quota(path, 0, length(data) - length(&node.data))?;
         expect(version, node.version)?;
+
         let new = Node {
             data: data.clone(),
             version: next_version(node.version),
@@ -465,6 +474,7 @@ impl Model {
             touched: self.tick,
             ..node.clone()
         };
+
         self.nodes.insert(path.into(), new);
         let stat = self.stat(path);
         self.record_change(EventKind::DataChanged, path, stat, &node.acl);
@@ -636,6 +646,7 @@ impl Model {
                 }
             };
         }
+
         Ok(all)
     }
 
@@ -694,6 +705,7 @@ impl Model {
             None if caller.seq != client.last_seq + 1 => return Verdict::Ignored(Code::OutOfOrder),
             None => {}
         }
+
         let result = if *write == Write::CloseSession {
             self.end(id, false, applied);
             self.remove_ephemerals(id);
@@ -702,6 +714,7 @@ impl Model {
             self.write(write, &Who { session: id, identities: &caller.identities })
         };
         let zxid = self.zxid;
+
         if let Some(client) = self.clients.get_mut(&id) {
             client.last_seq = caller.seq;
             client.answers.retain(|seq, _| *seq > caller.acked && seq + 128 > caller.seq);
@@ -714,6 +727,7 @@ impl Model {
             let fits = stored_bytes + size(&result) <= 64 * 1024;
             client.answers.insert(caller.seq, (zxid, fits.then(|| result.clone())));
         }
+
         Verdict::Answered { zxid, result }
     }
 
@@ -737,6 +751,7 @@ impl Model {
             let client = client.as_ref().map_or(String::new(), |client| format!(";{client}"));
             lines.push((id.0, format!("server.{id}={peer}:{port}:{role}{client}\n")));
         }
+
         lines.sort();
         let text: String = lines.into_iter().map(|(_, line)| line).collect();
         let node = self.nodes.get_mut("/zookeeper/config").unwrap();
@@ -747,6 +762,7 @@ impl Model {
         }
         node.data = Some(Bytes::from(format!("{text}version={:x}", self.zxid.0)));
         (node.version, node.mzxid, node.mtime) = (-1, self.zxid, self.wall);
+
         let acl = node.acl.clone();
         let stat = self.stat("/zookeeper/config");
         self.record_change(EventKind::DataChanged, "/zookeeper/config", stat, &acl);
@@ -784,6 +800,7 @@ fn run(seed: u64, entries: usize) {
                 entry.command.as_ref().map(|command| &command.body)
             )
         };
+
         let expected = model.apply(&entry);
         assert_eq!(applied, expected, "state left, model right; {}", place());
         state.invariants().unwrap_or_else(|wrong| panic!("{wrong}; {}", place()));
@@ -795,6 +812,7 @@ fn run(seed: u64, entries: usize) {
             "the history ends with the changes of the entry; {}",
             place()
         );
+
         for _ in 0..3 {
             let (subject, read) = generator.read();
             let theirs = state.view().query(&subject, &read);
@@ -806,6 +824,7 @@ fn run(seed: u64, entries: usize) {
                 place()
             );
         }
+
         generator.learn(&applied);
     }
 }
@@ -831,6 +850,7 @@ fn model_counts_as_the_page_says() {
         sequential: true,
         ..Create::default()
     };
+
     model.create(&Create { sequential: false, ..make("/q") }, &who).unwrap();
     let names: Vec<String> = (0..3).map(|_| model.create(&make("/q/"), &who).unwrap().0).collect();
     assert_eq!(names, ["/q/0000000000", "/q/0000000001", "/q/0000000002"]);

@@ -27,6 +27,7 @@ async fn no_acknowledged_record_is_lost_whoever_is_killed() {
     let mut lines = BufReader::new(program.stdout.take().expect("piped")).lines();
     let mut said = Vec::new();
     let mut killed = false;
+
     while let Some(line) =
         timeout(Duration::from_secs(300), lines.next_line()).await.expect("in time").expect("text")
     {

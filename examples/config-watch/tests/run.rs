@@ -30,12 +30,14 @@ async fn config_watch_follows_over_a_leader_kill() {
     let mut lines = BufReader::new(program.stdout.take().expect("piped")).lines();
     assert_eq!(line(&mut lines).await, "level = info");
     assert_eq!(line(&mut lines).await, "watching /config");
+
     client.set("/config/level", "debug").await.expect("sets");
     assert_eq!(line(&mut lines).await, "level = debug");
     let leader = cluster.leader().await.expect("leads");
     cluster.stop(leader).await;
     client.create("/config/limit", "10").await.expect("creates");
     assert_eq!(line(&mut lines).await, "limit = 10");
+
     client.delete("/config/level").await.expect("deletes");
     assert_eq!(line(&mut lines).await, "level is gone");
     assert!(program.wait().await.expect("ends").success());

@@ -70,6 +70,7 @@ async fn one_of_several_hosts_does_the_work_of_each_run() {
         }
         assert_eq!(did, 1, "{run}");
     }
+
     let tokens: Vec<u64> = fs::read_to_string(&log)
         .expect("written")
         .lines()
@@ -90,12 +91,14 @@ async fn a_paused_host_is_replaced_and_records_nothing() {
     let paused = host(&cluster.target(), "monday", &slow);
     appears(&begun).await;
     send(&paused, Signal::STOP);
+
     let (success, said) = ended(host(&cluster.target(), "monday", "true")).await;
     assert!(success && said.contains("nightly monday done"), "{said}");
     fs::write(&go, "").expect("writable");
     send(&paused, Signal::CONT);
     let (success, said) = ended(paused).await;
     assert!(!success && said.contains("nightly monday"), "{said}");
+
     // There is one record, by the second host.
     let client = Client::connect(&cluster.target()).await.expect("it answers");
     assert_eq!(client.children("/cron/nightly").await.expect("listed"), ["monday"]);

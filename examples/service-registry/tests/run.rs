@@ -52,6 +52,7 @@ async fn a_reader_that_has_seen_enough_ends_it_quietly() {
         .kill_on_drop(true)
         .spawn()
         .expect("runs");
+
     drop(program.stdout.take());
     let ended = timeout(Duration::from_secs(60), program.wait_with_output())
         .await

@@ -26,6 +26,7 @@ fn bindings_are_those_of_the_contract() {
         ..Default::default()
     };
     let mut files = Files::default();
+
     options.build().generate(&mut resolve, world, &mut files).expect("bindings are made");
     let (_, generated) = files.iter().next().expect("one file");
     let head = "//! The contract as Rust functions and types, made by wit-bindgen out of `plugins/wit/recipe.wit`.\n//!\n\
@@ -34,6 +35,7 @@ fn bindings_are_those_of_the_contract() {
     let generated =
         format!("{head}{}", String::from_utf8(generated.to_vec()).expect("source is text"));
     let committed = plugins.join("guest/src/bindings.rs");
+
     if std::env::var_os("QUORATE_BLESS").is_some() {
         fs::write(&committed, &generated).expect("the bindings are written");
     }

@@ -57,6 +57,7 @@ fn lock() {
         config: Bytes::new(),
         new: true,
     });
+
     let ann = bench.open();
     let bob = bench.open();
     let mut call = |session: SessionId, method: &str, round: usize| {
@@ -67,12 +68,14 @@ fn lock() {
         let call = Call { instance: "lock".into(), method: method.into(), args: args.into(), acks };
         timed(|| drop(bench.write(session, Write::Call(call))))
     };
+
     let mut acquire = Vec::new();
     let mut release = Vec::new();
     for round in 0..RUNS / 2 {
         acquire.push(call(ann, "acquire", round));
         release.push(call(ann, "release", round));
     }
+
     print_times("lock: acquire, free", acquire.split_off(WARM));
     print_times("lock: release, nobody waits", release.split_off(WARM));
     let mut acquire = Vec::new();
@@ -83,6 +86,7 @@ fn lock() {
         acquire.push(call(waiter, "acquire", round));
         release.push(call(holder, "release", round - 1));
     }
+
     print_times("lock: acquire, held", acquire.split_off(WARM));
     print_times("lock: release and next grant", release.split_off(WARM));
 }

@@ -123,6 +123,7 @@ mod tests {
             assert_eq!(parse(&again.join(",")).expect("printed"), acl);
         }
         assert_eq!(parse("world:anyone:r,auth::w").expect("two").len(), 2);
+
         let named = parse("x509:CN=app,OU=a:b,O=c:rw,auth::r").expect("two");
         assert_eq!((named.len(), named[0].identity.id.as_str()), (2, "CN=app,OU=a:b,O=c"));
         assert!(parse("world:anyone:r,x").is_err());

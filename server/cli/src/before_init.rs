@@ -274,6 +274,7 @@ mod tests {
         assert_eq!(worst(|host| host.clock_ahead_ms = 1_500), (Verdict::Warning, "clock"));
         assert_eq!(worst(|host| host.reply.cluster = "12".into()), (Verdict::Warning, "host"));
         assert_eq!(worst(|host| host.reply.join.truncate(1)), (Verdict::Critical, "join"));
+
         let findings = examine(&[
             ("a:2".into(), Ok(tested("a:1"))),
             ("b:2".into(), Err("b:2: refused".into())),

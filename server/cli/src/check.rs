@@ -314,22 +314,26 @@ mod tests {
         let mut one_down = status();
         one_down.members[2].reachable = false;
         assert_eq!(worst(one_down.clone()), (Verdict::Warning, "quorum"));
+
         one_down.members[1].reachable = false;
         assert_eq!(worst(one_down), (Verdict::Critical, "quorum"));
         let mut unhealthy = status();
         unhealthy.healthy = false;
         assert_eq!(worst(unhealthy), (Verdict::Critical, "quorum"));
+
         let mut changing = status();
         (changing.joint, changing.fault_margin) = (true, Some(0));
         assert_eq!(worst(changing.clone()), (Verdict::Warning, "membership"));
         changing.fault_margin = Some(-1);
         assert_eq!(worst(changing), (Verdict::Critical, "quorum"));
+
         let mut split = status();
         split.members[1].digest = "e".into();
         assert_eq!(worst(split), (Verdict::Critical, "digest"));
         let mut low = status();
         low.members[1].disk_low = true;
         assert_eq!(worst(low), (Verdict::Warning, "disk"));
+
         let mut mixed = status();
         mixed.members[1].version = "2".into();
         assert_eq!(worst(mixed), (Verdict::Warning, "version"));
@@ -339,6 +343,7 @@ mod tests {
         assert_eq!(warned(RELEASES_DIFFER), (Verdict::Warning, "version"));
         assert_eq!(warned(LOOPBACK_WARNING).0, Verdict::Ok);
         assert_eq!(worst(v1::StatusReply::default()), (Verdict::Critical, "quorum"));
+
         let nobody = examine(&[("h:1".into(), Err("refused".into()))]);
         assert_eq!(nobody.iter().map(|finding| finding.verdict).max(), Some(Verdict::Unknown));
     }

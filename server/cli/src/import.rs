@@ -572,6 +572,7 @@ mod tests {
         fs::write(top.join("bell\u{7}"), b"").expect("a file");
         fs::write(top.join(std::ffi::OsStr::from_bytes(&[0x66, 0xff])), b"").expect("a file");
         std::os::unix::fs::symlink("/etc", top.join("link")).expect("a link");
+
         let found = scan(top, "/docs", false).expect("readable");
         let listed: Vec<(&str, bool)> =
             found.items.iter().map(|item| (item.path.as_str(), item.folder)).collect();
@@ -587,11 +588,13 @@ mod tests {
         );
         assert_eq!((found.links, found.special, found.bad.len()), (1, 0, 3), "{:?}", found.bad);
         assert_eq!(scan(top, "/", false).expect("readable").items[1].path, "/a");
+
         fs::create_dir_all(top.join("recipes/lock")).expect("folders");
         fs::create_dir(top.join("recipes-of-ours")).expect("a folder");
         let found = scan(top, "/quorate", false).expect("readable");
         assert!(found.items.iter().all(|item| !is_recipe_znode(&item.path)), "{:?}", found.items);
         assert!(found.items.iter().any(|item| item.path == "/quorate/recipes-of-ours"));
+
         let messages = found
             .bad
             .iter()
@@ -615,6 +618,7 @@ mod tests {
         link("..", "a/b/up");
         link("../secret", "outside");
         link("nowhere", "broken");
+
         let found = scan(&top, "/t", true).expect("readable");
         let listed: Vec<&str> = found.items.iter().map(|item| item.path.as_str()).collect();
         assert_eq!(

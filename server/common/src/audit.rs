@@ -318,6 +318,7 @@ mod tests {
         ];
         audit.log(entry(&who, "/a"));
         audit.log(entry(&who, "/b"));
+
         let (last, mut live) = audit.follow(1);
         let value: serde_json::Value = serde_json::from_str(&last[0]).expect("JSON");
         assert_eq!(
@@ -329,6 +330,7 @@ mod tests {
             (value["result"].as_str(), value["event"].as_str()),
             (Some("NoAuth"), Some("denied"))
         );
+
         audit.log(entry(&who, "/c"));
         assert!(live.try_recv().expect("follows").contains("/c"));
     }
@@ -343,22 +345,26 @@ mod tests {
         let settings = Settings { sink: Sink::File(path.clone()), writes: true, required: true };
         audit.open(&settings, move |why| drop(failed.send(why))).expect("writable");
         assert!(audit.has_writes());
+
         let has = |path: &PathBuf, text: &str| {
             fs::read_to_string(path).is_ok_and(|found| found.contains(text))
         };
         audit.log(entry(&[], "/first"));
         eventually("the first entry is there", || has(&path, "/first"));
+
         fs::rename(&path, &renamed).expect("renamed");
         audit.log(entry(&[], "/second"));
         eventually("the second entry is in a new file", || {
             has(&path, "/second") && !has(&path, "/first")
         });
+
         fs::remove_file(&path).expect("there");
         fs::create_dir(&path).expect("free");
         audit.log(entry(&[], "/third"));
         let why = failures.recv_timeout(Duration::from_secs(20)).expect("the node hears of it");
         assert!(why.contains("audit.log") && why.contains("audit.required"), "{why}");
         eventually("it is shown", || audit.trouble().is_some());
+
         let nowhere =
             Settings { sink: Sink::File(dir.path().join("no/such/audit.log")), ..settings };
         assert!(Audit::default().open(&nowhere, drop).is_err());

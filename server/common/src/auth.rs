@@ -223,6 +223,7 @@ mod tests {
             (of("sasl", b""), of("x509", b"")),
             (Err(Code::AuthFailed), Err(Code::AuthFailed))
         );
+
         let subject = Certificate { subject: "CN=app".into(), ..Certificate::default() };
         let with_certificate = Caller { certificate: Some(Arc::new(subject)), ..caller.clone() };
         assert_eq!(
@@ -242,6 +243,7 @@ mod tests {
             }
             .identities()
         };
+
         let names = with("CN=app,O=Example")
             .expect("fits")
             .iter()

@@ -447,6 +447,7 @@ mod tests {
             Some(Code::NoLeader),
             Duration::ZERO,
         );
+
         let seen: Vec<_> = meters
             .requests()
             .into_iter()
@@ -460,6 +461,7 @@ mod tests {
                 ("zookeeper", "sync", "NoLeader", 1)
             ]
         );
+
         let times: Vec<_> = meters
             .request_times()
             .into_iter()

@@ -308,6 +308,7 @@ mod tests {
             traces.remember(&contexts, 7, &context);
             traces.record(&contexts, request(Op::Get));
         }
+
         let span = exporter.spans.try_recv().expect("the sampled read");
         assert_eq!((span.trace_id, span.parent_span_id), (vec![5; TRACE_ID], vec![5; SPAN_ID]));
         assert!(exporter.spans.try_recv().is_err(), "the other read isn't sampled");
@@ -315,12 +316,14 @@ mod tests {
             traces.record(&contexts, request(Op::Set));
             traces.record(&contexts, request(Op::Get));
         }
+
         let mut spans = Vec::new();
         while let Ok(span) = exporter.spans.try_recv() {
             spans.push(span);
         }
         assert_eq!(spans.len(), 25);
         assert!(spans.iter().all(|span| span.name == "set" && span.parent_span_id.is_empty()));
+
         spans.sort_by(|one, other| one.trace_id.cmp(&other.trace_id));
         spans.dedup_by(|one, other| one.trace_id == other.trace_id);
         assert_eq!(spans.len(), 25, "each has its own trace");

@@ -73,6 +73,7 @@ fn unknown_keys_name_their_place_and_the_nearest_key() {
         error(&file("\nzzz = 1\n")),
         "q.toml:2: unknown key zzz; see `quorate options` for all keys"
     );
+
     let layers = Layers {
         environment: vec![("QUORATE_RAFT__HEARTBEAT".into(), "1".into())],
         ..Layers::default()
@@ -96,6 +97,7 @@ fn variables_with_too_few_underscores_are_refused() {
         error(&with("QUORATE_RAFT_HEARTBEAT_MS")),
         "unknown key QUORATE_RAFT_HEARTBEAT_MS; did you mean QUORATE_RAFT__HEARTBEAT_MS?"
     );
+
     for key in KEYS {
         let slip = format!("QUORATE_{}", key.name.replace('.', "_").to_uppercase());
         assert!(
@@ -103,6 +105,7 @@ fn variables_with_too_few_underscores_are_refused() {
             "{slip}"
         );
     }
+
     // Variables of the command line, of `dev`, and of commands that run under a lock.
     for other in [
         "QUORATE_ENDPOINTS",
@@ -133,6 +136,7 @@ fn wrong_values_say_what_was_expected() {
     assert!(error(&file("[cluster]\njoin = [1]\n")).ends_with("expected a list of host:port"));
     assert!(error(&file("[log]\nformat = \"xml\"\n")).ends_with("expected pretty or json"));
     assert!(error(&file("[listen]\ninsecure = 3\n")).ends_with("expected true or false"));
+
     for wrong in ["app.example", "https://app.example/", "https://App.example", "https://"] {
         let text = error(&file(&format!("[flags]\norigins = [\"{wrong}\"]\n")));
         assert!(
@@ -186,6 +190,7 @@ fn sections_may_lie_in_others() {
         error(&file("[tls.other]\nzzz = \"c\"\n"))
             .starts_with("q.toml:2: unknown key tls.other.zzz")
     );
+
     layers.environment = vec![("QUORATE_TLS__CLIENT__CRT".into(), "ca".into())];
     assert_eq!(
         error(&layers),
@@ -279,6 +284,7 @@ fn contradictions_are_refused() {
     assert!(error(&flags(&[("access.admins", "digest:ann:secret")])).contains("digest:USER:HASH"));
     assert!(error(&flags(&[("auth.super_digest", "super:secret")])).contains("whoami"));
     assert!(error(&flags(&[("recipes.trusted_keys", "abc")])).contains("\"abc\" is no public key"));
+
     let digest = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
     let superuser =
         NodeOptions::from(&flags(&[("auth.super_digest", digest)]).load().expect("a hash"))

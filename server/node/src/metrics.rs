@@ -642,6 +642,7 @@ mod tests {
         meters.refuse_connection(Code::AuthFailed);
         meters.refuse_connection(Code::NoLeader);
         meters.apply.time(Duration::from_micros(3));
+
         let certificates = vec![("peer", 1_800_000_000)];
         let peers = vec![(2, 0.25)];
         let numbers = Numbers {
@@ -697,6 +698,7 @@ mod tests {
             text.lines().all(|line| line.starts_with('#') || line.starts_with("quorate_")),
             "{text}"
         );
+
         let dormant = encode(None, Arc::default());
         assert!(dormant.contains("quorate_up 1") && !dormant.contains("raft"), "{dormant}");
     }

@@ -88,6 +88,7 @@ mod tests {
             "alone it is its own quorum"
         );
         assert_eq!(acknowledgements.since(7, std::slice::from_ref(&three)), None);
+
         acknowledgements.note(NodeId(2), 7, at(20));
         acknowledgements.note(NodeId(2), 7, at(10));
         assert_eq!(
@@ -97,6 +98,7 @@ mod tests {
         );
         assert_eq!(acknowledgements.since(8, std::slice::from_ref(&three)), None);
         assert_eq!(acknowledgements.since(7, &[three.clone(), five.clone()]), None);
+
         acknowledgements.note(NodeId(4), 7, at(5));
         assert_eq!(acknowledgements.since(7, &[three.clone(), five]), Some(at(5)));
         acknowledgements.note(NodeId(2), 6, at(90));

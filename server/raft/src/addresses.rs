@@ -158,12 +158,14 @@ mod tests {
         let peer = || addresses.peer(node);
         addresses.report(node, at("x:1"));
         assert_eq!(peer(), None, "it is no member");
+
         addresses.record_all([(node, at("a:1"))].into());
         addresses.report(node, at("b:1"));
         assert_eq!(peer().as_deref(), Some("b:1"));
         addresses.record(node, &at("a:1"));
         addresses.record(NodeId(3), &at("c:1"));
         assert_eq!(peer().as_deref(), Some("b:1"), "the membership says nothing new of it");
+
         addresses.record_all([(node, at("b:1"))].into());
         addresses.record_all([(node, at("a:1"))].into());
         assert_eq!(
@@ -171,12 +173,14 @@ mod tests {
             Some("a:1"),
             "it went back, and an old report does not come back to life"
         );
+
         addresses.report(node, at("b:1"));
         addresses.report(node, at("a:1"));
         assert_eq!(peer().as_deref(), Some("a:1"), "it took its report back");
         addresses.report(node, at("b:1"));
         addresses.record_all([(node, at("d:1"))].into());
         assert_eq!(peer().as_deref(), Some("d:1"));
+
         addresses.record_all(BTreeMap::new());
         assert_eq!(peer(), None);
     }

@@ -538,10 +538,12 @@ mod tests {
             hex(&encode_append_reply(&Err(AppendError::Conflict(log_id(1, 2))))),
             "01010102"
         );
+
         let vote = VoteRequest::new(Vote::new(3, NodeId(1)), Some(log_id(2, 9)));
         assert_eq!(hex(&encode_vote(&vote)), "0103010001020900");
         let reply = VoteResponse::new(Vote::new(3, NodeId(1)), None, true);
         assert_eq!(hex(&encode_vote_reply(&reply)), "010301000100");
+
         let transfer = TransferRequest::new(Vote::new_committed(3, NodeId(1)), NodeId(2), None);
         assert_eq!(hex(&encode_transfer(&transfer)), "010301010200");
         assert_eq!(hex(&encode_transfer_reply(&Ok(()))), "0100");
@@ -560,11 +562,13 @@ mod tests {
         ] {
             assert_eq!(decode_append_reply(&encode_append_reply(&result)).unwrap(), result);
         }
+
         let mut vote = VoteRequest::new(Vote::new(3, NodeId(1)), None);
         vote.leadership_transfer = true;
         assert_eq!(decode_vote(&encode_vote(&vote)).unwrap(), vote);
         let reply = VoteResponse::new(Vote::new_committed(3, NodeId(1)), Some(log_id(1, 1)), false);
         assert_eq!(decode_vote_reply(&encode_vote_reply(&reply)).unwrap(), reply);
+
         let transfer =
             TransferRequest::new(Vote::new_committed(3, NodeId(1)), NodeId(2), Some(log_id(3, 4)));
         assert_eq!(decode_transfer(&encode_transfer(&transfer)).unwrap(), transfer);
@@ -573,6 +577,7 @@ mod tests {
             actual: None,
         });
         assert_eq!(decode_transfer_reply(&encode_transfer_reply(&refused)).unwrap(), refused);
+
         let last_membership = StoredMembership::new(Some(log_id(1, 2)), membership());
         let meta = SnapshotMeta { last_log_id: Some(log_id(4, 5)), last_membership };
         assert_eq!(decode_meta(&encode_meta(1 << 99, &meta)).unwrap(), (1 << 99, meta));
@@ -584,12 +589,14 @@ mod tests {
         for cut in 0..good.len() {
             assert!(decode_append(&good[..cut]).is_err(), "{cut} bytes of {} decoded", good.len());
         }
+
         let mut longer = good.to_vec();
         longer.push(0);
         assert_eq!(decode_append(&longer).err(), Some(DecodeError::Trailing("append request", 1)));
         let mut unknown = good.to_vec();
         unknown[0] = 2;
         assert_eq!(decode_append(&unknown).err(), Some(DecodeError::Version("append request", 2)));
+
         let at = Position { term: 1, index: 1 };
         assert_eq!(entry(at, Bytes::from_static(b"\x80")).err(), Some(DecodeError::Body("entry")));
         assert_eq!(
@@ -601,6 +608,7 @@ mod tests {
             Some(DecodeError::Body("append reply"))
         );
         assert_eq!(decode::<Hello>("hello", &[]).err(), Some(DecodeError::Empty("hello")));
+
         // A huge claimed count must not allocate.
         let head = AppendHead {
             vote: Ballot { term: 1, node: 1, committed: true },
@@ -636,6 +644,7 @@ mod tests {
             encode(&Hello { cluster: 9, from: 1, to: 2 }),
         ];
         let mut decoded = 0;
+
         for good in corpus.iter().cycle().take(8 * 3_000) {
             let bytes = quorate_seam::sim::mutated(good, &random);
             // Every decoder gets every frame, because a peer may send another kind than the one
@@ -662,6 +671,7 @@ mod tests {
             if let Ok(read) = decode_meta(&bytes) {
                 assert_eq!(decode_meta(&encode_meta(read.0, &read.1)).unwrap(), read);
             }
+
             let _ = decode::<Hello>("hello", &bytes);
         }
         assert!(

@@ -49,6 +49,7 @@ async fn a_failed_peer_is_tried_a_few_times_a_second() {
             Node::start(&world, id, at, Arc::new(SystemDisk), net.clone(), "127.0.0.1:0").await,
         );
     }
+
     crate::tests::begin(&nodes).await;
     let first = leader(&nodes).await.id;
     let stopped = nodes.iter().position(|node| node.id != first).unwrap();
@@ -57,11 +58,13 @@ async fn a_failed_peer_is_tried_a_few_times_a_second() {
     let begun = Instant::now();
     let before = net.refused.load(Ordering::Relaxed);
     let mut nonce = 0;
+
     while begun.elapsed() < Duration::from_secs(2) {
         write(first, nonce..nonce + 1).await;
         nonce += 1;
     }
     let tried = net.refused.load(Ordering::Relaxed) - before;
+
     // Two nodes with two connections each, at most one attempt of each per heartbeat (50 ms) or
     // pause (20 to 200 ms).
     assert!(tried < 200, "{tried} attempts in 2 s");
@@ -133,15 +136,18 @@ async fn a_transfer_that_fails_leaves_a_cluster_that_elects_again() {
     let world = World::real();
     let first = Node::real(&world, 1, dir.path()).await;
     let second = Node::real(&world, 2, dir.path()).await;
+
     // The second node can be reached, but can't reach the first one, so it cannot win.
     let unknown = Member { peer: "127.0.0.1:1".into(), ..first.member() };
     let members = BTreeMap::from([(first.id, unknown), (second.id, second.member())]);
     first.handle().initialize(members).await.unwrap();
     assert_eq!(leader([&first, &second]).await.id, first.id);
+
     write(&first, 0..10).await;
     let term = first.handle().leadership().borrow().term;
     let failed = first.handle().transfer_leader(second.id).await;
     assert!(matches!(failed, Err(Error::Timeout(_))), "{failed:?}");
+
     let mut leadership = first.handle().leadership();
     let again =
         timeout(PATIENCE, leadership.wait_for(|now| now.is_leader && now.term > term)).await;

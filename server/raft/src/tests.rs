@@ -128,6 +128,7 @@ impl Node {
             running: None,
             recorder: Recorder::default(),
         };
+
         node.restart().await;
         node
     }
@@ -293,6 +294,7 @@ async fn three_nodes_elect_replicate_and_apply() {
         assert_eq!(applied.len(), 501, "init and 500 opens");
         assert!(applied.is_sorted());
         assert_eq!(node.handle().zxid(), Zxid(last));
+
         let published = async {
             let mut viewed = node.handle().viewed();
             loop {
@@ -304,6 +306,7 @@ async fn three_nodes_elect_replicate_and_apply() {
         };
         assert_eq!(timeout(PATIENCE, published).await.expect("a view is made"), Zxid(last));
         assert_eq!(node.handle().client_addresses(), ["client-1", "client-2", "client-3"]);
+
         let read = node.handle().read_index().await;
         if node.id == first.id {
             assert!(read.unwrap() >= last);
@@ -312,6 +315,7 @@ async fn three_nodes_elect_replicate_and_apply() {
             assert_eq!(read, Err(Error::NotLeader(Some(first.id))));
         }
     }
+
     // A proposal for another term is refused, and `lost` reports that.
     let mut lost = first.handle().lost();
     lost.borrow_and_update();
@@ -332,6 +336,7 @@ async fn calls_and_forwards_reach_the_handler_and_strangers_are_refused() {
         peers.call(NodeId(2), 100, Bytes::from_static(b"abc"), limit).await.unwrap(),
         "1 100 3"
     );
+
     let messages = futures::stream::iter([Bytes::from_static(b"x"), Bytes::from_static(b"y")]);
     let answers: Vec<Bytes> = peers.forward(NodeId(2), messages).await.unwrap().collect().await;
     assert_eq!(answers, ["x", "y"]);
@@ -339,12 +344,14 @@ async fn calls_and_forwards_reach_the_handler_and_strangers_are_refused() {
         peers.call(NodeId(9), 100, Bytes::new(), limit).await,
         Err(PeerError::Unknown(NodeId(9)))
     );
+
     // A node without a cluster may only use free kinds.
     let nobody = Peers::new(Identity { cluster: 0, id: NodeId(0) }, Arc::new(SystemNet), None);
     assert_eq!(
         nobody.call_address(&nodes[1].address, 101, Bytes::new(), limit).await.unwrap(),
         "0 101 0"
     );
+
     // A node of another cluster is refused with both ids, for consensus and for free kinds.
     let stranger =
         Peers::new(Identity { cluster: 0xbad, id: NodeId(1) }, Arc::new(SystemNet), None);
@@ -354,9 +361,11 @@ async fn calls_and_forwards_reach_the_handler_and_strangers_are_refused() {
             stranger.call(NodeId(2), kind, Bytes::new(), limit).await.unwrap_err().to_string();
         assert!(refused.contains("00000bad") && refused.contains("000000c1"), "{refused}");
     }
+
     let refused =
         stranger.forward(NodeId(2), futures::stream::empty()).await.err().unwrap().to_string();
     assert!(refused.contains("00000bad") && refused.contains("000000c1"), "{refused}");
+
     // A wrong address in the membership is noticed.
     let lost = Peers::new(Identity { cluster: CLUSTER, id: NodeId(1) }, Arc::new(SystemNet), None);
     lost.set_members(BTreeMap::from([(NodeId(3), nodes[1].member())]));
@@ -378,6 +387,7 @@ async fn a_line_that_begins_with_nonsense_is_closed_and_others_go_on() {
         quorate_proto::frame::put(&frame, &mut bytes);
         bytes.to_vec()
     };
+
     let too_large = vec![0, 0xff, 0xff, 0xff, 0xff];
     let no_hello = frames(network::frame(network::kind::APPEND, Bytes::from_static(b"?")));
     let unknown = frames(network::frame(77, Bytes::new()));
@@ -396,6 +406,7 @@ async fn a_line_that_begins_with_nonsense_is_closed_and_others_go_on() {
             "{received}"
         );
     }
+
     let peers = nodes[0].handle().peers();
     let answers =
         peers.forward(NodeId(2), futures::stream::iter([Bytes::from_static(b"x")])).await.unwrap();
@@ -406,6 +417,7 @@ async fn a_line_that_begins_with_nonsense_is_closed_and_others_go_on() {
 async fn a_commit_alone_is_not_answered_unless_it_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::real(&World::real(), 2, dir.path()).await;
+
     // The test acts as the leader, node 1.
     let peers = Peers::new(Identity { cluster: CLUSTER, id: NodeId(1) }, Arc::new(SystemNet), None);
     let mut connection = network::Factory { peers }.new_client(NodeId(2), &node.member()).await;
@@ -422,21 +434,25 @@ async fn a_commit_alone_is_not_answered_unless_it_is_refused() {
         };
         requests.unbounded_send(request).unwrap();
     };
+
     let matched = |index: u64| Some(Ok(Ok(Some(types::log_id(5, index)))));
     append(5, 0..2, None);
     let mut replies = connection.stream_append(input, RPCOption::new(PATIENCE)).await.unwrap();
     assert_eq!(timeout(PATIENCE, replies.next()).await.unwrap(), matched(1));
+
     append(5, 2..2, Some(1));
     tokio::select! { biased;
         reply = replies.next() => panic!("{reply:?}"),
         () = node.wait_applied(1) => {}
     }
+
     append(5, 2..3, Some(1));
     assert_eq!(
         timeout(PATIENCE, replies.next()).await.unwrap(),
         matched(2),
         "and nothing before it"
     );
+
     append(4, 3..3, Some(1));
     let refused = timeout(PATIENCE, replies.next()).await.unwrap();
     assert!(matches!(refused, Some(Ok(Err(types::AppendError::HigherVote(_))))), "{refused:?}");
@@ -474,6 +490,7 @@ async fn a_restarted_node_has_exactly_what_was_acknowledged() {
     for node in &mut nodes {
         node.restart().await;
     }
+
     let now = leader(&nodes).await;
     now.wait_applied(last).await;
     assert_eq!(now.facts().await.2, facts.2);
@@ -483,6 +500,7 @@ async fn a_restarted_node_has_exactly_what_was_acknowledged() {
         let applied: BTreeSet<Zxid> = node.recorder.0.lock().0.iter().copied().collect();
         assert_eq!(applied.len(), 101, "each command was applied once again");
     }
+
     let last = write(now, 100..101).await;
     same_facts(&nodes.iter().collect::<Vec<_>>(), last).await;
 }
@@ -592,6 +610,7 @@ async fn a_successor_with_a_shorter_log_is_replaced_at_once() {
                 .await,
             );
         }
+
         begin(&nodes).await;
         let last = write(&nodes[0], 0..5).await;
         same_facts(&nodes.iter().collect::<Vec<_>>(), last).await;
@@ -602,6 +621,7 @@ async fn a_successor_with_a_shorter_log_is_replaced_at_once() {
         net.kill_host("n1");
         net.heal_all();
         nodes[0].stop().await;
+
         let second = leader(&nodes).await;
         assert!(complete.contains(&second.id.0), "node {} leads", second.id);
         write(second, 10..20).await;
@@ -622,6 +642,7 @@ async fn leadership_is_handed_over_and_members_change() {
         first.handle().transfer_leader(first.id).await,
         Err(Error::NotLeader(Some(other.id)))
     );
+
     let fourth = Node::real(&world, 4, dir.path()).await;
     now.handle().add_learner(NodeId(4), fourth.member()).await.unwrap();
     let last = write(now, 0..10).await;
@@ -631,6 +652,7 @@ async fn leadership_is_handed_over_and_members_change() {
         before.members.iter().any(|m| m.id == NodeId(4) && !m.voter && m.matched.is_some()),
         "{before:?}"
     );
+
     let leaving = nodes.iter().find(|n| n.id != now.id).unwrap().id;
     let stale = now.handle().replace(leaving, NodeId(4), Some(0)).await;
     assert!(matches!(stale, Err(Error::Refused(_))), "{stale:?}");
@@ -640,10 +662,12 @@ async fn leadership_is_handed_over_and_members_change() {
     assert!(!after.joint);
     assert!(after.members.iter().all(|m| m.id != leaving), "{after:?}");
     assert!(after.members.iter().any(|m| m.id == NodeId(4) && m.voter), "{after:?}");
+
     let refused = now.handle().promote(BTreeSet::from([NodeId(77)])).await;
     assert!(matches!(refused, Err(Error::Refused(_))), "{refused:?}");
     now.handle().remove(NodeId(4)).await.unwrap();
     assert_eq!(now.handle().membership().members.len(), 2);
+
     // A peer with a new address is reached there.
     let mut moved = Node::real(&world, 5, dir.path()).await;
     now.handle().add_learner(NodeId(5), moved.member()).await.unwrap();
@@ -652,6 +676,7 @@ async fn leadership_is_handed_over_and_members_change() {
     moved.restart().await;
     now.handle().add_learner(NodeId(5), moved.member()).await.unwrap();
     let last = write(now, 10..20).await;
+
     moved.wait_applied(last).await;
 }
 
@@ -777,6 +802,7 @@ async fn rule_25_an_engine_epoch_that_this_build_cannot_run_stops_the_node() {
         let body = Body::Recipe { order, origin: Origin::default() };
         Command { stamp: Stamp::default(), body }.encode()
     };
+
     nodes[0].handle().propose_wait(order(1)).await.unwrap();
     let mut fatal = nodes[0].handle().fatal();
     let _ = nodes[0].handle().propose_wait(order(2)).await;
@@ -786,6 +812,7 @@ async fn rule_25_an_engine_epoch_that_this_build_cannot_run_stops_the_node() {
         sentence.contains("engine epoch 2, this build runs 1 to 1; start this node with a version"),
         "{sentence}"
     );
+
     // The command is in the log, so the next start stops as well.
     nodes[0].stop().await;
     let again = match open(nodes[0].options(PeerService::new(Arc::new(Echo), None))).await {
@@ -827,6 +854,7 @@ fn simulated(seed: u64) {
                     .await,
             );
         }
+
         begin(&nodes).await;
         for round in 0..3u128 {
             let now = leader(&nodes).await;
@@ -844,6 +872,7 @@ fn simulated(seed: u64) {
             disks[at].restart();
             nodes[at].restart().await;
         }
+
         let last = write(leader(&nodes).await, 1000..1001).await;
         same_facts(&nodes.iter().collect::<Vec<_>>(), last).await;
         assert_eq!(nodes[0].facts().await.2, 61);
@@ -884,6 +913,7 @@ impl StoreBuilder<Types, LogStore, StateMachine, ()> for Stores {
             ..Default::default()
         };
         let (wal, _) = Wal::open(disk, "/data/log".as_ref(), options).unwrap();
+
         Ok((
             (),
             LogStore::new(

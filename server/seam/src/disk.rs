@@ -192,6 +192,7 @@ mod tests {
         let dir = temp.path().join("a/b");
         disk.create_dir_all(&dir).unwrap();
         assert_eq!(fs::metadata(&dir).unwrap().permissions().mode() & 0o777, 0o700);
+
         let old = dir.join("1");
         let new = dir.join("2");
         assert_eq!(disk.open(&old, Open::ReadWrite).unwrap_err().kind(), io::ErrorKind::NotFound);
@@ -201,16 +202,19 @@ mod tests {
             io::ErrorKind::AlreadyExists
         );
         assert!(f.is_empty().unwrap());
+
         f.write_all_at(b"hello", 3).unwrap();
         f.sync_data().unwrap();
         disk.rename(&old, &new).unwrap();
         disk.sync_dir(&dir).unwrap();
         assert_eq!(disk.list(&dir).unwrap(), std::slice::from_ref(&new));
         assert!(disk.exists(&new).unwrap() && !disk.exists(&old).unwrap());
+
         let mut buf = [1; 8];
         disk.open(&new, Open::Read).unwrap().read_exact_at(&mut buf, 0).unwrap();
         assert_eq!(&buf, b"\0\0\0hello");
         assert_eq!(f.read_exact_at(&mut buf, 1).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+
         f.set_len(4).unwrap();
         assert_eq!(disk.open(&new, Open::CreateOrOpen).unwrap().len().unwrap(), 4);
         assert!(disk.free_bytes(&dir).unwrap() > 0);

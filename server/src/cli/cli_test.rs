@@ -70,6 +70,7 @@ fn every_verb_is_there_and_helps_with_an_example() {
     ] {
         assert!(names.contains(&expected), "{expected} is missing");
     }
+
     let mut leaves: Vec<clap::Command> = command.get_subcommands().cloned().collect();
     while let Some(mut leaf) = leaves.pop() {
         if leaf.has_subcommands() {

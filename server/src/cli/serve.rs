@@ -400,6 +400,7 @@ mod tests {
             (PathBuf::from("from-flag"), "n")
         );
         assert_eq!(config.raft.heartbeat_ms, 99);
+
         let bad = Args { set: vec!["raft".into()], ..Args::default() };
         assert!(bad.layers([]).expect_err("no pair").text.contains("KEY=VALUE"));
         let missing = Args { config: Some(dir.path().join("gone")), ..Args::default() };

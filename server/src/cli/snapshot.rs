@@ -307,6 +307,7 @@ mod tests {
             "Start it: quorate serve --data 'my data' --listen 127.0.0.2:1 --peer-listen 127.0.0.2:2"
         );
         assert_eq!(shell_quoted("it's"), r"'it'\''s'");
+
         let open = start_line(Path::new("q"), &at("db1:2281", "db1:2381"));
         assert!(
             open.contains("--listen db1:2281 --peer-listen db1:2381 --config FILE\n"),

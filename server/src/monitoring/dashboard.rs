@@ -180,6 +180,7 @@ mod tests {
         ids.sort_unstable();
         ids.dedup();
         assert_eq!(ids.len(), all.len());
+
         let rows: Vec<&str> = panels
             .iter()
             .filter(|panel| panel["type"] == "row")

@@ -38,6 +38,7 @@ impl Stage {
                 .expect("it runs");
             assert!(output.status.success(), "{line}: {output:?}");
         }
+
         let file = |name: &str| dir.path().join("c").join(name).display().to_string();
         let set = [
             format!("tls.client.cert={}", file("node-1-client.crt")),

@@ -57,6 +57,7 @@ fn files(dir: &Path, folders: usize, each: usize) {
             .expect("a file");
         }
     }
+
     // A file that begins like a manifest must still be treated as data.
     fs::write(dir.join("fake"), b"quorate-parts 1\n{}").expect("a file");
     std::os::unix::fs::symlink("/etc/passwd", dir.join("link")).expect("a link");
@@ -80,6 +81,7 @@ fn tree(dir: &Path) -> Vec<(String, Option<Vec<u8>>)> {
             }
         }
     }
+
     found.sort();
     found
 }
@@ -276,12 +278,14 @@ fn the_state_of_recipes_is_in_a_backup_and_in_no_folder() {
     let add = ["call", "counter", "add", r#"{"key":"visits","delta":7}"#];
     assert!(cluster.run(&add).status.success());
     assert!(cluster.run(&["create", "/ours", "x"]).status.success());
+
     let refused = |arguments: &[&str]| {
         let output = cluster.run(arguments);
         let message = String::from_utf8(output.stderr).expect("text");
         assert_eq!(output.status.code(), Some(5), "{arguments:?}: {message}");
         assert!(message.contains("belongs to the recipes"), "{arguments:?}: {message}");
     };
+
     // An export from a higher path leaves the recipes out and says so. Everything else is exported.
     let done = cluster.json(&["export", "dir", "/", &file("all")]);
     assert_eq!(
@@ -291,14 +295,17 @@ fn the_state_of_recipes_is_in_a_backup_and_in_no_folder() {
     );
     assert_eq!(std::fs::read(dir.path().join("all/ours")).expect("exported"), b"x");
     assert!(!dir.path().join("all/quorate/recipes").exists());
+
     std::fs::create_dir_all(dir.path().join("more/recipes/counter")).expect("folders");
     for path in ["/quorate/recipes", "/quorate/recipes/counter"] {
         refused(&["export", "dir", path, &file("some")]);
         refused(&["import", "dir", &file("more"), "--at", path]);
         refused(&["set", path, "x"]);
     }
+
     refused(&["create", "/quorate/recipes/counter/mine", "x"]);
     refused(&["rm", "--recursive", "/quorate/recipes/lock"]);
+
     // Files that would be stored there are named in the error, and the command fails.
     let output = cluster.run(&["import", "dir", &file("more"), "--at", "/quorate"]);
     let message = String::from_utf8(output.stderr).expect("text");
@@ -307,6 +314,7 @@ fn the_state_of_recipes_is_in_a_backup_and_in_no_folder() {
             && message.contains("/quorate/recipes: what is there belongs to the recipes"),
         "{message}"
     );
+
     // A backup includes the recipes with their components.
     cluster.json(&["snapshot", "save", &file("backup")]);
     drop(cluster);
@@ -325,6 +333,7 @@ fn the_state_of_recipes_is_in_a_backup_and_in_no_folder() {
         &ports[1],
     ];
     assert!(quorate("", &restore).status.success());
+
     let _node = serve(&data, &ports);
     wait("the restored node serves", || {
         let output = quorate(
@@ -349,6 +358,7 @@ fn http_answers(address: &str) {
         (code, text)
     };
     assert_eq!(get("/livez", "localhost").0, 200);
+
     let (code, text) = get("/readyz?verbose", "localhost");
     assert!(code == 200 && text.contains("[+] leader"), "{text}");
     let metrics = get("/metrics", "localhost").1;
@@ -363,17 +373,20 @@ fn http_answers(address: &str) {
             "{line} is missing in\n{metrics}"
         );
     }
+
     for name in ["wal_fsync", "apply", "raft_quorum_ack", "raft_propose_duration"] {
         let start = format!("quorate_{name}_seconds_count ");
         let count = metrics.lines().find_map(|line| line.strip_prefix(&start)?.parse::<u64>().ok());
         assert!(count.is_some_and(|count| count > 0), "{name}: {count:?} in\n{metrics}");
     }
+
     let (code, text) = get("/v1/znode?path=/new", "localhost");
     assert!(code == 200 && text.contains(r#""data":"y""#), "{text}");
     assert!(get("/v1/children?path=/", "localhost").1.contains(r#""saved""#));
     assert!(get("/v1/status", "localhost").1.contains(r#""leader":1"#));
     assert_eq!(get("/v1/znode?path=/none", "localhost").0, 404);
     assert_eq!(get("/v1/status", "evil.example").0, 421);
+
     // Health checks and Prometheus use the address of the pod, or a name in their network.
     assert_eq!(
         (get("/livez", "10.1.2.3:9181").0, get("/v1/status", "10.1.2.3:9181").0),
@@ -384,6 +397,7 @@ fn http_answers(address: &str) {
         metrics.contains("text/plain; version=0.0.4")
             && metrics.contains("# TYPE quorate_requests_total counter")
     );
+
     let (code, page) = get("/", "localhost");
     assert!(
         code == 200 && page.contains("in service, node 1 leads") && page.contains("/metrics\n"),
@@ -443,6 +457,7 @@ fn a_node_by_itself_creates_its_cluster_and_notifies_systemd() {
         .env("QUORATE_RECIPES__STANDARD", "false")
         .env("NOTIFY_SOCKET", &path)
         .env("WATCHDOG_USEC", "300000");
+
     let mut node = Ends(command.stderr(Stdio::null()).spawn().expect("a node starts"));
     socket.set_read_timeout(Some(PATIENCE)).expect("a time");
     let wait_for = |wanted: &str| {
@@ -455,11 +470,13 @@ fn a_node_by_itself_creates_its_cluster_and_notifies_systemd() {
             }
         }
     };
+
     wait_for("READY=1");
     let endpoint = format!("unix:{}", data.join("admin.sock").display());
     assert!(quorate(&endpoint, &["create", "/a", "b"]).status.success(), "it is ready");
     assert!(!quorate(&endpoint, &["cluster", "init", "--single"]).status.success());
     assert!(quorate(&endpoint, &["cluster", "init", "--single", "--if-new"]).status.success());
+
     wait_for("WATCHDOG=1");
     kill_process(pid(node.0.id().try_into().expect("a pid")), Signal::TERM).expect("it runs");
     wait_for("STOPPING=1");
@@ -476,12 +493,14 @@ fn a_wrong_configuration_is_one_sentence() {
             Command::new(BINARY).arg("serve").args(arguments).output().expect("the binary runs");
         (output.status.code(), String::from_utf8(output.stderr).expect("UTF-8"))
     };
+
     let (code, text) = serve(&["--config", file.to_str().expect("UTF-8")]);
     assert_eq!(code, Some(2));
     assert!(
         text.contains("q.toml:2: unknown key raft.hartbeat_ms; did you mean raft.heartbeat_ms?"),
         "{text}"
     );
+
     let (code, text) = serve(&["--listen", "0.0.0.0:1"]);
     assert!(code == Some(2) && text.contains("--insecure") && text.lines().count() == 1, "{text}");
     let occupied = std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a port");
@@ -497,6 +516,7 @@ fn a_wrong_configuration_is_one_sentence() {
     ]);
     assert!(code == Some(2) && text.contains("is the port taken?"), "{text}");
     assert!(text.contains(&format!("it is taken by process {}", std::process::id())), "{text}");
+
     let checked = Command::new(BINARY)
         .args(["serve", "--check-config", "-o", "json"])
         .output()
@@ -520,6 +540,7 @@ fn a_leader_that_hangs_is_succeeded_and_comes_back_as_a_follower() {
     let (hung_endpoint, others): (Vec<_>, Vec<_>) =
         endpoints.iter().enumerate().partition(|(at, _)| at + 1 == hung);
     let others: Vec<&str> = others.iter().map(|(_, endpoint)| **endpoint).collect();
+
     kill_process(pid(dev.pids[hung - 1]), Signal::STOP).expect("it runs");
     wait("the others go on", || quorate(&others.join(","), &["set", "/a", "new"]).status.success());
     kill_process(pid(dev.pids[hung - 1]), Signal::CONT).expect("it runs");
@@ -528,6 +549,7 @@ fn a_leader_that_hangs_is_succeeded_and_comes_back_as_a_follower() {
         assert_ne!(read.stdout.trim_ascii(), b"old", "a linearizable read of the past");
         read.status.success() && read.stdout.trim_ascii() == b"new"
     });
+
     let status = quorate(hung_endpoint[0].1, &["cluster", "status", "-o", "json"]);
     let status: Value = serde_json::from_slice(&status.stdout).expect("JSON");
     assert_ne!(status["leader"].as_u64(), Some(hung as u64));
@@ -544,6 +566,7 @@ fn logs_tell_sessions_with_their_fields_and_no_secrets() {
     let mut child = Ends(command.spawn().expect("dev starts"));
     let mut line = String::new();
     BufReader::new(child.0.stdout.take().expect("piped")).read_line(&mut line).expect("a line");
+
     let ready: Value = serde_json::from_str(&line).expect("JSON");
     let endpoint = ready["endpoints"][0].as_str().expect("text").to_owned();
     let mut client = Command::new(BINARY);
@@ -557,6 +580,7 @@ fn logs_tell_sessions_with_their_fields_and_no_secrets() {
         "hidden-value",
     ]);
     assert!(client.output().expect("runs").status.success());
+
     // An unknown scheme is refused immediately.
     let mut refused = Command::new(BINARY);
     refused.args([
@@ -570,11 +594,13 @@ fn logs_tell_sessions_with_their_fields_and_no_secrets() {
         "/a",
     ]);
     assert!(!refused.output().expect("runs").status.success());
+
     let log = dir.path().join("node-1.log");
     let events = || -> Vec<Value> {
         let text = fs::read_to_string(&log).expect("a log");
         text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
     };
+
     let find = |message: &str| events().into_iter().find(|event| event["message"] == message);
     wait("the session's end", || find("session closed").is_some());
     let opened = find("session opened").expect("told");
@@ -586,12 +612,15 @@ fn logs_tell_sessions_with_their_fields_and_no_secrets() {
     }
     assert!(opened["peer"].as_str().is_some_and(|peer| peer.starts_with("127.0.0.1:")), "{opened}");
     assert!(number(&closed["zxid"]) > number(&opened["zxid"]));
+
     let leader = find("leader known").expect("told");
     assert!(leader["leader"] == "1" && leader["term"].is_u64(), "{leader}");
+
     // The first event is that of a node without a cluster.
     assert!(
         events().iter().any(|event| event["message"] == "membership" && event["voters"] == "1")
     );
+
     let refused = find("connection refused").expect("told");
     assert!(refused["code"] == "AuthFailed" && refused["level"] == "WARN", "{refused}");
     let text = fs::read_to_string(&log).expect("a log");
@@ -615,6 +644,7 @@ fn a_migration_or_benchmark_that_makes_no_sense_is_told_so() {
         }
         assert!(!text.contains("panicked"), "{arguments:?}: {text}");
     };
+
     let migrate = ["migrate", "zookeeper"];
     refused(&[&migrate[..], &["h:1"]].concat(), 2, &["--plan", "--cutover"]);
     refused(&[&migrate[..], &["h:1", "--plan", "--copy"]].concat(), 2, &["cannot be used with"]);
@@ -638,6 +668,7 @@ fn a_migration_or_benchmark_that_makes_no_sense_is_told_so() {
     for ttl in ["/a", "/a=", "/a=10", "/a=0s", "a=10s"] {
         refused(&[&migrate[..], &["h:1", "--plan", "--ttl", ttl]].concat(), 2, &[]);
     }
+
     // Neither of the two sides can be reached.
     refused(&[&migrate[..], &[&nobody, "--plan"]].concat(), 3, &[&nobody]);
     let bench = ["bench", "get", "--protocol", "zookeeper"];

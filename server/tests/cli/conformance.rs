@@ -54,6 +54,7 @@ impl Cluster {
             .expect("the server starts");
         let mut first = String::new();
         let mut output = BufReader::new(process.stdout.take().expect("piped"));
+
         output.read_line(&mut first).expect("readable");
         let first: Value =
             serde_json::from_str(&first).expect("one line of JSON when the cluster is ready");
@@ -201,6 +202,7 @@ fn run(
             .expect("the cluster runs");
         return Ok(Value::Null);
     }
+
     let name = step.get("client").cloned().unwrap_or_else(|| "a".into());
     if operation == "connect" {
         let options = ConnectOptions {
@@ -215,6 +217,7 @@ fn run(
         put(&objects.clients, &name, client);
         return Ok(json!({ "state": state }));
     }
+
     let client = get(&objects.clients, &name);
     let path = text(&step["path"]);
     let local = step["local"] == true;
@@ -425,10 +428,12 @@ impl Scenario {
             );
             return;
         }
+
         let result = result.unwrap_or_else(|failure| panic!("{}", failure.message));
         if let Some(expected) = step.get("expect") {
             assert!(matches(expected, &result), "expected {expected}, got {result}");
         }
+
         for (name, field) in step["save"].as_object().into_iter().flatten() {
             self.saved
                 .insert(name.clone(), result[field.as_str().expect("a field's name")].clone());
@@ -446,6 +451,7 @@ fn clients_behave_as_the_scenarios_say() {
     files.retain(|file| file.extension().is_some_and(|extension| extension == "json"));
     files.sort();
     assert!(files.len() >= 9, "{files:?}");
+
     let shared = Cluster::start(1);
     for file in files {
         let scenario: Value =

@@ -55,6 +55,7 @@ impl Nodes {
                 .spawn()
                 .expect("it runs")
         };
+
         let running = (0..3).map(serve).collect();
         Self { dir, running, clients, peers }
     }

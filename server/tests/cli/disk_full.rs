@@ -67,6 +67,7 @@ async fn fill(client: &Client, nodes: &mut [Serve]) -> usize {
             );
         }
     }
+
     unreachable!("the deadline ends it")
 }
 
@@ -78,6 +79,7 @@ async fn full_disks_stop_no_node_and_deleting_makes_room() {
         let mount = format!("mount -t tmpfs -o size={MEGABYTES}m none {}", data.display());
         format!("exec {unshare} sh -c '{mount} && exec \"$0\" \"$@\"' \"$0\" \"$@\"")
     };
+
     // The watermark must be high enough for what these clients write until it is noticed, because
     // memory is a fast disk.
     let flags = ["--set", "disk.low_bytes=128MiB", "--set", "disk.reserve_bytes=16MiB"];
@@ -86,6 +88,7 @@ async fn full_disks_stop_no_node_and_deleting_makes_room() {
     let endpoints: Vec<&str> = nodes.iter().map(|node| node.client.as_str()).collect();
     let client =
         Client::connect(&format!("quorate://{}", endpoints.join(","))).await.expect("connects");
+
     for round in 0..2 {
         let written = fill(&client, &mut nodes).await;
         assert!(written > 40, "only {written} megabytes in round {round}");
@@ -94,6 +97,7 @@ async fn full_disks_stop_no_node_and_deleting_makes_room() {
                 timeout(PATIENCE, client.delete(format!("/{number}"))).await.expect("is answered");
             deleted.expect("a delete is accepted on a full disk");
         }
+
         let deadline = Instant::now() + PATIENCE;
         while let Err(error) = client.create("/again", "").await {
             assert!(
@@ -103,6 +107,7 @@ async fn full_disks_stop_no_node_and_deleting_makes_room() {
             );
             sleep(Duration::from_millis(50)).await;
         }
+
         client.delete("/again").await.expect("deletes");
     }
     for node in &mut nodes {

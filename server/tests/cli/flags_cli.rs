@@ -251,12 +251,14 @@ fn documents_are_stored_as_utf_8_up_to_1_mib() {
         stage.run(&format!("quorate flags set {name} {name}.json"));
         assert_eq!(stage.run(&format!("quorate flags get {name}")), plain);
     }
+
     let filled = |bytes: usize| plain.clone() + &" ".repeat(bytes - plain.len());
     stage.write("full.json", filled(1024 * 1024));
     stage.run("quorate flags set app full.json");
     stage.run("quorate flags set app app.json");
     stage.run("quorate flags rollback app 1");
     assert_eq!(stage.run("quorate flags get app").len(), 1024 * 1024);
+
     stage.write("over.json", filled(1024 * 1024 + 1));
     let error = stage.error("quorate flags set app over.json", 2);
     assert!(error.contains("1048577 bytes") && error.contains("at most 1048576"), "{error}");
@@ -268,6 +270,7 @@ fn documents_are_stored_as_utf_8_up_to_1_mib() {
         Some(3),
         "nothing invalid is recorded"
     );
+
     let error = stage.error("quorate flags set .app app.json", 2);
     assert!(error.contains("not beginning with a dot"), "{error}");
 }
@@ -295,6 +298,7 @@ fn of_those_who_publish_at_the_same_time_one_wins_and_the_others_learn_it() {
     let winners: Vec<usize> =
         (0..outputs.len()).filter(|&number| outputs[number].status.success()).collect();
     let [winner] = winners[..] else { panic!("{outputs:?}") };
+
     for output in outputs.iter().filter(|output| !output.status.success()) {
         let text = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(4), "{text}");
@@ -308,6 +312,7 @@ fn of_those_who_publish_at_the_same_time_one_wins_and_the_others_learn_it() {
         }
     }
     assert_eq!(stage.run("quorate flags get app"), document("pro", &names[winner]));
+
     // Without --version, each command either publishes its own version or is refused.
     let published = std::thread::scope(|scope| {
         let publish = |number| {
@@ -325,6 +330,7 @@ fn of_those_who_publish_at_the_same_time_one_wins_and_the_others_learn_it() {
     });
     let log = stage.json("quorate flags log app");
     assert_eq!(log.as_array().map(Vec::len), Some(2 + published));
+
     for version in 1..=2 + published {
         stage.run(&format!("quorate flags get app {version}"));
     }
@@ -374,6 +380,7 @@ fn old_versions_and_their_documents_are_removed() {
         stage.write("next.json", document("pro", &format!("banner {}", number % 4)));
         stage.run("quorate flags set app next.json --keep 3");
     }
+
     let versions: Vec<Value> = stage
         .json("quorate flags log app")
         .as_array()
@@ -389,6 +396,7 @@ fn old_versions_and_their_documents_are_removed() {
             document("pro", &format!("banner {}", (version - 1) % 4))
         );
     }
+
     let error = stage.error("quorate flags rollback app 2", 6);
     assert!(error.contains("there are 4 to 6"), "{error}");
 }
@@ -403,22 +411,26 @@ fn a_document_must_match_the_schema_of_its_set() {
         json!({"properties": {"flags": {"required": ["banner"], "properties": {"banner": banner}}}})
             .to_string()
     };
+
     let error = stage.error("quorate flags schema app", 6);
     assert!(error.contains("quorate flags schema app FILE"), "{error}");
     stage.write("schema.json", schema(5));
     assert_eq!(stage.remarks("quorate flags schema app schema.json"), "");
     assert_eq!(stage.run("quorate flags schema app"), schema(5));
+
     stage.write("long.json", document("pro", "good morning"));
     let error = stage.error("quorate flags set app long.json", 2);
     assert!(
         error.contains("/flags/banner/variants/text") && error.contains("5 characters"),
         "{error}"
     );
+
     stage.run("quorate flags schema app --remove");
     stage.run("quorate flags set app long.json");
     stage.run("quorate flags rollback app 1");
     let remarks = stage.remarks("quorate flags schema app schema.json");
     assert_eq!(remarks, "");
+
     let error = stage.error("quorate flags rollback app 2", 2);
     assert!(error.contains("/flags/banner/variants/text"), "{error}");
     stage.write("far.json", r#"{"$ref": "https://schemas.invalid/flags.json"}"#);

@@ -139,6 +139,7 @@ impl Writer {
             password: Bytes::from_static(&[0; 16]),
             ..Default::default()
         };
+
         writer.send(|out| request.encode(out));
         assert_ne!(ConnectResponse::decode(&writer.receive()).expect("an answer").session, 0);
         let auth = Request::Auth {
@@ -150,6 +151,7 @@ impl Writer {
             RequestHeader { xid: xid::AUTH, op: auth.op() }.encode(out);
             auth.encode(out);
         });
+
         writer.receive();
         writer
     }
@@ -224,6 +226,7 @@ fn seed(source: &mut Writer) {
     let ip = Acl { permissions: Permissions::READ, identity: Identity::new("ip", "10.0.0.0/8") };
     source.create("/app/private", Some(b"p"), &[ann(Permissions::ALL), ip], create::PERSISTENT);
     source.create("/app/private/below", Some(b"q"), &[ann(Permissions::ALL)], create::PERSISTENT);
+
     // Its ACL allows no writes and no children. Only the super user can copy it.
     source.put("/app/sealed", b"");
     source.put("/app/sealed/below", b"s");
@@ -232,6 +235,7 @@ fn seed(source: &mut Writer) {
         acl: vec![ann(Permissions::READ)],
         version: -1,
     });
+
     source.put("/seq", b"");
     for number in 0..5 {
         source.create("/seq/n-", Some(b"s"), &Acl::open(), create::PERSISTENT_SEQUENTIAL);
@@ -239,6 +243,7 @@ fn seed(source: &mut Writer) {
             source.delete(&format!("/seq/n-{number:010}"));
         }
     }
+
     source.create("/seq/gone", Some(b"e"), &Acl::open(), create::EPHEMERAL);
     source.create("/box", Some(b""), &Acl::open(), create::CONTAINER);
     source.put("/box/inside", b"i");
@@ -427,6 +432,7 @@ fn a_source_that_goes_away_ends_the_copy_and_the_same_words_go_on() {
         code == 4 && messages.contains("/mine"),
         "other data are not overwritten: {code} {messages}"
     );
+
     let arguments = ["migrate", "zookeeper", &from, "--copy", "--merge", "--patience", "1s"];
     let mut copying = Copying(
         dev.command(&arguments)
@@ -435,6 +441,7 @@ fn a_source_that_goes_away_ends_the_copy_and_the_same_words_go_on() {
             .spawn()
             .expect("it runs"),
     );
+
     wait("it is copied", || dev.run(&["get", "/a"]).0 == 0);
     drop(source);
     let status = copying.0.wait().expect("ours");

@@ -24,6 +24,7 @@ async fn a_dead_member_is_told_once_in_the_leaders_log() {
         .client_address
         .clone();
     let down = cluster.nodes.iter().position(|node| node.client != leads).expect("two follow");
+
     drop(cluster.nodes.remove(down));
     let target: Vec<&str> = cluster.nodes.iter().map(|node| &*node.client).collect();
     let client =
@@ -32,6 +33,7 @@ async fn a_dead_member_is_told_once_in_the_leaders_log() {
     client.create("/k", "").await.expect("creates");
     leader.wait_for("peer lost");
     let before = leader.log().len();
+
     for _ in 0..WRITES {
         client.set("/k", "v").await.expect("two of three are enough");
     }

@@ -242,6 +242,7 @@ fn whoever_is_killed_others_get_the_partitions_and_no_worker_is_left() {
             .and_then(|line| line.rsplit(' ').next()?.parse().ok())
             .expect("it says its pid")
     };
+
     // `part join` is killed, and so is the cluster's leader: the worker is stopped, too.
     let orphan = worker("w1");
     kill_process(pid(stage.cluster.pids[stage.cluster.leader() - 1]), Signal::KILL)
@@ -249,12 +250,14 @@ fn whoever_is_killed_others_get_the_partitions_and_no_worker_is_left() {
     w1.send(Signal::KILL);
     let after = stage.settled(&["w2"]);
     assert!(!is_running(orphan), "the worker is killed before others get its partitions");
+
     for (before, after) in rows.iter().zip(&after).filter(|(before, _)| before["leader"] == "w1") {
         let epoch = |row: &Value| {
             row["epoch"].as_str().and_then(|epoch| epoch.parse::<u64>().ok()).expect("an epoch")
         };
         assert!(epoch(after) > epoch(before), "a new owner has a new epoch");
     }
+
     // The worker is killed: the member leaves, with the worker's exit code.
     let _w3 = stage.join("w3", &flags, &["./worker.sh"]);
     stage.settled(&["w2", "w3"]);
@@ -278,6 +281,7 @@ fn a_member_that_drains_gives_everything_away_before_its_worker_stops() {
     wait("w2 takes part", || count(&stage.settled(&["w1", "w2"]), "w2") == 5);
     w1.send(Signal::TERM);
     assert_eq!(w1.code(), Some(143));
+
     stage.settled(&["w2"]);
     let orders = stage.text("worker.sh.w1");
     let last = |partition: usize| {
@@ -310,6 +314,7 @@ fn a_program_reads_the_orders_of_a_new_session_and_none_of_the_one_before() {
             "the older session may still work in that epoch"
         );
     }
+
     w1.send(Signal::INT);
     assert_eq!(w1.code(), Some(0));
 }
@@ -325,6 +330,7 @@ fn a_restart_within_the_grace_moves_nothing() {
     let leaders =
         |rows: Vec<Value>| rows.into_iter().map(|row| row["leader"].clone()).collect::<Vec<_>>();
     let before = leaders(stage.settled(&["w1", "w2"]));
+
     w1.send(Signal::TERM);
     assert_eq!(w1.code(), Some(143));
     let _w1 = stage.join("w1", &flags, &["./worker.sh"]);
@@ -370,6 +376,7 @@ fn what_is_refused_names_the_thing_and_the_next_step() {
         let message = stage.refused(code, arguments);
         assert!(message.contains(expected), "{arguments:?}: {message}");
     }
+
     stage.does(&["delete", "shop", "--all"]);
     stage.does(&["delete", "orders"]);
     assert_eq!(stage.part(&["ls"]), json!([]));
@@ -384,6 +391,7 @@ fn scenarios_are_simulated_without_a_cluster() {
             .output()
             .expect("it runs")
     };
+
     let output = run(example);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let rows: Value = serde_json::from_slice(&output.stdout).expect("JSON");
@@ -391,6 +399,7 @@ fn scenarios_are_simulated_without_a_cluster() {
     assert_eq!((seen(1, "event"), seen(1, "moves")), (json!("rolling restart"), json!(0)));
     assert_eq!((seen(3, "event"), seen(3, "unavailable")), (json!("lose zone b"), json!(0)));
     assert!(rows.as_array().is_some_and(|rows| rows.iter().all(|row| row["unassigned"] == 0)));
+
     let dir = tempfile::tempdir().expect("a folder");
     let file = dir.path().join("wrong.toml");
     let wrong = fs::read_to_string(example)

@@ -197,12 +197,14 @@ fn commands_end_before_what_they_hold_is_anothers() {
         );
         format!("{trap}; while :; do sleep 0.05; done")
     };
+
     let run = |key: &str, command: &str| {
         Running::start(
             &stage.cluster,
             &["lock", "run", key, "--ttl", "3s", "--", "sh", "-c", command],
         )
     };
+
     // The lock is broken: the command gets SIGTERM and exits.
     let broken = run("a", &exits_on("broken", "TERM"));
     stage.written("broken.ready");
@@ -217,17 +219,20 @@ fn commands_end_before_what_they_hold_is_anothers() {
     assert!(
         stage.refused(6, &["lock", "break", "a", "--reason", "x"]).contains("nobody holds `a`")
     );
+
     // The command ignores SIGTERM, so it is killed.
     let stubborn = run("a", &exits_on("stubborn", "INT").replace("trap", "trap '' TERM; trap"));
     stage.written("stubborn.ready");
     stage.cluster.json(&["lock", "break", "a", "--reason", "repair"]);
     assert_eq!(stubborn.code(), Some(137));
+
     // `quorate` is interrupted: the command gets the signal, and the lock is free at once.
     let interrupted = run("a", &exits_on("interrupted", "INT"));
     stage.written("interrupted.ready");
     interrupted.send(Signal::INT);
     assert_eq!(interrupted.code(), Some(3));
     assert_eq!(stage.code(&["lock", "run", "a", "--timeout", "30s", "--", "true"]), Some(0));
+
     // `quorate` is interrupted while it waits: it leaves the queue at once.
     let holder = run("a", &stage.command_until_go_file("holder"));
     stage.written("holder");
@@ -235,6 +240,7 @@ fn commands_end_before_what_they_hold_is_anothers() {
     stage.until(&["lock", "show", "a"], "waits", 1);
     waiter.send(Signal::INT);
     assert_eq!(waiter.code(), Some(130));
+
     stage.until(&["lock", "show", "a"], "waits", 0);
     // The connection to the cluster is lost: the command gets SIGTERM and is then killed, although
     // `quorate` can't find out whether the session has expired.
@@ -245,6 +251,7 @@ fn commands_end_before_what_they_hold_is_anothers() {
     wait_for_exit(command);
     kill_process(node, Signal::CONT).expect("it runs");
     assert_eq!(cut.code(), Some(137));
+
     drop(holder);
     // `quorate` is killed: everything that the command has started is killed, too.
     let started = stage.file("started").display().to_string();
@@ -252,6 +259,7 @@ fn commands_end_before_what_they_hold_is_anothers() {
     let started = stage.written("started").parse().expect("a pid");
     killed.send(Signal::KILL);
     wait_for_exit(started);
+
     // Commands that can't be executed.
     assert_eq!(stage.code(&["lock", "run", "c", "--", "/no/such/command"]), Some(127));
     assert_eq!(stage.code(&["lock", "run", "c", "--", "/dev/null"]), Some(126));
@@ -741,6 +749,7 @@ fn bad_input_is_refused_by_name() {
         let message = stage.refused(2, arguments);
         assert!(message.contains(text), "{arguments:?}: {message}");
     };
+
     let long = "k".repeat(201);
     bad(&["lock", "run", "a/b", "--", "true"], "holds '/'");
     bad(&["lock", "run", &long, "--", "true"], "201 bytes, limit 200");
@@ -761,6 +770,7 @@ fn bad_input_is_refused_by_name() {
     bad(&["call", "counter", "add", r#"{"key":"a","more":1}"#], "unknown argument `more`");
     assert!(stage.refused(6, &["call", "nothing", "add"]).contains("no such recipe instance"));
     assert!(stage.refused(6, &["recipe", "describe", "nothing"]).contains("nothing"));
+
     bad(&["recipe", "uninstall", "xyz"], "no hash");
     let not_one = stage.file("not.wasm");
     let write = |bytes: &[u8]| {

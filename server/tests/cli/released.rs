@@ -103,6 +103,7 @@ async fn a_data_directory_opens_with_all_that_it_held() {
     let expected = expected();
     let znodes = expected["znodes"].as_array().expect("a list");
     assert!(znodes.len() > 700);
+
     for was in znodes {
         let path = was["path"].as_str().expect("a path");
         assert_eq!(znode(&client, path).await.as_ref(), Some(was), "{path}");
@@ -122,12 +123,14 @@ async fn a_data_directory_opens_with_all_that_it_held() {
         ("recipes", &["recipe", "list"]),
         ("ephemerals", &["getEphemerals"]),
     ];
+
     for (name, arguments) in commands {
         let output = node.run(&[arguments, &["-o", "json"]].concat());
         let output: Value =
             serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{name}: {output:?}"));
         assert_eq!(output, expected["shown"][name], "{name}");
     }
+
     let limited =
         node.run(&["call", "rate-limiter", "hit", r#"{"key":"a","limit":2,"window-ms":86400000}"#]);
     assert!(String::from_utf8_lossy(&limited.stdout).contains(r#""allowed":false"#), "{limited:?}");
@@ -145,13 +148,16 @@ async fn a_backup_is_restored() {
         .output();
     let restored = restored.expect("the binary runs");
     assert!(restored.status.success(), "{restored:?}");
+
     let _node = Serve::start(&data, "true", &[]);
     let client = operator(&data).await;
+
     // A restore ends all sessions, which deletes their ephemeral znodes.
     let stays = |was: &&Value| {
         let path = was["path"].as_str().expect("a path");
         was["ephemeral_owner"] == "0" && !path.starts_with("/quorate") && path != "/kinds"
     };
+
     for was in expected()["znodes"].as_array().expect("a list").iter().filter(stays) {
         let path = was["path"].as_str().expect("a path");
         assert_eq!(znode(&client, path).await.as_ref(), Some(was), "{path}");

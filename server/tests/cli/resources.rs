@@ -36,6 +36,7 @@ async fn idle_connections_leave_the_log_its_files() {
         quorate_seam::raise_open_files_max() > IDLE as u64 + 200,
         "this test needs more open files: ulimit -n"
     );
+
     let dir = tempfile::tempdir().expect("a directory");
     let mut node = one_node(&dir, "ulimit -n 1024", &[]);
     let client = Client::connect(&format!("quorate://{}", node.client)).await.expect("connects");
@@ -50,12 +51,14 @@ async fn idle_connections_leave_the_log_its_files() {
         let count = if *address == node.client { 70 } else { 3 };
         write(&client, count, 1 << 20).await;
     }
+
     let log = node.log().join("\n");
     assert!(node.is_running() && log.contains("too many open files: a new connection"), "{log}");
     assert!(
         log.contains("limits.connections is 20000, but this process may open only 1024 files"),
         "{log}"
     );
+
     // The idle connections were closed, so other clients can connect.
     let deadline = Instant::now() + PATIENCE;
     while Client::connect(&format!("quorate://{}", node.client)).await.is_err() {
@@ -87,6 +90,7 @@ async fn half_sent_frames_take_little_memory_and_keep_nobody_waiting() {
     let mut node = one_node(&dir, "true", &[]);
     let client = Client::connect(&format!("quorate://{}", node.client)).await.expect("connects");
     client.create("/kept", "").await.expect("creates");
+
     // Fills the log's cache in memory before the measurement.
     write(&client, 30, 1 << 20).await;
     let before = node.resident_bytes();
@@ -95,6 +99,7 @@ async fn half_sent_frames_take_little_memory_and_keep_nobody_waiting() {
     let mut connections = Vec::new();
     let mut most = 0;
     let deadline = Instant::now() + PATIENCE;
+
     // Each frame is either sent except for its last byte, or its connection is closed in favour of
     // others. Some may have to wait until the end.
     while halves.len() > 50 {
@@ -105,6 +110,7 @@ async fn half_sent_frames_take_little_memory_and_keep_nobody_waiting() {
             connections.extend(half.expect("no panic"));
         }
     }
+
     write(&client, 2, 1 << 20).await;
     most = most.max(node.resident_bytes());
     assert!(node.is_running() && !connections.is_empty());

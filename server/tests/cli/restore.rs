@@ -93,6 +93,7 @@ impl Hosts {
             assert!(self.nodes.insert(host.into(), node).is_none(), "a node runs on {host}");
             return String::new();
         }
+
         // Retries for a while, because a person types more slowly than a node starts.
         let deadline = Instant::now() + PATIENCE;
         loop {

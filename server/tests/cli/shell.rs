@@ -93,17 +93,20 @@ fn backups_go_through_pipes() {
         "{}",
         stderr(&backup)
     );
+
     let verified = run_with("", &["snapshot", "verify", "-", "-o", "json"], &backup.stdout);
     let verified: Value = serde_json::from_slice(&verified.stdout).expect("JSON");
     assert_eq!(verified["bytes"], backup.stdout.len(), "{verified}");
     let cut = run_with("", &["snapshot", "verify", "-"], &backup.stdout[..backup.stdout.len() - 1]);
     assert_eq!(cut.status.code(), Some(1), "{}", stderr(&cut));
+
     // A new volume with the initial files of the file system.
     let volume = dir.path().join("volume");
     fs::create_dir_all(volume.join("lost+found")).expect("folders");
     let volume = volume.to_str().expect("UTF-8");
     let restored = run_with("", &["snapshot", "restore", "-", "--data", volume], &backup.stdout);
     assert!(restored.status.success(), "{}", stderr(&restored));
+
     let again = run_with("", &["snapshot", "restore", "-", "--data", volume], &backup.stdout);
     assert_eq!(again.status.code(), Some(2), "{}", stderr(&again));
 }
@@ -197,6 +200,7 @@ fn programs_get_errors_as_json() {
             "{error}"
         );
     };
+
     refused(&["get", "/none"], "NoNode", "/none: no such znode; check the path");
     refused(&["create", "/a/b"], "NoNode", "add --parents");
     refused(&["rm", "/", "--recursive"], "BadArguments", "can't be deleted");

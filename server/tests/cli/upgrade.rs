@@ -90,6 +90,7 @@ async fn upgrade_from(release: &str) -> Result<()> {
             client.create("/ephemeral", "").ephemeral().await?;
             held = Some((client, lock, leader));
         }
+
         let (client, lock, leader) = held.as_ref().expect("set above");
         ensure!(
             !lock.is_lost() && !leader.is_lost(),
@@ -100,8 +101,10 @@ async fn upgrade_from(release: &str) -> Result<()> {
             client.lock("upgrade").holders().await?.len() == 1,
             "{upgraded} nodes upgraded: no holder"
         );
+
         let owner = client.get("/ephemeral").await?.stat.ephemeral_owner;
         ensure!(Some(owner) == client.session_id(), "{upgraded} nodes upgraded: another session");
+
         // A ZooKeeper client connects to the next node with the same session.
         let at = upgraded % 3;
         let (session, password) = zookeeper.take().unwrap_or((0, Bytes::from_static(&[0; 16])));
@@ -116,6 +119,7 @@ async fn upgrade_from(release: &str) -> Result<()> {
                 .ok()
                 .context("cannot create")?;
         }
+
         let found =
             raw.request(Request::Exists { path: "/zookeeper-client".into(), watch: false }).await?;
         ensure!(
@@ -123,6 +127,7 @@ async fn upgrade_from(release: &str) -> Result<()> {
             "{upgraded} nodes upgraded: the ephemeral znode of ZooKeeper's client is gone"
         );
         zookeeper = Some((raw.session, raw.password.clone()));
+
         // Commands of both versions, against every node.
         for node in 0..3 {
             for binary in [&old, &new] {
@@ -134,6 +139,7 @@ async fn upgrade_from(release: &str) -> Result<()> {
                 );
             }
         }
+
         if upgraded == 3 {
             let (client, lock, leader) = held.take().expect("set above");
             let job = client.queue("upgrade").take().await?;
@@ -143,6 +149,7 @@ async fn upgrade_from(release: &str) -> Result<()> {
             leader.release().await?;
             client.close().await;
         }
+
         Ok(())
     })
     .await

@@ -51,6 +51,7 @@ fn verbs_say_what_is_there() {
         ("deleteall /app/a -o json", "{\"deleted\":3}\n"),
         ("ls /app", "d\n"),
     ];
+
     for (line, expected) in table {
         let output = cluster.run(&line.split(' ').collect::<Vec<_>>());
         let output_text = String::from_utf8_lossy(&output.stdout);
@@ -60,6 +61,7 @@ fn verbs_say_what_is_there() {
             "{line}: {output_text}{complaint}"
         );
     }
+
     let quota = cluster.json(&["listquota", "/app"]);
     assert_eq!(
         (&quota["count_limit"], &quota["bytes_hard_limit"]),
@@ -67,12 +69,14 @@ fn verbs_say_what_is_there() {
         "{quota}"
     );
     assert!(cluster.run(&["delquota", "/app"]).status.success());
+
     let missing = cluster.run(&["listquota", "/app"]);
     assert_eq!(missing.status.code(), Some(6), "there is none any more");
     assert!(
         String::from_utf8_lossy(&missing.stderr).contains("/app: it has no quota"),
         "the znode is there"
     );
+
     let before = cluster.json(&["create", "/last", ""])["stat"]["czxid"].clone();
     assert!(number(&cluster.json(&["sync"])["zxid"]) >= number(&before));
     let keys = cluster.json(&["options"]);
@@ -194,6 +198,7 @@ fn every_load_is_measured() {
     let tiny =
         ["--clients", "2", "--count", "20", "--seconds", "1", "--parents", "2", "--dir", scratch];
     let port = ["--protocol", "zookeeper", "--target", &cluster.zookeeper];
+
     // All at the same time, because each spends most of its time measuring the disk.
     std::thread::scope(|scope| {
         for load in
@@ -252,6 +257,7 @@ impl Terminal {
         let mut out = child.stdout.take().expect("piped");
         let output = Arc::new(Mutex::new(String::new()));
         let received = output.clone();
+
         // The thread exits together with the process.
         std::thread::spawn(move || {
             let mut bytes = [0; 4096];
@@ -260,6 +266,7 @@ impl Terminal {
                     &String::from_utf8_lossy(&bytes[..count]);
             }
         });
+
         let terminal = Self { process: Ends(child), output };
         terminal.until(PROMPT);
         terminal

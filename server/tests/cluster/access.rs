@@ -65,6 +65,7 @@ async fn every_call_that_administrates_is_refused_without_a_permission() {
             }
         }
     }
+
     let expected = ["Cluster/Status", "Recipes/List", "Access/WhoAmI", "Access/Test"];
     assert_eq!(open, expected.map(|call| format!("/quorate.v1.{call}")));
     assert!(closed > 15, "{closed} calls are closed");

@@ -70,6 +70,7 @@ fn work(member: Membership, owners: Owners) -> JoinHandle<()> {
                     "two owners of one epoch: {order:?}"
                 );
             }
+
             if member.confirm(&order).await.is_err() {
                 return;
             }
@@ -90,12 +91,14 @@ async fn settled(table: &mut Table, members: usize) -> BTreeMap<String, usize> {
         }
         led
     };
+
     let whole = |state: &TableState| {
         let led = count(state);
         led.len() == members
             && led.values().sum::<usize>()
                 == state.resource("r").expect("there").settings.partitions as usize
     };
+
     if timeout(PATIENCE, table.wait_for(whole)).await.is_err() {
         panic!("it does not settle with {members} members: {:?}", count(&table.now()));
     }
@@ -235,11 +238,13 @@ async fn a_table_that_is_read_again_takes_nothing_back() {
             })
         })
         .collect();
+
     // In each round, all partitions begin a new epoch.
     for round in 0..60 {
         let member = clients[(round + 1) % 2].assignment("g").member("a").takeover();
         members.push(member.join().await.expect("joins"));
     }
+
     let last = members.last().expect("many").guard().token().0;
     let newest = |state: &TableState| epochs(state).into_iter().all(|epoch| epoch >= last);
     timeout(PATIENCE, table.wait_for(newest))

@@ -35,6 +35,7 @@ async fn hello_that_is_wrong_is_refused_by_code() {
         change(&mut hello);
         frame(hello)
     };
+
     let secret = |bytes: &'static [u8]| {
         v1::hello::Kind::Open(v1::OpenSession {
             nonce: Bytes::from_static(&[1; 16]),
@@ -42,6 +43,7 @@ async fn hello_that_is_wrong_is_refused_by_code() {
             timeout_ms: 0,
         })
     };
+
     let nonce = v1::hello::Kind::Open(v1::OpenSession {
         nonce: Bytes::from_static(b"short"),
         secret: Bytes::from_static(&[1; 32]),
@@ -51,6 +53,7 @@ async fn hello_that_is_wrong_is_refused_by_code() {
         session: 99_999,
         secret: Bytes::from_static(&[1; 32]),
     });
+
     for (what, first, code) in [
         ("no hello", v1::ClientFrame::default(), Code::MarshallingError),
         (
@@ -89,6 +92,7 @@ async fn hello_that_is_wrong_is_refused_by_code() {
             );
         }
     }
+
     alive(&cluster).await;
 }
 
@@ -104,6 +108,7 @@ async fn wrong_frames(transport: Transport) {
     let at = address(&cluster);
     let mut raw = Raw::open_by(transport, &at, frame(hello(opening()))).await;
     let welcome = raw.next().await.and_then(|frame| frame.welcome).expect("is welcome");
+
     // A write with a wrong sequence number gets an error and isn't applied. The connection
     // continues.
     let skipping =
@@ -111,6 +116,7 @@ async fn wrong_frames(transport: Transport) {
     raw.frames.send(skipping).await.expect("is sent");
     let reply = raw.next().await.expect("answers").replies.remove(0);
     assert_eq!((reply.xid, Code::from_number(reply.error)), (1, Some(Code::OutOfOrder)));
+
     // A value above the limit doesn't use up its sequence number. So the client has a bug, and the
     // node says so.
     let large = Bytes::from(vec![0; quorate_model::limits::DATA_MAX_BYTES + 1]);
@@ -119,6 +125,7 @@ async fn wrong_frames(transport: Transport) {
         .await
         .expect("is sent");
     assert_eq!(raw.goodbye().await, Code::TooLarge);
+
     for broken in [
         v1::ClientFrame { hello: Some(hello(opening())), ..Default::default() },
         v1::ClientFrame { requests: vec![v1::Request::default()], ..Default::default() },
@@ -136,6 +143,7 @@ async fn wrong_frames(transport: Transport) {
         raw.frames.send(broken).await.expect("is sent");
         assert_eq!(raw.goodbye().await, Code::MarshallingError);
     }
+
     // An attempt with another secret doesn't get the session, and its owner isn't disturbed.
     let thief = v1::hello::Kind::Attach(v1::AttachSession {
         session: welcome.session,
@@ -159,6 +167,7 @@ async fn oversized_frame_is_refused_before_memory_is_spent() {
         raw.frames.send(v1::ClientFrame { requests, ..Default::default() }).await.expect("is sent");
         assert_eq!(raw.goodbye().await, Code::MarshallingError, "{transport:?}");
     }
+
     // An empty request has two bytes, but needs a hundred when it is decoded. So an unknown client
     // can't send many of them.
     let first = v1::ClientFrame {
@@ -230,6 +239,7 @@ async fn limits_connections_refuses_those_beyond_it_and_takes_the_next_when_one_
         assert!(raw.next().await.and_then(|frame| frame.welcome).is_some());
         all.push(raw);
     }
+
     let goodbye = Raw::open(&at, first())
         .await
         .next()
@@ -238,10 +248,12 @@ async fn limits_connections_refuses_those_beyond_it_and_takes_the_next_when_one_
         .expect("is refused");
     assert_eq!(Code::from_number(goodbye.code), Some(Code::Overloaded));
     assert!(goodbye.message.contains("limit 10 (limits.connections)"), "{}", goodbye.message);
+
     let meters = cluster.node(0).expect("runs").context().meters().clone();
     assert!(
         meters.refused_connections().any(|(code, count)| code == Code::Overloaded && count == 1)
     );
+
     drop(all.pop());
     let again = async {
         loop {
@@ -251,6 +263,7 @@ async fn limits_connections_refuses_those_beyond_it_and_takes_the_next_when_one_
             }
         }
     };
+
     timeout(PATIENCE, again).await.expect("there is room again");
 }
 
@@ -261,6 +274,7 @@ async fn limits_outstanding_bytes_refuses_what_does_not_fit_and_loses_nothing_el
     client.create("/a", "").await.expect("creates");
     let mut raw = Raw::open(&address(&cluster), frame(hello(opening()))).await;
     assert!(raw.next().await.and_then(|frame| frame.welcome).is_some());
+
     // While apply is blocked, nothing is answered.
     let active = cluster.node(0).expect("runs").context().active().expect("active");
     let (go_on, resume) = std::sync::mpsc::channel::<()>();
@@ -272,6 +286,7 @@ async fn limits_outstanding_bytes_refuses_what_does_not_fit_and_loses_nothing_el
         let requests = vec![set(seq, seq, large.clone())];
         raw.frames.send(v1::ClientFrame { requests, ..Default::default() }).await.expect("is sent");
     }
+
     let refused = raw.next().await.expect("an answer").replies;
     assert_eq!(
         (refused.len(), refused[0].xid),
@@ -280,6 +295,7 @@ async fn limits_outstanding_bytes_refuses_what_does_not_fit_and_loses_nothing_el
     );
     assert_eq!(Code::from_number(refused[0].error), Some(Code::Overloaded));
     assert!(refused[0].detail.contains("limit 4194304"), "{}", refused[0].detail);
+
     go_on.send(()).expect("is held");
     let mut answered = Vec::new();
     while answered.len() < 3 {
@@ -293,6 +309,7 @@ async fn limits_outstanding_bytes_refuses_what_does_not_fit_and_loses_nothing_el
         );
     }
     assert_eq!(answered, [(1, 0), (2, 0), (3, 0)]);
+
     raw.frames
         .send(v1::ClientFrame { requests: vec![set(5, 4, large)], ..Default::default() })
         .await
@@ -322,6 +339,7 @@ async fn events_leave_before_replies_that_show_their_zxid() {
         mode: v1::WatchMode::Persistent.into(),
         ..Default::default()
     };
+
     // The first client writes and watches, the second one watches and reads.
     let mut writer = Raw::open(&at, frame(hello(opening()))).await;
     let sessionless = v1::hello::Kind::Sessionless(true);
@@ -335,6 +353,7 @@ async fn events_leave_before_replies_that_show_their_zxid() {
         let armed = raw.next().await.expect("is armed").events;
         assert!(matches!(armed[0].event, Some(v1::watch_event::Event::Established(_))));
     }
+
     /// Checks a frame: its events first, then its replies. Returns the number of replies.
     fn check(
         frame: &v1::ServerFrame,
@@ -357,6 +376,7 @@ async fn events_leave_before_replies_that_show_their_zxid() {
         }
         frame.replies.len()
     }
+
     let writing = async {
         let mut newest_event = 0;
         let mut sent = 0;
@@ -375,12 +395,14 @@ async fn events_leave_before_replies_that_show_their_zxid() {
             let frame = writer.next().await.expect("goes on");
             answered += check(&frame, &mut newest_event, |reply| reply.zxid) as u64;
         }
+
         newest_event
     };
     let reading = async {
         let mut newest_event = 0;
         let mut xid = 0;
         let mut changes = 0;
+
         // Until the last change has been read.
         while changes < WRITES {
             xid += 1;
@@ -408,6 +430,7 @@ async fn events_leave_before_replies_that_show_their_zxid() {
                 });
             }
         }
+
         newest_event
     };
     let (written, read) = tokio::join!(writing, reading);
@@ -422,6 +445,7 @@ async fn who_asks_faster_than_it_reads_is_answered_in_full() {
     let cluster = LocalCluster::start(1).await.expect("starts");
     let client = Client::connect(&cluster.target()).await.expect("connects");
     client.create("/a", vec![b'x'; 1 << 20]).await.expect("creates");
+
     // Waits until the znode is visible. Earlier reads would wait, and then all be answered at the
     // same time.
     client.get("/a").await.expect("is there to be read");
@@ -436,10 +460,12 @@ async fn who_asks_faster_than_it_reads_is_answered_in_full() {
         let requests = |first: u64| {
             (first..first + 10).map(|xid| v1::Request { local: true, ..get(xid) }).collect()
         };
+
         for first in (1..=ASKED).step_by(10) {
             let frame = v1::ClientFrame { requests: requests(first), ..Default::default() };
             raw.frames.send(frame).await.expect("is sent");
         }
+
         // Other requests are served in the meantime. That takes long enough to answer all 200 MiB
         // if nothing limited them.
         let other_reads = 200;
@@ -450,6 +476,7 @@ async fn who_asks_faster_than_it_reads_is_answered_in_full() {
             served() - before < other_reads + ASKED / 2,
             "{transport:?}: it is read from, whatever waits for it"
         );
+
         let mut answered = std::collections::BTreeSet::new();
         while answered.len() < ASKED as usize {
             let frame = raw.next().await.expect("goes on");
@@ -459,5 +486,6 @@ async fn who_asks_faster_than_it_reads_is_answered_in_full() {
         }
         assert_eq!(answered, (1..=ASKED).collect(), "{transport:?}");
     }
+
     client.close().await;
 }

@@ -111,12 +111,14 @@ async fn a_namespace_is_a_tree_of_its_own() {
         client.create("/a", "").await.expect_err("the namespace is not there").code(),
         Code::NoNode
     );
+
     client.ensure_path("/").await.expect("makes it");
     let mut watch = client.watch("/").recursive().with_values().await.expect("is armed");
     assert_eq!(
         client.create("/n-", "v").sequential().await.expect("creates").path,
         "/n-0000000000"
     );
+
     match watch.next().await.expect("goes on").expect("no error") {
         WatchItem::Event { event, value: Some((data, _)) } => {
             assert_eq!(
@@ -126,6 +128,7 @@ async fn a_namespace_is_a_tree_of_its_own() {
         }
         other => panic!("{other:?}"),
     }
+
     let outside = Client::connect(&cluster.target()).await.expect("connects");
     assert_eq!(outside.children("/app/x").await.expect("lists"), ["n-0000000000"]);
     client.close().await;

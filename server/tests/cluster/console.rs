@@ -51,6 +51,7 @@ async fn send(
     }
     headers.iter().for_each(|(name, value)| text += &format!("{name}: {value}\r\n"));
     socket.write_all(format!("{text}\r\n{body}").as_bytes()).await?;
+
     let mut answer = Vec::new();
     let read = async {
         while socket.read_buf(&mut answer).await? > 0 {
@@ -62,6 +63,7 @@ async fn send(
         }
         std::io::Result::Ok(())
     };
+
     timeout(PATIENCE, read).await.with_context(|| format!("{request}: no answer"))??;
     let answer = String::from_utf8(answer)?;
     let (head, body) = answer
@@ -254,6 +256,7 @@ async fn other_web_pages_can_change_nothing() -> Result<()> {
             .map(|(known, old)| if *known == name { (*known, value) } else { (*known, *old) })
             .collect()
     };
+
     let attempts = [
         ("another Origin", with("origin", "http://evil.example"), 403),
         ("no Origin", with("origin", "null"), 403),
@@ -264,6 +267,7 @@ async fn other_web_pages_can_change_nothing() -> Result<()> {
         ("no secret", good[..3].to_vec(), 403),
         ("a frame of another site", [&good[..], &[("sec-fetch-site", "cross-site")]].concat(), 403),
     ];
+
     for (what, headers, expected) in attempts {
         let answer = send(&address, "POST /v1/set", &headers, &body).await?;
         ensure!(answer.status == expected, "{what}: {answer:?}");
@@ -273,6 +277,7 @@ async fn other_web_pages_can_change_nothing() -> Result<()> {
         send(&address, "POST /v1/set", &good, &body).await?.status == 200,
         "the page itself may"
     );
+
     // An outdated version, and a request that is too large.
     let outdated = change(
         &address,
@@ -281,6 +286,7 @@ async fn other_web_pages_can_change_nothing() -> Result<()> {
         &json!({"path": "/a", "data": "", "encoding": "utf8", "version": 0}),
     )
     .await?;
+
     ensure!(outdated.status == 409, "{outdated:?}");
     let large = change(
         &address,
@@ -289,6 +295,7 @@ async fn other_web_pages_can_change_nothing() -> Result<()> {
         &json!({"path": "/a", "data": "x".repeat(2 << 20), "encoding": "utf8"}),
     )
     .await?;
+
     ensure!(large.status == 400, "{}", large.head);
     Ok(())
 }
@@ -311,6 +318,7 @@ async fn the_page_is_protected_and_browsers_are_led_to_it() -> Result<()> {
             ensure!(head.contains(header), "{path}: {header} is missing in {head}");
         }
     }
+
     let browser = send(&address, "GET /", &[("accept", "text/html,*/*;q=0.8")], "").await?;
     ensure!(
         browser.status == 303 && browser.head.contains("location: /console/cluster"),
@@ -321,6 +329,7 @@ async fn the_page_is_protected_and_browsers_are_led_to_it() -> Result<()> {
         program.head.contains("text/plain") && program.body.contains("node 1 leads"),
         "{program:?}"
     );
+
     let page = get(&address, "/console/cluster", None).await?;
     let etag = page
         .head
@@ -329,6 +338,7 @@ async fn the_page_is_protected_and_browsers_are_led_to_it() -> Result<()> {
         .context("an ETag")?
         .to_owned();
     let again = send(&address, "GET /console/cluster", &[("if-none-match", &etag)], "").await?;
+
     ensure!(again.status == 304 && again.body.is_empty(), "{again:?}");
     ensure!(
         get(&address, "/console/assets/no.js", None).await?.status == 404,

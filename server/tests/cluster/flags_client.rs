@@ -226,6 +226,7 @@ async fn a_revoked_token_stops_updates_but_not_the_app() {
     let (cluster, publisher) = cluster_with(&document(true, "one")).await;
     let admin = Admin::new(&cluster.target()).expect("a connection string");
     let grants = ["read:/flags/app".parse().expect("a grant")];
+
     // Grants aren't available immediately in a new cluster.
     let creating = async {
         loop {
@@ -246,6 +247,7 @@ async fn a_revoked_token_stops_updates_but_not_the_app() {
         .expect("connects");
     let flags = client.flags("app").open().expect("a name");
     assert!(flags.wait_until_live(PATIENCE).await);
+
     admin.revoke_token("phone").await.expect("revokes");
     until("it is reported", async || flags.status().problem.contains("not updated")).await;
     publisher.set("/flags/app", document(false, "two")).await.expect("sets");

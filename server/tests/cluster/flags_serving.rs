@@ -144,10 +144,12 @@ async fn a_stream_sends_the_current_document_and_each_valid_change() -> Result<(
     let channel = channel(&cluster).await?;
     let mut early = sync(&channel, "app", None).await?;
     assert_eq!(next(&mut early).await?, EMPTY, "a missing set is an empty one");
+
     client.create("/flags/app", document(1)).await?;
     assert_eq!(next(&mut early).await?, document(1));
     let mut second = sync(&channel, "app", None).await?;
     assert_eq!(next(&mut second).await?, document(1));
+
     // Invalid documents, unchanged ones and other sets aren't sent.
     client.set("/flags/app", "{").await?;
     assert_eq!(fetch(&channel, "app", None).await?, document(1), "the last valid document stays");
@@ -159,8 +161,10 @@ async fn a_stream_sends_the_current_document_and_each_valid_change() -> Result<(
     for stream in [&mut early, &mut second, &mut later] {
         assert_eq!(next(stream).await?, document(2));
     }
+
     client.delete("/flags/app").await?;
     assert_eq!(next(&mut early).await?, EMPTY);
+
     // There is no valid document that could be sent.
     client.create("/flags/new", "no JSON").await?;
     let refused = fetch(&channel, "new", None).await.expect_err("is invalid");
@@ -168,6 +172,7 @@ async fn a_stream_sends_the_current_document_and_each_valid_change() -> Result<(
     let mut waits = sync(&channel, "new", None).await?;
     client.set("/flags/new", document(3)).await?;
     assert_eq!(next(&mut waits).await?, document(3));
+
     // The node begins to drain.
     cluster.node(0)?.context().closing().cancel();
     for stream in [&mut early, &mut second, &mut waits] {
@@ -183,6 +188,7 @@ async fn a_selector_chooses_the_set() -> Result<()> {
     FlagSyncServiceClient::new(channel.clone()).get_metadata(GetMetadataRequest {}).await?;
     let none = fetch(&channel, "", None).await.expect_err("there is none");
     assert_eq!(none.code(), tonic::Code::NotFound);
+
     client.create("/flags/app", document(1)).await?;
     client.create("/flags/.history", "").await?;
     assert_eq!(fetch(&channel, "", None).await?, document(1), "the only one");
@@ -192,11 +198,13 @@ async fn a_selector_chooses_the_set() -> Result<()> {
     for selector in ["web", "flagSetId=web", "/flags/web"] {
         assert_eq!(fetch(&channel, selector, None).await?, document(2), "{selector}");
     }
+
     let mut by_header = Request::new(SyncFlagsRequest::default());
     by_header.metadata_mut().insert("flagd-selector", "web".parse()?);
     let mut stream =
         FlagSyncServiceClient::new(channel.clone()).sync_flags(by_header).await?.into_inner();
     assert_eq!(next(&mut stream).await?, document(2));
+
     for wrong in [".history", "source=file", "/app"] {
         let refused = fetch(&channel, wrong, None).await.expect_err(wrong);
         assert_eq!(refused.code(), tonic::Code::InvalidArgument, "{wrong}");
@@ -279,6 +287,7 @@ async fn a_stream_ends_when_the_certificate_of_its_client_is_revoked() -> Result
             rustls::pki_types::PrivateKeyDer::from_pem_slice(&pem(key)).expect("a key"),
         )
         .expect("belong together");
+
         config.alpn_protocols = vec![b"h2".to_vec()];
         let connector = TlsConnector::from(Arc::new(config));
         let connect = tower::service_fn(move |uri: ::http::Uri| {
@@ -293,8 +302,10 @@ async fn a_stream_ends_when_the_certificate_of_its_client_is_revoked() -> Result
             }
         });
         let endpoint = Endpoint::from_shared(target.clone()).expect("well-formed");
+
         async move { endpoint.connect_with_connector(connect).await }
     };
+
     let lost = connect("lost").await?;
     let remaining = connect("kept").await?;
     let mut lost = sync(&lost, "app", None).await?;
@@ -303,6 +314,7 @@ async fn a_stream_ends_when_the_certificate_of_its_client_is_revoked() -> Result
         (next(&mut lost).await?, next(&mut remaining).await?),
         (EMPTY.to_owned(), EMPTY.to_owned())
     );
+
     made.revoke("lost");
     cluster.node(0)?.context().tls().reload();
     let why = ended(&mut lost).await?;
@@ -372,6 +384,7 @@ async fn ofrep_evaluates_one_flag() -> Result<()> {
         async |key: &str, body: &str| send(&address, &format!("{ONE}{key}"), &[], body).await;
     let missing = evaluate("size", "{}").await?;
     assert_eq!((missing.status, &missing.json()["errorCode"]), (404, &json!("FLAG_NOT_FOUND")));
+
     client.create("/flags/app", document(1)).await?;
     let size = json!({"key": "size", "reason": "STATIC", "variant": "only", "value": 1, "metadata": {"team": "web"}});
     let found = evaluate("size", "{}").await?;
@@ -382,6 +395,7 @@ async fn ofrep_evaluates_one_flag() -> Result<()> {
         size,
         "the only set"
     );
+
     for key in ["team/beta", "team%2Fbeta"] {
         let beta =
             evaluate(key, r#"{"context": {"targetingKey": "ann", "plan": "pro"}}"#).await?.json();
@@ -392,12 +406,14 @@ async fn ofrep_evaluates_one_flag() -> Result<()> {
             (&metadata, &expected["value"], &expected["reason"])
         );
     }
+
     let later = evaluate("later", "{}").await?;
     assert_eq!(
         (later.status, later.json().get("value")),
         (200, None),
         "the app's own default counts"
     );
+
     for (key, body, status, code) in [
         ("unknown", "{}", 404, "FLAG_NOT_FOUND"),
         ("broken", "{}", 400, "PARSE_ERROR"),
@@ -417,10 +433,12 @@ async fn ofrep_evaluates_one_flag() -> Result<()> {
             (status, &json!(code), &json!(key))
         );
     }
+
     client.set("/flags/app", "{").await?;
     assert_eq!(evaluate("size", "{}").await?.json(), size, "the last valid document stays");
     client.set("/flags/app", document(2)).await?;
     assert_eq!(evaluate("size", "{}").await?.json()["value"], 2);
+
     client.create("/flags/web", document(3)).await?;
     let ambiguous = send(&address, "POST /ofrep/v1/evaluate/flags/size", &[], "{}").await?;
     ensure!(ambiguous.status == 400 && ambiguous.body.contains("app, web"), "{}", ambiguous.body);
@@ -449,15 +467,18 @@ async fn ofrep_evaluates_all_flags_and_says_when_nothing_has_changed() -> Result
         (&flags["flags"][0]["errorCode"], &flags["metadata"]),
         (&json!("PARSE_ERROR"), &json!({"team": "web"}))
     );
+
     let etag = all.header("etag").context("an ETag")?;
     for known in [etag.to_owned(), format!("\"other\", W/{etag}")] {
         let same = send(&address, ALL, &[("if-none-match", &known)], free).await?;
         assert_eq!((same.status, &*same.body, same.header("etag")), (304, "", Some(etag)));
     }
+
     // For another user the values differ, and so does the ETag.
     let pro =
         send(&address, ALL, &[("if-none-match", etag)], r#"{"context": {"plan": "pro"}}"#).await?;
     assert_eq!((pro.status, &pro.json()["flags"][3]["value"]), (200, &json!(true)));
+
     client.set("/flags/app", document(2)).await?;
     let new = send(&address, ALL, &[("if-none-match", etag)], free).await?;
     assert_eq!((new.status, &new.json()["flags"][2]["value"]), (200, &json!(2)));
@@ -484,12 +505,14 @@ async fn ofrep_needs_a_grant_and_answers_pages_of_known_origins() -> Result<()> 
             (question.status, question.header("access-control-allow-origin")),
             (expected, allowed)
         );
+
         let headers = question.header("access-control-allow-headers");
         assert_eq!(headers, allowed.map(|_| "authorization, content-type, if-none-match"));
         let answer = send(&address, ALL, &[("origin", origin)], "{}").await?;
         assert_eq!((answer.status, answer.header("access-control-allow-origin")), (200, allowed));
         assert_eq!(answer.header("access-control-expose-headers"), allowed.map(|_| "etag"));
         assert_eq!(answer.header("access-control-allow-credentials"), None);
+
         // Pages of other origins can't use anything else.
         for other in ["OPTIONS /v1/znode?path=/flags/app", "GET /v1/znode?path=/flags/app"] {
             assert_eq!(
@@ -501,6 +524,7 @@ async fn ofrep_needs_a_grant_and_answers_pages_of_known_origins() -> Result<()> 
         }
     }
     eventually("grants are known", || operator.require_grants(true)).await;
+
     let phone = format!("Bearer {}", token(&operator, "phone", "read:/flags/app", None).await?);
     let elsewhere = format!("Bearer {}", token(&operator, "elsewhere", "read:/other", None).await?);
     for (credential, expected) in
@@ -512,6 +536,7 @@ async fn ofrep_needs_a_grant_and_answers_pages_of_known_origins() -> Result<()> 
         // Without this header, the page couldn't read the reason.
         assert_eq!(answer.header("access-control-allow-origin"), Some("http://localhost"));
     }
+
     let anonymous = send(&address, ALL, &[], "{}").await?;
     assert_eq!((anonymous.status, anonymous.header("www-authenticate")), (401, Some("Bearer")));
     Ok(())

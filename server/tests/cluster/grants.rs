@@ -111,6 +111,7 @@ async fn secret(
         GrantKind::Right => Ok(vec![grant(permission, root)?]),
     };
     let name = format!("{permission}-{kind:?}");
+
     Ok(Some(operator.create_token(&name, &allowed?, None, "").await?.secret))
 }
 
@@ -191,6 +192,7 @@ async fn every_native_call_needs_its_grant() -> Result<()> {
         fields_of("Read"),
         "each read has a row"
     );
+
     for permission in [Permission::Read, Permission::Write, Permission::Call] {
         for kind in GRANT_KINDS {
             let builder = match secret(&operator, permission, kind).await? {
@@ -205,6 +207,7 @@ async fn every_native_call_needs_its_grant() -> Result<()> {
                     assert_eq!(refused, expected, "{name} by {kind:?} towards {permission}");
                 }
             };
+
             for (name, needed, read) in reads() {
                 let refused = match client.submit_read(read, Consistency::Linearizable).await {
                     Ok((Answer::Multi(answers), _)) => answers.iter().any(|answer| {
@@ -222,6 +225,7 @@ async fn every_native_call_needs_its_grant() -> Result<()> {
                 };
                 judged(name, needed, refused);
             }
+
             for (name, needed, write) in writes() {
                 let refused = client
                     .submit_write(write)
@@ -235,6 +239,7 @@ async fn every_native_call_needs_its_grant() -> Result<()> {
             }
         }
     }
+
     Ok(())
 }
 
@@ -259,6 +264,7 @@ async fn every_zookeeper_call_needs_its_grant() -> Result<()> {
             write(Request::Delete { path: "/app/new".into(), version: -1 }),
         ]
     };
+
     for permission in [Permission::Read, Permission::Write] {
         for kind in GRANT_KINDS {
             let mut raw = Raw::open(&address).await?;
@@ -276,6 +282,7 @@ async fn every_zookeeper_call_needs_its_grant() -> Result<()> {
                 let (header, _) = raw.receive(op::AUTH).await?;
                 assert_eq!(header.error, 0, "the token is valid");
             }
+
             for (needed, request) in requests() {
                 if needed == permission {
                     let text = format!("{request:?} by {kind:?}");
@@ -283,6 +290,7 @@ async fn every_zookeeper_call_needs_its_grant() -> Result<()> {
                     assert_eq!(refused, kind != GrantKind::Right, "{text}");
                 }
             }
+
             // After a reconnect, a client gets the events that it has missed, if it may read the
             // znode.
             let missed =
@@ -295,6 +303,7 @@ async fn every_zookeeper_call_needs_its_grant() -> Result<()> {
             }
         }
     }
+
     // Four-letter words that show clients and paths are closed, because they have no credentials.
     let mut socket = TcpStream::connect(&address).await?;
     socket.write_all(b"wchp").await?;
@@ -318,6 +327,7 @@ async fn every_administrative_call_needs_its_grant() -> Result<()> {
             right,
         ));
     }
+
     let descriptors = FileDescriptorSet::decode(quorate_proto::DESCRIPTORS)?;
     let mut judged = 0;
     for service in descriptors.file.iter().flat_map(|file| &file.service) {
@@ -341,11 +351,13 @@ async fn every_administrative_call_needs_its_grant() -> Result<()> {
                 let mut client = Grpc::new(channel.clone());
                 client.ready().await?;
                 let mut request = tonic::Request::new(());
+
                 if let Some(secret) = secret {
                     request
                         .metadata_mut()
                         .insert("authorization", format!("Bearer {secret}").parse()?);
                 }
+
                 let answer = client.unary(request, call.parse()?, ProstCodec::<(), ()>::default());
                 let answer = timeout(PATIENCE, answer).await?;
                 let refused =
@@ -386,6 +398,7 @@ async fn every_http_path_needs_its_grant() -> Result<()> {
         let answer = http(&address, path, None).await?;
         ensure!(answer.starts_with("HTTP/1.1 200"), "{path} is open: {answer}");
     }
+
     let private = [
         "/commands/watches_by_path",
         "/commands/dump",
@@ -396,6 +409,7 @@ async fn every_http_path_needs_its_grant() -> Result<()> {
         ("/v1/znode?path=/app/x", Permission::Read),
         ("/v1/children?path=/app/x", Permission::Read),
     ]);
+
     for (path, needed) in closed {
         for kind in GRANT_KINDS {
             let secret = match kind {
@@ -411,6 +425,7 @@ async fn every_http_path_needs_its_grant() -> Result<()> {
             ensure!(answer.starts_with(expected), "{path} by {kind:?}: {answer}");
         }
     }
+
     let unknown = http(&address, "/v1/znode?path=/app/x", Some("qt_unknown")).await?;
     ensure!(
         unknown.starts_with("HTTP/1.1 403") && unknown.contains("isn't known here"),
@@ -441,13 +456,16 @@ async fn a_token_stops_working_on_open_connections() -> Result<()> {
     client.get("/app/x").await?;
     let who = client.who_am_i().await?;
     assert!(who.iter().any(|who| who.to_string() == "token:phone"), "{who:?}");
+
     operator.revoke_token("phone").await?;
     let why = ended(&client).await?;
     ensure!(why.contains("revoked"), "{why}");
     assert!(watch.next().await.is_none_or(|item| item.is_err()), "it gets no more events");
+
     let refused =
         Client::builder().token(&revoked).connect(&cluster.target()).await.expect_err("is refused");
     assert_eq!(refused.code(), Code::AuthFailed);
+
     // A token that expires while its client sends nothing.
     let short = operator
         .create_token("short", &grants(&["read:/app"]), Some(Duration::from_secs(3)), "")
@@ -456,6 +474,7 @@ async fn a_token_stops_working_on_open_connections() -> Result<()> {
     let client = Client::builder().token(&short).sessionless().connect(&cluster.target()).await?;
     client.get("/app/x").await?;
     let why = ended(&client).await?;
+
     ensure!(why.contains("expired"), "{why}");
     // Refused requests are in the audit log, without the secret.
     let mut entries = operator.audit(100, false).await?;
@@ -483,6 +502,7 @@ async fn a_revoked_certificate_stops_working_on_open_connections() -> Result<()>
         let (cert, key) = certificates.client(name);
         format!("{}?ca={ca}&cert={}&key={}", cluster.target(), cert.display(), key.display())
     };
+
     let lost = of("lost");
     let remaining = of("kept");
     let client = Client::connect(&lost).await?;
@@ -492,6 +512,7 @@ async fn a_revoked_certificate_stops_working_on_open_connections() -> Result<()>
     let why = ended(&client).await?;
     ensure!(why.contains("revoked"), "{why}");
     other.sync().await?;
+
     let again = Client::builder().connect_timeout(Duration::from_secs(2)).connect(&lost).await;
     ensure!(again.is_err(), "it isn't let in again");
     Ok(())
@@ -512,6 +533,7 @@ async fn the_configuration_of_all_nodes_can_require_grants() -> Result<()> {
         }
     })
     .await;
+
     let refused = operator(&cluster, 0)
         .require_grants(false)
         .await
@@ -546,6 +568,7 @@ async fn grants_change_while_nodes_restart() -> Result<()> {
                 .or_else(|error| if error.code() == Code::Conflict { Ok(()) } else { Err(error) })
         })
         .await;
+
         if round > 0 {
             let before = format!("x509:CN=app-{}", round - 1);
             let path = format!("/app/{}", round - 1);
@@ -558,6 +581,7 @@ async fn grants_change_while_nodes_restart() -> Result<()> {
             })
             .await;
         }
+
         // An interrupted connection may keep the old node's directory locked for a moment.
         let deadline = Instant::now() + PATIENCE;
         while let Err(error) = cluster.restart(stopped).await {
@@ -565,6 +589,7 @@ async fn grants_change_while_nodes_restart() -> Result<()> {
             sleep(Duration::from_millis(20)).await;
         }
     }
+
     // All nodes give the same answer for each identity, and have the same state.
     let mut all = Vec::new();
     for at in 0..3 {

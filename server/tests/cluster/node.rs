@@ -47,6 +47,7 @@ async fn watch_survives_the_node_it_is_on_and_tells_everything_once() {
         }
         writer.create(format!("/w/{n:02}"), "").await.expect("creates");
     }
+
     let mut last = Zxid(0);
     for n in 0..30 {
         let item = tokio::time::timeout(Duration::from_secs(30), watch.next())
@@ -59,6 +60,7 @@ async fn watch_survives_the_node_it_is_on_and_tells_everything_once() {
         assert!(event.zxid > last);
         last = event.zxid;
     }
+
     writer.close().await;
     watcher.close().await;
 }
@@ -117,6 +119,7 @@ async fn a_restore_is_lost_to_sessions_and_a_resync_to_watches() {
     let file = backup.path().join("backup.qs");
     let active = cluster.node(0).expect("runs").context().active().expect("active");
     let snapshot = active.handle.snapshot_now().await.expect("a snapshot");
+
     std::fs::copy(snapshot.path(), &file).expect("copies");
     drop(active);
     let after = holder.create("/after-the-backup", "").await.expect("creates").stat.czxid;
@@ -129,6 +132,7 @@ async fn a_restore_is_lost_to_sessions_and_a_resync_to_watches() {
         })
         .expect("restores");
     cluster.restart(0).await.expect("starts again");
+
     let lost = async {
         loop {
             let state = futures::StreamExt::next(&mut states).await.expect("goes on");
@@ -138,6 +142,7 @@ async fn a_restore_is_lost_to_sessions_and_a_resync_to_watches() {
             }
         }
     };
+
     tokio::time::timeout(Duration::from_secs(60), lost).await.expect("hears of it in time");
     for watch in [&mut watch, &mut looking] {
         let resync = async {
@@ -154,11 +159,13 @@ async fn a_restore_is_lost_to_sessions_and_a_resync_to_watches() {
             .expect("hears of it in time");
         assert!(zxid > after, "above everything that was ever seen");
     }
+
     let created = holder.create("/new", "").await.expect("a new session goes on");
     assert!(created.stat.czxid > after && holder.session_id() != first);
     assert!(holder.exists("/kept").await.expect("reads").is_some());
     assert!(holder.exists("/mine").await.expect("reads").is_none(), "it ended with its session");
     assert!(holder.exists("/after-the-backup").await.expect("reads").is_none());
+
     holder.close().await;
     looker.close().await;
 }
@@ -188,6 +195,7 @@ async fn reflection_tells_services_and_their_descriptors() {
             .message_response
             .expect("says something")
     };
+
     let MessageResponse::ListServicesResponse(services) =
         reflect(MessageRequest::ListServices(String::new())).await
     else {
@@ -221,6 +229,7 @@ async fn a_node_that_knows_more_than_its_leader_says_so() {
         client.create(format!("/{number}"), "").await.expect("the first two are a majority");
     }
     client.close().await;
+
     let lost_term = term(&cluster, 0).max(term(&cluster, 1));
     cluster.stop(0).await;
     cluster.stop(1).await;
@@ -232,6 +241,7 @@ async fn a_node_that_knows_more_than_its_leader_says_so() {
         .expect("a new directory");
     cluster.restart(1).await.expect("starts on the old copy");
     cluster.restart(2).await.expect("starts again");
+
     let others = Admin::new(&format!(
         "{},{}",
         cluster.target_of(1),
@@ -239,6 +249,7 @@ async fn a_node_that_knows_more_than_its_leader_says_so() {
     ));
     let others = others.expect("addresses");
     cluster.leader().await.expect("the other two are a majority");
+
     // In a later term, they can win every election against the node that knows more.
     until("a later term", async || {
         let later = term(&cluster, 1).min(term(&cluster, 2)) > lost_term;
@@ -248,6 +259,7 @@ async fn a_node_that_knows_more_than_its_leader_says_so() {
         later
     })
     .await;
+
     cluster.restart(0).await.expect("starts again");
     let admin = Admin::new(&cluster.target_of(0)).expect("an address");
     until("a warning", async || {
@@ -255,6 +267,7 @@ async fn a_node_that_knows_more_than_its_leader_says_so() {
         warnings.iter().any(|warning| warning.contains("has changes up to zxid"))
     })
     .await;
+
     // When the others have passed it, it keeps its state in a dump and gets theirs.
     let client = Client::connect(&cluster.target_of(1)).await.expect("connects");
     for number in 0..250 {
@@ -270,6 +283,7 @@ async fn a_node_that_knows_more_than_its_leader_says_so() {
         Err(_) => false,
     })
     .await;
+
     let mut files =
         fs::read_dir(cluster.dir(0)).expect("lists").map(|entry| entry.expect("lists").file_name());
     assert!(files.any(|name| name.to_string_lossy().starts_with("dump-")), "no dump");

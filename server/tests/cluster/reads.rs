@@ -30,6 +30,7 @@ async fn reads_of_all_kinds(client: &Client) -> Vec<Read> {
         let data: Bytes = (0..size).map(|at| (at + size) as u8).collect();
         reads.push(get(&client.create(format!("/{size}"), data).await.expect("creates").path));
     }
+
     let null = Create { path: "/null".into(), data: None, acl: Acl::open(), ..Create::default() };
     client.submit_write(Write::Create(null)).await.expect("creates");
     let only_ann =
@@ -38,6 +39,7 @@ async fn reads_of_all_kinds(client: &Client) -> Vec<Read> {
     client.counter("n").add(5).await.expect("adds");
     let query =
         Query { instance: "counter".into(), method: "get".into(), args: r#"{"key":"n"}"#.into() };
+
     reads.extend([
         get("/null"),
         get("/secret"),
@@ -65,6 +67,7 @@ async fn reads_in_one_frame_get_the_same_answers_as_single_ones() {
         let refusals: Vec<_> =
             alone.iter().filter_map(|result| Some(result.as_ref().err()?.refusal.code)).collect();
         assert_eq!(refusals, [Code::NoAuth, Code::NoNode]);
+
         // The consistency changes after each read, after a few, and not at all in a frame of
         // several jobs.
         for (in_a_row, first_is_local) in [(1, true), (5, true), (600, true), (600, false)] {
@@ -79,6 +82,7 @@ async fn reads_in_one_frame_get_the_same_answers_as_single_ones() {
             );
         }
     }
+
     client.close().await;
 }
 
@@ -89,6 +93,7 @@ async fn reads_show_the_writes_before_them_in_their_frame() {
     let client = Client::connect(&cluster.target()).await.expect("connects");
     client.create("/a", vec![0]).await.expect("creates");
     let mut requests = Vec::new();
+
     // Each write sets its own number, and the xids of the next reads are ten times that number and
     // a little more.
     for seq in 1..=20_u8 {
@@ -96,6 +101,7 @@ async fn reads_show_the_writes_before_them_in_their_frame() {
         requests.push(set(xid, seq.into(), vec![seq].into()));
         requests.extend((1..4).map(|more| request(xid + more, get("/a"), seq <= 10)));
     }
+
     let results = raw.exchange(requests).await;
     for (xid, result) in results.into_iter().filter(|(xid, _)| xid % 10 != 0) {
         let Ok(Body::Read(Answer::Node { data: Some(data), .. })) = result else {
@@ -103,6 +109,7 @@ async fn reads_show_the_writes_before_them_in_their_frame() {
         };
         assert!(u64::from(data[0]) >= xid / 10, "read {xid} shows write {}", data[0]);
     }
+
     client.close().await;
 }
 

@@ -89,6 +89,7 @@ async fn calls_queries_and_refusals() {
     let admin = admin(&cluster);
     let ann = client(&cluster.target()).await;
     assert_eq!(text(ann.call("basic", "echo", "hello")).await, "hello");
+
     let refused = ann.call("basic", "fail", "no luck").await.expect_err("it fails");
     assert_eq!(
         (refused.code(), refused.about(), refused.detail()),
@@ -120,17 +121,20 @@ async fn calls_queries_and_refusals() {
             .code(),
         Code::NoAuth
     );
+
     admin.deactivate("basic").await.expect("it goes");
     assert_eq!(
         ann.call("basic", "echo", "").await.expect_err("no native twin").code(),
         Code::Inactive
     );
+
     let rolled_back = admin.rollback("basic").await.expect("back");
     assert_eq!(rolled_back.status, "active");
     assert_eq!(text(ann.query("basic", "look", "")).await, "made");
     let other = admin.create_instance("second", "basic", "").await.expect("another one");
     assert_eq!(other.root, "/quorate/recipes/second");
     assert_eq!(text(ann.call("second", "echo", "too")).await, "too");
+
     let refused = admin.install(&b"no component"[..]).await.expect_err("it is none");
     assert_eq!(refused.code(), Code::PluginRefused);
 }
@@ -139,6 +143,7 @@ async fn calls_queries_and_refusals() {
 async fn rule_18_a_parked_call_outlives_the_leader_and_the_node_of_its_client() {
     let mut cluster = cluster().await;
     let leader = cluster.leader().await.expect("one leads");
+
     // Both clients know all nodes, because they may be connected to the leader, which is stopped.
     let ann = client(&cluster.target()).await;
     let bob = client(&cluster.target()).await;
@@ -146,16 +151,20 @@ async fn rule_18_a_parked_call_outlives_the_leader_and_the_node_of_its_client() 
     cluster.stop(leader).await;
     let next = cluster.leader().await.expect("another leads");
     assert_eq!(text(bob.call("basic", "free", "yours")).await, "1");
+
     let (answer, first) = came(waiting).await;
     assert_eq!(answer, "yours");
+
     // Now the node to which the waiting client is connected is stopped.
     cluster.restart(leader).await.expect("it comes back");
+
     // This client only knows one node, but learns the addresses of the others when it connects.
     let carl = client(&cluster.target_of(next)).await;
     let waiting = parked(&carl, &cluster, 1).await;
     cluster.stop(next).await;
     cluster.leader().await.expect("a third leads");
     assert_eq!(text(bob.call("basic", "free", "carl's")).await, "1");
+
     let (answer, second) = came(waiting).await;
     assert_eq!(answer, "carl's");
     assert!(second > first, "the completing entries are in order");
@@ -187,12 +196,14 @@ async fn a_call_that_is_withdrawn_is_gone_and_one_that_was_faster_is_told() {
     let waiting = tokio::spawn(call);
     until_parked(&cluster, 1).await;
     canceller.cancel();
+
     let error = timeout(PATIENCE, waiting)
         .await
         .expect("in time")
         .expect("no panic")
         .expect_err("withdrawn");
     assert_eq!((error.code(), error.retry()), (Code::Cancelled, Retry::Safe));
+
     until_parked(&cluster, 0).await;
     let error = ann
         .call("basic", "park", "")
@@ -200,6 +211,7 @@ async fn a_call_that_is_withdrawn_is_gone_and_one_that_was_faster_is_told() {
         .await
         .expect_err("nobody frees it");
     assert_eq!((error.code(), error.retry()), (Code::OperationTimeout, Retry::Safe));
+
     until_parked(&cluster, 0).await;
     // Dropping the future cancels its call.
     let dropped = parked(&ann, &cluster, 1).await;
@@ -221,9 +233,11 @@ async fn rule_23_events_are_followed_like_changes_and_notices_reach_their_sessio
     assert_eq!((event.kind, event.zxid), (EventKind::Emitted, reply.zxid));
     assert_eq!(event.path, "/quorate/recipes/basic/events/news");
     assert_eq!(value.and_then(|(data, _)| data).as_deref(), Some(&b"first"[..]));
+
     let notice = timeout(PATIENCE, notices.next()).await.expect("in time").expect("open");
     assert_eq!((notice.zxid, notice.instance.as_str()), (reply.zxid, "basic"));
     assert_eq!(notice.payload.as_deref(), Some(&b"first"[..]));
+
     // Starts in the past, and gets the events from the history.
     let mut again = ann
         .watch("/quorate/recipes/basic/events/news")
@@ -260,6 +274,7 @@ async fn recipes_come_back_from_disk() {
 async fn a_migration_goes_on_over_the_death_of_its_leader_and_calls_wait_for_it() {
     let mut cluster = cluster().await;
     let ann = client(&cluster.target()).await;
+
     // The leader raises the feature level in one of its rounds. Below the second level, a migration
     // must fit into one entry.
     let deadline = Instant::now() + PATIENCE;
@@ -269,11 +284,13 @@ async fn a_migration_goes_on_over_the_death_of_its_leader_and_calls_wait_for_it(
         assert!(Instant::now() < deadline, "all nodes can run the second level");
         sleep(Duration::from_millis(20)).await;
     }
+
     let id = admin(&cluster).install(MOVING).await.expect("admitted").id;
     let moving = PluginId::parse(&id).expect("a hash");
     let leader = cluster.leader().await.expect("one leads");
     let begun = admin(&cluster).activate("basic", moving, "").await.expect("all have compiled it");
     assert!(["migrating", "active"].contains(&begun.status.as_str()), "{begun:?}");
+
     let waiting: Vec<_> = (0..8)
         .map(|n| tokio::spawn(ann.call("basic", "echo", n.to_string()).into_future()))
         .collect();
@@ -287,6 +304,7 @@ async fn a_migration_goes_on_over_the_death_of_its_leader_and_calls_wait_for_it(
     for (n, waiting) in waiting.into_iter().enumerate() {
         assert_eq!(came(waiting).await.0, n.to_string());
     }
+
     cluster.restart(leader).await.expect("it comes back");
     let last = ann.get("/quorate/recipes/basic/mMH").await.expect("the last step made it");
     assert_eq!(last.data.as_deref(), Some(&b"mMH"[..]));
@@ -314,6 +332,7 @@ async fn rule_24_the_standard_recipes_enter_the_log_at_the_clusters_birth() {
         .iter()
         .map(|instance| (instance.name.as_str(), instance.status.as_str()))
         .collect();
+
     names.sort_unstable();
     let expected =
         ["assignment", "barrier", "counter", "election", "group", "lock", "queue", "semaphore"];
@@ -358,6 +377,7 @@ async fn rule_21_without_its_component_a_recipe_has_no_verbs() {
     for (call, done) in recipe_calls(&ann).await {
         done.unwrap_or_else(|error| panic!("{call}: {error}"));
     }
+
     let guard = ann.lock("held").acquire().await.expect("free");
     let names: Vec<String> = admin(&cluster)
         .list_recipes(None)
@@ -368,16 +388,19 @@ async fn rule_21_without_its_component_a_recipe_has_no_verbs() {
         .map(|instance| instance.name)
         .collect();
     assert_eq!(names.len(), 8);
+
     for name in &names {
         admin(&cluster).deactivate(name).await.expect("it goes");
     }
     for (call, done) in recipe_calls(&ann).await {
         assert_eq!(done.expect_err(call).code(), Code::Inactive, "{call}");
     }
+
     // The grant can't be released either, and can still be used to guard a write.
     let path = guard.path().to_owned();
     let token = guard.token();
     assert_eq!(guard.release().await.expect_err("no native twin").code(), Code::Inactive);
+
     let guarded = vec![
         quorate_client::step::guard(&path, token),
         quorate_client::step::create("/guarded", ""),
@@ -388,6 +411,7 @@ async fn rule_21_without_its_component_a_recipe_has_no_verbs() {
     }
     assert_eq!(ann.counter("a").add(1).await.expect("active"), 2, "its state was left alone");
     assert_eq!(ann.lock("held").holders().await.expect("active").len(), 1);
+
     for (call, done) in recipe_calls(&ann).await {
         done.unwrap_or_else(|error| panic!("{call}: {error}"));
     }

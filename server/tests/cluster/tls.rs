@@ -155,6 +155,7 @@ async fn a_lost_node_comes_back_where_certificates_have_names_alone() {
         };
         Node::start(options, system()).await.expect("starts")
     };
+
     let mut nodes = Vec::new();
     for (at, dir) in dirs.iter().enumerate() {
         nodes.push(start(at, dir.path()).await);
@@ -164,6 +165,7 @@ async fn a_lost_node_comes_back_where_certificates_have_names_alone() {
     let leads = |node: &Node| {
         node.context().active().is_some_and(|active| active.handle.leadership().borrow().is_leader)
     };
+
     while !nodes.iter().any(leads) {
         assert!(Instant::now() < deadline, "nobody leads");
         sleep(Duration::from_millis(20)).await;
@@ -191,15 +193,18 @@ async fn clients_are_told_why_they_are_not_let_in() {
     let closed = LocalCluster::secure(1, |_| config.clone()).await.expect("starts");
     let message = trouble(None, &closed.target()).await;
     assert!(message.contains("it speaks TLS; connect with quorates://"), "{message}");
+
     let message = trouble(Some(as_client(&made, "app")), &open.target()).await;
     assert!(message.contains("it does not speak TLS"), "{message}");
     let message = trouble(Some(as_client(&other, "app")), &closed.target()).await;
     assert!(message.contains("signed by no CA that is trusted here"), "{message}");
+
     let message =
         trouble(Some(as_client(&made, "app").server_name("elsewhere")), &closed.target()).await;
     assert!(message.contains("not for elsewhere, but for"), "{message}");
     let message = trouble(Some(Tls::new().ca_file(made.client_ca())), &closed.target()).await;
     assert!(message.contains("it asks for a client certificate"), "{message}");
+
     let (cert, key) = other.client("app");
     let foreign = Tls::new().ca_file(made.client_ca()).cert_file(cert).key_file(key);
     let message = trouble(Some(foreign), &closed.target()).await;
@@ -207,6 +212,7 @@ async fn clients_are_told_why_they_are_not_let_in() {
         message.contains("does not trust the CA") || message.contains("does not accept"),
         "{message}"
     );
+
     Client::builder()
         .tls(as_client(&made, "app"))
         .connect(&closed.target())
@@ -229,10 +235,12 @@ async fn a_peer_is_only_the_member_of_its_certificate() {
         let address = address.clone();
         async move { peers.call_address(&address, wire::INFO, Bytes::new(), PATIENCE).await }
     };
+
     as_peer(&made, 3).await.expect("is who it is");
     as_peer(&made, 0).await.expect("is nobody yet");
     let error = as_peer(&made, 2).await.expect_err("is another").to_string();
     assert!(error.contains("is for member 3, and its holder claims to be node 2"), "{error}");
+
     let error = as_peer(&other, 3).await.expect_err("is of another CA").to_string();
     assert!(error.contains("no CA that is trusted here"), "{error}");
     let plain = Peers::new(raft::Identity { cluster: 0, id: NodeId(0) }, Arc::new(SystemNet), None);
@@ -261,6 +269,7 @@ async fn new_certificates_are_taken_while_old_connections_go_on() {
     let fresh = made.issue("fresh", |_, clients| {
         clients.server(1, &["fresh.example".into()], Duration::from_secs(86_400 * 90))
     });
+
     fs::rename(fresh.1, &config.client.key).expect("ours");
     fs::rename(fresh.0, &config.client.cert).expect("ours");
     cluster.node(0).expect("runs").context().tls().reload();
@@ -268,6 +277,7 @@ async fn new_certificates_are_taken_while_old_connections_go_on() {
     let message =
         trouble(Some(as_client(&made, "app").server_name("localhost")), &cluster.target()).await;
     assert!(message.contains("but for fresh.example"), "{message}");
+
     old.set("/a", "1").await.expect("goes on");
     assert_eq!(
         (old.state(), old.last_trouble().as_str()),
@@ -320,6 +330,7 @@ fn tls_with(made: &Certificates, identity: Option<(PathBuf, PathBuf)>) -> TlsCon
             builder.with_client_auth_cert(chain, key).expect("belong together")
         }
     };
+
     TlsConnector::from(Arc::new(config))
 }
 
@@ -336,6 +347,7 @@ async fn who_am_i(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Vec<(Strin
     Request::WhoAmI.encode(&mut out);
     end_frame(&mut out, at);
     stream.write_all(&out).await.expect("is sent");
+
     let mut input = BytesMut::new();
     let mut frames = Vec::new();
     while frames.len() < 2 {
@@ -348,6 +360,7 @@ async fn who_am_i(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Vec<(Strin
             ),
         }
     }
+
     let mut reader = Reader::new(&frames[1]);
     assert_eq!(ReplyHeader::decode(&mut reader).expect("a header").error, 0);
     let Ok(Response::Who(who)) = Response::decode(op::WHO_AM_I, &mut reader) else {
@@ -374,6 +387,7 @@ async fn zookeepers_clients_have_tls_on_the_port_they_know() {
         assert_eq!(who_am_i(stream).await, [vec![ip.clone()], more].concat());
     }
     assert_eq!(who_am_i(TcpStream::connect(&address).await.expect("connects")).await, [ip]);
+
     let mut socket = TcpStream::connect(&address).await.expect("connects");
     socket.write_all(b"ruok").await.expect("is sent");
     let mut answer = String::new();
@@ -387,6 +401,7 @@ async fn an_expired_certificate_is_refused_on_resumed_sessions_too() {
     let made = Certificates::new();
     let cluster = LocalCluster::secure(1, |_| made.node(1)).await.expect("starts");
     let address = cluster.zookeeper(0).expect("is spoken");
+
     // Certificates are valid from a time in the past, because clocks may differ.
     let begins = |cert: &Path| {
         let der =
@@ -394,6 +409,7 @@ async fn an_expired_certificate_is_refused_on_resumed_sessions_too() {
         u64::try_from(tls::Certificate::read(&der).expect("well-formed").not_before)
             .expect("after 1970")
     };
+
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970");
     let valid = now - Duration::from_secs(begins(&made.client("other").0)) + Duration::from_secs(3);
     let connector =
@@ -408,6 +424,7 @@ async fn an_expired_certificate_is_refused_on_resumed_sessions_too() {
         (answer == "imok").then(|| stream.get_ref().1.handshake_kind())
     };
     assert!(resume().await.is_some(), "it is valid");
+
     let deadline = Instant::now() + Duration::from_secs(30);
     let mut last = None;
     while let Some(kind) = resume().await {
@@ -427,6 +444,7 @@ async fn the_http_port_speaks_tls_where_it_is_asked_to() {
     let address = listener.local_addr().expect("bound");
     let context = cluster.node(0).expect("runs").context().clone();
     tokio::spawn(quorate_server::http::serve(listener, context, Vec::new()));
+
     let socket = TcpStream::connect(address).await.expect("connects");
     let name = rustls::pki_types::ServerName::try_from("127.0.0.1").expect("an address");
     let mut stream = plain_tls(&made, None).connect(name, socket).await.expect("shakes hands");
@@ -436,6 +454,7 @@ async fn the_http_port_speaks_tls_where_it_is_asked_to() {
     stream.read_to_string(&mut answer).await.expect("is answered");
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     assert!(answer.contains("quorate_cert_expiry_timestamp_seconds{door=\"client\"} "), "{answer}");
+
     let mut plain = TcpStream::connect(address).await.expect("connects");
     plain.write_all(request.as_bytes()).await.expect("sends");
     let mut answer = Vec::new();

@@ -24,6 +24,7 @@ async fn writes_of_any_size_in_one_frame_are_applied_once_and_in_order() {
         let (cluster, client) = cluster_with_a_znode().await;
         let mut raw = connect(&cluster, transport, opening()).await;
         let size = |seq: u64| [0, 100, 20_000, 7, 9_000][seq as usize % 5];
+
         // The second frame repeats half of the first one, as after a lost reply.
         for numbers in [1..=60, 31..=100] {
             let requests =
@@ -58,8 +59,10 @@ async fn the_writes_before_an_invalid_request_are_carried_out() {
             invalid,
             set(4, 3, data(b"late")),
         ];
+
         raw.frames.send(v1::ClientFrame { requests, ..Default::default() }).await.expect("is sent");
         assert_eq!(raw.goodbye().await, code);
+
         // A single node applies writes in the order of their admission, so this one shows all
         // earlier ones.
         client.create("/later", "").await.expect("creates");

@@ -76,6 +76,7 @@ async fn the_handshake_answers_in_the_length_that_was_asked() -> Result<()> {
             ..Default::default()
         };
         raw.send(|out| request.encode(out)).await?;
+
         let frame = raw.frame().await?.expect("an answer");
         let response = ConnectResponse::decode(&frame)?;
         assert_eq!(
@@ -84,6 +85,7 @@ async fn the_handshake_answers_in_the_length_that_was_asked() -> Result<()> {
         );
         assert!(response.session > 0 && response.password.len() == 16);
     }
+
     Ok(())
 }
 
@@ -92,6 +94,7 @@ async fn a_session_is_attached_with_its_password_and_no_other() -> Result<()> {
     let (_cluster, address) = start_one().await?;
     let mut first = Raw::open(&address).await?;
     assert_eq!(first.request(create("/e", codes::create::EPHEMERAL)).await?, created("/e"));
+
     // Wrong password, unknown session, password of another length: the server reports that the
     // session has expired.
     for (session, password) in
@@ -106,11 +109,13 @@ async fn a_session_is_attached_with_its_password_and_no_other() -> Result<()> {
         first.session,
         "left alone"
     );
+
     let mut second = Raw::hello(&address, first.session, first.password.clone()).await?;
     assert_eq!(second.session, first.session);
     first.closed().await?;
     assert!(second.request(exists("/e", false)).await?.is_ok());
     assert_eq!(second.request(Request::CloseSession).await?, Ok(Response::Empty));
+
     second.closed().await?;
     let mut third = Raw::open(&address).await?;
     assert_eq!(third.request(exists("/e", false)).await?, Err(-101), "gone with its session");
@@ -162,6 +167,7 @@ async fn a_four_letter_word_is_answered_and_closed() -> Result<()> {
         ("dump", "dump is not executed because it is not in the whitelist."),
         ("cons", "cons is not executed because it is not in the whitelist."),
     ];
+
     for (word, beginning) in beginnings {
         let text = four_letter_word(&address, word).await?;
         assert!(
@@ -169,6 +175,7 @@ async fn a_four_letter_word_is_answered_and_closed() -> Result<()> {
             "{word}: {text}"
         );
     }
+
     Ok(())
 }
 
@@ -191,6 +198,7 @@ async fn words_tell_what_happens_here() -> Result<()> {
         four_letter_word(&address, "wchs").await?,
         "1 connections watching 1 paths\nTotal watches:1\n"
     );
+
     let stat = four_letter_word(&address, "stat").await?;
     assert!(stat.contains("Clients:\n\nLatency"), "clients are no part of it by default: {stat}");
     assert!(four_letter_word(&address, "conf").await?.contains("dataDir=\n"));
@@ -265,10 +273,12 @@ async fn the_members_are_told_as_zookeeper_tells_them() -> Result<()> {
         (0, -1, -1, 0),
         "as genuine ZooKeeper has it"
     );
+
     // All nodes return the same text, and no client can write it.
     for at in 1..3 {
         assert_eq!(config(&cluster.zookeeper(at)?, whole).await?, (text.clone(), stat));
     }
+
     let mut raw = Raw::open(&address).await?;
     assert_eq!(raw.request(set("/zookeeper/config", "mine")).await?, Err(-102));
     let removed = cluster.node(2)?.context().active().context("active")?.identity.node;
@@ -276,6 +286,7 @@ async fn the_members_are_told_as_zookeeper_tells_them() -> Result<()> {
     let (text, less) = config(&address, |text| text.lines().count() == 3).await?;
     assert_eq!(text, lines[..2].concat() + &version(&less));
     assert!(less.mzxid > stat.mzxid);
+
     // The node returns with another id.
     cluster.stop(2).await;
     cluster.wipe(2)?;
@@ -349,6 +360,7 @@ async fn reconfig_is_refused_as_zookeeper_refuses_it() -> Result<()> {
     let address = cluster.zookeeper(0)?;
     let mut raw = Raw::open(&address).await?;
     let before = text_and_version(raw.request(get("/zookeeper/config", false)).await?)?;
+
     // First the version and the format are checked, then the permission. Nothing is changed.
     for (request, error) in [
         (reconfig("", "3", "", 5), -103),
@@ -364,6 +376,7 @@ async fn reconfig_is_refused_as_zookeeper_refuses_it() -> Result<()> {
         assert_eq!(raw.request(request.clone()).await?, Err(error), "{request:?}");
     }
     assert_eq!(raw.request(auth("super:secret")).await?, Ok(Response::Empty));
+
     // There is no node at this address.
     assert_eq!(raw.request(reconfig("server.9=127.0.0.1:1:2;3", "", "", -1)).await?, Err(-8));
     assert_eq!(
@@ -371,6 +384,7 @@ async fn reconfig_is_refused_as_zookeeper_refuses_it() -> Result<()> {
         before,
         "a stranger that goes is nobody"
     );
+
     // One of three nodes has failed. The two others are a quorum of three, but after the removal of
     // one of them, the remaining two members would have none.
     cluster.stop(2).await;
@@ -381,6 +395,7 @@ async fn reconfig_is_refused_as_zookeeper_refuses_it() -> Result<()> {
     let is_silent = |seen: &quorate_server::raft::MemberStatus| {
         seen.id.0 == 3 && seen.silent.is_none_or(|silent| silent > Duration::from_secs(3))
     };
+
     timeout(PATIENCE, async {
         while !handle.membership().members.iter().any(is_silent) {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -401,6 +416,7 @@ async fn reconfig_changes_the_members_and_tells_them() -> Result<()> {
     let mut raw = Raw::open(&cluster.zookeeper(receiver)?).await?;
     let (_, version) = text_and_version(raw.request(get("/zookeeper/config", true)).await?)?;
     assert_eq!(raw.request(auth("super:secret")).await?, Ok(Response::Empty));
+
     let rest: String = lines
         .iter()
         .enumerate()
@@ -414,17 +430,20 @@ async fn reconfig_changes_the_members_and_tells_them() -> Result<()> {
         (event::DATA_CHANGED, "/zookeeper/config".into()),
         "before the reply"
     );
+
     let Received::Reply(_, answer) = raw.receive(op::RECONFIG).await?.1 else { bail!("no reply") };
     let (text, less) = text_and_version(answer.clone())?;
     assert_eq!(text, rest);
     assert!(less > version);
     assert_eq!(raw.receive(op::GET_DATA).await?.1, Received::Reply(raw.xid, answer));
     assert_eq!(raw.request(leave).await?, Err(-103), "its version is old by now");
+
     let voters = |cluster: &LocalCluster| {
         let active = cluster.node(receiver).expect("runs").context().active().expect("active");
         active.handle.membership().members.iter().filter(|seen| seen.voter).count()
     };
     assert_eq!(voters(&cluster), 2);
+
     // It returns with an empty directory and a new id. Every client with the permission can add it.
     cluster.stop(removed).await;
     cluster.wipe(removed)?;
@@ -437,6 +456,7 @@ async fn reconfig_changes_the_members_and_tells_them() -> Result<()> {
     let join = lines[removed].trim_end().to_owned();
     assert_eq!(operator.request(auth("joe:pw")).await?, Ok(Response::Empty));
     assert_eq!(operator.request(reconfig(&join, "", "", -1)).await?, Err(-102));
+
     raw.request(auth("joe:pw")).await?.flat()?;
     raw.request(Request::SetAcl { path: "/zookeeper/config".into(), acl, version: -1 })
         .await?
@@ -445,6 +465,7 @@ async fn reconfig_changes_the_members_and_tells_them() -> Result<()> {
     let back = line(&cluster, removed)?;
     assert!(text.starts_with(&rest) && text.ends_with(&back) && more > less, "{text}");
     assert_eq!(voters(&cluster), 3);
+
     // Sets all members at once: those that aren't named are removed.
     let (text, last) =
         text_and_version(operator.request(reconfig("", "", rest.trim_end(), more)).await?)?;
@@ -461,6 +482,7 @@ async fn what_does_not_decode_has_zookeepers_answer() -> Result<()> {
     let bad = Request::AddWatch { path: "/a".into(), mode: 9 };
     assert_eq!(raw.request(bad).await?, Err(-5));
     assert_eq!(raw.request(create("/a", 77)).await?, Err(-8));
+
     let mixed = vec![get("/", false), Request::Check { path: "/".into(), version: -1 }];
     assert_eq!(raw.request(Request::Multi(mixed)).await?, Err(-5));
     assert_eq!(raw.request(Request::Multi(vec![get("/", false)])).await?, Err(-5));
@@ -475,6 +497,7 @@ async fn what_does_not_decode_has_zookeepers_answer() -> Result<()> {
         raw.request(Request::Sasl { token: Some(Bytes::new()) }).await?,
         Ok(Response::Token(None))
     );
+
     // A single check isn't a valid operation.
     raw.pipeline(&[Request::Check { path: "/".into(), version: 0 }]).await?;
     let (header, received) = raw.receive(op::CHECK).await?;
@@ -500,6 +523,7 @@ async fn replies_come_in_the_order_of_the_requests() -> Result<()> {
         delete("/a"),
         get("/a", false),
     ];
+
     raw.pipeline(&requests).await?;
     let mut last = 0;
     let mut results = Vec::new();
@@ -511,6 +535,7 @@ async fn replies_come_in_the_order_of_the_requests() -> Result<()> {
         let Received::Reply(_, result) = received else { bail!("{received:?}") };
         results.push(result);
     }
+
     let data = |at: usize| match &results[at] {
         Ok(Response::Data { data, .. }) => data.clone().unwrap_or_default(),
         other => panic!("{other:?}"),
@@ -561,6 +586,7 @@ async fn a_notification_comes_before_the_writers_own_reply() -> Result<()> {
         delete("/b"),
     ])
     .await?;
+
     let mut order = Vec::new();
     for op in [0, op::SET_DATA, 0, op::CREATE, 0, op::CREATE, op::SET_DATA, op::DELETE] {
         order.push(match raw.receive(op).await?.1 {
@@ -589,6 +615,7 @@ async fn a_connection_that_is_closed_is_answered_nothing_that_it_was_not_told_of
     raw.request(get("/a", true)).await?.flat()?;
     let active = cluster.node(0)?.context().active().context("it runs")?;
     let (go_on, stopped) = std::sync::mpsc::channel::<()>();
+
     active.handle.on_state(Box::new(move |_| assert!(stopped.recv().is_err())));
     let mut connections = Vec::new();
     for (raw, requests) in
@@ -605,6 +632,7 @@ async fn a_connection_that_is_closed_is_answered_nothing_that_it_was_not_told_of
         timeout(PATIENCE, written).await?;
         connections.push(connection);
     }
+
     // Simulates that the deletion was applied first, and the connection was closed then.
     let outbox = &connections[1].outbox;
     let xid = connections[1].unanswered()[0];
@@ -614,6 +642,7 @@ async fn a_connection_that_is_closed_is_answered_nothing_that_it_was_not_told_of
         result: Ok(Reply::Deleted),
         detail: String::new(),
     });
+
     outbox.push(Out::Goodbye { code: Code::Closing, message: String::new() });
     active.handle.want_view();
     drop(go_on);
@@ -643,6 +672,7 @@ async fn lasting_watches_stay_until_they_are_removed() -> Result<()> {
         raw.request(add("/r", add_watch::PERSISTENT_RECURSIVE)).await?,
         Ok(Response::Number(0))
     );
+
     for request in [
         create("/p/a", 0),
         set("/p", "1"),
@@ -653,6 +683,7 @@ async fn lasting_watches_stay_until_they_are_removed() -> Result<()> {
     ] {
         other.request(request).await?.flat()?;
     }
+
     let mut events = Vec::new();
     for _ in 0..6 {
         events.push(raw.event().await?);
@@ -666,6 +697,7 @@ async fn lasting_watches_stay_until_they_are_removed() -> Result<()> {
         (event::CHILDREN_CHANGED, "/p"),
     ];
     assert_eq!(events, expected.map(|(kind, path)| (kind, path.to_owned())));
+
     let check = |kind| Request::CheckWatches { path: "/p".into(), kind };
     let remove = |kind| Request::RemoveWatches { path: "/p".into(), kind };
     assert_eq!(raw.request(check(watcher::PERSISTENT)).await?, Ok(Response::Empty));
@@ -673,6 +705,7 @@ async fn lasting_watches_stay_until_they_are_removed() -> Result<()> {
     assert_eq!(raw.request(remove(watcher::CHILDREN)).await?, Err(-121));
     assert_eq!(raw.request(remove(watcher::ANY)).await?, Ok(Response::Empty));
     assert_eq!(raw.request(check(watcher::ANY)).await?, Err(-121));
+
     other.request(set("/p", "2")).await?.flat()?;
     other.request(set("/r", "2")).await?.flat()?;
     assert_eq!(raw.event().await?, (event::DATA_CHANGED, "/r".into()), "and nothing of /p");
@@ -690,6 +723,7 @@ async fn watches_are_registered_again_with_what_was_missed() -> Result<()> {
     for request in [set("/set", "1"), delete("/gone"), create("/grown/a", 0), create("/came", 0)] {
         raw.request(request).await?.flat()?;
     }
+
     let paths = |paths: &[&str]| paths.iter().map(|path| path.to_string()).collect::<Vec<_>>();
     let watches = Request::SetWatches2(SetWatches {
         relative_zxid: seen,
@@ -699,6 +733,7 @@ async fn watches_are_registered_again_with_what_was_missed() -> Result<()> {
         persistent: paths(&["/p"]),
         recursive: paths(&["/r"]),
     });
+
     raw.pipeline(&[watches]).await?;
     let missed = [
         (event::DATA_CHANGED, "/set"),
@@ -714,6 +749,7 @@ async fn watches_are_registered_again_with_what_was_missed() -> Result<()> {
         raw.receive(op::SET_WATCHES2).await?.1,
         Received::Reply(raw.xid, Ok(Response::Empty))
     );
+
     for (request, kind, path) in [
         (set("/same", "1"), event::DATA_CHANGED, "/same"),
         (create("/later", 0), event::CREATED, "/later"),
@@ -726,6 +762,7 @@ async fn watches_are_registered_again_with_what_was_missed() -> Result<()> {
         assert_eq!(raw.event().await?, (kind, path.to_owned()));
         assert!(matches!(raw.receive(request.op()).await?.1, Received::Reply(_, Ok(_))));
     }
+
     Ok(())
 }
 
@@ -756,10 +793,12 @@ async fn a_multi_is_all_or_nothing_and_tells_each_step() -> Result<()> {
         bail!("{results:?}")
     };
     assert_eq!((first.as_str(), second.as_str(), stat.czxid), ("/a/b", "/a/c", parent.mzxid));
+
     let failing = vec![create("/a/d", 0), delete("/a/none"), set("/a", "2")];
     let failed = [0, -101, codes::RUNTIME_INCONSISTENCY].map(MultiResult::Error).to_vec();
     assert_eq!(raw.request(Request::Multi(failing)).await?, Ok(Response::Multi(failed)));
     assert_eq!(raw.request(Request::Multi(Vec::new())).await?, Ok(Response::Multi(Vec::new())));
+
     let reads = vec![get("/a", false), get("/none", false), children("/a", false)];
     let Ok(Response::Multi(results)) = raw.request(Request::MultiRead(reads)).await? else {
         bail!("results")
@@ -782,6 +821,7 @@ async fn credentials_count_from_the_moment_they_are_shown() -> Result<()> {
         scheme: scheme.into(),
         auth: auth.into(),
     };
+
     let Request::Create(mut secret) = create("/secret", 0) else { bail!("a create") };
     secret.acl = vec![Acl { permissions: Permissions::ALL, identity: Identity::new("auth", "") }];
     assert_eq!(
@@ -791,16 +831,19 @@ async fn credentials_count_from_the_moment_they_are_shown() -> Result<()> {
     );
     assert_eq!(raw.request(auth("digest", "joe:pw")).await?, Ok(Response::Empty));
     assert_eq!(raw.request(Request::Create(secret)).await?, created("/secret"));
+
     let Ok(Response::Who(who)) = raw.request(Request::WhoAmI).await? else { bail!("an answer") };
     let who: Vec<_> = who.iter().map(|info| (info.scheme.as_str(), info.user.as_str())).collect();
     assert_eq!(who, [("ip", "127.0.0.1"), ("digest", "joe")]);
     assert_eq!(other.request(get("/secret", false)).await?, Err(-102));
     assert_eq!(other.request(Request::GetAcl { path: "/secret".into() }).await?, Err(-102));
+
     other.pipeline(&[set("/secret", "1"), auth("digest", "joe:pw"), set("/secret", "2")]).await?;
     for (op, ok) in [(op::SET_DATA, false), (op::AUTH, true), (op::SET_DATA, true)] {
         let (header, _) = other.receive(op).await?;
         assert_eq!(header.error == 0, ok, "{header:?}");
     }
+
     raw.pipeline(&[auth("nonsense", "")]).await?;
     let (header, received) = raw.receive(op::AUTH).await?;
     assert_eq!((header.zxid, received), (0, Received::Reply(raw.xid, Err(-115))));
@@ -813,20 +856,25 @@ async fn both_protocols_see_one_world() -> Result<()> {
     let mut raw = Raw::open(&cluster.zookeeper(0)?).await?;
     let native = Client::connect(&cluster.target_of(1)).await?;
     assert_eq!(raw.request(create("/e", codes::create::EPHEMERAL)).await?, created("/e"));
+
     let stat = native.exists("/e").await?.expect("seen by a native client");
     assert_eq!(stat.ephemeral_owner.0 as i64, raw.session);
     native.create("/n", "native").await?;
+
     // Another session has written this. Without a sync, this node might not have it yet.
     raw.request(Request::Sync { path: Some("/".into()) }).await?.flat()?;
     assert!(
         matches!(raw.request(get("/n", true)).await?, Ok(Response::Data { data: Some(data), .. }) if data == "native")
     );
+
     native.set("/n", "again").await?;
     assert_eq!(raw.event().await?, (event::DATA_CHANGED, "/n".into()));
+
     // The session moves to another node, and the old connection is closed.
     let mut reattached =
         Raw::hello(&cluster.zookeeper(2)?, raw.session, raw.password.clone()).await?;
     assert_eq!(reattached.session, raw.session);
+
     raw.closed().await?;
     assert_eq!(
         reattached.request(Request::GetEphemerals { prefix: "/".into() }).await?,
@@ -834,6 +882,7 @@ async fn both_protocols_see_one_world() -> Result<()> {
     );
     assert_eq!(reattached.request(Request::CloseSession).await?, Ok(Response::Empty));
     assert_eq!(native.exists("/e").await?, None);
+
     native.close().await;
     Ok(())
 }

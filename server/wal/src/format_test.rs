@@ -58,6 +58,7 @@ fn frame_head_and_mark_golden_bytes() {
         hex(&frame.encode(Seed::new(SALT, 3))),
         "514241541e0000000b0000000000000001000000efbeadde8a3fbdf4"
     );
+
     let bytes = head().encode();
     assert_eq!(bytes.len(), 4096);
     let (used, zeros) = bytes.split_at(91);
@@ -118,6 +119,7 @@ fn damaged_records_and_heads_are_refused_or_unchanged() {
             );
         }
     }
+
     for _ in 0..4_000 {
         let bytes = quorate_seam::sim::mutated(&head().encode(), &random);
         assert!(
@@ -151,12 +153,14 @@ fn mixture_of_two_attempts_at_one_batch_is_refused() {
         }
         out
     };
+
     // Crashes interrupted both attempts, so sectors of both may be on the disk side by side.
     let first = body(1);
     let second = body(2);
     let frame =
         Frame { batch: 1, body: first.len() as u32, records: 2, body_crc: seed.crc(&first) };
     assert_eq!(decode_body(seed, &frame, &first).unwrap().len(), 2);
+
     let half = first.len() / 2;
     let mixture = [&first[..half], &second[half..]].concat();
     assert!(Record::decode(seed, &mixture[half..]).is_ok(), "each record alone is valid");

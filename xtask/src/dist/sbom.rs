@@ -152,6 +152,7 @@ mod tests {
         let names: Vec<_> =
             list["components"].as_array().expect("a list").iter().map(|one| &one["name"]).collect();
         assert_eq!(names, [PROGRAM, "used"]);
+
         let used = &list["components"][1];
         assert_eq!(used["hashes"][0]["content"], "00ff");
         assert_eq!(used["licenses"][0]["expression"], "MIT OR Apache-2.0");

@@ -248,6 +248,7 @@ fn unanswered_writes_and_reads_are_sent_again_in_order() {
         4,
         "in the place that was left free"
     );
+
     session.disconnected(2, "reset");
     assert_eq!(outputs(&mut session), ["3 ok", "Suspended"]);
     let after = attach(&mut session, 3, 3).requests;
@@ -301,6 +302,7 @@ fn a_late_write_is_unknown_and_its_number_stays() {
             "2 OperationTimeout Safe"
         ]
     );
+
     let frame = attach(&mut session, 101, 0);
     assert_eq!(seqs(&frame), [1], "the number may be used: it is sent until answered");
     session.receive(102, replies(vec![done(frame.requests[0].xid, 101)]));
@@ -327,18 +329,21 @@ fn a_write_that_was_put_off_is_sent_again_under_its_number() {
         ]),
     );
     assert!(!session.wants_to_send(1), "nothing passes a write that waits for its turn");
+
     session.receive(1, replies(vec![reply(xids[1], 0, Err(Code::OutOfOrder))]));
     let at = session.wake_at(1);
     assert!((1 + 25..=1 + 50).contains(&at), "{at}");
     session.tick(at);
     assert_eq!(seqs(&session.frame(at).expect("frame")), [1, 2, 3, 4]);
     assert!(outputs(&mut session).is_empty());
+
     // The first one is refused until its deadline. It certainly did not happen, and an empty multi
     // takes its number.
     session
         .receive(at, replies(xids.iter().map(|&xid| reply(xid, 0, Err(Code::NoLeader))).collect()));
     session.tick(1_000);
     assert_eq!(outputs(&mut session), ["1 NoLeader Safe", "2 NoLeader Safe", "3 NoLeader Safe"]);
+
     let again = session.frame(1_000).expect("frame");
     assert_eq!(seqs(&again), [1, 2, 3]);
     let empty =
@@ -361,6 +366,7 @@ fn a_refusal_without_an_entry_leaves_no_gap() {
         ]),
     );
     assert_eq!(outputs(&mut session), ["1 TooLarge Never"]);
+
     session.tick(session.wake_at(1));
     let again = session.frame(100).expect("frame");
     assert_eq!(seqs(&again), [1, 2]);
@@ -402,14 +408,17 @@ fn lost_comes_by_our_own_clock() {
     session.submit(write("sent"), ticket(1), u64::MAX);
     session.submit(read(false), ticket(2), u64::MAX);
     session.frame(1_000).expect("frame");
+
     // The ping at 4,000 stays unanswered; at 7,000 the connection counts as silent, and another
     // host is tried.
     assert_eq!(session.wake_at(1_000), 4_000);
     assert_eq!(session.wake_at(4_000), 7_000, "a ping that cannot leave is nothing to wake for");
+
     session.tick(4_000);
     assert_ne!(session.frame(4_000).expect("frame").ping, 0);
     session.tick(6_999);
     assert_eq!(session.state(), State::Connected);
+
     session.tick(7_000);
     assert_eq!(outputs(&mut session), ["Suspended"]);
     session.submit(write("waits"), ticket(3), u64::MAX);
@@ -423,6 +432,7 @@ fn lost_comes_by_our_own_clock() {
         outputs(&mut session),
         ["Lost", "1 Unknown Unknown", "2 SessionExpired Safe", "3 SessionExpired Safe"]
     );
+
     session.submit(write("after"), ticket(4), u64::MAX);
     assert_eq!(outputs(&mut session), ["4 SessionExpired Never"]);
     assert_eq!(actions(&mut session).last(), Some(&Action::Disconnect));
@@ -468,6 +478,7 @@ fn goodbyes_are_understood() {
             (state, error),
             "{code:?}"
         );
+
         if state == Suspended {
             assert!(session.trouble().contains(&host) && session.trouble().contains("so it is"));
             session.tick(1_000);
@@ -501,6 +512,7 @@ fn a_cluster_that_forgot_is_not_trusted() {
         assert_eq!(session.end_reason().map(Error::code), Some(Code::DataInconsistency), "{what}");
         assert_eq!(session.state(), State::Lost);
     }
+
     let mut session = up(0);
     session.disconnected(2, "reset");
     greet(&mut session, 2);
@@ -540,6 +552,7 @@ fn a_watch_goes_on_from_the_last_change_it_told() {
         with_values: false,
         acl_events: false,
     };
+
     session.watch(5, request);
     let order = session.frame(0).expect("frame").watches[0].clone();
     assert_eq!((order.from_zxid, order.from_index), (None, None));
@@ -551,8 +564,10 @@ fn a_watch_goes_on_from_the_last_change_it_told() {
         ),
     );
     session.disconnected(2, "reset");
+
     let again = attach(&mut session, 2, 0).watches[0].clone();
     assert_eq!((again.from_zxid, again.from_index), (Some(101), Some(1)));
+
     // Events of the old order are ignored, and no change is reported twice.
     session.receive(3, events(order.id, vec![changed(103, 0)]));
     session.receive(
@@ -564,6 +579,7 @@ fn a_watch_goes_on_from_the_last_change_it_told() {
     );
     session.receive(4, events(again.id, vec![WatchMessage::Progress(Zxid(150))]));
     session.disconnected(5, "reset");
+
     let third = attach(&mut session, 100, 0).watches[0].clone();
     assert_eq!((third.from_zxid, third.from_index), (Some(150), None));
     session.receive(
@@ -588,6 +604,7 @@ fn a_watch_goes_on_from_the_last_change_it_told() {
             "watch 5 NoAuth"
         ]
     );
+
     session.disconnected(100, "reset");
     assert!(attach(&mut session, 300, 0).watches.is_empty(), "what has ended is not ordered again");
 }
@@ -603,21 +620,25 @@ fn a_halted_watch_goes_on_where_its_reader_is() {
         with_values: true,
         acl_events: true,
     };
+
     session.watch(5, request);
     let order = session.frame(0).expect("frame").watches[0].clone();
     assert_eq!(
         (order.from_zxid, order.from_index, order.with_values, order.acl_events),
         (Some(7), None, true, true)
     );
+
     session.receive(1, events(order.id, vec![changed(101, 0), changed(102, 0)]));
     session.halt_watch(5);
     assert_eq!(session.frame(1).expect("frame").unwatch, [order.id]);
     session.disconnected(2, "reset");
     assert!(attach(&mut session, 2, 0).watches.is_empty(), "its reader has not asked yet");
+
     session.resume_watch(5, Some((Zxid(101), 0)));
     let again = session.frame(2).expect("frame").watches[0].clone();
     assert_eq!((again.from_zxid, again.from_index), (Some(101), Some(0)));
     assert_ne!(again.id, order.id, "events of the first order may still come: they are nobody's");
+
     session.end_watch(5);
     assert_eq!(session.frame(2).expect("frame").unwatch, [again.id]);
 }
@@ -633,6 +654,7 @@ fn events_are_told_before_replies_of_the_same_frame() {
         with_values: false,
         acl_events: false,
     };
+
     session.watch(5, request);
     session.submit(write("x"), ticket(1), u64::MAX);
     let frame = session.frame(0).expect("frame");
@@ -664,11 +686,13 @@ fn results_keep_the_order_of_their_frame_whatever_lies_between_them() {
             2 => vec![done(xids[2] + (1 << 20), 101), node],
             _ => vec![node],
         };
+
         session.receive(
             1,
             replies([vec![done(xids[0], 101)], middle, vec![done(xids[2], 102)]].concat()),
         );
         assert_eq!(outputs(&mut session), ["1 ok", expected, "3 ok"], "case {between}");
+
         session.submit(write("next"), ticket(4), u64::MAX);
         assert_eq!((session.frame(1).expect("frame").acked, session.last_zxid()), (2, Zxid(102)));
     }

@@ -217,12 +217,14 @@ mod tests {
             (refused.code(), refused.retry(), refused.about()),
             (Code::NoNode, Retry::Never, "/a/b")
         );
+
         let full = Error::refused(
             Refusal { code: Code::DiskLow, step: None },
             "/a".into(),
             Code::DiskLow.text().into(),
         );
         assert_eq!(full.to_string(), format!("/a: {}", Code::DiskLow.text()), "it is said once");
+
         let recipe =
             Error::refused(Code::NotFound.into(), "lock.break".into(), "nobody holds `a`".into());
         assert_eq!(recipe.to_string(), "lock.break: nobody holds `a`");
@@ -231,6 +233,7 @@ mod tests {
             refused.to_string(),
             "h:1: no connection: connection refused; check that the hosts are up, then ask again"
         );
+
         let long =
             Error::refused(Code::NoNode.into(), format!("/{}", "ä".repeat(2_500)), String::new())
                 .to_string();

@@ -292,11 +292,13 @@ mod tests {
             (target.tls, Target::parse("quorates://h").unwrap().tls),
             (None, Some(Tls::new()))
         );
+
         let secure =
             Target::parse("quorates://h/n?ca=/a/ca.crt&cert=c&key=k&server_name=db&timeout=1s")
                 .unwrap();
         let wanted = Tls::new().ca_file("/a/ca.crt").cert_file("c").key_file("k").server_name("db");
         assert_eq!((secure.tls, secure.namespace.as_str()), (Some(wanted), "/n"));
+
         // A CA enables TLS by itself, so that a forgotten `s` in the scheme never leads to plain
         // text.
         assert_eq!(Target::parse("quorate://h?ca=x").unwrap().tls, Some(Tls::new().ca_file("x")));

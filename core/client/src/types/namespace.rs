@@ -206,6 +206,7 @@ mod tests {
                 Step::CheckAbsent { path: "/".into() },
             ],
         };
+
         space.enter_write(&mut txn);
         let expected = Write::Txn {
             compare: vec![
@@ -222,6 +223,7 @@ mod tests {
             ],
         };
         assert_eq!(txn, expected);
+
         let mut reads = Read::Multi(vec![Read::Get("/".into()), Read::Sync]);
         space.enter_read(&mut reads);
         assert_eq!(reads, Read::Multi(vec![Read::Get("/n".into()), Read::Sync]));
@@ -240,6 +242,7 @@ mod tests {
             reply,
             Reply::Multi(vec![StepReply::Created { path: "/a".into(), stat }, StepReply::Deleted])
         );
+
         let mut answer =
             Answer::Multi(vec![Ok(Answer::Ephemerals(vec!["/n".into(), "/n/e".into()]))]);
         space.leave_answer(&mut answer);

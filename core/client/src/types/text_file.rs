@@ -54,6 +54,7 @@ mod tests {
             assert_eq!(decode(&bytes).as_deref(), Ok(text));
         }
         assert_eq!(decode(b"a=1\r\nb=2\r\n").as_deref(), Ok("a=1\r\nb=2\r\n"));
+
         let refused = decode(b"a=\xe4\n").expect_err("Windows-1252");
         assert!(refused.contains("save the file as UTF-8"), "{refused}");
         assert_eq!(pem(vec![0x30, 0x82, 0xff]), [0x30, 0x82, 0xff], "DER");

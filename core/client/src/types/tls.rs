@@ -590,6 +590,7 @@ mod tests {
         };
         let issuer = rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer);
         assert!(message(issuer).contains("no CA that is trusted here"));
+
         let signature = rustls::Error::InvalidCertificate(CertificateError::BadSignature);
         assert!(message(signature).contains("no CA that is trusted here"));
         let expired = CertificateError::ExpiredContext {
@@ -597,11 +598,13 @@ mod tests {
             not_after: UnixTime::since_unix_epoch(std::time::Duration::from_secs(0)),
         };
         assert!(message(rustls::Error::InvalidCertificate(expired)).contains("expired 4 days ago"));
+
         let name = CertificateError::NotValidForNameContext {
             expected: ServerName::try_from("b").expect("a name"),
             presented: vec!["DnsName(\"a\")".into()],
         };
         assert!(message(rustls::Error::InvalidCertificate(name)).contains("not for b, but for a;"));
+
         let required = rustls::Error::AlertReceived(AlertDescription::CertificateRequired);
         assert!(message(required).contains("client certificate"));
         assert_eq!(sentence(&io::ErrorKind::ConnectionReset.into()), None);

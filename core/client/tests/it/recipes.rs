@@ -116,6 +116,7 @@ async fn a_guard_has_its_token_and_is_given_back_once() {
     let guard = client.lock("a").meta(json!({"host": "h1"})).acquire().await.expect("granted");
     assert_eq!((guard.token(), guard.path()), (Zxid(7), "/quorate/recipes/lock/k/a/h1.x"));
     assert!(!guard.is_lost() && guard.time_left() > Duration::from_secs(5));
+
     let holder = guard.holder().to_owned();
     guard.release().await.expect("given back");
     let seen = calls.lock().expect("whole").clone();
@@ -124,10 +125,12 @@ async fn a_guard_has_its_token_and_is_given_back_once() {
         ("release".into(), json!({"key": "a", "holder": holder})),
     ];
     assert_eq!(seen, expected);
+
     // Dropping a guard releases it too; keeping does not.
     client.lock("a").acquire().await.expect("granted").keep();
     let again = client.lock("a").acquire().await.expect("granted");
     assert_ne!(again.holder(), holder, "another acquire is another owner");
+
     drop(again);
     played(&calls, 5).await;
     assert_eq!(methods(&calls), ["acquire", "release", "acquire", "acquire", "release"]);
@@ -193,6 +196,7 @@ async fn what_several_have_under_one_id_is_given_back_by_the_last() {
         let member = member.clone();
         async move { member.join().await }
     });
+
     // The call is in flight: its answer comes after the caller has stopped waiting.
     played(&calls, 1).await;
     given_up.abort();
@@ -200,11 +204,13 @@ async fn what_several_have_under_one_id_is_given_back_by_the_last() {
     drop(given_up.await);
     client.exists("/").await.expect("answered");
     assert_eq!(methods(&calls), ["join", "join"]);
+
     // The same holds if a program replaces an old guard by a new one.
     let (again, _) = member.join().await.expect("joined");
     guard.release().await.expect("the other has it");
     client.exists("/").await.expect("answered");
     assert_eq!(methods(&calls), ["join"; 3]);
+
     again.release().await.expect("given back");
     assert_eq!(methods(&calls), ["join", "join", "join", "leave"]);
 }
@@ -222,6 +228,7 @@ async fn what_is_refused_for_now_is_given_back_later() {
         _ => granted(),
     })
     .await;
+
     client
         .lock("a")
         .acquire()
@@ -318,8 +325,10 @@ async fn what_is_had_again_is_not_given_back_late() {
     })
     .await;
     let workers = client.group("workers");
+
     drop(workers.member("w1").join().await.expect("joined"));
     workers.member("w1").join().await.expect("joined").0.keep();
+
     // Refused later, so it is tried again later than the first.
     drop(workers.member("w2").join().await.expect("joined"));
     played(&calls, 6).await;
@@ -347,6 +356,7 @@ async fn a_wait_that_is_given_up_is_withdrawn() {
         (Code::OperationTimeout, Retry::Safe, "lock.acquire")
     );
     assert!(fake.world().parked.is_empty());
+
     // Dropped while it waits.
     let waiting = tokio::spawn({
         let lock = client.lock("a");
@@ -504,6 +514,7 @@ async fn nothing_is_acquired_by_another_session_than_the_guards() {
         .connect(&address)
         .await
         .expect("it answers");
+
     *clock.asleep.lock().expect("whole") = Some((thread::current().id(), fake, client.clone()));
     // For a lease, the clock is read after the session is chosen and before the call is sent.
     let error = client
@@ -611,6 +622,7 @@ async fn who_joins_while_a_long_list_is_read_is_told() {
     played(&calls, 1).await;
     fake.world()
         .emit("/quorate/recipes/group/events/workers", r#"{"event":"joined","id":"a","token":3}"#);
+
     let (first, mut changes) = soon(reading).await.expect("no panic");
     match first.expect("goes on").expect("good") {
         Change::Members(members) => {
@@ -621,6 +633,7 @@ async fn who_joins_while_a_long_list_is_read_is_told() {
         }
         other => panic!("{other:?}"),
     }
+
     match soon(changes.next()).await.expect("goes on").expect("good") {
         Change::Joined(member) => assert_eq!(member.id, "a"),
         other => panic!("{other:?}"),
@@ -642,6 +655,7 @@ async fn jobs_that_are_dropped_go_back() {
         (job.id(), job.token(), job.data(), job.attempts()),
         ("1-0", Zxid(3), &json!("x"), 2)
     );
+
     job.ack().await.expect("acknowledged");
     assert!(
         !queue
@@ -652,6 +666,7 @@ async fn jobs_that_are_dropped_go_back() {
             .await
             .expect("given back")
     );
+
     drop(queue.take().await.expect("taken"));
     played(&calls, 6).await;
     let seen: Vec<(String, Value)> = calls
@@ -693,6 +708,7 @@ async fn what_cannot_be_is_refused_before_it_is_sent() {
     bad(client.group("g").member("").join().await.expect_err("no id"));
     bad(client.bucket("b", 0, 1, Duration::from_secs(1)).take(1).await.expect_err("holds nothing"));
     assert_eq!((fake.world().requests, methods(&calls).len()), (before, 0));
+
     let counter: Counter = client.counter("n");
     fake.world().recipe = Some(recorded(&calls, |_, _| answer(json!("nonsense"))));
     assert_eq!(counter.add(1).await.expect_err("no sum").code(), Code::MarshallingError);

@@ -46,21 +46,25 @@ async fn calls_come_to_their_results() {
     assert_eq!(client.state(), State::Connected);
     assert_eq!(client.session_timeout(), Duration::from_secs(10));
     assert!(client.session_id().is_some() && client.time_left().is_some());
+
     let created = client.create("/a", "one").await.expect("made");
     assert_eq!(created.path, "/a");
     let node = client.get("/a").local().await.expect("read");
     assert_eq!((node.bytes(), node.stat.version), (&b"one"[..], 0));
     assert_eq!(client.set("/a", "two").version(0).await.expect("set").version, 1);
     assert_eq!(client.last_zxid(), client.sync().await.expect("synced"));
+
     let error = client.set("/a", "three").version(0).await.expect_err("another version");
     assert_eq!(
         (error.code(), error.retry(), error.about()),
         (Code::BadVersion, Retry::Never, "/a")
     );
+
     let numbered = client.create("/a/n-", "").sequential().ephemeral().await.expect("made");
     assert_eq!(numbered.path, "/a/n-0000000001");
     client.delete("/a/n-0000000001").await.expect("deleted");
     assert_eq!(client.exists("/a/n-0000000001").await.expect("asked"), None);
+
     let error = client.get("/b").await.expect_err("there is none");
     assert_eq!(error.to_string(), "/b: no such znode; check the path");
 }
@@ -135,10 +139,12 @@ async fn listings_go_page_by_page() {
     }
     let all: Vec<String> = (0..25).map(|name| format!("{name:02}")).collect();
     assert_eq!(client.children("/d").page_size(10).await.expect("asked"), all);
+
     let page =
         client.children("/d").page_size(10).after("03").with_stat().page().await.expect("asked");
     assert_eq!((page.entries.len(), page.entries[0].name.as_str(), page.more), (10, "04", true));
     assert!(page.entries[0].stat.is_some());
+
     let names: Vec<String> = client
         .children("/d")
         .page_size(7)
@@ -211,6 +217,7 @@ async fn nobody_there_is_said_with_the_reason() {
         (Code::ConnectionLoss, Retry::Safe, closed_port.as_str())
     );
     assert!(error.to_string().contains("refused"), "{error}");
+
     // A call that waits for a connection gets the same reason, and a code that says that it was
     // never sent.
     let lazy = Client::builder().connect_lazy(&closed_port).expect("well formed");
@@ -283,6 +290,7 @@ async fn a_watch_survives_cuts_without_loss_or_repetition() {
             other => panic!("{other:?}"),
         }
     }
+
     let changes: Vec<Zxid> = fake.world().changes.iter().skip(1).map(|event| event.zxid).collect();
     assert_eq!(zxids, changes);
 }
@@ -296,6 +304,7 @@ async fn a_slow_reader_is_halted_and_misses_nothing() {
     for _ in 0..changes {
         fake.change("/w", "x");
     }
+
     // All replies and events before this have been dealt with; the watch must not have kept it from
     // coming.
     soon(client.sync()).await.expect("synced");
@@ -305,6 +314,7 @@ async fn a_slow_reader_is_halted_and_misses_nothing() {
     }
     let created: Vec<Zxid> = fake.world().changes.iter().skip(1).map(|event| event.zxid).collect();
     assert_eq!(zxids, created);
+
     let orders = fake.world().orders.clone();
     assert!(
         orders.len() > 1 && orders[1].1.is_some(),
@@ -360,12 +370,14 @@ async fn after_a_pause_the_state_is_lost_before_anything_runs() {
     soon(client.create("/a", "")).await.expect("made");
     let mut states = client.states();
     assert_eq!(states.next().await, Some(State::Connected));
+
     // The machine slept: no task of the client has run since.
     hand.0.store(20_000, Ordering::SeqCst);
     assert_eq!((client.state(), client.time_left()), (State::Lost, Some(Duration::ZERO)));
     let error = soon(client.set("/a", "x")).await.expect_err("lost");
     assert_eq!(error.code(), Code::SessionExpired);
     assert_eq!(states.next().await, Some(State::Lost));
+
     let before = fake.world().requests;
     soon(client.reopen()).await.expect("a new session");
     assert_eq!(states.next().await, Some(State::Connected));
@@ -384,6 +396,7 @@ async fn a_loss_that_is_soon_mended_is_not_left_out() {
     let mut watch = soon(client.watch("/w")).await.expect("armed");
     let mut states = client.states();
     assert_eq!(states.next().await, Some(State::Connected));
+
     hand.0.store(20_000, Ordering::SeqCst);
     fake.change("/w", "while lost");
     soon(client.set("/w", "anew")).await.ok();

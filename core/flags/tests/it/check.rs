@@ -53,6 +53,7 @@ fn an_unknown_operator_is_reported_with_the_nearest_one() {
         at,
         &["unknown", "expected one of \"var\""],
     );
+
     let nested =
         targeting("{\"if\": [\n{\"and\": [true,\n{\"fractionl\": [[\"on\"]]}]},\n\"on\"]}");
     expect_problem(nested, 9, "/flags/dark/targeting/if/0/and/1", &["mean \"fractional\""]);
@@ -93,6 +94,7 @@ fn wrong_arguments_are_reported_with_what_is_expected() {
         "/flags/dark/targeting/if/0",
         &["2 properties", "one operator"],
     );
+
     let weights = targeting(r#"{"fractional": [["on", 2000000000], ["off", 2000000000]]}"#);
     expect_problem(weights, 7, "/flags/dark/targeting/fractional/0", &["4000000000", "2147483647"]);
 }
@@ -107,6 +109,7 @@ fn a_variant_that_does_not_exist_is_reported_where_it_is_used() {
         "/flags/dark/targeting/if/1",
         &["no variant \"On\"", known, "\"on\""],
     );
+
     let document = targeting("{\"fractional\": [[\"on\", 10],\n[\"of\", 90]]}");
     expect_problem(
         document,
@@ -117,6 +120,7 @@ fn a_variant_that_does_not_exist_is_reported_where_it_is_used() {
     let document = flag(
         "\"state\": \"ENABLED\",\n\"variants\": {\"on\": true, \"off\": false},\n\"defaultVariant\": \"no\"",
     );
+
     expect_problem(
         document,
         6,
@@ -162,6 +166,7 @@ fn missing_and_misspelt_properties_are_reported() {
         "/flags/dark/state",
         &["\"on\"", "\"ENABLED\""],
     );
+
     let misspelt =
         flag(&format!("\"state\": \"ENABLED\",\n{variants},\n\"defaultvariant\": \"on\""));
     expect_problem(
@@ -171,6 +176,7 @@ fn missing_and_misspelt_properties_are_reported() {
         &["unknown", "mean \"defaultVariant\""],
     );
     expect_problem("{\"metadata\": {}}", 1, "", &["\"flags\" is missing"]);
+
     let mixed = flag("\"state\": \"ENABLED\",\n\"variants\": {\"a\": true,\n\"b\": \"false\"}");
     expect_problem(
         mixed,
@@ -211,6 +217,7 @@ fn text_that_is_not_json_is_reported_with_its_place() {
     let (line, column, message) = place("{\"flags\": {},\n \"ä\": 1,\n}");
     assert_eq!((line, column), (3, 1), "{message}");
     assert!(message.contains("trailing comma") && message.contains("no comma"), "{message}");
+
     for comment in ["// who", "/* who */", "# who"] {
         for before in ["{", "{\"ä\": ", "{\"ä\": 1 "] {
             let (line, column, message) = place(&format!("\n{before}{comment}\n\"flags\": {{}}}}"));
@@ -218,6 +225,7 @@ fn text_that_is_not_json_is_reported_with_its_place() {
             assert!(message.contains("no comments") && message.contains("$comment"), "{message}");
         }
     }
+
     let (line, column, message) = place("{\n\"flags\": {\n");
     assert_eq!((line, column), (3, 1), "{message}");
     assert!(message.contains("EOF"), "{message}");
@@ -250,6 +258,7 @@ fn documents_are_read_as_editors_save_them() {
             );
         }
     }
+
     expect_problem(
         b"{\"flags\":\n{\"K\xF6ln\": 1}}",
         2,
@@ -307,6 +316,7 @@ fn references_that_multiply_are_bounded() {
             vec![format!("{{\"$ref\": \"r{}\"}}", name + 1); 4].join(",")
         )
     };
+
     let rules: Vec<String> = (0..30).map(rule).collect();
     let document = with_shared(&format!(
         "\"a\": {{\"$ref\": \"r0\"}},\n\"r30\": true,\n{}",
@@ -316,11 +326,13 @@ fn references_that_multiply_are_bounded() {
     assert!(found.iter().all(|problem| problem.message.contains("too many values")), "{found:#?}");
     assert!(found.iter().any(|problem| problem.pointer == "/$evaluators/a"), "{found:#?}");
     assert_eq!(error_code(&document), "PARSE_ERROR");
+
     // Many flags that each refer to a large rule: the sum counts.
     let large =
         format!("\"a\": {{\"in\": [{{\"var\": \"id\"}}, [{}]]}}", vec!["1"; 50_000].join(","));
     let dark = with_shared(&large);
     assert!(check(dark.as_bytes()).is_ok());
+
     let flag = &dark[dark.find("{\"state").expect("a flag")
         ..dark.find("},\n\"$evaluators").expect("the rules")];
     let others: String = (0..30).map(|index| format!("\"f{index}\":{flag},")).collect();
@@ -336,11 +348,13 @@ fn deep_nesting_is_an_error_and_does_not_overflow_the_stack() {
     let if_nested =
         |levels: usize| targeting(&format!("{{\"if\": [{}, \"on\", \"off\"]}}", nested(levels)));
     assert!(check(if_nested(50).as_bytes()).is_ok());
+
     for levels in [70, 100_000] {
         let document = if_nested(levels);
         expect_problem(&document, 7, "", &["recursion limit", "127 levels"]);
         assert_eq!(error_code(&document), "PARSE_ERROR");
     }
+
     // Rules that are not too deep by themselves.
     let deep = |name: &str, next: &str| format!("\"{name}\": {}", nested(55).replace("true", next));
     let rules = [deep("a", "{\"$ref\": \"b\"}"), deep("b", "{\"$ref\": \"c\"}"), deep("c", "true")]

@@ -94,6 +94,7 @@ fn run_scenario(flags: &FlagSet, scenario: &Scenario) -> Result<(), String> {
             || actual.as_f64().is_some_and(|number| Some(number) == expected.as_f64());
         if same { Ok(()) } else { Err(format!("the {what} is {actual}; expected {expected}")) }
     };
+
     for step in &scenario.steps {
         let (text, quoted) = split_quoted(&step.text);
         let quoted: Vec<&str> = quoted.iter().map(String::as_str).collect();
@@ -163,6 +164,7 @@ fn run_scenario(flags: &FlagSet, scenario: &Scenario) -> Result<(), String> {
             _ => return Err(format!("the step {:?} is unknown", step.text)),
         }
     }
+
     Ok(())
 }
 
@@ -202,6 +204,7 @@ fn check_agrees_with_the_schemas_of_flagd() {
             if *folder == "targeting" {
                 document = flag_with_rule(&serde_json::from_slice(&document).expect("a rule"));
             }
+
             // The schema for files allows only an object of flags. The daemon accepts an array,
             // too, and so do we.
             let correct = correct || file.ends_with("flags/negative/with-array-flags.json");

@@ -88,6 +88,7 @@ fn scalar() -> impl Strategy<Value = Value> {
         "^",
     ];
     let numbers = [0, 1, -1, 2, i64::MIN, i64::MAX, 1 << 53];
+
     prop_oneof![
         Just(Value::Null),
         any::<bool>().prop_map(Value::from),
@@ -153,6 +154,7 @@ fn whatever_check_accepts_can_be_evaluated() {
         }
         Ok(())
     });
+
     result.unwrap_or_else(|error| panic!("{error}"));
     assert!(
         accepted.get() > 300,
@@ -205,7 +207,9 @@ fn no_document_makes_parse_panic() {
                     use_flag(&flags, name, &Context::default());
                 }
             }
+
             Ok(())
         });
+
     result.unwrap_or_else(|error| panic!("{error}"));
 }

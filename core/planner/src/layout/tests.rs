@@ -53,6 +53,7 @@ fn no_order_of_events_gives_an_epoch_two_leaders_or_leaves_a_partition_without_o
                     asked_to_release = entry.released(&presence, zxid);
                 }
             }
+
             let presence = |number: u16| where_is[usize::from(number)];
             entry.advance(&presence, zxid);
             check(&before, &entry, &presence, asked_to_release, zxid, seed);
@@ -60,6 +61,7 @@ fn no_order_of_events_gives_an_epoch_two_leaders_or_leaves_a_partition_without_o
             entry.advance(&presence, zxid + 1);
             assert_eq!(again, entry, "seed {seed}: advancing again changes nothing");
         }
+
         // All members are present, confirm and release. The partition must settle as planned.
         where_is = [Presence::Present; MEMBERS as usize + 1];
         let presence = |number: u16| where_is[usize::from(number)];
@@ -107,12 +109,14 @@ fn check(
     if let Some(leader) = after.leader() {
         assert_eq!(presence(leader), Presence::Present, "seed {seed}: who leads is there");
     }
+
     let mut members: Vec<u16> =
         after.holders().iter().copied().filter(|member| *member != NOBODY).collect();
     members.sort_unstable();
     members.dedup();
     let places = after.holders().iter().filter(|member| **member != NOBODY).count();
     assert_eq!(members.len(), places, "seed {seed}: nobody has it twice: {before:?} {after:?}");
+
     let here = |members: &[u16]| {
         members.iter().any(|member| *member != NOBODY && presence(*member) == Presence::Present)
     };
@@ -132,15 +136,18 @@ fn a_follower_is_added_before_one_is_removed_and_the_leader_goes_last() {
         (Some(1), 10, true),
         "nothing is there to be copied"
     );
+
     entry.retarget(&[3, 4]);
     entry.advance(&presence, 11);
     assert_eq!(entry.joining().collect::<Vec<_>>(), [3, 4]);
     assert!(entry.joined(3) && entry.is_held_by(2) && !entry.is_revoked());
+
     entry.advance(&presence, 12);
     assert!(entry.is_revoked() && entry.leader() == Some(1), "it leads until it has released");
     assert!(entry.released(&presence, 13));
     assert_eq!((entry.leader(), entry.epoch), (Some(3), 13));
     assert!(entry.joined(4));
+
     entry.advance(&presence, 14);
     assert_eq!((entry.is_settled(), entry.epoch), (true, 13));
     assert!(!entry.is_held_by(1) && !entry.is_held_by(2));
@@ -184,6 +191,7 @@ fn a_member_is_found_in_a_page_wherever_it_stands() {
                 named.push(at);
             }
         }
+
         let mut found = Vec::new();
         let mut next = 0;
         while let Some(at) = next_with(10 * u16::from(replicas), &page, replicas, next) {
@@ -206,6 +214,7 @@ fn records_come_back_as_they_were_and_damaged_ones_are_refused() {
     entry.advance(&|_| Presence::Present, 7);
     let delta = Delta { resource: 4, replicas: 3, entries: vec![(0, entry), (999, Entry::new(3))] };
     assert_eq!(Delta::decode(&delta.encode()), Ok(delta.clone()));
+
     let retarget = Retarget { resource: 1, partition: 70_000, epoch: 9, targets: vec![1, 2] };
     let proposal = Proposal {
         group: "orders".into(),
@@ -216,6 +225,7 @@ fn records_come_back_as_they_were_and_damaged_ones_are_refused() {
         ..Proposal::default()
     };
     assert_eq!(Proposal::decode(&proposal.encode()), Ok(proposal.clone()));
+
     let group = Group {
         inputs: 3,
         maintenance: Maintenance::Automatic,
@@ -225,6 +235,7 @@ fn records_come_back_as_they_were_and_damaged_ones_are_refused() {
         ..Group::default()
     };
     assert_eq!(Group::decode(&group.encode()), Ok(group.clone()));
+
     let settings = Settings {
         partitions: 64,
         replicas: 2,
@@ -239,12 +250,14 @@ fn records_come_back_as_they_were_and_damaged_ones_are_refused() {
         (settings.state(0), settings.state(1), settings.state(5)),
         ("leader", "follower", "follower")
     );
+
     // A delta that is cut after an entry is a valid shorter one. All other cuts are refused.
     let cuts = |bytes: Vec<u8>| (0..bytes.len()).map(move |length| bytes[..length].to_vec());
     assert!(cuts(proposal.encode()).all(|cut| Proposal::decode(&cut).is_err()));
     assert!(cuts(group.encode()).all(|cut| Group::decode(&cut).is_err()));
     assert!(cuts(settings.encode()).all(|cut| Settings::decode(&cut).is_err()));
     assert_eq!(cuts(delta.encode()).filter(|cut| Delta::decode(cut).is_ok()).count(), 2);
+
     let seat = Seat {
         standing: Some(crate::Standing::Drained),
         away: true,
@@ -255,6 +268,7 @@ fn records_come_back_as_they_were_and_damaged_ones_are_refused() {
         capacity: [u64::MAX, 1, 2, 3],
     };
     let mut roster = Vec::new();
+
     seat.write(&mut roster, 2);
     assert_eq!(Seat::read(&roster, 2), seat);
     assert_eq!((Seat::read(&roster, 1).standing, Seat::read(&roster, 3).standing), (None, None));

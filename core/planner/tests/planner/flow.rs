@@ -25,6 +25,7 @@ pub(crate) fn placeable(problem: &Problem) -> u32 {
         edges.entry(from).or_default().insert(to, capacity);
         edges.entry(to).or_default().entry(from).or_insert(0);
     };
+
     for member in problem.members.iter().filter(|member| member.standing == Standing::Present) {
         edge(Point::Member(member.number), Point::Sink, member.max.unwrap_or(u32::MAX));
         for (at, resource) in problem.resources.iter().enumerate() {
@@ -45,6 +46,7 @@ pub(crate) fn placeable(problem: &Problem) -> u32 {
             }
         }
     }
+
     let mut flow = 0;
     loop {
         let mut came: BTreeMap<Point, Point> = BTreeMap::new();
@@ -60,6 +62,7 @@ pub(crate) fn placeable(problem: &Problem) -> u32 {
                 }
             }
         }
+
         if !came.contains_key(&Point::Sink) {
             return flow;
         }
@@ -74,6 +77,7 @@ pub(crate) fn placeable(problem: &Problem) -> u32 {
             *back = back.saturating_add(1);
             point = from;
         }
+
         flow += 1;
     }
 }

@@ -37,6 +37,7 @@ fn a_new_member_gets_its_part_of_many_small_resources() {
             .collect();
         let mut problem = group(members, resources);
         let first = plan(&problem);
+
         apply(&mut problem, &first);
         assert!(spread(&totals(&problem)) <= 1, "seed {seed}");
         problem.members.push(member(members + 1));
@@ -45,6 +46,7 @@ fn a_new_member_gets_its_part_of_many_small_resources() {
         let most = replicas.div_ceil(usize::from(members) + 1);
         let moves = joined.after.moves as usize;
         assert!(moves <= most + 2, "seed {seed}: {moves} of {most}");
+
         too_many += usize::from(moves > most);
         apply(&mut problem, &joined);
         assert!(spread(&totals(&problem)) <= 1, "seed {seed}");

@@ -110,10 +110,12 @@ fn recovery_is_not_limited_and_drains_come_before_balance() {
         (10, 4, 0)
     );
     assert!(first.more);
+
     problem.moving = 4;
     apply(&mut problem, &first);
     let wait = plan(&problem);
     assert!(wait.more && wait.changes.is_empty(), "{wait:?}");
+
     problem.moving = 0;
     settle(&mut problem);
     assert_eq!(held(&problem, 2), 0);

@@ -27,6 +27,7 @@ fn planning_again_changes_nothing() {
                 break;
             }
         }
+
         let again = plan(&problem);
         assert!(again.changes.is_empty(), "seed {seed}: {:?} after {given:?}", again.changes);
     }
@@ -53,6 +54,7 @@ fn rules_hold_or_are_named() {
                         *owner != NOBODY || reported,
                         "seed {seed}: nothing is said about an empty place: {given:?}"
                     );
+
                     let known = given.members.iter().find(|member| member.number == *owner);
                     let is_new = !given.resources[at].owners_of(partition).contains(owner);
                     let present = known.is_none_or(|member| member.standing == Standing::Present);
@@ -60,6 +62,7 @@ fn rules_hold_or_are_named() {
                         present || !is_new,
                         "seed {seed}: {owner} gets partition {partition}: {given:?}"
                     );
+
                     for rule in broken(&problem, at, partition, replica) {
                         let soft = rule == quorate_planner::Rule::Spread && resource.spread_soft;
                         let may = soft
@@ -105,6 +108,7 @@ fn members_differ_by_one_replica_and_one_leadership() {
                 replicas,
             ));
         }
+
         let mut problem = group(members, resources);
         for _ in 0..3 {
             let plan = plan(&problem);
@@ -118,6 +122,7 @@ fn members_differ_by_one_replica_and_one_leadership() {
                     );
                 }
             }
+
             // Before the next plan, a member is lost or joins.
             if random.once_in(2) && problem.members.len() > usize::from(replicas) {
                 let lost = random.below(problem.members.len() as u64) as usize;
@@ -141,6 +146,7 @@ fn a_new_member_gets_its_part_and_nothing_else_moves() {
             vec![resource(1, Strategy::Sticky, random.below(100) as usize, replicas)],
         );
         let first = plan(&problem);
+
         apply(&mut problem, &first);
         problem.members.push(crate::support::member(members + 1));
         let joined = plan(&problem);
@@ -165,6 +171,7 @@ fn when_a_member_is_lost_only_its_replicas_move() {
             vec![resource(1, Strategy::Sticky, random.below(100) as usize, replicas)],
         );
         let first = plan(&problem);
+
         apply(&mut problem, &first);
         let lost = problem.members.remove(random.below(u64::from(members)) as usize).number;
         let had = problem.resources[0].owners.iter().filter(|owner| **owner == lost).count();
@@ -187,6 +194,7 @@ fn empty_places_go_to_the_members_with_the_fewest_replicas() {
         let resources =
             [1, 2].map(|id| resource(id, Strategy::Sticky, random.below(60) as usize, 1));
         let mut problem = group(members as u16, resources.to_vec());
+
         // Without balancing, the replicas stay as uneven as they are. Only the second resource has
         // empty places.
         problem.frozen = true;
@@ -196,6 +204,7 @@ fn empty_places_go_to_the_members_with_the_fewest_replicas() {
                 *owner = random.below(most) as u16 + u16::from(at == 0);
             }
         }
+
         let plan = plan(&problem);
         apply(&mut problem, &plan);
         let held = |number: u16| {
@@ -205,6 +214,7 @@ fn empty_places_go_to_the_members_with_the_fewest_replicas() {
             held(number) + problem.resources[0].owners.iter().filter(|o| **o == number).count()
         };
         assert_eq!(plan.after.unassigned, 0, "seed {seed}");
+
         for change in &plan.changes {
             let to = change.owners[0];
             for other in 1..=members as u16 {
@@ -235,12 +245,14 @@ fn every_replica_that_can_have_a_member_gets_one() {
             member.capacity.clear();
             member.standing = Standing::Present;
         }
+
         for resource in &mut problem.resources {
             resource.owners.fill(NOBODY);
             resource.apart.clear();
             resource.pins.clear();
             resource.spread = resource.spread.min(1);
         }
+
         for step in 0..4 {
             let plan = plan(&problem);
             let places: usize =
@@ -251,6 +263,7 @@ fn every_replica_that_can_have_a_member_gets_one() {
                 placeable(&problem),
                 "seed {seed}, step {step}: {plan:?} {problem:?}"
             );
+
             apply(&mut problem, &plan);
             // A member is lost, and another one gets a higher maximum.
             if !problem.members.is_empty() && random.once_in(2) {
@@ -271,6 +284,7 @@ fn by_weight_the_most_loaded_member_has_a_tenth_more_than_the_mean_at_most() {
         let replicas = random.below(3) as u8 + 1;
         let partitions = usize::from(members) * 10;
         let mut weighted = resource(1, Strategy::Weighted, partitions, replicas);
+
         // The heaviest partitions weigh a hundred times as much as the lightest.
         weighted.weights = vec![(0..partitions).map(|_| 1 + random.below(100) as u32).collect()];
         let mut problem = group(members, vec![weighted]);
@@ -294,6 +308,7 @@ fn no_more_replicas_move_than_may() {
         let mut problem = random_group(random);
         problem.moves_max = random.below(6) as u32 + 1;
         problem.moving = random.below(4) as u32;
+
         // If members were full, recovery would move the replicas of others, which is allowed.
         problem
             .members
@@ -312,6 +327,7 @@ fn no_more_replicas_move_than_may() {
             before.dedup();
             before.iter().filter(|owner| !change.owners.contains(owner)).count()
         };
+
         let left: usize = plan.changes.iter().map(left).sum();
         let may = problem.moves_max.saturating_sub(problem.moving) as usize;
         assert!(left <= may, "seed {seed}: {left} of {may}: {plan:?} {problem:?}");
@@ -332,6 +348,7 @@ fn no_single_move_makes_members_more_even() {
         for resource in &mut problem.resources {
             (resource.strategy, resource.tolerance, resource.pins) = (Strategy::Sticky, 0, vec![]);
         }
+
         let plan = plan(&problem);
         apply(&mut problem, &plan);
         let Some(resource) = problem.resources.first().filter(|resource| resource.replicas > 0)

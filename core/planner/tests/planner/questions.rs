@@ -51,6 +51,7 @@ fn each_other_member_is_kept_out_by_a_rule_with_its_numbers() {
     problem.members[6].zones = vec![2];
     problem.members[7].capacity = vec![None, Some(30)];
     problem.members[8].max = Some(2);
+
     let explanation = explain(&problem, 7, 0).expect("the partition is there");
     let obstacles: Vec<(u16, Obstacle)> =
         explanation.others.iter().map(|other| (other.member, other.obstacle)).collect();
@@ -65,6 +66,7 @@ fn each_other_member_is_kept_out_by_a_rule_with_its_numbers() {
         (10, Obstacle::Apart { resource: 8 }),
     ];
     assert_eq!(obstacles, expected);
+
     let others = explain(&orders(), 7, 0).expect("the partition is there").others;
     assert!(others.iter().all(|other| other.obstacle == Obstacle::None));
     assert_eq!((explain(&problem, 7, 1), explain(&problem, 6, 0)), (None, None));

@@ -129,6 +129,7 @@ pub(crate) fn random_group(random: &mut Random) -> Problem {
         }
     });
     let resources = resources.collect();
+
     Problem {
         members,
         resources,
@@ -149,11 +150,13 @@ pub(crate) fn broken(problem: &Problem, at: usize, partition: usize, replica: us
     };
     let mut rules = vec![];
     let total: u64 = problem.resources.iter().map(held).sum();
+
     if member.max.is_some_and(|max| total > u64::from(max))
         || resource.member_max.is_some_and(|max| held(resource) > u64::from(max))
     {
         rules.push(Rule::Max);
     }
+
     for (dimension, capacity) in member.capacity.iter().enumerate() {
         let load = |resource: &Resource| -> u64 {
             let mine = (0..resource.partitions())
@@ -167,6 +170,7 @@ pub(crate) fn broken(problem: &Problem, at: usize, partition: usize, replica: us
             rules.push(Rule::Capacity);
         }
     }
+
     if resource.pins.contains(&(partition as u32, member.number)) {
         return rules;
     }
@@ -177,6 +181,7 @@ pub(crate) fn broken(problem: &Problem, at: usize, partition: usize, replica: us
         let zones = &find(number).expect("an owner is a member").zones;
         zones[..zones.len().min(usize::from(resource.spread))].to_vec()
     };
+
     let others =
         owners.iter().enumerate().filter(|(place, owner)| *place != replica && **owner != NOBODY);
     if resource.spread > 0
@@ -184,6 +189,7 @@ pub(crate) fn broken(problem: &Problem, at: usize, partition: usize, replica: us
     {
         rules.push(Rule::Spread);
     }
+
     let apart =
         |other: &Resource| other.apart.contains(&resource.id) || resource.apart.contains(&other.id);
     if problem
@@ -193,6 +199,7 @@ pub(crate) fn broken(problem: &Problem, at: usize, partition: usize, replica: us
     {
         rules.push(Rule::Apart);
     }
+
     rules
 }
 
@@ -232,6 +239,7 @@ pub(crate) fn nonsense(random: &mut Random) -> Problem {
         tolerance: random.pick(&[0, 10, u32::MAX]),
     });
     let resources = resources.collect();
+
     Problem {
         members,
         resources,

@@ -49,6 +49,7 @@ fn random_reply(random: &SimRandom, bits: u32, out: &mut BytesMut) -> Replied {
     };
     let xid = Xid(number());
     let zxid = Zxid(number());
+
     direct::put_reply(xid, zxid, content, out);
     Replied { xid, zxid, result: Ok(body) }
 }
@@ -74,6 +75,7 @@ fn replies_have_the_bytes_of_the_generated_code() {
         };
         assert_eq!(bytes, frame.encode_to_vec());
         assert_same_meaning(&bytes);
+
         if bits == 63 {
             let first = Received::from_bytes(&bytes).expect("valid").first_replies;
             assert_eq!(
@@ -179,12 +181,14 @@ fn other_requests_keep_their_bytes_and_their_place_in_the_frame() {
         seq,
         write: Write::Set { path: path.into(), data: None, version: 0 },
     };
+
     for other in
         [read(Read::Exists("/a".into())), read(Read::Get(String::new())), set(1, ""), set(0, "/a")]
     {
         let requests = [random_request(&random, 63), (Xid(1), other), random_request(&random, 63)];
         assert_same_requests(&encode_directly(&requests));
     }
+
     let traced = v1::Request {
         trace: vec![1; 25].into(),
         ..encode_request(Xid(1), read(Read::Get("/a".into())))

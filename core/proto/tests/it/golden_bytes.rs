@@ -277,6 +277,7 @@ fn golden() -> Vec<(&'static str, String)> {
             hex(&encode_request(Xid(5), Op::Read { read, local: true, min_zxid: Zxid(8) })),
         ));
     }
+
     for reply in replies() {
         let replied = Replied { xid: Xid(5), zxid: Zxid(9), result: Ok(Body::Write(reply)) };
         lines.push(("Reply/Write", hex(&v1::Reply::from(replied))));
@@ -285,6 +286,7 @@ fn golden() -> Vec<(&'static str, String)> {
         let replied = Replied { xid: Xid(5), zxid: Zxid(9), result: Ok(Body::Read(answer)) };
         lines.push(("Reply/Read", hex(&v1::Reply::from(replied))));
     }
+
     let refused =
         Refused { refusal: Refusal { code: Code::NoNode, step: Some(0) }, detail: "/a".into() };
     lines.push((
@@ -314,6 +316,7 @@ fn frames() -> Vec<(&'static str, String)> {
         credentials: vec![v1::Credential { scheme: "digest".into(), auth: bytes(b"u:p") }],
         cluster: bytes(b"0123456789abcdef"),
     };
+
     let attach = v1::AttachSession { session: 4, secret: bytes(b"s") };
     let client = v1::ClientFrame {
         hello: None,
@@ -351,6 +354,7 @@ fn frames() -> Vec<(&'static str, String)> {
         ],
         ..v1::ServerFrame::default()
     };
+
     vec![
         ("Hello/open", hex(&hello(v1::hello::Kind::Open(open)))),
         ("Hello/attach", hex(&hello(v1::hello::Kind::Attach(attach)))),
@@ -414,6 +418,7 @@ fn recipes() -> Vec<(&'static str, String)> {
         epoch: 1,
         standard_pending: false,
     };
+
     vec![
         (
             "InstallRequest",
@@ -491,6 +496,7 @@ fn cluster() -> Vec<(&'static str, String)> {
         zxid: 3,
         digest: "d".into(),
     };
+
     vec![
         ("StatusRequest", hex(&v1::StatusRequest {})),
         ("StatusReply", hex(&status)),

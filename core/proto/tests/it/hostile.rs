@@ -69,6 +69,7 @@ fn damaged_messages_are_refused_or_mean_something() {
                     ..Default::default()
                 });
             }
+
             if let Ok(order) = v1::WatchOrder::decode(bytes.clone()) {
                 let _ = Order::try_from(order);
             }

@@ -120,6 +120,7 @@ fn rules_11_exactly_once_in_order() {
     let first = bench.send(bench.caller(session), Write::Create(create("/a")));
     let Some((_, 1, answered)) = first.reply else { panic!() };
     assert_eq!(first.changes.len(), 1);
+
     let caller =
         |seq, acked, generation| Caller { session, generation, seq, acked, identities: [].into() };
     let mut verdict = |caller: Caller, write: Write| bench.send(caller, write).reply.unwrap().2;
@@ -131,6 +132,7 @@ fn rules_11_exactly_once_in_order() {
     assert_eq!(verdict(caller(1, 0, 2), delete("/a")), Verdict::Ignored(Code::SessionMoved));
     assert_eq!(verdict(caller(3, 0, 1), delete("/a")), Verdict::Ignored(Code::OutOfOrder));
     assert_eq!(verdict(caller(0, 0, 1), delete("/a")), Verdict::Ignored(Code::Stale));
+
     let missing = verdict(caller(2, 1, 1), delete("/nothing"));
     let Verdict::Answered { result: Err(Refusal { code: Code::NoNode, step: None }), .. } = missing
     else {
@@ -144,6 +146,7 @@ fn rules_11_exactly_once_in_order() {
     );
     assert_eq!(bench.state.recorded(session, 2), Some(missing));
     assert_eq!(bench.state.recorded(session, 1), None);
+
     let unknown = Caller { session: SessionId(77), ..caller(1, 0, 1) };
     assert_eq!(
         bench.send(unknown, delete("/a")).reply.unwrap().2,
@@ -176,6 +179,7 @@ fn create_is_checked_in_zookeepers_order() {
     bench
         .write(session, Write::Create(Create { mode: CreateMode::Ephemeral, ..create("/mine") }))
         .unwrap();
+
     let none = Create { acl: vec![], ..create("/no/x") };
     // One row per refusal. Each request also breaks as many of the rules below it as it can.
     for (request, code) in [
@@ -213,6 +217,7 @@ fn delete_set_and_acl_are_checked_in_zookeepers_order() {
         .write(session, Write::Create(Create { acl: only(Permissions::CREATE), ..create("/shut") }))
         .unwrap();
     bench.make(session, "/shut/x");
+
     let delete_version = |path: &str, version| Write::Delete { path: path.into(), version };
     let acl =
         |path: &str, acl: Vec<Acl>, version| Write::SetAcl { path: path.into(), acl, version };
@@ -236,6 +241,7 @@ fn delete_set_and_acl_are_checked_in_zookeepers_order() {
     ] {
         assert_eq!(bench.code(session, write.clone()), Err(code), "{write:?}");
     }
+
     bench.write(session, acl("/a", Acl::read_only(), 0)).unwrap();
     assert_eq!((bench.stat("/a").aversion, bench.stat("/a").version), (1, 0));
     assert_eq!(bench.stat("/a").mzxid, bench.stat("/a").czxid, "an ACL is no data");
@@ -251,10 +257,12 @@ fn sequence_counts_all_children_ever_created() {
         Ok(Reply::Created { path, .. }) => path,
         other => panic!("{other:?}"),
     };
+
     bench.make(session, "/a");
     assert_eq!(name(bench.write(session, next("/a/"))), "/a/0000000000");
     bench.make(session, "/a/plain");
     assert_eq!(name(bench.write(session, next("/a/n-"))), "/a/n-0000000002");
+
     bench.write(session, delete("/a/plain")).unwrap();
     let stat = bench.stat("/a");
     assert_eq!((stat.cversion, stat.num_children), (4, 2));
@@ -286,6 +294,7 @@ fn multi_is_one_entry_or_nothing() {
         panic!()
     };
     assert!(matches!(replies[2], StepReply::Existed { .. }) && replies[6] == StepReply::Kept);
+
     let changes: Vec<_> =
         applied.changes.iter().map(|change| (change.zxid, change.index, &*change.path)).collect();
     assert_eq!(changes, [(zxid, 0, "/a"), (zxid, 1, "/a/b"), (zxid, 2, "/a"), (zxid, 3, "/a/b")]);
@@ -335,6 +344,7 @@ fn txn_compares_then_takes_a_branch() {
         }],
         or_else: vec![Step::Check { path: "/a".into(), version: -1 }],
     };
+
     let stat = bench.stat("/a");
     for (compare, holds) in [
         (Compare::Exists("/a".into()), true),
@@ -355,6 +365,7 @@ fn txn_compares_then_takes_a_branch() {
             other => panic!("{other:?}"),
         }
     }
+
     let shut = Create {
         acl: vec![Acl { permissions: Permissions::WRITE, ..Acl::open()[0].clone() }],
         ..create("/s")
@@ -384,6 +395,7 @@ fn delete_tree_goes_from_below_in_bounded_steps() {
     ] {
         assert_eq!(bench.code(session, write), Err(code));
     }
+
     let caller = bench.caller(session);
     let applied = bench.send(caller, tree("/a", 3));
     let paths: Vec<_> = applied.changes.iter().map(|change| &*change.path).collect();
@@ -392,6 +404,7 @@ fn delete_tree_goes_from_below_in_bounded_steps() {
         bench.write(session, tree("/a", 3)),
         Ok(Reply::DeletedTree { deleted: 2, more: false })
     );
+
     bench.make(session, "/p");
     bench
         .write(session, Write::Create(Create { acl: Acl::read_only(), ..create("/p/q") }))
@@ -410,6 +423,7 @@ fn rules_12_open_and_attach() {
     assert_eq!(session.0, bench.state.last_zxid().0);
     assert_eq!(bench.open(1), session, "a repeated nonce finds its session");
     assert_eq!(bench.state.stats().sessions, 1);
+
     let open = |nonce, secret, timeout_ms| {
         Body::Open(OpenSession { nonce, secret_hash: [secret; 32], timeout_ms, origin: ORIGIN })
     };
@@ -417,6 +431,7 @@ fn rules_12_open_and_attach() {
         let origin = Origin { node: NodeId(2), ticket: 9 };
         Body::Attach(vec![Attach { session, secret_hash: [secret; 32], origin }])
     };
+
     for (body, code) in [
         (open(1, 8, 10_000), Code::AuthFailed),
         (open(2, 8, 0), Code::BadArguments),
@@ -432,6 +447,7 @@ fn rules_12_open_and_attach() {
             (OriginReply::Refused(code), vec![])
         );
     }
+
     let before = bench.caller(session);
     let applied = bench.apply(attach(session, 7));
     let node = NodeId(2);
@@ -444,6 +460,7 @@ fn rules_12_open_and_attach() {
         Verdict::Ignored(Code::SessionMoved)
     );
     assert_eq!(bench.state.session(session).unwrap().node, node);
+
     // The same attach proposed again gets the same answer, and doesn't move the session.
     let again = bench.apply(attach(session, 7));
     assert_eq!((again.origins, again.sessions), (applied.origins, vec![]));
@@ -462,6 +479,7 @@ fn rules_05_the_members_are_told_from_level_2_on() {
         }
         other => panic!("{other:?}"),
     };
+
     let both = [server(2, false), server(1, true)];
     let before = bench.stat("/zookeeper/config");
     let applied = bench.apply(config(&both));
@@ -471,34 +489,41 @@ fn rules_05_the_members_are_told_from_level_2_on() {
         "an older level does not know it"
     );
     assert_eq!((applied.changes.len(), bench.stat("/zookeeper/config")), (0, before));
+
     bench.apply(Body::SetFeature { level: 2, origin: ORIGIN });
     bench.stamp.wall_ms = 77;
     let applied = bench.apply(config(&both));
     let zxid = applied.zxid;
     assert_eq!(applied.origins, [(ORIGIN, OriginReply::Done)]);
+
     let kinds: Vec<_> = applied.changes.iter().map(|change| (change.kind, &*change.path)).collect();
     assert_eq!(kinds, [(EventKind::DataChanged, "/zookeeper/config")]);
     let lines = "server.1=n1:2381:3381:participant\nserver.2=n2:2381:3381:observer\n";
     assert_eq!(text(&bench), format!("{lines}version={:x}", zxid.0));
+
     // As in ZooKeeper, only mzxid, mtime and length change, and the version is -1.
     let length = text(&bench).len() as u32;
     let expected = Stat { mzxid: zxid, mtime: 77, version: -1, data_length: length, ..before };
     assert_eq!(bench.stat("/zookeeper/config"), expected);
+
     let again = bench.apply(config(&[server(1, true), server(2, false)]));
     assert_eq!(
         (again.changes.len(), bench.stat("/zookeeper/config")),
         (0, expected),
         "the same ones change nothing"
     );
+
     bench.apply(config(&[server(1, true)]));
     assert_eq!(
         text(&bench),
         format!("server.1=n1:2381:3381:participant\nversion={:x}", bench.state.last_zxid().0)
     );
+
     // Other clients can't write there, unless the super user allows it.
     let session = bench.open(1);
     let set = || Write::Set { path: "/zookeeper/config".into(), data: None, version: -1 };
     assert_eq!(bench.code(session, set()), Err(Code::NoAuth));
+
     let mut bytes = Vec::new();
     crate::state::snapshot::write(&bench.state, b"", &mut bytes, &mut |_| {}).unwrap();
     let (loaded, ..) = crate::state::snapshot::read(&mut &bytes[..]).unwrap();
@@ -522,12 +547,14 @@ fn rules_15_a_session_ends_in_one_entry() {
     }
     bench.write(other, fleeting("/d")).unwrap();
     assert_eq!(bench.stat("/a").ephemeral_owner, mine);
+
     for void in [expire(2, mine, 1), expire(1, mine, 9), expire(1, SessionId(99), 1)] {
         let applied = bench.apply(void);
         assert_eq!((applied.sessions.len(), applied.changes.len()), (0, 0));
     }
     let applied = bench.apply(expire(1, mine, 1));
     assert_eq!(applied.sessions, [SessionNews::Ended { session: mine, expired: true }]);
+
     let paths: Vec<_> = applied.changes.iter().map(|change| &*change.path).collect();
     assert_eq!(paths, ["/a", "/b", "/c"]);
     let caller = Caller { session: mine, generation: 1, seq: 4, acked: 0, identities: [].into() };
@@ -535,6 +562,7 @@ fn rules_15_a_session_ends_in_one_entry() {
         bench.send(caller, fleeting("/late")).reply.unwrap().2,
         Verdict::Ignored(Code::SessionExpired)
     );
+
     let caller = bench.caller(other);
     let closed = bench.send(caller, Write::CloseSession);
     assert!(matches!(
@@ -542,6 +570,7 @@ fn rules_15_a_session_ends_in_one_entry() {
         Some((_, 2, Verdict::Answered { result: Ok(Reply::Closed), .. }))
     ));
     assert_eq!(closed.sessions, [SessionNews::Ended { session: other, expired: false }]);
+
     let stats = bench.state.stats();
     assert_eq!((stats.sessions, stats.ephemerals, stats.znodes), (0, 0, 4));
 }
@@ -554,14 +583,17 @@ fn rules_11_ring_is_bounded_by_count_and_bytes() {
         assert_eq!(bench.code(session, delete(&format!("/{n}"))), Err(Code::NoNode));
     }
     assert_eq!(bench.state.session(session).unwrap().recorded().0, limits::SESSION_WINDOW);
+
     let again = Caller { seq: 5, ..bench.caller(session) };
     assert_eq!(bench.send(again, delete("/")).reply.unwrap().2, Verdict::Ignored(Code::Stale));
+
     // A hundred creates of long paths make a reply of 100 KiB or more.
     let long = |n| format!("/{n}-{}", "x".repeat(1_100));
     let steps = |n| (0..100).map(|i| Step::Create(create(&long(n * 1_000 + i)))).collect();
     bench.write(session, Write::Multi(steps(1))).unwrap();
     let seq = bench.state.session(session).unwrap().last_seq;
     assert_eq!(bench.state.recorded(session, seq), Some(Verdict::Ignored(Code::ResultTooOld)));
+
     let again = Caller { seq, ..bench.caller(session) };
     assert_eq!(
         bench.send(again, delete("/")).reply.unwrap().2,
@@ -588,6 +620,7 @@ fn rules_29_quota_is_counted_and_hard_limits_refuse() {
         Err(Code::QuotaExceeded),
         "before the version"
     );
+
     bench.write(session, set("/q/a", b"12345678", -1)).unwrap();
     let quota = Answer::Quota {
         count: 3,
@@ -598,12 +631,14 @@ fn rules_29_quota_is_counted_and_hard_limits_refuse() {
         bytes_hard_limit: 10,
     };
     assert_eq!(bench.read(Read::Quota("/q".into())), Ok(quota));
+
     let Ok(Answer::Node { data, stat }) =
         bench.read(Read::Get("/zookeeper/quota/q/zookeeper_stats".into()))
     else {
         panic!()
     };
     assert_eq!((data.as_deref(), stat.data_length), (Some(&b"count=3,bytes=10"[..]), 16));
+
     bench.write(session, set(limits_node, b"count=1,bytes=-1", -1)).unwrap();
     bench.make(session, "/q/c");
     bench.write(session, delete(limits_node)).unwrap();
@@ -621,6 +656,7 @@ fn containers_and_ttl_are_due_by_the_replicated_tick() {
     bench.write(session, living("/unused", CreateMode::Container)).unwrap();
     bench.make(session, "/used/x");
     assert_eq!(bench.state.due(9), [""; 0]);
+
     bench.write(session, delete("/used/x")).unwrap();
     assert_eq!(bench.state.due(9), ["/used"]);
     bench.stamp.tick_ms = 1_090;
@@ -629,11 +665,13 @@ fn containers_and_ttl_are_due_by_the_replicated_tick() {
     bench.apply(Body::Tick);
     let reap = || Body::Reap(["/t", "/unused", "/none", "/"].map(String::from).into());
     assert_eq!(bench.apply(reap()).changes.len(), 0, "judged again when applied");
+
     bench.stamp.tick_ms = 1_191;
     bench.apply(Body::Tick);
     assert_eq!(bench.state.due(9), ["/t", "/used"]);
     assert_eq!(bench.state.due(1), ["/used"]);
     assert_eq!(bench.apply(reap()).changes.len(), 1);
+
     bench.stamp.tick_ms = 1_000_000_000;
     bench.apply(Body::Tick);
     assert_eq!(bench.state.due(9), ["/used"], "one that never had a child stays");
@@ -658,6 +696,7 @@ fn rules_16_history_tells_all_above_its_horizon() {
         (vec!["/a".into(), "/b".into(), "/c".into()], vec!["/b".into(), "/c".into()], vec![])
     );
     assert_eq!(history.from_cursor(Zxid(3), 0).unwrap().count(), 1);
+
     let first = history.after(Zxid(0)).next().unwrap();
     assert_eq!(first.parent_acl.as_deref(), Some(&*Acl::open()));
     let zxid = bench.state.last_zxid();
@@ -687,6 +726,7 @@ fn rules_07_rebase_never_runs_backwards() {
         .unwrap();
     let seen = bench.state.last_zxid().0;
     let old = bench.state.clone();
+
     bench.state.rebase(9);
     bench.state.invariants().unwrap();
     let base = bench.state.zxid_base();
@@ -699,6 +739,7 @@ fn rules_07_rebase_never_runs_backwards() {
     assert_eq!((bench.state.stats().sessions, bench.state.stats().ephemerals), (0, 0));
     assert_eq!(bench.stat("/a").pzxid, Zxid(base));
     assert_eq!(bench.open(1).0, base + 1, "a log that starts at index 1");
+
     bench.apply(Body::Init { cluster: 10, zxid_base: 0 });
     assert_eq!((bench.state.cluster(), bench.state.zxid_base()), (Some(9), base), "born once");
     assert_eq!((old.stats().sessions, old.last_zxid().0), (1, seen), "a clone is its own state");
@@ -714,6 +755,7 @@ fn reads_list_in_pages_and_hide_the_unreadable() {
     }
     bench.make(session, "/a-b");
     let hidden = vec![Acl { permissions: Permissions::WRITE, ..Acl::open()[0].clone() }];
+
     bench.write(session, Write::SetAcl { path: "/a/n2".into(), acl: hidden, version: -1 }).unwrap();
     let page = |after: Option<&str>, limit, prefix: Option<&str>| {
         let list = ListChildren {
@@ -729,6 +771,7 @@ fn reads_list_in_pages_and_hide_the_unreadable() {
             other => panic!("{other:?}"),
         }
     };
+
     let names = |(entries, more): (Vec<quorate_model::ChildEntry>, bool)| {
         (entries.into_iter().map(|entry| entry.name).collect::<Vec<_>>().join(" "), more)
     };
@@ -737,6 +780,7 @@ fn reads_list_in_pages_and_hide_the_unreadable() {
     assert_eq!(names(page(Some("n1"), 2, None)), ("n2 n3".into(), true));
     assert_eq!(names(page(Some("n1"), 2, Some("n"))), ("n2 n3".into(), false));
     assert_eq!(names(page(Some("a"), 1, Some("n"))), ("n1".into(), true));
+
     let (entries, _) = page(None, 0, Some("n"));
     assert!(entries[0].data.is_some() && entries[0].stat.is_some());
     assert!(entries[1].data.is_none() && entries[1].stat.is_none());
@@ -744,6 +788,7 @@ fn reads_list_in_pages_and_hide_the_unreadable() {
     assert_eq!(bench.read(Read::Exists("/a/n2".into())), Err(Code::NoAuth));
     assert_eq!(bench.read(Read::CountDescendants("/".into())), Ok(Answer::Count(10)));
     assert_eq!(bench.read(Read::CountDescendants("/a".into())), Ok(Answer::Count(5)));
+
     let Ok(Answer::Multi(answers)) = bench.read(Read::Multi(vec![Read::Sync, Read::Multi(vec![])]))
     else {
         panic!()
@@ -764,6 +809,7 @@ fn digest_and_answers_do_not_depend_on_views_and_clones() {
                 copies.push((bench.state.clone(), bench.state.view(), bench.state.digest()));
             }
         }
+
         for (state, view, digest) in copies {
             assert_eq!((state.recompute_digest(), view.zxid()), (digest, state.last_zxid()));
             state.invariants().unwrap();

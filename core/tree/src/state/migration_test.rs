@@ -99,6 +99,7 @@ fn call(folder: &str, scope: &mut Scope, method: &str, args: &Bytes) -> ExportRe
         "count" => {}
         _ => return Err(failed_here(Code::UnknownMethod)),
     }
+
     let count = names(scope, folder, None, 1_000)?.len();
     Ok(Done::Reply(text(format!("{folder} {count}"))))
 }
@@ -247,6 +248,7 @@ impl Bench {
             };
             let total = component.len() as u64;
             let bytes = Bytes::copy_from_slice(component.as_bytes());
+
             bench.done(RecipeCommand::PutPlugin {
                 plugin: id(component),
                 author: [0; 32],
@@ -256,6 +258,7 @@ impl Bench {
                 bytes,
             });
         }
+
         bench.activate("one");
         let session = bench.open();
         for at in 0..znodes {
@@ -464,6 +467,7 @@ fn many_steps_take_many_entries_and_calls_wait() {
     let before = bench.under_root();
     bench.activate("two");
     assert!(bench.migrates());
+
     let status = bench
         .state
         .value(&Subject::default(), "/quorate/recipes/it/status")
@@ -472,8 +476,10 @@ fn many_steps_take_many_entries_and_calls_wait() {
     assert!(
         String::from_utf8_lossy(&status.expect("data")).starts_with(r#"{"status":"migrating""#)
     );
+
     let steps = bench.facts().migration.expect("under way").steps;
     assert!((1..=5).contains(&steps), "{steps} steps in one entry");
+
     // Each of these entries continues the migration and then queues its call.
     assert_eq!(bench.call(ann, "add", "later-a"), parked());
     assert_eq!(bench.call(bob, "add", "later-b"), parked());
@@ -484,17 +490,20 @@ fn many_steps_take_many_entries_and_calls_wait() {
     assert_eq!(bench.under_root(), before);
     assert_eq!(bench.state.stat("/quorate/recipes/it/new"), None);
     assert_eq!(bench.state.next_wake(), Some(0));
+
     let mut last = Applied::default();
     while bench.migrates() {
         assert_eq!(bench.under_root(), before);
         last = bench.apply(Body::Wake);
     }
+
     let zxid = bench.state.last_zxid();
     assert!(last.changes.len() > 180, "all of it is told in one entry");
     assert_eq!(
         bench.state.stat("/quorate/recipes/it/new/n000").map(|stat| (stat.czxid, stat.mzxid)),
         Some((zxid, zxid))
     );
+
     let first =
         last.completions.iter().map(|(session, seq, _, answer)| (*session, *seq, answer.clone()));
     let answers: Vec<_> = first.chain(bench.finish()).collect();
@@ -529,6 +538,7 @@ fn a_step_that_traps_leaves_what_was() {
     assert_eq!(bench.finish().len() + bench.state.answered(ann).count(), 1);
     assert_eq!(bench.query(), answered("old 90"));
     assert_eq!(bench.facts().facts.plugin, Some(id("one")));
+
     // The next activation removes the record of the failed migration.
     bench.done(RecipeCommand::RemovePlugin { plugin: id("trap") });
     bench.activate("two");
@@ -556,6 +566,7 @@ fn what_is_taken_away_meanwhile_is_told_to_the_old_one_and_begins_it_anew() {
     bench.activate("two");
     bench.apply(Body::Wake);
     assert!(bench.migrates());
+
     bench.write(ann, Write::CloseSession);
     assert_eq!(
         bench.root_data(),
@@ -564,6 +575,7 @@ fn what_is_taken_away_meanwhile_is_told_to_the_old_one_and_begins_it_anew() {
     );
     assert!(bench.migrates());
     assert_eq!(bench.facts().migration.map(|migration| migration.restarts), Some(1));
+
     bench.finish();
     assert_eq!(bench.query(), answered("new 61"));
     assert_eq!(bench.state.stat("/quorate/recipes/it/new/n001-of-ann"), None);
@@ -571,6 +583,7 @@ fn what_is_taken_away_meanwhile_is_told_to_the_old_one_and_begins_it_anew() {
         bench.state.stat("/quorate/recipes/it/new/n002-of-bob").map(|stat| stat.ephemeral_owner),
         Some(bob)
     );
+
     bench.write(bob, Write::CloseSession);
     assert_eq!(bench.root_data(), "new: new/n002-of-bob gone, 0 lost");
 }
@@ -611,12 +624,14 @@ fn steps_see_what_earlier_steps_did_to_calls_and_timers() {
     let ann = bench.open();
     assert_eq!((bench.call(ann, "park", ""), bench.call(ann, "park", "")), (parked(), parked()));
     bench.call(ann, "later", "").expect("set");
+
     // The first step is run by hand, because otherwise both steps would fit into one entry.
     let mut turn = ApplyContext::new(&Doubles, 7);
     let mut applied = Applied::default();
     bench.state.begin_migration("it", id("calls"), 1, Status::Active, &mut turn);
     bench.state.step(&Arc::from("it"), &mut turn, &mut applied);
     assert!(bench.migrates() && applied.completions.is_empty());
+
     bench.state.invariants().expect("they hold");
     bench.state = reread(&bench.state);
     assert_eq!(bench.state.next_wake(), Some(0));
@@ -634,6 +649,7 @@ fn a_migration_is_stopped_by_going_back_and_by_taking_the_component() {
     let ann = bench.open();
     bench.activate("two");
     assert_eq!(bench.call(ann, "count", ""), parked());
+
     bench.activate("two");
     assert!(bench.migrates(), "asked again, it goes on");
     let other = bench.refused(Bench::activation("trap"));
@@ -643,28 +659,34 @@ fn a_migration_is_stopped_by_going_back_and_by_taking_the_component() {
         bench.refused(RecipeCommand::RemovePlugin { plugin: id("two") }).code,
         Code::Conflict
     );
+
     bench.activate("one");
     assert_eq!((bench.status(), bench.facts().migration), ("active", None));
     assert_eq!(bench.finish(), [(ann, 1, answered("old 60"))]);
     bench.activate("two");
     bench.done(RecipeCommand::Suspend { instance: "it".into() });
     assert_eq!((bench.status(), bench.facts().migration), ("suspended", None));
+
     // A suspended instance is suspended again if its migration is stopped, and active if it
     // completes.
     bench.activate("two");
     assert_eq!(bench.call(ann, "count", ""), parked());
+
     bench.activate("one");
     assert_eq!(bench.status(), "suspended");
     let answers: Vec<_> =
         bench.state.answered(ann).map(|(seq, _, answer)| (seq, answer.clone())).collect();
     assert_eq!(answers.last(), Some(&(2, Err(Code::Suspended.into()))));
+
     bench.activate("two");
     bench.done(RecipeCommand::Deactivate { instance: "it".into() });
     assert_eq!((bench.status(), bench.facts().facts.previous), ("inactive", Some(id("one"))));
+
     // An inactive instance has no old component that could accept calls meanwhile.
     bench.activate("two");
     assert!(bench.migrates());
     assert_eq!(bench.call(ann, "count", ""), Err(Code::Inactive));
+
     bench.finish();
     assert_eq!((bench.status(), bench.query()), ("active", answered("new 60")));
     bench.state.invariants().expect("they hold");
@@ -696,6 +718,7 @@ fn a_quota_refuses_the_switch() {
         bench.write(ann, Write::Create(create));
     }
     assert!(bench.state.tree.quota(ROOT).is_some());
+
     let before = bench.under_root();
     bench.finish();
     assert_eq!(bench.failure().code, Code::QuotaExceeded);
@@ -742,6 +765,7 @@ fn a_trial_goes_to_the_end_at_once() {
         Code::Trapped
     );
     assert_eq!(trial.digest(), bench.state.digest(), "it has what it had");
+
     bench.activate("trap");
     assert!(bench.migrates());
     for mut trial in [trial, bench.state.clone()] {

@@ -31,6 +31,7 @@ fn sample() -> State {
         .write(session, Write::Create(Create { mode: CreateMode::Container, ..create("/a-c") }))
         .unwrap();
     bench.make(session, "/zookeeper/quota/a");
+
     let limits = Some(Bytes::from_static(b"count=9,bytes=-1=;countHardLimit=20"));
     let quota = Create { data: limits, ..create("/zookeeper/quota/a/zookeeper_limits") };
     bench.write(session, Write::Create(quota)).unwrap();
@@ -125,6 +126,7 @@ fn large() -> State {
             )
             .unwrap();
     }
+
     bench.state
 }
 
@@ -136,6 +138,7 @@ fn snapshot_blocks_have_their_place() {
     let info = write(&state, b"", &mut bytes, &mut |so_far| paces.push(so_far)).unwrap();
     assert!(info.blocks > 5 && paces.len() as u64 == info.blocks && paces.is_sorted());
     assert_eq!(read(&mut bytes.as_slice()).unwrap().0.digest(), state.digest());
+
     // Header, then blocks: take the first two and exchange them, then leave one out.
     let end = |at: usize| {
         at + 12 + u32::from_le_bytes(bytes[at + 4..at + 8].try_into().unwrap()) as usize
@@ -173,11 +176,13 @@ fn snapshot_content_that_is_no_state_is_refused() {
     for len in 0..content.len() {
         assert!(read(&mut frame(&content[..len]).as_slice()).is_err(), "cut at {len}");
     }
+
     for bit in 5 * 8..content.len() * 8 {
         let mut wrong = content.clone();
         wrong[bit / 8] ^= 1 << (bit % 8);
         assert!(read(&mut frame(&wrong).as_slice()).is_err(), "bit {bit}");
     }
+
     content.push(0);
     assert!(matches!(read(&mut frame(&content).as_slice()), Err(SnapshotError::Content(_))));
 }

@@ -576,12 +576,14 @@ mod tests {
             for cut in HEADER_BYTES..bytes.len() {
                 assert_eq!(decoder.decode(&bytes[..cut]), Err(DecodeError::Body), "cut at {cut}");
             }
+
             let Body::Write { caller, .. } = decoded.body else { panic!("a write") };
             if seq % 3 == 2 {
                 let before = shared.replace(caller.identities.clone());
                 assert!(before.is_none_or(|before| Arc::ptr_eq(&before, &caller.identities)));
             }
         }
+
         let mut huge = sample().encode()[..HEADER_BYTES].to_vec();
         huge.extend([
             WRITE_TAG, 1, 1, 1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1,

@@ -120,6 +120,7 @@ mod tests {
             let signature = pair.sign(&message(&author, plugin, &descriptor));
             Bytes::from([pair.public_key().as_ref(), signature.as_ref()].concat())
         };
+
         let piece = |signature: Bytes| {
             let descriptor = descriptor.clone();
             let offset = 0;
@@ -139,6 +140,7 @@ mod tests {
                 }
             }
         };
+
         let mut state = State::new();
         let trust = |keys: &[Key]| RecipeCommand::Trust { keys: keys.to_vec() };
         for early in [trust(&[key]), piece(signed(&good, plugin))] {
@@ -149,6 +151,7 @@ mod tests {
             );
         }
         assert!(state.trusted_keys().is_empty() && !state.has_plugin(plugin));
+
         let body =
             Body::SetFeature { level: FEATURE_LEVEL_SIGNED_RECIPES, origin: Origin::default() };
         state.apply(
@@ -157,10 +160,12 @@ mod tests {
             &Command { stamp: Stamp::default(), body },
             &NoRecipes,
         );
+
         let before = state.digest();
         assert_eq!(order(&mut state, RecipeCommand::Trust { keys: vec![key, key] }), Ok(()));
         assert_eq!(state.trusted_keys(), [key]);
         assert_ne!(state.digest(), before);
+
         // As a node would log them if it skipped its own check.
         let elsewhere = signed(&good, PluginId([9; 32]));
         for forged in [Bytes::new(), signed(&stranger, plugin), elsewhere] {
@@ -169,6 +174,7 @@ mod tests {
         }
         assert_eq!(order(&mut state, piece(signed(&good, plugin))), Ok(()));
         assert!(state.has_plugin(plugin));
+
         // Without trusted keys no signature is required, but an invalid one is still refused.
         assert_eq!(order(&mut state, RecipeCommand::RemovePlugin { plugin }), Ok(()));
         assert_eq!(order(&mut state, RecipeCommand::Trust { keys: Vec::new() }), Ok(()));
@@ -206,6 +212,7 @@ mod tests {
                 .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
                 .collect()
         };
+
         let key = bytes("3d4017c3e843895a92b70aa74d1b7ebc9c982ccf2ec4968cc0cd55f12af4660c");
         let signature = bytes(
             "92a009a9f0d4cab8720e820b5f642540a2b27b5416503f8fb3762223ebdb69da085ac1e43e15996e458f3613d0f11d8c387b2eaeb4302aeeb00d291612bb0c00",
@@ -221,6 +228,7 @@ mod tests {
             (check(&[], &message, &[]), check(&[key], &message, &[])),
             (Ok(()), Err(SignatureError::Unsigned))
         );
+
         for bit in 0..8 * signed.len() {
             let mut flipped = signed.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
@@ -229,6 +237,7 @@ mod tests {
                 "bit {bit}"
             );
         }
+
         for length in [1, 95, 97] {
             let other: Vec<u8> = signed.iter().copied().cycle().take(length).collect();
             assert_eq!(check(&[key], &message, &other), Err(SignatureError::Malformed(length)));

@@ -270,10 +270,12 @@ mod tests {
             allows(&[entry("world:anyone=a")], &[], read | Permissions::ADMIN),
             "one of the wanted is enough"
         );
+
         let digest = [entry("digest:joe:h=r")];
         assert!(allows(&digest, &[Identity::new("digest", "joe:h")], read));
         assert!(!allows(&digest, &[Identity::new("digest", "joe:i")], read));
         assert!(allows(&digest, &[Identity::new("super", "")], Permissions::ADMIN));
+
         for (block, inside, outside) in [
             ("10.1.2.3", "10.1.2.3", "10.1.2.4"),
             ("10.0.0.0/8", "10.255.0.1", "11.0.0.1"),
@@ -312,6 +314,7 @@ mod tests {
             Err(Code::InvalidAcl),
             "an address is nobody"
         );
+
         let list = acls
             .admit(
                 &[entry("auth:=rw"), entry("world:anyone=r"), entry("world:anyone=r")],
@@ -320,6 +323,7 @@ mod tests {
             )
             .unwrap();
         assert_eq!(*list.entries, [entry("digest:joe:h=rw"), entry("world:anyone=r")]);
+
         let again = acls.admit(&list.entries, &[], false).unwrap();
         assert!(Arc::ptr_eq(&list, &again), "equal lists are one list");
         assert_eq!(masked(&list.entries)[0].identity.id, "joe:x");

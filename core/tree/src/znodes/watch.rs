@@ -771,6 +771,7 @@ mod tests {
                 0,
             ),
         ];
+
         for (rule, watches, kind, path, expected, left) in rows {
             let mut table = table(watches);
             assert_eq!(

@@ -73,6 +73,7 @@ fn across_a_snapshot_same_replies_digest_and_snapshot() {
         let (mut restored, meta, info) =
             snapshot::read(&mut saved.as_slice()).expect("just written");
         assert_eq!((meta.as_slice(), info.digest), (&b"m"[..], before.digest()), "seed {seed}");
+
         restored
             .invariants()
             .unwrap_or_else(|wrong| panic!("seed {seed}, after entry {cut}: {wrong}"));
@@ -85,6 +86,7 @@ fn across_a_snapshot_same_replies_digest_and_snapshot() {
             );
         }
         assert_same(seed, ENTRIES, &first, &restored);
+
         let after = |state: &State| {
             state.history().after(state.history().horizon()).cloned().collect::<Vec<_>>()
         };
@@ -151,6 +153,7 @@ fn generator_reaches_every_kind_of_result() {
             });
         }
     }
+
     let codes = [
         Code::BadArguments,
         Code::NoNode,

@@ -74,6 +74,7 @@ impl Recipes for Keeper {
             Export::Query { .. } => reply_with_marker(),
             _ => Ok(Done::Through),
         };
+
         (scope, Ok(Ran { result, fuel: 1 }))
     }
 }
@@ -125,6 +126,7 @@ impl World {
             roles: BTreeSet::new(),
             acls: BTreeMap::new(),
         };
+
         world.apply(Body::SetFeature { level: FEATURE_LEVEL_LATEST, origin: Origin::default() });
         let plugin = PluginId(Sha256::digest(COMPONENT).into());
         let methods = ["park", "show", "ask"].map(|name| Method {
@@ -152,6 +154,7 @@ impl World {
                 new: true,
             },
         ];
+
         for order in orders {
             let applied = world.apply(Body::Recipe { order, origin: Origin::default() });
             assert_eq!(applied.origins[0].1, OriginReply::Done);
@@ -168,6 +171,7 @@ impl World {
             assert!(world.order(&order));
             world.grants.insert((Identity::new(ROLE, role), Permission::Call, "/ab".into()));
         }
+
         let token = AccessOrder::CreateToken {
             token: "t".into(),
             hash: [1; 32],
@@ -176,6 +180,7 @@ impl World {
             note: String::new(),
         };
         assert!(world.order(&token));
+
         let logged = world.state.access().token("t").expect("made").identity("t");
         world.connect(logged, Identity::new(TOKEN, "t"));
         for (scheme, id) in
@@ -183,6 +188,7 @@ impl World {
         {
             world.connect(Identity::new(scheme, id), Identity::new(scheme, id));
         }
+
         world
     }
 
@@ -195,6 +201,7 @@ impl World {
             origin: Origin::default(),
         };
         self.apply(Body::Open(open));
+
         let session = self.state.last_zxid().0;
         self.clients.push(Client { logged, name, session: SessionId(session) });
         let request = WatchRequest {
@@ -205,6 +212,7 @@ impl World {
             since: self.state.last_zxid(),
         };
         let subject = self.subject(number as usize);
+
         self.watches.add(WatcherId { connection: number, watch: 1 }, request.clone(), &subject);
         let request = WatchRequest { path: "/a".into(), mode: WatchMode::Persistent, ..request };
         self.watches.add(WatcherId { connection: number, watch: 2 }, request, &subject);
@@ -281,6 +289,7 @@ impl World {
         ]);
         let path = if permission.has_path() { self.path() } else { "/".into() };
         let role = self.rng.pick(&["r1", "r2"]).to_owned();
+
         match self.rng.below(12) {
             0..=4 => {
                 let order = AccessOrder::Grant {
@@ -364,6 +373,7 @@ impl World {
             Write::Call(_) => (Permission::Call, INSTANCE),
             _ => (Permission::Write, path.as_str()),
         };
+
         if !as_admin && !self.has(&name, needed.0, needed.1) {
             let code = result.as_ref().map(drop).map_err(|refusal| refusal.code);
             assert_eq!(code, Err(Code::NoAuth), "seed {seed}: {name} has no grant for {write:?}");
@@ -378,6 +388,7 @@ impl World {
                 _ => {}
             }
         }
+
         self.check_events(seed, &applied, &before);
     }
 
@@ -427,6 +438,7 @@ impl World {
             5 => Read::GetAcl(path),
             _ => Read::Ephemerals(path),
         };
+
         let read = match self.rng.below(4) {
             0 => Read::Multi(
                 (0..3)
@@ -443,6 +455,7 @@ impl World {
         for source in sources(&answer) {
             assert!(self.may_know(&who, &source), "seed {seed}: {who} sees {source} by {read:?}");
         }
+
         // A client must also get what it may read.
         if let Read::Get(path) = &read {
             let code = answer.map(drop).map_err(|refusal| refusal.code);
@@ -454,6 +467,7 @@ impl World {
             };
             assert_eq!(code, expected, "seed {seed}: {who} reads {path}");
         }
+
         let query = Query { instance: "it".into(), method: "ask".into(), args: Bytes::new() };
         let answer = view.run_query(&Keeper, &subject, &query).expect("this node is well");
         let may = self.has(&who, Permission::Call, INSTANCE);

@@ -172,6 +172,7 @@ fn show_stat(stat: &Stat) -> String {
         .iter()
         .filter(|(_, value)| *value != 0)
         .map(|(name, value)| format!("{name}={value}"));
+
     format!("[{}]", set_fields.collect::<Vec<_>>().join(" "))
 }
 
@@ -206,6 +207,7 @@ fn show_result(result: &Result<Reply, Refusal>) -> Vec<String> {
         }
         lines
     };
+
     match reply {
         Reply::Created { path, stat } => {
             vec![format!("created {} {}", show(path), show_stat(stat))]
@@ -281,6 +283,7 @@ impl Runner {
                     origin: Origin { node: NodeId(args.number("node").unwrap_or(1)), ticket: 0 },
                 });
                 let applied = self.apply(body);
+
                 if let [(_, OriginReply::Opened { session, generation, last_seq, .. })] =
                     applied.origins[..]
                 {
@@ -293,6 +296,7 @@ impl Runner {
                     };
                     self.clients.insert(name.into(), client);
                 }
+
                 self.print_effects(&applied);
             }
             // attach                     attaches the session; secret= another one; `late`: the
@@ -306,6 +310,7 @@ impl Runner {
                     secret_hash: [secret; 32],
                     origin,
                 }]));
+
                 if let [(_, OriginReply::Attached { generation, last_seq, .. })] =
                     applied.origins[..]
                     && !args.flag("late")
@@ -313,6 +318,7 @@ impl Runner {
                     let client = self.clients.get_mut(name).expect("looked up above");
                     (client.generation, client.seq) = (generation, last_seq);
                 }
+
                 self.print_effects(&applied);
             }
             // auth digest:joe:h x509:CN=q    sets the client's identities; none makes it anonymous
@@ -360,6 +366,7 @@ impl Runner {
                         &NoRecipes,
                     );
                 }
+
                 self.write(name, &Args::parse(""), line);
             }
             // expire                     ends the session, as the leader does after a timeout;
@@ -452,6 +459,7 @@ impl Runner {
                     .clients
                     .get(name)
                     .map_or(Arc::default(), |client| client.identities.clone().into());
+
                 self.watches.add(
                     watcher(&args.arg(0)),
                     request,
@@ -542,6 +550,7 @@ impl Runner {
             }
             other => panic!("no such command: {other:?}"),
         }
+
         self.state.invariants().unwrap_or_else(|wrong| panic!("after {line:?}: {wrong}"));
     }
 
@@ -606,6 +615,7 @@ impl Runner {
                 OriginReply::Refused(code) => format!("refused: {}", code.name()),
             });
         }
+
         if let Some((_, _, verdict)) = &applied.reply {
             self.print_verdict(verdict);
         }
@@ -618,6 +628,7 @@ impl Runner {
                 self.print(format!("> {}.{} {kind:?} {path}", id.connection, id.watch));
             }
         }
+
         for news in &applied.sessions {
             self.print(match news {
                 SessionNews::Attached { session, generation, node, .. } => {
@@ -782,6 +793,7 @@ fn show_answer(answer: &Answer) -> Vec<String> {
                     .unwrap_or_default();
                 lines.push(format!("- {}{data}{stat}", show(&entry.name)));
             }
+
             lines
         }
         Answer::Acl { acl, stat } => vec![format!("{} {}", show_acl(acl), show_stat(stat))],
@@ -851,6 +863,7 @@ fn scripts_give_what_they_say() {
     let mut all = Vec::new();
     files(&root, &mut all);
     assert!(all.len() >= FEWEST_SCRIPTS, "only {} scripts found", all.len());
+
     let mut wrong = Vec::new();
     for path in all.iter().filter(|path| path.to_string_lossy().contains(&only)) {
         let name = path.strip_prefix(&root).unwrap_or(path).display().to_string();

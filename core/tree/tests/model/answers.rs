@@ -49,10 +49,12 @@ impl Model {
                             applied.sessions.push(attached(id, &client));
                             self.clients.insert(id, client);
                         }
+
                         let Client { generation, timeout_ms, last_seq, .. } = self.clients[&id];
                         OriginReply::Opened { session: id, generation, timeout_ms, last_seq }
                     }
                 };
+
                 applied.origins.push((open.origin, reply));
             }
             Body::Attach(list) => {
@@ -72,6 +74,7 @@ impl Model {
                                     (attach.origin.node, attach.origin.ticket);
                                 applied.sessions.push(attached(attach.session, client));
                             }
+
                             let Client { generation, timeout_ms, last_seq, .. } = *client;
                             OriginReply::Attached {
                                 session: attach.session,
@@ -143,6 +146,7 @@ impl Model {
                 applied.origins.push((*origin, reply));
             }
         }
+
         applied.changes = std::mem::take(&mut self.changes).into_iter().map(Arc::new).collect();
         applied
     }
@@ -195,6 +199,7 @@ impl Model {
                         data: data.filter(|_| list.with_data && readable),
                     });
                 }
+
                 entries.sort_by(|a, b| a.name.as_bytes().cmp(b.name.as_bytes()));
                 entries.retain(|entry| list.after.as_ref().is_none_or(|after| entry.name > *after));
                 entries.retain(|entry| {
@@ -261,6 +266,7 @@ impl Model {
             (theirs, ours) if theirs == ours => Ok(()),
             (theirs, ours) => Err(format!("{read:?}\n state {theirs:?}\n model {ours:?}")),
         };
+
         same(Read::CountDescendants("/".into()))?;
         for path in self.nodes.keys() {
             same(Read::Get(path.clone()))?;
@@ -270,6 +276,7 @@ impl Model {
                 ..Default::default()
             }))?;
         }
+
         let theirs: Vec<SessionId> = state.sessions().map(|(id, _)| id).collect();
         if theirs != self.clients.keys().copied().collect::<Vec<_>>() {
             return Err(format!("sessions: state {theirs:?}, model {:?}", self.clients.keys()));
@@ -294,6 +301,7 @@ impl Model {
                 }
             }
         }
+
         let due: Vec<String> = self.nodes.keys().filter(|path| self.due(path)).cloned().collect();
         if state.due(usize::MAX) != due {
             return Err(format!("due: state {:?}, model {due:?}", state.due(usize::MAX)));

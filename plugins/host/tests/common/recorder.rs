@@ -46,6 +46,7 @@ impl Recipes for Recorder {
             Export::Timer { name, .. } => format!("timer {name}"),
             Export::Init | Export::Migrate { .. } => format!("{export:?}"),
         };
+
         writeln!(
             lines,
             "{what}: {:?}, fuel {}, {:?}",

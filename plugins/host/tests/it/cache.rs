@@ -95,6 +95,7 @@ fn a_damaged_file_is_compiled_anew() {
         bytes[at] ^= 1;
         bytes
     };
+
     let damaged = [
         Vec::new(),
         whole[..31].to_vec(),

@@ -33,6 +33,7 @@ fn effects_and_fuel_are_frozen() {
                 bench.apply(Body::Wake);
             }
         }
+
         let query = Query { instance: "basic".into(), method: "look".into(), args: Bytes::new() };
         bench
             .state
@@ -41,11 +42,13 @@ fn effects_and_fuel_are_frozen() {
             .expect("well")
             .expect("asked")
             .expect("made");
+
         let answered = bench.state.answered(sessions[0]).next().map(|(seq, ..)| seq);
         if let Some(seq) = answered {
             bench.write(sessions[0], Write::Cancel { seq });
         }
     }
+
     bench.call(sessions[3], "never", "");
     bench.call(sessions[3], "zap", "");
     bench.call(sessions[3], "own", "");
@@ -56,6 +59,7 @@ fn effects_and_fuel_are_frozen() {
     let lines =
         format!("{}state {}\n", recorder.lines.lock().expect("one thread"), bench.state.digest());
     let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden.txt");
+
     if std::env::var_os("QUORATE_REBUILD").is_some() {
         fs::write(&frozen, &lines).expect("it can be written");
     }

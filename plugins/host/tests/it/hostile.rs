@@ -127,10 +127,12 @@ fn guests_that_run_away_are_ended() {
         drain("(loop $l (drop (memory.grow (i32.const 1))) (br $l)) unreachable"),
         Code::Trapped
     );
+
     // Requesting pages costs fuel before it fails.
     assert_eq!(drain("(drop (memory.grow (i32.const 65535))) unreachable"), Code::OutOfFuel);
     assert_eq!(drain("(i32.div_s (i32.const 1) (i32.const 0))"), Code::Trapped);
     assert_eq!(drain("(i32.load (i32.const -1))"), Code::Trapped);
+
     // The guest returns an address outside of its memory, or an invalid value.
     assert_eq!(drain("(i32.const -8)"), Code::Trapped);
     assert_eq!(
@@ -138,6 +140,7 @@ fn guests_that_run_away_are_ended() {
         Code::Trapped
     );
     assert_eq!(drain("(loop $l (drop (call $now)) (br $l)) unreachable"), Code::OutOfFuel);
+
     let mutual = "(func $a (result i32) (call $b)) (func $b (result i32) (call $a))";
     assert_eq!(code_of("(call $a)", mutual), Code::Trapped);
     let wide = format!(
@@ -145,6 +148,7 @@ fn guests_that_run_away_are_ended() {
         "i64 ".repeat(90)
     );
     assert_eq!(code_of("(drop (call $w (i64.const 1))) unreachable", &wide), Code::Trapped);
+
     let indirect = "(type $t (func (result i32))) (table 1 funcref) (elem (i32.const 0) $i)
         (func $i (type $t) (call_indirect (type $t) (i32.const 0)))";
     assert_eq!(code_of("(call $i)", indirect), Code::Trapped);
@@ -214,12 +218,15 @@ fn guests_that_ask_too_much_are_ended() {
     };
     assert_eq!(code_of(&emit(65_536), ""), Code::Trapped);
     assert_eq!(code_of(&emit(65_537), ""), Code::LimitExceeded);
+
     // A topic that tries to leave its path.
     let text = "(data (i32.const 300000) \"\")";
     let climbing = "(i32.store16 (i32.const 8) (i32.const 0x2e2e)) (call $emit (i32.const 8) (i32.const 2) (i32.const 0) (i32.const 0)) unreachable";
     assert_eq!(code_of(climbing, &text.replace("300000", "0")), Code::LimitExceeded);
+
     let many = "(loop $l (call $emit (i32.const 112) (i32.const 4) (i32.const 0) (i32.const 0)) (br $l)) unreachable";
     assert_eq!(code_of(many, ""), Code::LimitExceeded);
+
     // A reply of 2 MiB, from three MiB of memory.
     let reply = "(drop (memory.grow (i32.const 40)))
         (i32.store8 (i32.const 2048) (i32.const 0)) (i32.store8 (i32.const 2056) (i32.const 0))
@@ -245,12 +252,14 @@ fn paths_do_not_leave_the_instance() {
             path.len()
         );
         let plugin = bench.install(&calling(&body, "")).plugin;
+
         bench.done(RecipeCommand::Activate {
             instance: "basic".into(),
             plugin,
             config: Bytes::new(),
             new: true,
         });
+
         let ann = bench.open();
         let before = bench.state.stats().znodes;
         let applied = bench.call(ann, "echo", "");
@@ -297,6 +306,7 @@ fn a_thousand_instances_cost_what_they_hold() {
             new: true,
         });
     }
+
     let ann = bench.open();
     let call = quorate_model::Call {
         instance: "i999".into(),
@@ -307,6 +317,7 @@ fn a_thousand_instances_cost_what_they_hold() {
         reply(&bench.write(ann, quorate_model::Write::Call(call))),
         Ok(Reply::Called(Ok(Bytes::new())))
     );
+
     // When a session ends that no instance has used, the hooks of all instances run that want to
     // know about every session, as many at once as the fuel allows.
     bench.write(ann, quorate_model::Write::CloseSession);

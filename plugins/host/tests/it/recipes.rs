@@ -27,6 +27,7 @@ fn a_call_answers_and_writes_only_if_it_succeeds() {
         bench.answer(ann, "fail", "no luck"),
         Err(Failure { code: Code::Conflict, detail: "no luck".into() })
     );
+
     let before = bench.state.digest();
     for (method, code) in [
         ("bad", Code::Trapped),
@@ -43,6 +44,7 @@ fn a_call_answers_and_writes_only_if_it_succeeds() {
     assert_ne!(bench.state.digest(), before, "only the recorded answers differ");
     assert_eq!(bench.state.stat("/quorate/recipes/basic/made"), None);
     assert_eq!(reply(&bench.call(ann, "nothing", "")), Err(Code::UnknownMethod));
+
     let applied = bench.call(ann, "make", "x");
     assert_eq!(applied.changes.len(), 1);
     assert_eq!(
@@ -62,12 +64,14 @@ fn a_parked_call_is_answered_alone_and_kept_until_acknowledged() {
         Ok(Reply::Parked),
         "it never runs twice"
     );
+
     let applied = bench.call(bob, "free", "yours");
     assert_eq!(reply(&applied), Ok(Reply::Called(Ok(text("1")))));
     assert_eq!(applied.completions, [(ann, 1, applied.zxid, Ok(text("yours")))]);
     let answers: Vec<_> =
         bench.state.answered(ann).map(|(seq, zxid, answer)| (seq, zxid, answer.clone())).collect();
     assert_eq!(answers, [(1, applied.zxid, Ok(text("yours")))]);
+
     let acks = Acks { calls: vec![1], ..Acks::default() };
     assert_eq!(reply(&bench.write(ann, Write::Acknowledge(acks))), Ok(Reply::Acknowledged));
     assert_eq!(bench.state.answered(ann).count(), 0);
@@ -97,16 +101,19 @@ fn deadlines_and_timers_wait_for_the_replicated_time() {
     let ann = bench.open();
     let bob = bench.open();
     assert_eq!(bench.state.next_wake(), None);
+
     bench.call(ann, "park", "with a deadline");
     assert_eq!(bench.state.next_wake(), Some(2_000));
     bench.tick_ms = 1_999;
     assert_eq!(bench.apply(Body::Wake).completions, []);
+
     bench.tick_ms = 2_000;
     let late = bench.apply(Body::Wake);
     assert_eq!(late.completions, [(ann, 1, late.zxid, Err(Code::DeadlinePassed.into()))]);
     bench.call(ann, "park", "");
     bench.call(bob, "later", "");
     assert_eq!(bench.state.next_wake(), Some(2_100));
+
     bench.tick_ms = 2_100;
     let fired = bench.apply(Body::Wake);
     assert_eq!(fired.completions, [(ann, 2, fired.zxid, Ok(text("time")))]);
@@ -147,12 +154,14 @@ fn hooks_that_trap_are_tried_again_and_suspend_at_last() {
     assert_eq!(reply(&closed), Ok(Reply::Closed), "a trapping hook holds no close up");
     assert!(bench.state.stat("/quorate/recipes/basic/own").is_none());
     assert_eq!(bench.state.next_wake(), Some(0));
+
     // A call that arrives in the meantime waits until the hook has run.
     assert_eq!(reply(&bench.call(bob, "echo", "later")), Ok(Reply::Parked));
     let status = |bench: &Bench| {
         bench.state.view().instances().next().map(|instance| instance.facts.status_name())
     };
     assert_eq!(status(&bench), Some("degraded"));
+
     let mut answers = Vec::new();
     while bench.state.next_wake() == Some(0) {
         answers.extend(bench.apply(Body::Wake).completions);
@@ -161,6 +170,7 @@ fn hooks_that_trap_are_tried_again_and_suspend_at_last() {
     assert_eq!(answers.len(), 1);
     assert_eq!((answers[0].1, answers[0].3.clone()), (2, Err(Code::Suspended.into())));
     assert_eq!(reply(&bench.call(bob, "echo", "")), Err(Code::Suspended));
+
     bench.done(RecipeCommand::Resume { instance: "basic".into() });
     assert_eq!(bench.state.next_wake(), Some(0), "the hook is tried again");
 }
@@ -343,6 +353,7 @@ fn events_and_notices_are_told_and_dropped_with_a_trap() {
         bench.state.notices(ann).map(|notice| notice.payload).collect::<Vec<_>>(),
         [Some(text("hear"))]
     );
+
     let acks = Acks { calls: Vec::new(), notices: (applied.zxid, 0) };
     bench.write(ann, Write::Acknowledge(acks));
     assert_eq!(bench.state.notices(ann).count(), 0);
@@ -378,6 +389,7 @@ fn ordinary_writes_do_not_reach_into_instances() {
     ] {
         assert_eq!(reply(&bench.write(ann, write.clone())), Err(Code::NoAuth), "{write:?}");
     }
+
     let guard =
         |token| Write::Multi(vec![quorate_model::Step::Guard { path: path("/basic/made"), token }]);
     let token = bench.state.stat(&path("/basic/made")).expect("made above").czxid;
@@ -413,12 +425,14 @@ fn an_instance_is_deactivated_rolled_back_and_removed() {
     let other = bench
         .install(&common::component(&common::BASIC.replace("\"basic1.0.0\"", "\"basic2.0.0\"")));
     assert_ne!(other.plugin, first);
+
     let activate = |plugin| RecipeCommand::Activate {
         instance: "basic".into(),
         plugin,
         config: Bytes::new(),
         new: false,
     };
+
     bench.call(ann, "park", "");
     bench.done(activate(other.plugin));
     bench.done(activate(first));
@@ -431,10 +445,12 @@ fn an_instance_is_deactivated_rolled_back_and_removed() {
         bench.order(RecipeCommand::RemovePlugin { plugin: first }),
         OriginReply::Failed(Failure { code: Code::Conflict, .. })
     ));
+
     bench.done(RecipeCommand::Deactivate { instance: "basic".into() });
     assert_eq!(reply(&bench.call(bob, "echo", "")), Err(Code::Inactive), "there is no native twin");
     bench.done(activate(first));
     assert_eq!(bench.answer(bob, "free", "back"), Ok(text("1")));
+
     bench.call(ann, "park", "");
     let removed = bench.apply(Body::Recipe {
         order: RecipeCommand::Remove { instance: "basic".into() },
@@ -442,6 +458,7 @@ fn an_instance_is_deactivated_rolled_back_and_removed() {
     });
     assert_eq!(removed.completions, [(ann, 2, removed.zxid, Err(Code::UnknownInstance.into()))]);
     assert_eq!(bench.state.stat("/quorate/recipes/basic"), None);
+
     bench.done(RecipeCommand::RemovePlugin { plugin: first });
     assert_eq!(reply(&bench.call(bob, "echo", "")), Err(Code::UnknownInstance));
 }
@@ -473,6 +490,7 @@ fn a_migration_of_many_steps_takes_many_entries() {
         config: Bytes::new(),
         new: false,
     };
+
     let query_result = |bench: &Bench| {
         let query = Query { instance: "basic".into(), method: "look".into(), args: Bytes::new() };
         bench
@@ -481,6 +499,7 @@ fn a_migration_of_many_steps_takes_many_entries() {
             .run_query(&bench.host, &Subject::default(), &query)
             .expect("this node is well")
     };
+
     let status =
         |bench: &Bench| bench.state.view().instances().next().expect("one").facts.status_name();
     for traps in [true, false] {
@@ -489,6 +508,7 @@ fn a_migration_of_many_steps_takes_many_entries() {
         let mut entries = 0;
         let called = bench.call(ann, "echo", "later");
         assert_eq!((status(&bench), reply(&called)), ("migrating", Ok(Reply::Parked)));
+
         let mut last = called;
         while status(&bench) == "migrating" {
             assert_eq!(query_result(&bench), Ok(Ok(text("there"))));
@@ -497,6 +517,7 @@ fn a_migration_of_many_steps_takes_many_entries() {
             entries += 1;
         }
         assert!(entries > 10, "{entries} entries");
+
         while bench.state.next_wake() == Some(0) {
             last = bench.apply(Body::Wake);
         }
@@ -504,6 +525,7 @@ fn a_migration_of_many_steps_takes_many_entries() {
             last.completions.last().map(|(session, _, _, answer)| (*session, answer.clone())),
             Some((ann, Ok(text("later"))))
         );
+
         let found = bench.state.view().instances().next().expect("one");
         assert_eq!((status(&bench), found.facts.plugin == Some(moving.plugin)), ("active", !traps));
         assert_eq!(found.facts.last_fault, traps.then_some(Code::Trapped));

@@ -170,6 +170,7 @@ fn the_precompiled_lock_is_reused_with_the_same_results_and_fuel() {
             bench.tick_ms += 10;
             bench.apply(Body::Wake);
         }
+
         for session in sessions {
             bench.write(session, Write::CloseSession);
         }

@@ -108,6 +108,7 @@ fn the_lock_hands_over_in_the_entry_of_the_release_and_of_the_death() {
         format!(r#"{{"mode":"exclusive","paths":["{path}"],"token":{}}}"#, stat.czxid.0)
     );
     assert_eq!(stat.czxid.0, t.bench.index, "the token is the zxid of the grant");
+
     t.parks(bob, "acquire", mine);
     t.parks(eve, "acquire", r#"{"key":"a","holder":"h","wait-ms":60000}"#);
     let freed = t.call(ann, "release", mine);
@@ -117,6 +118,7 @@ fn the_lock_hands_over_in_the_entry_of_the_release_and_of_the_death() {
         "{granted:?}"
     );
     assert_eq!(t.refused(ann, "release", mine), Code::NotOwner);
+
     let closed = t.bench.write(bob, Write::CloseSession);
     let granted = answered(&closed);
     assert_eq!((granted.len(), granted[0].0), (1, eve), "in the entry of the death");
@@ -198,11 +200,13 @@ fn the_queue_gives_what_was_not_acknowledged_to_the_next() {
     t.parks(bob, "take", r#"{"key":"jobs","visibility-ms":500}"#);
     let put = t.call(ann, "put", r#"{"key":"jobs","data":"hello","priority":5,"delay-ms":1000}"#);
     assert_eq!(answered(&put), []);
+
     let taken = answered(&t.wake(1000));
     assert!(taken[0].1.contains(r#""data":"hello""#), "{taken:?}");
     t.parks(ann, "take", r#"{"key":"jobs"}"#);
     let again = answered(&t.wake(500));
     assert!(again[0].0 == ann && again[0].1.contains(r#""attempts":2"#), "{again:?}");
+
     let many = vec![r#"{"data":1,"dedup":"x-AT"}"#; 24].join(",");
     let mut numbered = many;
     for at in 0..24 {

@@ -105,6 +105,7 @@ fn settle(b: &mut B, members: &[(&str, SessionId)]) -> usize {
                 }
             }
         }
+
         if is_plan_wanted(b) {
             asked |= plan(b) > 0;
         }
@@ -112,6 +113,7 @@ fn settle(b: &mut B, members: &[(&str, SessionId)]) -> usize {
             return confirmed;
         }
     }
+
     panic!("it does not settle: {:?}", partitions(b));
 }
 
@@ -148,6 +150,7 @@ fn a_partition_is_handed_over_when_its_owner_has_released_it_or_at_the_deadline(
         BTreeMap::from([("a".into(), 4)]),
         "it goes on until it has released them"
     );
+
     let moving: Vec<usize> =
         (0..4).filter(|at| partitions(&mut b)[*at].targets.is_some()).collect();
     let epoch = partitions(&mut b)[moving[0]].epoch;
@@ -156,10 +159,12 @@ fn a_partition_is_handed_over_when_its_owner_has_released_it_or_at_the_deadline(
     };
     assert_eq!(b.call(s1, "confirm", &args(epoch + 1)).failed(), FailureCode::StaleFence);
     assert_eq!(b.call(s2, "confirm", &args(epoch)).failed(), FailureCode::NotOwner);
+
     b.call(s1, "confirm", &args(epoch)).reply();
     let after = partitions(&mut b);
     assert_eq!((after[moving[0]].leader.as_deref(), after[moving[0]].epoch), (Some("b"), b.zxid()));
     assert_eq!(after[moving[1]].leader.as_deref(), Some("a"));
+
     b.advance(4_999);
     assert_eq!(partitions(&mut b)[moving[1]].leader.as_deref(), Some("a"));
     b.advance(1);
@@ -182,6 +187,7 @@ fn a_rolling_restart_within_the_grace_moves_nothing() {
     let members =
         |b: &mut B| partitions(b).into_iter().map(|seen| seen.members).collect::<Vec<_>>();
     let before = members(&mut b);
+
     for (at, id) in ["a", "b", "c"].into_iter().enumerate() {
         b.close(sessions[at]);
         assert_eq!(plan(&mut b), 0);
@@ -190,6 +196,7 @@ fn a_rolling_restart_within_the_grace_moves_nothing() {
         assert_eq!(plan(&mut b), 0);
     }
     assert_eq!(members(&mut b), before);
+
     b.close(sessions[0]);
     b.advance(10_000);
     assert!(is_plan_wanted(&b), "its grace is over");
@@ -244,21 +251,25 @@ fn a_plan_of_others_is_carried_out_as_far_as_it_keeps_the_rules() {
     {
         join(&mut b, id, &format!(",{rest}"));
     }
+
     let reply = propose(
         &mut b,
         &[(0, 0, &[1, 3]), (1, 0, &[1, 2]), (2, 7, &[1, 3]), (3, 0, &[9, 3]), (4, 0, &[1, 1])],
     );
     assert_eq!(reply.encode(), br#"{"applied":1,"outdated":1,"refused":{"members":2,"spread":1}}"#);
+
     let seen = partitions(&mut b);
     assert_eq!((seen[0].leader.as_deref(), seen[0].members.len()), (Some("a"), 2));
     assert!(seen[1..].iter().all(|seen| seen.leader.is_none()));
     let reply = propose(&mut b, &[(1, 0, &[1, 3]), (2, 0, &[2, 3])]);
     assert_eq!(reply.encode(), br#"{"applied":1,"outdated":0,"refused":{"max":1}}"#);
+
     let s = b.session();
     b.call(s, "pin", r#"{"group":"g","resource":"r","partition":5,"id":"b"}"#).reply();
     let reply = propose(&mut b, &[(5, 0, &[1, 0])]);
     assert_eq!(reply.encode(), br#"{"applied":0,"outdated":0,"refused":{"pin":1}}"#);
     assert_eq!(b.call_bytes(s, "propose", b"nonsense").failed(), FailureCode::BadArguments);
+
     let group = b.query("group", r#"{"group":"g"}"#).expect("a group");
     let plans = Json::decode(&group.get("plans").encode()).expect("JSON");
     assert_eq!(plans.as_list().map(|plans| plans[0].get("cause").clone()), Some("mine".into()));
@@ -271,6 +282,7 @@ fn what_had_moved_before_a_plan_arrived_is_planned_again() {
         join(&mut b, id, "");
     }
     assert!(is_plan_wanted(&b));
+
     let inputs =
         b.node("g/g").and_then(|node| Group::decode(&node.data).ok()).expect("a group").inputs;
     let mut planned = |changes: &[(u32, u64)]| {
@@ -304,10 +316,12 @@ fn offsets_are_fenced_by_the_partitions_epoch_and_go_forward() {
             &format!(r#"{{"group":"g","resource":"r","offsets":[[1,{offset},{epoch}]]{rest}}}"#),
         )
     };
+
     commit(&mut b, 4711, epoch, "").reply();
     assert_eq!(commit(&mut b, 4710, epoch, "").failed(), FailureCode::Conflict);
     commit(&mut b, 4710, epoch, r#","rewind":true"#).reply();
     assert_eq!(commit(&mut b, 5000, epoch - 1, "").failed(), FailureCode::StaleFence);
+
     b.call(s1, "ends", r#"{"group":"g","resource":"r","offsets":[[1,5000],[2,7]]}"#).reply();
     b.call(s1, "ends", r#"{"group":"g","resource":"r","offsets":[[1,4999]]}"#).reply();
     let offsets = b.query("offsets", r#"{"group":"g","resource":"r"}"#).expect("offsets");
@@ -335,6 +349,7 @@ fn the_znode_for_guard_goes_with_the_epoch() {
     let path = reply.get("path").as_text().expect("a path").to_owned();
     assert_eq!(b.node(&path).map(|node| node.stat.czxid), reply.get("token").as_u64());
     assert_eq!(b.call(s1, "guard", &args).reply(), reply, "asked again it is the same");
+
     b.call(s1, "pin", &format!(r#"{{"group":"g","resource":"r","partition":0,"id":"{other}"}}"#))
         .reply();
     plan(&mut b);
@@ -416,6 +431,7 @@ fn an_epoch_never_has_two_owners_and_everything_gets_one_in_the_end() {
                     }
                 }
             }
+
             for (at, seen) in partitions(&mut b).into_iter().enumerate() {
                 let Some(leader) = seen.leader else { continue };
                 assert!(there.contains_key(leader.as_str()), "seed {seed}: {leader} is not there");
@@ -425,11 +441,13 @@ fn an_epoch_never_has_two_owners_and_everything_gets_one_in_the_end() {
                 assert_eq!(members.len(), seen.members.len(), "seed {seed}: nobody has it twice");
             }
         }
+
         for id in IDS {
             let session = *there.entry(id).or_insert_with(|| join(&mut b, id, ""));
             b.call(session, "drain", &format!(r#"{{"group":"g","id":"{id}","undo":true}}"#))
                 .reply();
         }
+
         let members: Vec<(&str, SessionId)> =
             there.iter().map(|(id, session)| (*id, *session)).collect();
         settle(&mut b, &members);
@@ -440,6 +458,7 @@ fn an_epoch_never_has_two_owners_and_everything_gets_one_in_the_end() {
             "{seen:?}"
         );
         assert_eq!(plan(&mut b), 0, "seed {seed}: planning again changes nothing");
+
         members.iter().for_each(|(_, session)| b.close(*session));
         b.advance(10_000);
         let s = b.session();

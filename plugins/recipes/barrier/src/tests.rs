@@ -48,12 +48,14 @@ fn the_dead_the_late_and_the_repeated_count_once_or_not_at_all() {
     member(&mut b, s[0], "wait", 2).parked();
     b.close(s[0]);
     assert_eq!(b.paths(), EMPTY);
+
     let late = ask(&mut b, s[1], "wait", r#","holder":"h","parties":2,"wait-ms":100"#).parked();
     b.advance(100);
     assert!(b.answer(late).expect("told").is_err());
     let older = member(&mut b, s[1], "wait", 2).parked();
     let newer = member(&mut b, s[1], "wait", 2).parked();
     assert!(b.answer(older).expect("told").is_err() && b.waits(newer), "one holder is one party");
+
     member(&mut b, s[2], "wait", 2).reply();
     b.granted(newer);
     assert_eq!(
@@ -90,12 +92,14 @@ fn a_double_barrier_is_left_together() {
     let first = member(&mut b, s[0], "enter", 3).parked();
     let second = member(&mut b, s[1], "enter", 3).parked();
     assert_eq!(leave(&mut b, s[0]).failed(), FailureCode::NotOwner, "nobody is inside yet");
+
     let last = member(&mut b, s[2], "enter", 3).reply();
     let token = last.get("token").as_u64();
     b.settle();
     let first = b.granted(first);
     let second = b.granted(second);
     assert_eq!(first.get("token").as_u64(), token);
+
     for granted in [first, second, &last] {
         let path = granted.get("path").as_text().expect("where it is inside").to_owned();
         assert!(b.paths().contains(&path), "{path} is what a guard looks at");
@@ -106,10 +110,12 @@ fn a_double_barrier_is_left_together() {
         token,
         "who is inside is inside"
     );
+
     let out = leave(&mut b, s[0]).parked();
     let gives_up = ask(&mut b, s[1], "leave", r#","holder":"h","wait-ms":50"#).parked();
     b.advance(50);
     assert!(b.answer(gives_up).expect("told").is_err() && b.waits(out));
+
     // The session of the last party ends while it is inside, so it has left too.
     b.close(s[2]);
     b.settle();
@@ -123,6 +129,7 @@ fn a_large_double_barrier_works_in_portions() {
     let s: Vec<_> = (0..200).map(|_| b.session()).collect();
     let entering: Vec<Called> =
         s.iter().map(|session| member(&mut b, *session, "enter", 200)).collect();
+
     // The first party leaves while others are still entering.
     let early = leave(&mut b, s[0]).parked();
     b.settle();
@@ -130,6 +137,7 @@ fn a_large_double_barrier_works_in_portions() {
         b.granted(called.parked());
     }
     assert!(b.waits(early));
+
     let leaving: Vec<Called> = s[1..].iter().map(|session| leave(&mut b, *session)).collect();
     let next = member(&mut b, s[0], "enter", 1).reply();
     b.settle();
@@ -141,6 +149,7 @@ fn a_large_double_barrier_works_in_portions() {
         next.get("token").as_u64().is_some(),
         "the next round began while this one was answered"
     );
+
     leave(&mut b, s[0]).reply();
     assert_eq!(b.paths(), EMPTY);
 }
@@ -154,17 +163,20 @@ fn a_gate_holds_until_it_opens_or_its_session_ends() {
         ask(&mut b, s[0], "pass", r#","wait-ms":0"#).reply().get("waited").as_bool(),
         Some(false)
     );
+
     ask(&mut b, s[0], "close", "").reply();
     assert_eq!(ask(&mut b, s[1], "close", "").failed(), FailureCode::Conflict);
     let waiting: Vec<CallId> = (0..100).map(|_| ask(&mut b, s[1], "pass", "").parked()).collect();
     assert_eq!(ask(&mut b, s[2], "pass", r#","wait-ms":0"#).failed(), FailureCode::WouldBlock);
     assert_eq!(ask(&mut b, s[2], "open", "").reply().get("opened").as_bool(), Some(true));
+
     // The gate is closed again while waiting calls are still being answered.
     ask(&mut b, s[0], "close", r#","ephemeral":true"#).reply();
     let later = ask(&mut b, s[2], "pass", "").parked();
     b.settle();
     waiting.iter().for_each(|call| drop(b.granted(*call).clone()));
     assert!(b.waits(later));
+
     b.close(s[0]);
     b.settle();
     b.granted(later);
@@ -178,6 +190,7 @@ fn a_latch_counts_down_once() {
     assert_eq!(ask(&mut b, s, "latch-await", "").failed(), FailureCode::NotFound);
     ask(&mut b, s, "latch-set", r#","count":3"#).reply();
     assert_eq!(ask(&mut b, s, "latch-set", r#","count":3"#).failed(), FailureCode::Conflict);
+
     let waiting = ask(&mut b, s, "latch-await", "").parked();
     assert_eq!(ask(&mut b, s, "latch-count-down", "").reply().get("count").as_u64(), Some(2));
     assert!(b.waits(waiting));
@@ -185,12 +198,14 @@ fn a_latch_counts_down_once() {
         ask(&mut b, s, "latch-count-down", r#","by":5"#).reply().get("count").as_u64(),
         Some(0)
     );
+
     b.granted(waiting);
     assert_eq!(
         ask(&mut b, s, "latch-await", r#","wait-ms":500"#).reply().get("waited").as_bool(),
         Some(false)
     );
     assert_eq!(ask(&mut b, s, "latch-count-down", "").reply().get("count").as_u64(), Some(0));
+
     b.advance(3600 * 1000);
     assert_eq!(b.paths(), EMPTY, "after an hour it is forgotten");
 }
@@ -253,6 +268,7 @@ fn random_runs_keep_the_invariants() {
                 }
                 _ => {}
             }
+
             b.settle();
             waiting.retain(|(session, call)| match b.answer(*call) {
                 None => true,
@@ -261,6 +277,7 @@ fn random_runs_keep_the_invariants() {
                     false
                 }
             });
+
             let empty = inside.is_empty();
             leaving.retain(|(_, call)| match b.answer(*call) {
                 None => true,
@@ -281,6 +298,7 @@ fn random_runs_keep_the_invariants() {
                 "seed {seed} step {step}: two rounds at once"
             );
         }
+
         sessions.into_iter().for_each(|session| b.close(session));
         b.settle();
         assert_eq!(b.paths(), EMPTY, "seed {seed}");

@@ -24,6 +24,7 @@ fn numbers_add_up_and_stop_at_their_bounds() {
         Some(-4)
     );
     assert_eq!(b.call(s, "add", r#"{"key":"a","delta":-1,"min":-4}"#).failed(), FailureCode::Limit);
+
     b.call(s, "set", r#"{"key":"a","value":9223372036854775807}"#).reply();
     assert_eq!(
         b.call(s, "add", r#"{"key":"a"}"#).failed(),
@@ -35,6 +36,7 @@ fn numbers_add_up_and_stop_at_their_bounds() {
         Some(i64::MAX)
     );
     assert_eq!(b.call(s, "add", r#"{"key":"a","delta":1.5}"#).failed(), FailureCode::BadArguments);
+
     b.call(s, "delete", r#"{"key":"a"}"#).reply();
     assert_eq!(b.call(s, "delete", r#"{"key":"a"}"#).failed(), FailureCode::NotFound);
 }
@@ -65,15 +67,18 @@ fn a_shared_value_is_written_by_version() {
     let one =
         set(&mut b, r#"{"x":[1,2.5]}"#, 0).reply().get("version").as_u64().expect("a version");
     assert_eq!(set(&mut b, "2", 0).failed(), FailureCode::Conflict);
+
     let two = set(&mut b, "2", one).reply().get("version").as_u64().expect("a version");
     assert!(two > one);
     assert_eq!(set(&mut b, "3", one).failed(), FailureCode::Conflict);
     assert_eq!(b.query("value-get", r#"{"key":"a"}"#).expect("get").get("value").as_u64(), Some(2));
+
     let delete = |version| format!(r#"{{"key":"a","version":{version}}}"#);
     assert_eq!(b.call(s, "value-delete", &delete(one)).failed(), FailureCode::Conflict);
     b.call(s, "value-delete", &delete(two)).reply();
     let three = set(&mut b, "4", 0).reply().get("version").as_u64().expect("a version");
     assert!(three > two, "a version never comes again");
+
     let large = format!(r#"{{"key":"a","value":"{}"}}"#, "x".repeat(300_000));
     assert_eq!(b.call(s, "value-set", &large).failed(), FailureCode::BadArguments);
 }
@@ -104,16 +109,19 @@ fn a_bucket_fills_evenly_and_is_forgotten_when_full() {
         Some(0),
         "a bucket begins full"
     );
+
     let refused = b.call(s, "take", &args(1)).reply();
     assert_eq!(
         (refused.get("allowed").as_bool(), refused.get("retry-ms").as_u64()),
         (Some(false), Some(200))
     );
+
     b.advance(199);
     assert_eq!(b.call(s, "take", &args(1)).reply().get("retry-ms").as_u64(), Some(1));
     b.advance(1);
     assert_eq!(b.call(s, "take", &args(1)).reply().get("allowed").as_bool(), Some(true));
     assert_eq!(b.call(s, "take", &args(11)).failed(), FailureCode::Limit);
+
     b.advance(2000);
     assert_eq!(b.paths(), ["b", "i", "n", "v"], "a full bucket costs nothing");
     assert_eq!(b.call(s, "take", &args(10)).reply().get("allowed").as_bool(), Some(true));
@@ -143,6 +151,7 @@ fn random_buckets_follow_the_model() {
             let reply = b.call(s, "take", &args).reply();
             let fits = level >= u128::from(tokens * per);
             assert_eq!(reply.get("allowed").as_bool(), Some(fits), "seed {seed} step {step}");
+
             if fits {
                 level -= u128::from(tokens * per);
                 assert_eq!(

@@ -40,6 +40,7 @@ fn the_first_leads_and_priority_decides_who_follows() {
         format!(r#"{{"ordinal":1,"path":"k/web/leader","token":{}}}"#, b.zxid()).into_bytes()
     );
     assert_eq!(b.node("k/web/leader").expect("the grant").stat.ephemeral_owner, Some(s[0]));
+
     let low = campaign(&mut b, s[1], "h", "").parked();
     let high = campaign(&mut b, s[2], "h", r#","priority":5,"data":{"host":2}"#).parked();
     let later = campaign(&mut b, s[3], "h", r#","priority":5"#).parked();
@@ -47,6 +48,7 @@ fn the_first_leads_and_priority_decides_who_follows() {
     assert_eq!(b.granted(high).get("ordinal").as_u64(), Some(2));
     assert_eq!(b.granted(high).get("token").as_u64(), Some(b.zxid()));
     assert_eq!(leader(&mut b).get("data").encode(), br#"{"host":2}"#);
+
     b.close(s[2]);
     assert_eq!(b.granted(later).get("ordinal").as_u64(), Some(3));
     b.close(s[3]);
@@ -65,6 +67,7 @@ fn observers_hear_every_change_in_order() {
     ask(&mut b, s1, "proclaim", "h", r#","data":"uno""#).reply();
     b.close(s1);
     ask(&mut b, s2, "resign", "h", "").reply();
+
     let told: Vec<(String, Option<String>)> = b
         .told()
         .into_iter()
@@ -131,6 +134,7 @@ fn a_deposed_leader_is_told_why() {
     let next = campaign(&mut b, s2, "h", "").parked();
     let wrong = format!(r#"{{"key":"web","reason":"stuck","token":{}}}"#, token + 1);
     assert_eq!(b.call(s2, "depose", &wrong).failed(), FailureCode::StaleFence);
+
     b.told();
     b.call(s2, "depose", &format!(r#"{{"key":"web","reason":"stuck","token":{token}}}"#)).reply();
     b.granted(next);
@@ -157,6 +161,7 @@ fn run(seed: u64) {
     let mut rng = Rng::new(seed);
     let mut b = bench();
     let mut sessions: Vec<SessionId> = (0..4).map(|_| b.session()).collect();
+
     // The session, the holder, the priority and the call.
     let mut waiting: Vec<(SessionId, String, u64, CallId)> = Vec::new();
     let mut lead: Option<(SessionId, String, u64)> = None;
@@ -211,6 +216,7 @@ fn run(seed: u64) {
             }
             _ => b.advance(rng.below(60)),
         }
+
         let mut now = None;
         waiting.retain(|asked| match b.answer(asked.3) {
             None => true,
@@ -222,6 +228,7 @@ fn run(seed: u64) {
                 false
             }
         });
+
         if let Some((asked, token)) = now {
             assert!(lead.is_none(), "seed {seed} step {step}: two leaders");
             let passed =
@@ -232,6 +239,7 @@ fn run(seed: u64) {
             );
             lead = Some((asked.0, asked.1, token));
         }
+
         if let Some((_, holder, token)) = &lead {
             assert!(*token >= newest, "seed {seed}: tokens went back");
             newest = *token;
@@ -247,6 +255,7 @@ fn run(seed: u64) {
         );
         assert!(b.size() <= 3 + 2 * waiting.len(), "seed {seed}: {:?}", b.paths());
     }
+
     sessions.into_iter().for_each(|session| b.close(session));
     assert_eq!(b.paths(), ["k"], "seed {seed}");
 }

@@ -45,6 +45,7 @@ fn members_come_and_go_and_observers_hear_it() {
         (reply.get("token").as_u64(), reply.get("returned").as_bool()),
         (Some(b.zxid()), Some(false))
     );
+
     join(&mut b, s2, "b", r#","tags":["http"]"#).reply();
     b.call(s2, "update", r#"{"group":"w","id":"b","meta":{"load":0.5}}"#).reply();
     assert_eq!(members(&mut b, ""), ["a", "b"]);
@@ -52,6 +53,7 @@ fn members_come_and_go_and_observers_hear_it() {
         (members(&mut b, r#","tag":"v2""#), members(&mut b, r#","tag":"v3""#)),
         (vec!["a".into()], vec![])
     );
+
     let one = b.query("member", r#"{"group":"w","id":"b"}"#).expect("member");
     assert_eq!(one.get("member").get("meta").encode(), br#"{"load":0.5}"#);
     b.call(s1, "leave", r#"{"group":"w","id":"a"}"#).reply();
@@ -80,10 +82,12 @@ fn a_repeated_join_of_one_session_is_one() {
     let s2 = b.session();
     let first = join(&mut b, s1, "a", "").reply();
     assert_eq!(join(&mut b, s1, "a", "").reply(), first);
+
     join(&mut b, s1, "a", r#","meta":1"#).reply();
     assert_eq!(join(&mut b, s2, "a", "").failed(), FailureCode::Conflict);
     assert_eq!(b.call(s2, "leave", r#"{"group":"w","id":"a"}"#).failed(), FailureCode::NotOwner);
     assert_eq!(told(&mut b), ["joined a", "updated a"]);
+
     let token = join(&mut b, s2, "a", r#","meta":1,"takeover":true"#).reply().get("token").as_u64();
     assert!(token > first.get("token").as_u64());
     let notices = b.told();
@@ -92,6 +96,7 @@ fn a_repeated_join_of_one_session_is_one() {
         (1, Some(s1)),
         "the old session is told, nobody else"
     );
+
     b.close(s1);
     assert_eq!((members(&mut b, ""), told(&mut b)), (vec!["a".into()], vec![]));
 }
@@ -113,17 +118,20 @@ fn a_rolling_restart_of_stable_members_causes_no_event() {
         let reply = join(&mut b, *session, &format!("m{at}"), stable).reply();
         assert_eq!(reply.get("returned").as_bool(), Some(true));
     }
+
     // This member returns before its old session has ended.
     let newer = b.session();
     join(&mut b, newer, "m0", stable).reply();
     b.close(sessions[0]);
     b.advance(100_000);
     assert_eq!((told(&mut b), members(&mut b, "").len()), (vec![], 3));
+
     b.close(newer);
     b.advance(4999);
     assert!(told(&mut b).is_empty());
     b.advance(1);
     assert_eq!(told(&mut b), ["left m0"]);
+
     let late = b.session();
     assert_eq!(join(&mut b, late, "m0", stable).reply().get("returned").as_bool(), Some(false));
 }
@@ -158,6 +166,7 @@ fn a_large_group_is_read_in_pages_and_costs_joiners_nothing() {
         costs.insert(b.cost().nodes_read);
     }
     assert_eq!(costs.len(), 1, "{costs:?}");
+
     let mut seen = 0;
     let mut after = String::new();
     loop {
@@ -170,6 +179,7 @@ fn a_large_group_is_read_in_pages_and_costs_joiners_nothing() {
         }
     }
     assert_eq!(seen, 2500);
+
     let groups = b.query("groups", "").expect("groups");
     assert_eq!(groups.get("groups").encode(), br#"["w"]"#);
     let s = b.session();
@@ -202,6 +212,7 @@ fn random_runs_keep_observers_right() {
                 }
                 _ => b.advance(rng.below(120)),
             }
+
             for told in b.told().into_iter().filter(|told| told.session.is_none()) {
                 let id = told.payload.get("id").as_text().expect("an id").to_owned();
                 let meta = told.payload.get("meta").clone();
@@ -215,6 +226,7 @@ fn random_runs_keep_observers_right() {
                     _ => assert!(believed.remove(&id).is_some(), "seed {seed} step {step}"),
                 }
             }
+
             let page = b.query("members", r#"{"group":"w"}"#).expect("members");
             let list = page.get("members").as_list().expect("a list").iter();
             let now: BTreeMap<String, Json> = list
@@ -222,6 +234,7 @@ fn random_runs_keep_observers_right() {
                 .collect();
             assert_eq!(now, believed, "seed {seed} step {step}");
         }
+
         sessions.into_iter().for_each(|session| b.close(session));
         b.advance(100);
         assert_eq!(b.paths(), ["g", "t"], "seed {seed}");

@@ -67,6 +67,7 @@ fn a_repeated_acquire_of_one_holder_is_one() {
         FailureCode::Conflict,
         "no silent change of mode"
     );
+
     let older = acquire(&mut b, s2, "x", A).parked();
     let behind = acquire(&mut b, s1, "other", A).parked();
     let newer = acquire(&mut b, s2, "x", A).parked();
@@ -75,6 +76,7 @@ fn a_repeated_acquire_of_one_holder_is_one() {
         FailureCode::Conflict
     );
     assert_eq!(acquire(&mut b, s2, "x", r#""keys":["a","b"]"#).failed(), FailureCode::Conflict);
+
     release(&mut b, s1, "h", A).reply();
     assert_eq!(token(b.granted(newer)), b.zxid(), "the place in line was kept");
     assert!(b.waits(behind), "another holder of a session that held it waits like anyone");
@@ -181,12 +183,14 @@ fn readers_share_and_no_writer_starves() {
     let late = b.session();
     let writer = acquire(&mut b, w, "h", A).parked();
     let after = acquire(&mut b, late, "h", SHARED).parked();
+
     for &reader in &readers {
         assert!(b.waits(writer));
         release(&mut b, reader, "h", A).reply();
     }
     assert_eq!(token(b.granted(writer)), b.zxid());
     assert!(b.waits(after));
+
     let kept = token(b.granted(writer));
     let down = b.call(w, "downgrade", r#"{"key":"a","holder":"h"}"#).reply();
     assert_eq!(
@@ -209,12 +213,14 @@ fn a_broken_lock_goes_to_the_next_and_the_holder_is_told_why() {
         FailureCode::BadArguments,
         "a reason is asked for"
     );
+
     let stale = format!(r#"{{"key":"a","reason":"x","token":{}}}"#, first + 1);
     assert_eq!(b.call(s2, "break", &stale).failed(), FailureCode::StaleFence);
     assert_eq!(b.call(s2, "break", r#"{"key":"b","reason":"x"}"#).failed(), FailureCode::NotFound);
     b.told();
     b.call(s2, "break", &format!(r#"{{"key":"a","reason":"stuck","token":{first}}}"#)).reply();
     assert!(token(b.granted(next)) > first);
+
     let told = b.told();
     assert_eq!(
         (told[0].session, told[0].payload.get("reason").as_text()),
@@ -239,17 +245,20 @@ fn several_keys_are_taken_at_once_or_not_at_all() {
     acquire(&mut b, s1, "h", r#""key":"b""#).reply();
     let multi = acquire(&mut b, s2, "h", r#""keys":["c","a","b"]"#).parked();
     assert_eq!(count(&mut b, "holders", "a"), 0, "nothing is held while it waits");
+
     let behind = acquire(&mut b, s3, "h", A).parked();
     let crossed = acquire(&mut b, s4, "h", r#""keys":["a","c"]"#).parked();
     release(&mut b, s1, "h", r#""key":"b""#).reply();
     let paths = b.granted(multi).get("paths").as_list().expect("paths").len();
     assert_eq!((paths, token(b.granted(multi))), (3, b.zxid()));
     assert!(b.waits(behind) && b.waits(crossed));
+
     let released = release(&mut b, s2, "h", r#""keys":["a","b","c"]"#).reply();
     assert_eq!(released.get("released").as_u64(), Some(3));
     assert_eq!(token(b.granted(behind)), b.zxid());
     b.close(s3);
     assert_eq!(token(b.granted(crossed)), b.zxid());
+
     b.close(s4);
     assert_eq!(b.paths(), ["k"]);
     for (bad, why) in [
@@ -373,6 +382,7 @@ fn run(seed: u64) {
                 if keys.is_empty() {
                     continue;
                 }
+
                 let holder = format!("h{step}");
                 let shared = rng.below(3) == 0;
                 let wait = ["", r#","wait-ms":40"#, r#","wait-ms":0"#][rng.below(3) as usize];
@@ -406,6 +416,7 @@ fn run(seed: u64) {
             }
             _ => b.advance(rng.below(60)),
         }
+
         b.settle();
         // Calls that were granted in this step. Calls that failed are removed.
         let mut granted_now = Vec::new();
@@ -417,6 +428,7 @@ fn run(seed: u64) {
             }
             Some(Err(_)) => false,
         });
+
         for (asked, token) in &granted_now {
             for key in &asked.keys {
                 assert!(
@@ -430,6 +442,7 @@ fn run(seed: u64) {
                 assert!(passed.is_none(), "seed {seed} step {step}: {asked:?} passed {passed:?}");
             }
         }
+
         held.extend(granted_now);
         for (at, (one, _)) in held.iter().enumerate() {
             for (other, _) in &held[at + 1..] {
@@ -440,6 +453,7 @@ fn run(seed: u64) {
                 );
             }
         }
+
         // No wake-up is lost: a waiter that is first in all its lines and compatible with the
         // holders was served.
         for asked in &waiting {
@@ -451,6 +465,7 @@ fn run(seed: u64) {
             });
             assert!(!(first && fits), "seed {seed} step {step}: {asked:?} was forgotten");
         }
+
         let nodes: usize = held.iter().map(|(h, _)| h.keys.len()).sum::<usize>()
             + waiting.iter().map(|w| w.keys.len()).sum::<usize>();
         assert!(
@@ -459,6 +474,7 @@ fn run(seed: u64) {
             b.paths()
         );
     }
+
     for session in sessions {
         b.close(session);
     }

@@ -58,12 +58,14 @@ fn priority_first_then_age() {
         got.iter().map(|(.., data)| String::from_utf8(data.encode()).expect("UTF-8")).collect();
     assert_eq!(data, [r#""f""#, r#""b""#, r#""c""#, r#""a""#, r#""d""#, r#"{"x":1.5}"#]);
     assert_eq!((got[0].1, stat(&mut b, "in-flight"), stat(&mut b, "ready")), (b.zxid(), 6, 0));
+
     let all: Vec<String> =
         got.iter().map(|(id, token, _)| format!(r#"{{"id":"{id}","token":{token}}}"#)).collect();
     let acked =
         ask(&mut b, s, "ack", &format!(r#","items":[{},{{"id":"x","token":1}}]"#, all.join(",")))
             .reply();
     assert_eq!(acked.encode(), br#"{"acked":6,"stale":["x"]}"#);
+
     ask(&mut b, s, "delete", "").reply();
     assert_eq!(b.paths(), ["q"]);
     assert_eq!(ask(&mut b, s, "ack", &named("x", 1)).failed(), FailureCode::NotFound);
@@ -79,6 +81,7 @@ fn takers_wait_in_order_and_get_it_in_the_entry_of_the_put() {
     put(&mut b, s, r#","data":1"#);
     assert_eq!(items(b.granted(first))[0].1, b.zxid());
     assert!(b.waits(second));
+
     b.advance(1000);
     assert!(b.answer(second).expect("told").is_err());
     assert_eq!(ask(&mut b, t2, "take", r#","wait-ms":0"#).failed(), FailureCode::WouldBlock);
@@ -98,6 +101,7 @@ fn delays_and_timeouts_come_by_replicated_time() {
     put(&mut b, s, r#","data":"later","delay-ms":5000"#);
     let waiting = ask(&mut b, s, "take", r#","visibility-ms":1000"#).parked();
     assert_eq!(stat(&mut b, "delayed"), 1);
+
     b.advance(4999);
     assert!(b.waits(waiting));
     b.advance(1);
@@ -106,6 +110,7 @@ fn delays_and_timeouts_come_by_replicated_time() {
     ask(&mut b, s, "extend", &format!(r#"{},"visibility-ms":2000"#, named(&id, token))).reply();
     b.advance(1999);
     assert_eq!(stat(&mut b, "in-flight"), 1);
+
     b.told();
     b.advance(1);
     assert_eq!(
@@ -114,6 +119,7 @@ fn delays_and_timeouts_come_by_replicated_time() {
     );
     assert_eq!(ask(&mut b, s, "ack", &named(&id, token)).failed(), FailureCode::StaleFence);
     assert_eq!(ask(&mut b, s, "extend", &named(&id, token)).failed(), FailureCode::StaleFence);
+
     let again = take(&mut b, s, "");
     assert!(again[0].0 == id && again[0].1 > token);
     let other = b.session();
@@ -132,6 +138,7 @@ fn what_fails_too_often_is_a_dead_letter_with_its_reason() {
     let id = put(&mut b, s, r#","data":"bad","dedup":"d""#);
     let older = put(&mut b, s, r#","data":"next""#);
     let first = take(&mut b, s, "");
+
     // An item that is returned unused has no failed attempt, and keeps its place before the younger
     // one.
     ask(&mut b, s, "nack", &format!(r#"{},"unused":true"#, named(&id, first[0].1))).reply();
@@ -141,6 +148,7 @@ fn what_fails_too_often_is_a_dead_letter_with_its_reason() {
         let nack = format!(r#"{},"reason":{{"why":{attempt}}}"#, named(&id, got[0].1));
         assert_eq!(ask(&mut b, s, "nack", &nack).reply().get("dead").as_bool(), Some(attempt == 2));
     }
+
     let letters = b.query("dead-letters", r#"{"key":"jobs"}"#).expect("letters");
     let letter = &letters.get("items").as_list().expect("a list")[0];
     assert_eq!(
@@ -148,10 +156,12 @@ fn what_fails_too_often_is_a_dead_letter_with_its_reason() {
         (Some(2), br#"{"why":2}"#.to_vec())
     );
     assert!(b.told().iter().any(|told| told.payload.get("event").as_text() == Some("dead")));
+
     put(&mut b, s, r#","data":"fresh","dedup":"d""#);
     ask(&mut b, s, "revive", &format!(r#","id":"{id}""#)).reply();
     assert_eq!(take(&mut b, s, "")[0].0, id, "a revived letter has its old place");
     assert_eq!(ask(&mut b, s, "drop", &format!(r#","id":"{id}""#)).failed(), FailureCode::NotFound);
+
     b.close(s);
     let s = b.session();
     for _ in 0..2 {
@@ -229,6 +239,7 @@ fn a_full_queue_holds_putters_back_in_order() {
         ask(&mut b, s, "put", r#","items":[{"data":3},{"data":4},{"data":5}]"#).failed(),
         FailureCode::Limit
     );
+
     let two = ask(&mut b, s, "put", r#","items":[{"data":3},{"data":4}]"#).parked();
     let one = ask(&mut b, s, "put", r#","data":5"#).parked();
     let dying = b.session();
@@ -237,10 +248,12 @@ fn a_full_queue_holds_putters_back_in_order() {
     let got = take(&mut b, s, r#","max":2"#);
     ask(&mut b, s, "ack", &named(&got[0].0, got[0].1)).reply();
     assert!(b.waits(two) && b.waits(one), "room for one, and the first in line wants two");
+
     ask(&mut b, s, "ack", &named(&got[1].0, got[1].1)).reply();
     b.settle();
     assert_eq!(b.granted(two).get("ids").as_list().map(<[Json]>::len), Some(2));
     assert!(b.waits(one));
+
     ask(&mut b, s, "configure", r#","max":3"#).reply();
     b.granted(one);
     assert_eq!(stat(&mut b, "ready"), 3, "what a dead putter wanted is not there");
@@ -273,6 +286,7 @@ fn a_long_queue_costs_no_more_than_a_short_one() {
         }
     }
     assert_eq!(costs.len(), 1, "{costs:?}");
+
     take(&mut b, s, "");
     assert!(b.cost().nodes_read <= 8, "{:?}", b.cost());
     let much = "x".repeat(15_000);
@@ -300,6 +314,7 @@ fn run(seed: u64) {
     ask(&mut b, boss, "configure", r#","max":12,"attempts":3,"visibility-ms":100"#).reply();
     let mut sessions: Vec<SessionId> = (0..3).map(|_| b.session()).collect();
     let mut waiting: Vec<(SessionId, CallId)> = Vec::new();
+
     // Each item with its taker and its token, as far as the takers know.
     let mut flying: BTreeMap<String, (SessionId, u64)> = BTreeMap::new();
     let mut tokens: BTreeMap<String, u64> = BTreeMap::new();
@@ -356,6 +371,7 @@ fn run(seed: u64) {
             }
             _ => b.advance(rng.below(150)),
         }
+
         b.settle();
         // Flights that timed out before this step or during it.
         let mut over = BTreeSet::new();
@@ -363,6 +379,7 @@ fn run(seed: u64) {
             let id = told.payload.get("id").as_text().expect("an id").to_owned();
             over.insert((id, told.payload.get("token").as_u64().expect("a token")));
         }
+
         flying.retain(|id, (_, token)| !over.contains(&(id.clone(), *token)));
         waiting.retain(|(session, call)| match b.answer(*call) {
             None => true,
@@ -371,6 +388,7 @@ fn run(seed: u64) {
                 false
             }
         });
+
         got.sort_by_key(|(_, reply)| items(reply)[0].1);
         for (session, reply) in got {
             for (id, token, _) in items(&reply) {
@@ -385,6 +403,7 @@ fn run(seed: u64) {
                 assert!(two.is_none(), "seed {seed} step {step}: {id} is with two takers: {two:?}");
             }
         }
+
         let count = |b: &mut Bench<Queue>, field| stat(b, field);
         let there = count(&mut b, "ready") + count(&mut b, "delayed") + count(&mut b, "in-flight");
         let dead = count(&mut b, "dead");

@@ -32,6 +32,7 @@ fn permits_are_weighted_and_the_line_is_fair() {
     let s: Vec<_> = (0..4).map(|_| b.session()).collect();
     let first = acquire(&mut b, s[0], "h", r#","limit":4,"permits":3"#).reply();
     assert_eq!(first.get("token").as_u64(), Some(b.zxid()));
+
     let much = acquire(&mut b, s[1], "h", r#","permits":2"#).parked();
     let little = acquire(&mut b, s[2], "h", "").parked();
     assert!(b.waits(little), "who wants little does not pass who wants much");
@@ -48,6 +49,7 @@ fn permits_are_weighted_and_the_line_is_fair() {
     );
     assert_eq!(acquire(&mut b, s[3], "h", r#","permits":5"#).failed(), FailureCode::Limit);
     assert_eq!(acquire(&mut b, s[3], "h", r#","limit":5"#).failed(), FailureCode::Conflict);
+
     b.close(s[1]);
     b.close(s[2]);
     assert_eq!(b.paths(), ["k", "t"], "an unused semaphore leaves nothing");
@@ -82,6 +84,7 @@ fn a_resize_grants_at_once_and_never_takes_away() {
     b.granted(waiting);
     b.call(s[2], "resize", r#"{"key":"a","limit":1}"#).reply();
     assert_eq!(used(&mut b), 4, "who has permits keeps them");
+
     let next = acquire(&mut b, s[2], "h", "").parked();
     release(&mut b, s[0], "h").reply();
     assert!(b.waits(next));
@@ -89,6 +92,7 @@ fn a_resize_grants_at_once_and_never_takes_away() {
     b.granted(next);
     release(&mut b, s[2], "h").reply();
     assert_eq!(b.paths(), ["k", "k/a", "t"], "a resized semaphore stays");
+
     b.call(s[0], "delete", r#"{"key":"a"}"#).reply();
     assert_eq!(b.call(s[0], "delete", r#"{"key":"a"}"#).failed(), FailureCode::NotFound);
     assert_eq!(b.paths(), ["k", "t"]);
@@ -121,12 +125,14 @@ fn a_lease_ends_by_itself_and_can_be_renewed() {
     acquire(&mut b, s1, "h", r#","lease-ms":1000"#).reply();
     b.advance(999);
     assert!(b.waits(next));
+
     b.told();
     b.advance(1);
     b.granted(next);
     let told = b.told();
     assert_eq!((told.len(), told[0].session), (1, Some(s1)));
     assert_eq!(release(&mut b, s1, "h").failed(), FailureCode::NotOwner);
+
     release(&mut b, s2, "h").reply();
     // A session that ends leaves its timer behind, which must not end a later grant.
     acquire(&mut b, s1, "x", r#","lease-ms":1000"#).reply();
@@ -160,10 +166,12 @@ fn a_crowd_is_served_in_portions() {
             acquire(&mut b, s, "h", "").parked()
         })
         .collect();
+
     b.close(holder);
     b.settle();
     calls.iter().for_each(|call| drop(b.granted(*call).clone()));
     assert_eq!(used(&mut b), 300);
+
     let page = b.query("holders", r#"{"key":"a","limit":200}"#).expect("holders");
     let next = page.get("next").as_text().expect("there are more").to_owned();
     let rest = b
@@ -194,6 +202,7 @@ fn run(seed: u64) {
     let mut sessions: Vec<SessionId> = (0..4).map(|_| b.session()).collect();
     let mut held: Vec<Asked> = Vec::new();
     let mut waiting: Vec<Asked> = Vec::new();
+
     for step in 0..120 {
         let mut lowered = false;
         match rng.below(10) {
@@ -236,6 +245,7 @@ fn run(seed: u64) {
             }
             _ => b.advance(rng.below(60)),
         }
+
         b.settle();
         let before: u64 = held.iter().map(|(.., permits, _)| permits).sum();
         let mut now = Vec::new();
@@ -246,6 +256,7 @@ fn run(seed: u64) {
                 false
             }
         });
+
         for asked in &now {
             let passed = waiting.iter().find(|other| other.3 < asked.3);
             assert!(passed.is_none(), "seed {seed} step {step}: {asked:?} passed {passed:?}");
@@ -262,6 +273,7 @@ fn run(seed: u64) {
         }
         assert!(b.size() <= 3 + held.len() + 2 * waiting.len(), "seed {seed}: {:?}", b.paths());
     }
+
     for session in sessions {
         b.close(session);
     }

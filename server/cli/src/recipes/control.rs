@@ -186,15 +186,18 @@ mod tests {
         let (mut keeper, parent) = tokio::join!(parent, ToParent::connect(&name));
         let mut parent = parent.expect("a parent");
         assert_eq!(parent.deadline_ms(), 5);
+
         keeper.set_deadline(9).await;
         keeper.set_deadline(500).await;
         parent.changed().await;
         assert_eq!(parent.deadline_ms(), 500, "9 is the same as 5");
+
         parent.started(me).await.expect("connected");
         assert_eq!(keeper.group().await, Some(me));
         let end = End { status: 2, interrupted: true };
         parent.ended(end).await.expect("connected");
         assert_eq!(keeper.end().await, Some(end));
+
         drop(keeper);
         parent.changed().await;
         assert!(parent.is_closed());
@@ -215,8 +218,10 @@ mod tests {
                 .args(std::iter::repeat_n("env", programs))
                 .args(["sleep", "600"])
                 .env(COMMAND_VARIABLE, &name);
+
             let mut command = command.spawn().expect("it runs");
             assert_eq!(keeper.group().await, None);
+
             // This ends a command that has survived, so that the test fails at once.
             kill_process(Pid::from_child(&command), Signal::TERM).expect("ours");
             assert_eq!(

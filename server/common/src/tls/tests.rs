@@ -75,6 +75,7 @@ fn a_certificate_speaks_for_its_member_under_every_id_that_it_gets() {
             && !certificate.is_valid_for(NodeId(0))
             && !certificate.is_valid_for(NodeId(3 * MEMBERS_MAX))
     );
+
     let client = tls.client().expect("is on").certificate();
     assert!(!client.is_valid_for(NodeId(3)), "what clients see is of no use among peers");
     assert_eq!(
@@ -93,38 +94,47 @@ fn files_that_are_wrong_are_named_with_what_is_wrong() {
         change(&mut tls.peer);
         error(tls)
     };
+
     let client = |change: &dyn Fn(&mut TlsClient)| {
         let mut tls = good.clone();
         change(&mut tls.client);
         error(tls)
     };
+
     let missing = peer(&|peer| peer.key = "/nowhere/x.key".into());
     assert!(
         missing.starts_with("tls.peer.key is /nowhere/x.key, which cannot be read"),
         "{missing}"
     );
+
     let swapped = peer(&|peer| peer.cert.clone_from(&peer.key));
     assert!(swapped.contains("holds a private key, and no certificate"), "{swapped}");
     let no_key = peer(&|peer| peer.key.clone_from(&peer.cert));
     assert!(no_key.contains("holds no private key in PEM"), "{no_key}");
+
     let dir = TempDir::new().expect("a folder");
     let old_form = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nAAAA\n-----END RSA PRIVATE KEY-----\n";
     let sealed = client(&|client| client.key = put(&dir, "sealed.key", old_form));
     assert!(sealed.contains("holds an encrypted private key; decrypt it first"), "{sealed}");
+
     let curve = client(&|client| client.key = put(&dir, "p521.key", include_str!("p521.key")));
     assert!(curve.contains("a type that isn't supported; use RSA"), "{curve}");
     let foreign_key = client(&|client| client.key = other.node(1).client.key);
     assert!(foreign_key.contains("is not the key of"), "{foreign_key}");
+
     let foreign_ca = peer(&|peer| peer.ca = other.node(1).peer.ca);
     assert!(foreign_ca.contains("is not signed by the CA in"), "{foreign_ca}");
     let no_ca = client(&|client| client.ca.clone_from(&client.cert));
     assert!(no_ca.contains("which is no CA"), "{no_ca}");
+
     let ca = client(&|client| client.cert.clone_from(&client.ca));
     assert!(ca.contains("is the certificate of a CA"), "{ca}");
+
     // A certificate for a node's clients names no member.
     let nobody = made.issue("nobody", |peers, _| peers.server(1, &[], HOUR));
     let nobody = peer(&|peer| (peer.cert, peer.key) = nobody.clone());
     assert!(nobody.contains("names no member") || nobody.contains("another purpose"), "{nobody}");
+
     let old = made.issue("old", |_, clients| clients.server(1, &[], Duration::from_secs(1)));
     let old = client(&|client| (client.cert, client.key) = old.clone());
     assert!(old.contains(" expired on "), "{old}");
@@ -160,6 +170,7 @@ fn files_are_taken_again_when_they_changed_and_are_good() {
     let before = endpoint.certificate();
     tls.reload();
     assert_eq!(endpoint.certificate(), before);
+
     // The new certificate without its key: the old pair stays in use, and there is a warning for
     // the operator.
     let fresh =
@@ -174,6 +185,7 @@ fn files_are_taken_again_when_they_changed_and_are_good() {
         "{:?}",
         tls.warnings()
     );
+
     fs::write(&config.client.key, key).expect("ours");
     tls.reload();
     assert_eq!(endpoint.certificate().hosts, ["fresh.example"]);
@@ -206,6 +218,7 @@ async fn meet(
         secured.stream.write_all(b"!").await?;
         Ok(secured)
     };
+
     tokio::join!(accept, dial)
 }
 

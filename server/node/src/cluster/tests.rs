@@ -233,14 +233,17 @@ async fn rule_24_a_newer_build_changes_no_standard_recipe_by_itself() {
         config: Bytes::new(),
         new: false,
     };
+
     recipes::order(&active, activate(older.plugin)).await.expect("made");
     recipes::order(&active, RecipeCommand::SetEpoch { epoch: 1 }).await.expect("all are there");
     drop(active);
     cluster.down(0).await;
+
     // This build contains another lock, and all the other recipes.
     let options = NodeOptions { standard_recipes: true, ..cluster.options(0) };
     cluster.up_with(0, options).await;
     let active = wait("rooms", || cluster.active(0).filter(|_| cluster.leads(0))).await;
+
     // The task ends when it has found that there is nothing to do.
     let looked = recipes::standard(Arc::downgrade(cluster.node(0).context()));
     tokio::time::timeout(PATIENCE, looked).await.expect("it looks");
@@ -252,9 +255,11 @@ async fn rule_24_a_newer_build_changes_no_standard_recipe_by_itself() {
         (lock.plugin.as_str(), lock.name.as_str()),
         (older.plugin.to_string().as_str(), "lock")
     );
+
     let (_, bytes) = STANDARD.iter().find(|(name, _)| *name == "lock").expect("it is one");
     let newer = recipes::admit(Bytes::from_static(bytes)).await.expect("admitted");
     assert_eq!(lock.shipped, PluginId(newer.author).to_string(), "it says that it has another one");
+
     // The component changes only when an operator activates another one.
     recipes::install(&active, &newer, &Bytes::new()).await.expect("logged");
     recipes::order(&active, activate(newer.plugin)).await.expect("activated");
@@ -278,6 +283,7 @@ async fn a_component_that_went_past_its_node_s_check_is_refused_where_it_is_appl
         let options = NodeOptions { trusted_keys: vec![key], ..cluster.options(at) };
         cluster.up_with(at, options).await;
     }
+
     let deadline = Instant::now() + PATIENCE;
     // The leader adds the keys to the state when all configurations have them.
     for at in 0..3 {
@@ -289,6 +295,7 @@ async fn a_component_that_went_past_its_node_s_check_is_refused_where_it_is_appl
             sleep(Duration::from_millis(20)).await;
         }
     }
+
     let active = cluster.active(cluster.leader().await).expect("it leads");
     let admitted = recipes::admit(Bytes::from_static(OLDER_LOCK)).await.expect("admitted");
     let of_stranger = signature::sign(&stranger, &admitted).expect("signed").encode();
@@ -299,6 +306,7 @@ async fn a_component_that_went_past_its_node_s_check_is_refused_where_it_is_appl
         assert_eq!(refused.code, Code::PluginRefused, "{refused}");
     }
     assert_eq!(read_state(&active.handle, |state| state.view().plugins().count()).await, Some(0));
+
     let good = signature::sign(&pem, &admitted).expect("signed").encode();
     recipes::install(&active, &admitted, &good.into()).await.expect("it is trusted");
     assert_eq!(read_state(&active.handle, |state| state.view().plugins().count()).await, Some(1));
@@ -314,11 +322,13 @@ async fn rule_01_a_wiped_voter_is_a_new_node() {
     cluster.leader().await;
     cluster.write(a, "/acked").await;
     let old = cluster.id(b).expect("has an id");
+
     cluster.down(b).await;
     cluster.wipe(b);
     cluster.down(a).await;
     cluster.up(c).await;
     cluster.up(b).await;
+
     // C requests votes and B asks to be added, for some election timeouts: the two must not form a
     // quorum.
     let b_waits = || {
@@ -328,6 +338,7 @@ async fn rule_01_a_wiped_voter_is_a_new_node() {
             .notice()
             .filter(|notice| notice.contains("last answer") && notice.contains("recover"))
     };
+
     let notice = wait("what B waits for", b_waits).await;
     assert!(notice.contains("quorate recover"), "{notice}");
     let until = Instant::now() + Duration::from_secs(4);
@@ -342,10 +353,12 @@ async fn rule_01_a_wiped_voter_is_a_new_node() {
         cluster.active(c).expect("active").handle.read_index().await.is_err(),
         "C confirms reads"
     );
+
     // With A there is a majority without B, and B is added under a new id.
     cluster.up(a).await;
     let fresh = wait("a new id for B", || cluster.id(b)).await;
     assert_ne!(fresh, old);
+
     let deadline = Instant::now() + PATIENCE;
     loop {
         let voters = cluster.voters().await;
@@ -356,6 +369,7 @@ async fn rule_01_a_wiped_voter_is_a_new_node() {
         sleep(Duration::from_millis(50)).await;
     }
     assert!(cluster.reads(b, "/acked").await, "B has what was acknowledged");
+
     // B's vote counts: without A, the cluster of B and C still accepts writes.
     cluster.down(a).await;
     cluster.write(b, "/later").await;
@@ -369,16 +383,19 @@ async fn rule_01_a_node_without_its_log_is_replaced_by_itself() {
     cluster.write(a, "/acked").await;
     let old = cluster.id(b).expect("has an id");
     cluster.down(b).await;
+
     // The identity remains: only it shows that there was a log.
     std::fs::remove_dir_all(cluster.places[b].dir.path().join("log")).expect("removes");
     cluster.up(b).await;
     let fresh = wait("a new id", || cluster.id(b)).await;
     assert_ne!(fresh, old);
+
     let joined = || {
         cluster
             .active(b)
             .filter(|active| crate::cluster::membership::joining::settled(active, fresh, Some(old)))
     };
+
     wait("its vote", joined).await;
     assert!(cluster.reads(b, "/acked").await);
     assert!(cluster.places[b].dir.path().join("damaged-1").exists(), "what was left is kept");
@@ -396,16 +413,19 @@ async fn rule_06_a_cluster_is_born_of_fresh_nodes_with_one_list() {
             "not {expected:?}: {trouble}"
         );
     };
+
     let join = cluster.join.clone();
     cluster.up(0).await;
     cluster.up(1).await;
     refused(&cluster, 0, &[&join[2], "start it with the same --join line"]).await;
+
     // Nodes 0 and 1 have it in their list, but its own list lacks node 1.
     let other = vec![join[2].clone(), join[0].clone()];
     cluster.up_with(2, NodeOptions { join: other.clone(), ..cluster.options(2) }).await;
     refused(&cluster, 0, &[&join[2], &other.join(","), &join.join(","), "the same list"]).await;
     cluster.down(2).await;
     cluster.up(2).await;
+
     // The two nodes have promised to belong to other clusters, as if other inits had reached them
     // first.
     let members: Vec<_> =
@@ -415,12 +435,14 @@ async fn rule_06_a_cluster_is_born_of_fresh_nodes_with_one_list() {
             Promise { cluster: id, node: NodeId(at as u64 + 1), members: members.clone() };
         init::promise(cluster.node(at).context(), promise).await.expect("it is free");
     }
+
     refused(&cluster, 0, &[&join[2], &format!("agreed to join cluster {:032x}", 0xb)]).await;
     for at in 1..3 {
         cluster.down(at).await;
         cluster.wipe(at);
         cluster.up(at).await;
     }
+
     // The failed attempts have changed nothing.
     let identity =
         init::init(cluster.node(0).context(), false).await.expect("all are fresh and agree");
@@ -440,11 +462,13 @@ async fn rule_06_a_later_joiner_needs_a_token_and_uses_it_up() {
         join_token: Some(token.into()),
         ..cluster.options(at)
     };
+
     let minted = token(cluster.node(0).context()).await.expect("mints");
     assert_eq!(minted.len(), 32);
     cluster.up_with(1, with_token(&cluster, 1, &"0".repeat(32))).await;
     let notice = wait("a refusal", || cluster.node(1).context().notice()).await;
     assert!(notice.contains("quorate cluster token"), "{notice}");
+
     cluster.down(1).await;
     cluster.up_with(1, with_token(&cluster, 1, &minted)).await;
     let id = wait("an id", || cluster.id(1)).await;
@@ -454,6 +478,7 @@ async fn rule_06_a_later_joiner_needs_a_token_and_uses_it_up() {
             .filter(|active| crate::cluster::membership::joining::settled(active, id, None))
     })
     .await;
+
     cluster.up_with(2, with_token(&cluster, 2, &minted)).await;
     wait("a refusal", || {
         cluster.node(2).context().notice().filter(|notice| notice.contains("used"))
@@ -471,16 +496,19 @@ async fn members_are_added_promoted_replaced_and_removed_from_any_node() {
         .await
         .expect_err("the last voter");
     assert_eq!(refused.code, Code::NewConfigNoQuorum, "{refused}");
+
     cluster.write(0, "/a").await;
     for at in 1..=3 {
         // Without `join`, the node has no address to ask: only the administrator's request adds it.
         cluster.up_with(at, NodeOptions { join: Vec::new(), ..cluster.options(at) }).await;
     }
+
     let add =
         |at: usize, voter| MembershipChange::Add { peer: cluster.places[at].peer.clone(), voter };
     carry_out(&context(&cluster, 0), add(1, true)).await.expect("adds a voter");
     let second = cluster.id(1).expect("has an id");
     assert_eq!(cluster.voters().await, [first, second]);
+
     let again =
         carry_out(&context(&cluster, 1), add(1, true)).await.expect_err("it is one already");
     assert!(again.detail.contains("already"), "{again}");
@@ -489,14 +517,17 @@ async fn members_are_added_promoted_replaced_and_removed_from_any_node() {
         .expect("adds a learner, told to a follower");
     let third = wait("an id", || cluster.id(2)).await;
     assert_eq!(cluster.voters().await, [first, second]);
+
     carry_out(&context(&cluster, 2), MembershipChange::Promote(third))
         .await
         .expect("promotes, told to the learner");
     assert_eq!(cluster.voters().await.len(), 3);
+
     carry_out(&context(&cluster, 0), MembershipChange::Transfer(second)).await.expect("hands over");
     wait("the second to lead", || cluster.leads(1).then_some(())).await;
     carry_out(&context(&cluster, 0), add(3, false)).await.expect("adds a learner");
     let fourth = wait("an id", || cluster.id(3)).await;
+
     // The leader is replaced: it hands over first.
     carry_out(&context(&cluster, 0), MembershipChange::Replace { old: second, new: fourth })
         .await
@@ -504,6 +535,7 @@ async fn members_are_added_promoted_replaced_and_removed_from_any_node() {
     let voters = cluster.voters().await;
     assert!(voters.contains(&fourth) && !voters.contains(&second), "{voters:?}");
     assert!(cluster.reads(3, "/a").await);
+
     cluster.down(1).await;
     cluster.down(2).await;
     cluster.leader().await;
@@ -511,10 +543,12 @@ async fn members_are_added_promoted_replaced_and_removed_from_any_node() {
         .await
         .expect_err("one of two would be left");
     assert_eq!(refused.code, Code::NewConfigNoQuorum, "{refused}");
+
     carry_out(&context(&cluster, 0), MembershipChange::Remove(third))
         .await
         .expect("removes the dead one");
     assert_eq!(cluster.voters().await.len(), 2);
+
     let refused = carry_out(&context(&cluster, 0), MembershipChange::Promote(NodeId(99)))
         .await
         .expect_err("nobody");
@@ -592,6 +626,7 @@ async fn rule_03_what_a_peer_forwards_and_is_no_command_is_dropped() {
         .forward(cluster.id(leader).expect("an id"), messages)
         .await
         .expect("takes words");
+
     // The barrier is answered, so the messages before it were handled.
     tokio::time::timeout(PATIENCE, answers.next())
         .await
@@ -630,6 +665,7 @@ async fn a_client_that_goes_while_its_session_is_opened_leaves_nothing() {
     let asking = tokio::spawn(async move {
         client.attach(frames.chain(futures::stream::pending())).await.map(drop)
     });
+
     wait("its place", || (active.registry.count() == 1).then_some(())).await;
     asking.abort();
     wait("its place to be free", || (active.registry.count() == 0).then_some(())).await;
@@ -639,6 +675,7 @@ async fn a_client_that_goes_while_its_session_is_opened_leaves_nothing() {
 async fn a_join_that_failed_leaves_an_empty_node() {
     let mut cluster = Cluster::start(1, 1).await;
     cluster.up_with(1, NodeOptions { join: Vec::new(), ..cluster.options(1) }).await;
+
     // As if the leader had cancelled the join while its request was still on the way: the node is
     // not a member.
     let members = vec![(cluster.id(0).expect("an id"), cluster.node(0).context().address())];
@@ -650,6 +687,7 @@ async fn a_join_that_failed_leaves_an_empty_node() {
         replaces: None,
     };
     let context = cluster.node(1).context().clone();
+
     crate::cluster::membership::joining::join(&context, join).await.expect("is told to join");
     assert_eq!(cluster.id(1), Some(NodeId(77)));
     wait("it to withdraw", || cluster.active(1).is_none().then_some(())).await;
@@ -658,6 +696,7 @@ async fn a_join_that_failed_leaves_an_empty_node() {
     })
     .await;
     assert!(!info.alive);
+
     let add = MembershipChange::Add { peer: cluster.places[1].peer.clone(), voter: true };
     carry_out(&cluster.node(0).context().clone(), add).await.expect("is taken in");
     assert_eq!(cluster.voters().await.len(), 2);
@@ -676,6 +715,7 @@ fn tamper(active: &Active) {
 async fn rule_26_an_odd_node_is_taken_in_anew_and_stops_the_second_time() {
     let cluster = Cluster::start(3, 0).await;
     cluster.write(0, "/before").await;
+
     // The leader's state is changed, so it has to hand over first.
     let outvoted = cluster.leader().await;
     let old = cluster.id(outvoted).expect("has an id");
@@ -690,6 +730,7 @@ async fn rule_26_an_odd_node_is_taken_in_anew_and_stops_the_second_time() {
     })
     .await;
     assert!(cluster.reads(outvoted, "/before").await && cluster.reads(outvoted, "/after").await);
+
     let files = std::fs::read_dir(cluster.places[outvoted].dir.path()).expect("lists");
     let names: Vec<String> =
         files.map(|entry| entry.expect("lists").file_name().to_string_lossy().into()).collect();
@@ -697,6 +738,7 @@ async fn rule_26_an_odd_node_is_taken_in_anew_and_stops_the_second_time() {
         names.iter().any(|name| name.starts_with("dump-"))
             && names.iter().any(|name| name == "damaged-1")
     );
+
     tamper(&cluster.active(outvoted).expect("active"));
     cluster.write(well, "/again").await;
     let failure =
@@ -713,11 +755,13 @@ async fn rule_26_without_a_majority_writes_stop() {
     let client = cluster.client(leader).await;
     let refused = refusal(&client, Code::DigestSplit).await;
     assert!(refused.contains("no majority"), "{refused}");
+
     wait("the alarm on both", || {
         (alarmed_at(&cluster, 0) && alarmed_at(&cluster, 1)).then_some(())
     })
     .await;
     assert!(cluster.reads(leader, "/before").await, "reads go on");
+
     drop(client);
     // A restart does not help: writes stay refused until a majority agrees again.
     cluster.down(leader).await;
@@ -728,10 +772,12 @@ async fn rule_26_without_a_majority_writes_stop() {
             .is_some_and(|active| active.registry.proposer().write_refusal().is_some())
     };
     assert!(refuses_writes(leader), "held before it has heard of anybody");
+
     wait("still held after a comparison", || {
         (refuses_writes(0) && refuses_writes(1) && alarmed_at(&cluster, leader)).then_some(())
     })
     .await;
+
     // The changed node restores its state from the log, and the nodes agree.
     cluster.down(1 - leader).await;
     cluster.up(1 - leader).await;
@@ -740,6 +786,7 @@ async fn rule_26_without_a_majority_writes_stop() {
             .active(at)
             .is_some_and(|active| active.registry.proposer().write_refusal().is_some())
     };
+
     wait("writes to go on", || (!refuses_writes(0) && !refuses_writes(1)).then_some(())).await;
     cluster.write(leader, "/after").await;
 }
@@ -769,6 +816,7 @@ async fn rule_04_writes_are_refused_while_a_majority_is_low_and_come_back() {
     let cluster = Cluster::on(3, 0, |at| Arc::new(disks[at].clone())).await;
     let client = cluster.client(0).await;
     client.submit_write(create("/old")).await.expect("writes");
+
     // One of three: it is reported, but writes continue.
     disks[2].free.store(1, Ordering::Relaxed);
     wait("the low disk", || cluster.active(2)?.disk_low.load(Ordering::Relaxed).then_some(()))
@@ -777,6 +825,7 @@ async fn rule_04_writes_are_refused_while_a_majority_is_low_and_come_back() {
     disks[1].free.store(1, Ordering::Relaxed);
     refusal(&client, Code::DiskLow).await;
     let delete = Write::Delete { path: "/old".into(), version: -1 };
+
     client.submit_write(delete).await.expect("a delete makes room");
     assert!(cluster.reads(0, "/one-low").await, "reads go on");
     disks[1].free.store(1 << 40, Ordering::Relaxed);
@@ -784,6 +833,7 @@ async fn rule_04_writes_are_refused_while_a_majority_is_low_and_come_back() {
         cluster.active(0)?.registry.proposer().write_refusal().is_none().then_some(())
     })
     .await;
+
     client.submit_write(create("/again")).await.expect("writes again");
 }
 
@@ -810,6 +860,7 @@ async fn rule_07_a_restored_backup_is_a_new_cluster_above_the_old_one() {
     open.submit_write(ephemeral).await.expect("an ephemeral");
     let old = cluster.active(0).expect("active");
     let backup = cluster.places[1].dir.path().with_extension("backup");
+
     std::fs::copy(old.handle.snapshot_now().await.expect("a snapshot").path(), &backup)
         .expect("copies");
     let sessions: Vec<_> =
@@ -817,20 +868,24 @@ async fn rule_07_a_restored_backup_is_a_new_cluster_above_the_old_one() {
             .await
             .expect("asks");
     assert!(!sessions.is_empty());
+
     let after = cluster.write(0, "/after-the-backup").await;
     let place = &cluster.places[1];
     let facts = offline::verify(&backup).expect("good");
     assert!(facts.zxid < after && facts.znodes > 4);
+
     let at = Member { peer: place.peer.clone(), ..Member::default() };
     let identity = offline::restore(&backup, place.dir.path(), at.clone()).expect("restores");
     assert_ne!(identity.cluster, old.identity.cluster);
     let again = offline::restore(&backup, place.dir.path(), at).expect_err("it is used now");
     assert!(again.to_string().contains("not empty"), "{again}");
+
     cluster.down(0).await;
     cluster.up_with(1, NodeOptions { join: Vec::new(), ..cluster.options(1) }).await;
     cluster.leader().await;
     let later = cluster.write(1, "/new").await;
     assert!(later > after, "zxids and fencing tokens never run backwards");
+
     let new = cluster.active(1).expect("active");
     let (ended, horizon) = read_state(&new.handle, move |state| {
         (sessions.iter().all(|id| state.session(*id).is_none()), state.history().horizon())
@@ -841,6 +896,7 @@ async fn rule_07_a_restored_backup_is_a_new_cluster_above_the_old_one() {
     assert!(horizon > after, "old watches have to read again");
     assert!(cluster.reads(1, "/kept").await);
     assert!(!cluster.reads(1, "/after-the-backup").await && !cluster.reads(1, "/gone").await);
+
     let mut bytes = std::fs::read(&backup).expect("reads");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
@@ -856,6 +912,7 @@ async fn rule_07_a_survivor_becomes_a_new_cluster_with_all_it_has() {
     let old = cluster.active(0).expect("active").identity.cluster;
     let busy = offline::recover(cluster.places[0].dir.path(), None).expect_err("it runs");
     assert!(busy.to_string().contains("stop it first"), "{busy}");
+
     for at in 0..3 {
         cluster.down(at).await;
     }
@@ -873,10 +930,12 @@ async fn rule_07_a_survivor_becomes_a_new_cluster_with_all_it_has() {
         cluster.places[0].dir.path().join("before-recover-1/log").exists(),
         "the old data are kept"
     );
+
     cluster.up(0).await;
     cluster.leader().await;
     assert!(cluster.reads(0, "/acked").await);
     assert!(cluster.write(0, "/new").await > before);
+
     // One of the others joins without data, and gets a state that does not come from this cluster's
     // log.
     cluster.wipe(1);
@@ -884,6 +943,7 @@ async fn rule_07_a_survivor_becomes_a_new_cluster_with_all_it_has() {
     let add = MembershipChange::Add { peer: cluster.places[1].peer.clone(), voter: true };
     carry_out(cluster.node(0).context(), add).await.expect("adds");
     assert!(cluster.reads(1, "/acked").await && cluster.reads(1, "/new").await);
+
     // The same after a restart: the restored snapshot and the log fit together.
     cluster.down(0).await;
     cluster.up(0).await;

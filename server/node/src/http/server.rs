@@ -221,6 +221,7 @@ mod tests {
         let mut silent = connect().await;
         let mut half = connect().await;
         let mut good = connect().await;
+
         half.write_all(b"GET /who HTTP/1.1\r\nhost: x\r\n").await.expect("sends");
         let own = good.local_addr().expect("connected").to_string();
         for _ in 0..2 {
@@ -236,12 +237,14 @@ mod tests {
                 );
             }
         }
+
         let mut rest = Vec::new();
         for idle in [&mut silent, &mut half, &mut good] {
             let ended =
                 timeout(PATIENCE, idle.read_to_end(&mut rest)).await.expect("closed in time");
             ended.expect("closed with a word, if any");
         }
+
         closing.cancel();
         timeout(PATIENCE, serving).await.expect("ends").expect("ran").expect("served");
     }

@@ -323,15 +323,18 @@ mod tests {
         };
         let store = IdentityStore::open(&SystemDisk, dir.path()).expect("opens");
         assert_eq!(store.load().expect("reads"), None);
+
         store.save(&identity).expect("writes");
         drop(store);
         let store = IdentityStore::open(&SystemDisk, dir.path()).expect("opens again");
         assert_eq!(store.load().expect("reads"), Some(identity.clone()));
         assert_eq!(store.split().expect("reads"), None);
+
         store.note_split(Some(77)).expect("writes");
         drop(store);
         let store = IdentityStore::open(&SystemDisk, dir.path()).expect("opens again");
         assert_eq!(store.split().expect("reads"), Some(77));
+
         store.note_split(None).expect("writes");
         assert_eq!(store.split().expect("reads"), None);
         assert_eq!(store.load().expect("reads"), Some(identity));
@@ -374,6 +377,7 @@ mod tests {
                 assert!(decode(&whole[..length]).is_err(), "{length} bytes of {}", whole.len());
             }
         }
+
         let mut newer = encode(&sample());
         newer.truncate(newer.len() - CHECKSUM_BYTES);
         newer[0] = 2;
@@ -425,6 +429,7 @@ mod tests {
     fn no_flipped_bit_of_the_file_makes_another_node_of_it() {
         let dir = tempfile::tempdir().expect("a directory");
         let store = IdentityStore::open(&SystemDisk, dir.path()).expect("opens");
+
         // A record without a checksum, as an older build wrote it: only redb's own checksums
         // protect it.
         let mut record = encode(&sample());
@@ -433,6 +438,7 @@ mod tests {
         drop(store);
         let whole = std::fs::read(dir.path().join(FILE)).expect("reads");
         assert_eq!(open(whole.clone()).expect("whole"), Some(sample()));
+
         let mut noticed = 0;
         for at in (0..whole.len()).filter(|at| whole[*at] != 0) {
             let mut bytes = whole.clone();
@@ -443,6 +449,7 @@ mod tests {
             }
         }
         assert!(noticed > 0);
+
         for length in [0, 1, 4_096, 5_000, whole.len() / 2, whole.len() - 1] {
             let cut = open(whole[..length].to_vec());
             let kind = cut.as_ref().map_err(io::Error::kind);
@@ -467,14 +474,17 @@ mod tests {
             digits.map(|pair| u8::from_str_radix(pair, 16).expect("a number")).collect();
         let dir = tempfile::tempdir().expect("a directory");
         let store = IdentityStore::open(&SystemDisk, dir.path()).expect("opens");
+
         store.write(KEY, |_| Some(Some(record.clone()))).expect("writes");
         let identity = store.load().expect("reads").expect("there");
         let member = ["127.0.0.1:34589", "127.0.0.1:38299", "127.0.0.1:45981"].map(str::to_owned);
         let [peer, client, http] = member;
         assert_eq!((identity.node, identity.founder, identity.opened), (NodeId(1), true, true));
         assert_eq!(identity.members, [(NodeId(1), Member { peer, client, http })]);
+
         store.add_checksum().expect("writes");
         let sealed = store.read(KEY).expect("reads").expect("there");
+
         // An older build, which ignores what follows the last field, still reads it.
         assert_eq!(sealed[..sealed.len() - CHECKSUM_BYTES], record);
         assert_eq!(decode(&sealed).expect("whole"), (identity, true));

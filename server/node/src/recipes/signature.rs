@@ -194,21 +194,25 @@ mod tests {
         let (stranger, other) = generate().expect("a key");
         let good = sign(&pem, &admitted(1)).expect("signed");
         assert_eq!(good.key, key);
+
         let bytes = good.encode();
         for trusted in [&[][..], &[key], &[other, key]] {
             assert_eq!(check(trusted, &admitted(1), &bytes), Ok(()));
         }
         assert_eq!(check(&[], &admitted(1), &[]), Ok(()), "nobody asks for a signature");
+
         let why = |trusted: &[PublicKey], admitted: &Admitted, bytes: &[u8]| {
             check(trusted, admitted, bytes).expect_err("refused")
         };
         assert!(why(&[key], &admitted(1), &[]).contains("is not signed"));
+
         let of_stranger = sign(&stranger, &admitted(1)).expect("signed").encode();
         assert!(
             why(&[key], &admitted(1), &of_stranger)
                 .contains("not in this node's recipes.trusted_keys")
         );
         assert!(why(&[key], &admitted(2), &bytes).contains("not of this component"));
+
         let mut changed = admitted(1);
         changed.descriptor.version = "2".into();
         assert!(why(&[key], &changed, &bytes).contains("not of this component"));
@@ -217,6 +221,7 @@ mod tests {
             why(&[key], &injected, &bytes).contains("not of this component"),
             "other bytes under its signature"
         );
+
         for at in 0..bytes.len() {
             let mut broken = bytes.clone();
             broken[at] ^= 1;

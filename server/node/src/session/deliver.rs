@@ -400,6 +400,7 @@ mod tests {
             let command = Command { stamp: Stamp::default(), body };
             state.apply(state.last_zxid().next(), 1, &command, &NoRecipes);
         };
+
         for (nonce, proto, path) in [(1, Proto::Native, "/n"), (2, Proto::ZooKeeper, "/z")] {
             let origin = Origin { node: NodeId(1), ticket: 1 };
             apply(
@@ -410,6 +411,7 @@ mod tests {
             let connection = registry
                 .connect(proto, String::new(), String::new(), Vec::new())
                 .expect("there is room");
+
             connection.attach(session, 1, 10_000, 0);
             registry.attach(session, &connection);
             let mode = WatchMode::OneShot;
@@ -427,12 +429,14 @@ mod tests {
                     .register(&connection, seen, path, mode, kind)
                     .expect("there is room");
             }
+
             let write =
                 Write::Create(Create { path: path.into(), acl: Acl::open(), ..Create::default() });
             connection.submit(&proposer, 1, 1, 0, &write).expect("admitted");
             let caller = Caller { session, generation: 1, seq: 1, acked: 0, identities: [].into() };
             apply(&mut state, Body::Write { caller, write });
         }
+
         delivery.installed(&state);
         let messages = registry.connections().into_iter().map(|connection| {
             let mut out = VecDeque::new();
@@ -446,6 +450,7 @@ mod tests {
             };
             out.into_iter().map(name).collect::<Vec<_>>()
         });
+
         // ZooKeeper's client asks for missed events since the last zxid that it saw, so a reply
         // would hide the event.
         assert_eq!(

@@ -646,6 +646,7 @@ mod tests {
             Vec::new(),
             Arc::default(),
         );
+
         connection.attach(SessionId(1), 2, 10_000, 4);
         let write = Write::Delete { path: "/a".into(), version: -1 };
         connection.submit(&proposer, 7, 5, 0, &write).expect("admitted");
@@ -656,6 +657,7 @@ mod tests {
             (Zxid(8), &Access::default())
         ));
         assert_eq!((connection.unanswered(), connection.outbox.is_closed()), (vec![5], false));
+
         let verdict = Verdict::Answered { zxid: Zxid(9), result: Ok(Reply::Deleted) };
         assert!(!connection.answer(&proposer, 5, verdict, (Zxid(9), &Access::default())));
         assert_eq!(
@@ -678,6 +680,7 @@ mod tests {
             Vec::new(),
             Arc::default(),
         );
+
         connection.attach(SessionId(1), 2, 10_000, 4);
         proposer.refuse_writes(Some(Code::DigestSplit));
         let write = Write::Delete { path: "/a".into(), version: -1 };
@@ -685,6 +688,7 @@ mod tests {
             let trouble = connection.submit(&proposer, seq, seq, 4, &write).expect_err("held");
             assert_eq!(trouble.code, Code::DigestSplit, "{seq}");
         }
+
         proposer.refuse_writes(None);
         assert_eq!(
             connection.submit(&proposer, 6, 6, 4, &write).expect_err("a gap").code,
@@ -709,6 +713,7 @@ mod tests {
             )
             .superuser(superuser.cloned())
         };
+
         let identities_of = |connection: &Connection| connection.subject().identities.to_vec();
         assert_eq!(
             identities_of(&connection(vec![root.clone()], None)),
@@ -722,6 +727,7 @@ mod tests {
             identities_of(&connection(vec![root.clone()], Some(&root))),
             [highest.clone(), root.clone()]
         );
+
         let later = connection(vec![ann], Some(&root));
         later.authenticate(root.clone()).expect("there is room");
         later.authenticate(Identity::new("digest", "bob:h")).expect("there is room");
@@ -729,6 +735,7 @@ mod tests {
             identities_of(&later).iter().filter(|identity| **identity == highest).count(),
             1
         );
+
         let mut many: Vec<Identity> = (1..limits::IDENTITIES_MAX)
             .map(|number| Identity::new("digest", format!("{number}:h")))
             .collect();

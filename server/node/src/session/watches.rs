@@ -588,6 +588,7 @@ mod tests {
                 writes: 0,
             };
             let origin = Origin { node: NodeId(1), ticket: 1 };
+
             bench.apply(Body::Open(OpenSession {
                 nonce: 1,
                 secret_hash: [0; 32],
@@ -663,6 +664,7 @@ mod tests {
         (0..count).for_each(|n| bench.make(&format!("/{n}"), CreateMode::Ephemeral));
         bench.watch(1, "/", WatchMode::PersistentRecursive);
         assert!(matches!(bench.drain()[..], [(1, WatchMessage::Established(_))]));
+
         bench.write(Write::CloseSession);
         let end = bench.state.last_zxid();
         assert_eq!(bench.state.history().horizon(), end, "the entry is larger than the history");
@@ -775,6 +777,7 @@ mod tests {
             acl_events: false,
             with_values: true,
         };
+
         bench.watches.add(&bench.state, &bench.connection, order);
         bench.drain();
         let data = Some(Bytes::from(vec![b'x'; DATA_MAX_BYTES]));
@@ -808,17 +811,20 @@ mod tests {
             data: Some(Bytes::from_static(data)),
             version: -1,
         };
+
         bench.write(set(b"1"));
         for n in 0..=HISTORY_MAX_CHANGES {
             bench.make(&format!("/n{n}"), CreateMode::Persistent);
         }
         assert!(bench.drain().len() > EVENTS_MAX_BYTES / 256);
         assert!(matches!(bench.drain()[..], [(1, WatchMessage::Resync(_))]));
+
         bench.write(set(b"2"));
         assert!(matches!(
             bench.drain()[..],
             [(1, WatchMessage::Changed { kind: EventKind::DataChanged, .. })]
         ));
+
         bench.write(set(b"3"));
         assert!(bench.drain().is_empty(), "it was told once");
         assert_eq!(bench.watches.count(), 0);

@@ -224,6 +224,7 @@ mod tests {
                 }
                 _ => None,
             };
+
             Admitted {
                 proposed: iter::from_fn(|| self.queue.try_recv().ok()).collect(),
                 unanswered: self.connection.unanswered(),
@@ -326,6 +327,7 @@ mod tests {
             .sum();
         let mut node = Node::new(needed);
         assert_eq!(codes(&node.submit_together(&writes_from(3))), []);
+
         for seq in [6, 10, 3, 4, 9, 5, 8, 7] {
             assert!(!node.connection.answered_through(seq));
             let verdict = Verdict::Answered { zxid: Zxid(seq), result: Ok(Reply::Deleted) };

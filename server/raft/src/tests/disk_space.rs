@@ -29,6 +29,7 @@ async fn a_snapshot_that_finds_no_room_costs_nothing() {
     let node = start(&simulated(), 1, &disk, &net).await;
     begin(std::slice::from_ref(&node)).await;
     write(&node, 0..20).await;
+
     // Less than the log's next segment needs.
     leave(&disk, (1 << 20) - 1);
     let refused = node.handle().snapshot_now().await.unwrap_err();
@@ -36,10 +37,12 @@ async fn a_snapshot_that_finds_no_room_costs_nothing() {
         matches!(&refused, Error::Refused(why) if why.contains("no room for a snapshot")),
         "{refused}"
     );
+
     let last = write(&node, 20..40).await;
     assert!(node.handle().fatal().borrow().is_none() && node.handle().latest_snapshot().is_none());
     let left_behind = disk.list("/data/snapshots".as_ref()).unwrap();
     assert!(left_behind.is_empty(), "{left_behind:?}");
+
     leave(&disk, 10 << 20);
     assert_eq!(node.handle().snapshot_now().await.unwrap().index(), last);
 }
@@ -54,6 +57,7 @@ async fn a_follower_without_room_for_a_snapshot_waits_for_it() {
     let last = write(&first, 0..50).await;
     first.handle().snapshot_now().await.unwrap();
     first.handle().purge(last).await.unwrap();
+
     let purged = async {
         while first.handle().metrics().purged < last {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -63,6 +67,7 @@ async fn a_follower_without_room_for_a_snapshot_waits_for_it() {
     let second = start(&world, 2, &disks[1], &net).await;
     leave(&disks[1], (1 << 20) - 1);
     first.handle().add_learner(NodeId(2), second.member()).await.unwrap();
+
     let refused = async {
         while second.handle().disk_needs().snapshot == 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -72,6 +77,7 @@ async fn a_follower_without_room_for_a_snapshot_waits_for_it() {
         .await
         .expect("it is offered a snapshot, which counts as needed room");
     assert!(second.handle().fatal().borrow().is_none());
+
     leave(&disks[1], 10 << 20);
     let last = write(&first, 50..55).await;
     same_facts(&[&first, &second], last).await;

@@ -13,6 +13,7 @@ async fn a_learner_added_after_a_purge_to_the_tip_gets_a_snapshot() {
     let snapshot = first.handle().snapshot_now().await.unwrap();
     assert_eq!(snapshot.index(), last);
     assert!(SystemDisk.exists(snapshot.path()).unwrap());
+
     first.handle().purge(last).await.unwrap();
     let purged = async {
         while first.handle().metrics().purged < last {
@@ -21,17 +22,21 @@ async fn a_learner_added_after_a_purge_to_the_tip_gets_a_snapshot() {
     };
     timeout(PATIENCE, purged).await.unwrap();
     let mut second = Node::real(&world, 2, dir.path()).await;
+
     first.handle().add_learner(NodeId(2), second.member()).await.unwrap();
     second.wait_applied(last).await;
     second.facts().await;
     assert_eq!(second.recorder.0.lock().1, 1, "a snapshot was installed");
+
     let last = write(first, 200..210).await;
     same_facts(&[first, &second], last).await;
+
     // The installed snapshot survives a restart.
     second.stop().await;
     second.restart().await;
     let last = write(first, 210..220).await;
     same_facts(&[first, &second], last).await;
+
     // A learner without data comes back as another node and gets everything again.
     let third = Node::real(&world, 3, dir.path()).await;
     first.handle().add_learner(NodeId(3), third.member()).await.unwrap();
@@ -56,11 +61,13 @@ async fn a_recording_is_the_longest_row_that_is_still_whole() {
         }
         (state.last_zxid(), state.digest())
     };
+
     let last = write(&nodes[0], 0..20).await;
     let whole = handle.recorded().await.unwrap();
     assert!(whole.snapshot.is_none());
     assert_eq!((whole.entries[0].index, whole.zxid), (0, Zxid(last)));
     assert_eq!(replayed(&whole, State::new()), (whole.zxid, whole.digest));
+
     // Once the beginning of the log is purged, a recording needs the snapshot.
     let snapshot = handle.snapshot_now().await.unwrap();
     let end = write(&nodes[0], 20..25).await;
@@ -70,10 +77,12 @@ async fn a_recording_is_the_longest_row_that_is_still_whole() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
+
     timeout(PATIENCE, purged).await.unwrap();
     let rest = handle.recorded().await.unwrap();
     let begin = rest.snapshot.clone().expect("the log has no beginning");
     assert_eq!((begin.index(), rest.entries.len(), rest.zxid), (last, 5, Zxid(end)));
+
     let mut file = std::fs::File::open(begin.path()).unwrap();
     let (state, ..) = quorate_tree::snapshot::read(&mut file).unwrap();
     assert_eq!(replayed(&rest, state), (rest.zxid, rest.digest));
@@ -92,9 +101,11 @@ async fn the_log_is_purged_under_load_and_nobody_stumbles() {
     let mut nodes = cluster(&World { policy, ..World::real() }, 3, dir.path()).await;
     let first = leader(&nodes).await.id;
     let away = nodes.iter().position(|n| n.id != first).unwrap();
+
     nodes[away].stop().await;
     let mut nonce = 0..;
     let mut last = 0;
+
     // Write until the log is purged beyond the entries of the stopped node, and some more.
     let load = async {
         let node = leader(&nodes).await;
@@ -106,10 +117,12 @@ async fn the_log_is_purged_under_load_and_nobody_stumbles() {
             snapshots.extend(node.handle().latest_snapshot().map(|k| k.index()));
         }
     };
+
     timeout(PATIENCE, load).await.unwrap();
     nodes[away].restart().await;
     same_facts(&nodes.iter().collect::<Vec<_>>(), last).await;
     assert!(nodes.iter().all(|n| n.handle().fatal().borrow().is_none()));
+
     let all = leader(&nodes).await.facts().await.2 as u128;
     assert_eq!(all, nonce.next().unwrap(), "each proposal was applied once");
     assert!(nodes[away].handle().snapshots().len() <= 2);
@@ -181,6 +194,7 @@ async fn a_broken_snapshot_transfer_goes_on_where_it_stopped_and_a_wrong_one_is_
         let command = Command::decode(&open_session(n)).unwrap();
         state.apply(Zxid(n as u64), 1, &command, &NoRecipes);
     }
+
     let last_log_id = Some(types::log_id(1, 1999));
     let meta = types::SnapshotMeta { last_log_id, ..Default::default() };
     let file = from.build(state.clone(), meta).await.unwrap();
@@ -190,20 +204,24 @@ async fn a_broken_snapshot_transfer_goes_on_where_it_stopped_and_a_wrong_one_is_
     let whole = file.read(0).await.unwrap();
     assert_eq!(whole.len() as u64, file.length(), "small enough for one piece");
     assert_eq!(to.resume_at(NodeId(1), &offer).await.unwrap(), 0);
+
     let mut incoming = to.receive(NodeId(1), &offer, 0).await.unwrap();
     let half = whole.len() / 2;
     incoming.write(whole.slice(..half)).await.unwrap();
     assert!(incoming.finish().await.is_err(), "half of it is no snapshot");
     assert!(to.newest().is_none());
+
     let at = to.resume_at(NodeId(1), &offer).await.unwrap();
     assert_eq!(at, half as u64);
     let mut incoming = to.receive(NodeId(1), &offer, at).await.unwrap();
     incoming.write(whole.slice(half..)).await.unwrap();
     assert!(incoming.write(Bytes::from_static(b"x")).await.is_err(), "more than was offered");
+
     let mut incoming = to.receive(NodeId(1), &offer, at).await.unwrap();
     incoming.write(whole.slice(half..)).await.unwrap();
     let received = incoming.finish().await.unwrap();
     assert_eq!(to.load(&received).await.unwrap().digest(), state.digest());
+
     // A partial file is dropped if the offer is for other bytes.
     let other = codec::Offer { hash: hash ^ 1, ..offer };
     let mut incoming = to.receive(NodeId(2), &other, 0).await.unwrap();

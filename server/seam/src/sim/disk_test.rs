@@ -47,6 +47,7 @@ fn pending_bytes_are_lost_kept_and_torn_by_sector() {
         disk.sync_dir(Path::new(DIR)).unwrap();
         f.write_all_at(&[1; 2048], 0).unwrap();
         assert_eq!(read(&disk, path), [1; 2048], "the page cache shows it");
+
         disk.crash();
         let bytes = read(&disk, path);
         assert!(bytes.chunks(512).all(|s| s.iter().all(|b| *b == s[0])), "a sector is whole");
@@ -134,16 +135,19 @@ fn capacity_write_faults_flips_and_truncation() {
     assert_eq!(disk.free_bytes(Path::new(DIR)).unwrap(), 400);
     assert_eq!(f.write_all_at(&[2; 600], 600).unwrap_err().kind(), io::ErrorKind::StorageFull);
     assert_eq!(f.len().unwrap(), 1000);
+
     f.write_all_at(&[3; 600], 0).unwrap();
     assert_eq!(f.set_len(1001).unwrap_err().kind(), io::ErrorKind::StorageFull);
     disk.fail_after_writes(2);
     f.write_all_at(&[4; 10], 0).unwrap();
     assert_eq!(f.write_all_at(&[5; 10], 0).unwrap_err().raw_os_error(), Some(5));
     assert_eq!(read(&disk, path)[..10], [5, 5, 5, 5, 5, 4, 4, 4, 4, 4]);
+
     f.sync_data().unwrap();
     disk.flip_bit(path, 9).unwrap();
     disk.truncate(path, 3).unwrap();
     assert_eq!(read(&disk, path), [5, 7, 5]);
+
     let reader = disk.open(path, Open::Read).unwrap();
     assert!(reader.write_all_at(b"x", 0).is_err());
 }

@@ -73,11 +73,13 @@ async fn rule_14_a_read_joins_only_a_round_that_starts_after_it() {
         reader.get("/x").await.expect("reads");
         let from = world.cluster.name(leader).to_owned();
         let to = world.cluster.name(follower).to_owned();
+
         world.cluster.net.partition_one_way(&from, &to);
         let first = tokio::spawn({
             let reader = reader.clone();
             async move { reader.get("/x").await }
         });
+
         // The request reaches the leader, which confirms it with the other follower; only its
         // answer is held back.
         sleep(Duration::from_millis(100)).await;
@@ -86,6 +88,7 @@ async fn rule_14_a_read_joins_only_a_round_that_starts_after_it() {
             let reader = reader.clone();
             async move { reader.get("/x").await }
         });
+
         sleep(Duration::from_millis(50)).await;
         world.cluster.net.heal_all();
         first.await.expect("runs").expect("is answered");
@@ -109,6 +112,7 @@ async fn a_read_waits_for_its_own_time_not_for_that_of_the_one_before() {
         world.cluster.net.partition(world.cluster.name(follower), world.cluster.name(peer));
         world.cluster.net.partition("reader", world.cluster.name(peer));
     }
+
     let get = || {
         let reader = reader.clone();
         tokio::spawn(async move { reader.get("/x").timeout(PATIENCE).await })
@@ -118,6 +122,7 @@ async fn a_read_waits_for_its_own_time_not_for_that_of_the_one_before() {
         let refused = requests.iter().filter(|(_, op, code, _)| *op == Op::Get && *code != "Ok");
         refused.map(|(.., count)| count).sum::<u64>()
     };
+
     let first = get();
     sleep(Duration::from_secs(1)).await;
     let second = get();
@@ -149,11 +154,13 @@ async fn clients_are_let_in_while_others_write() {
             sleep(Duration::from_millis(1)).await;
         }
     });
+
     sleep(Duration::from_millis(100)).await;
     for at in [leader, follower] {
         let late = client_of(&world, at, "late", Duration::from_secs(20));
         timeout(Duration::from_secs(1), late).await.expect("is not kept waiting").close().await;
     }
+
     writing.abort();
     end(&world).await;
 }
@@ -167,6 +174,7 @@ async fn rule_13_the_holder_gives_up_before_the_rival_is_told() {
         let (leader, follower, rival) = others(&world).await;
         let at = if deposed { leader } else { follower };
         let holder = client_of(&world, at, "holder", Duration::from_secs(2)).await;
+
         // Otherwise it would continue on another node, whose address the cluster has sent it.
         for peer in (0..3).filter(|peer| *peer != at) {
             world.cluster.net.partition("holder", world.cluster.name(peer));
@@ -176,6 +184,7 @@ async fn rule_13_the_holder_gives_up_before_the_rival_is_told() {
         let mut watch = other.watch("/held").await.expect("is armed");
         sleep(Duration::from_secs(3)).await;
         assert_eq!(holder.state(), State::Connected, "pings keep it");
+
         if deposed {
             // The old leader still receives from its client, but from no other node, and continues
             // to answer.
@@ -186,6 +195,7 @@ async fn rule_13_the_holder_gives_up_before_the_rival_is_told() {
             // The follower has received the pings and fails before it has relayed them.
             world.cluster.end(follower, End::Kill).await;
         }
+
         let item = timeout(PATIENCE, watch.next())
             .await
             .expect("in time")
@@ -213,6 +223,7 @@ async fn rule_17_a_snapshot_install_loses_nobody() {
     let writer = client_of(&world, leader, "writer", Duration::from_secs(120)).await;
     writer.create("/w", "").await.expect("creates");
     let mut watch = cut_off.watch("/w").recursive().await.expect("is armed");
+
     // It can still send, but receives nothing: its client's writes are committed without the
     // follower learning of it.
     for peer in [leader, other] {
@@ -223,6 +234,7 @@ async fn rule_17_a_snapshot_install_loses_nobody() {
         async move { cut_off.create("/meanwhile", "").timeout(PATIENCE).await }
     });
     let count = 900;
+
     for n in 0..count {
         writer.create(format!("/w/{n:04}"), "").await.expect("creates");
     }
@@ -232,6 +244,7 @@ async fn rule_17_a_snapshot_install_loses_nobody() {
         lead.handle.metrics().purged > applied
     })
     .await;
+
     world.cluster.net.heal_all();
     for n in 0..count {
         let item = timeout(PATIENCE, watch.next())
@@ -244,6 +257,7 @@ async fn rule_17_a_snapshot_install_loses_nobody() {
         };
         assert_eq!((event.kind, event.path), (EventKind::Created, format!("/w/{n:04}")));
     }
+
     let created =
         timeout(PATIENCE, pending).await.expect("in time").expect("runs").expect("is answered");
     assert_eq!(created.path, "/meanwhile");
@@ -299,6 +313,7 @@ async fn rule_18_a_parked_call_is_answered_after_a_snapshot_install_and_elsewher
     basic(&world, leader).await;
     let session = Duration::from_secs(120);
     let stays = client_of(&world, follower, "stays", session).await;
+
     // This client notices sooner that the node does not answer.
     let moves = client_of(&world, follower, "moves", Duration::from_secs(30)).await;
     let writer = client_of(&world, leader, "writer", session).await;
@@ -307,12 +322,14 @@ async fn rule_18_a_parked_call_is_answered_after_a_snapshot_install_and_elsewher
             world.cluster.net.partition("stays", world.cluster.name(peer));
         }
     };
+
     stay();
     let first = park(&world, &stays, leader, 1).await;
     let second = park(&world, &moves, leader, 2).await;
     for peer in [leader, other] {
         world.cluster.net.partition_one_way(world.cluster.name(peer), world.cluster.name(follower));
     }
+
     // The network delivers held data when the direction is open again. These must not contain the
     // answers.
     for n in 0..4 {
@@ -321,6 +338,7 @@ async fn rule_18_a_parked_call_is_answered_after_a_snapshot_install_and_elsewher
     let freed_first = writer.call("basic", "free", "first").await.expect("frees");
     let freed_second = writer.call("basic", "free", "second").await.expect("frees");
     assert_eq!((&freed_first.reply[..], &freed_second.reply[..]), (&b"1"[..], &b"1"[..]));
+
     writer.create("/w", "").await.expect("creates");
     for n in 0..900 {
         writer.create(format!("/w/{n:04}"), "").await.expect("creates");
@@ -333,15 +351,18 @@ async fn rule_18_a_parked_call_is_answered_after_a_snapshot_install_and_elsewher
     })
     .await;
     assert!(!first.is_finished(), "the follower cannot know of it");
+
     world.cluster.net.partition("moves", world.cluster.name(follower));
     let answer = timeout(PATIENCE, second).await.expect("in time").expect("runs");
     assert_eq!((&answer.reply[..], answer.zxid), (&b"second"[..], freed_second.zxid));
     assert_eq!(behind.handle.metrics().applied, applied, "it was told by another node");
+
     world.cluster.net.heal_all();
     stay();
     let answer = timeout(PATIENCE, first).await.expect("in time").expect("runs");
     assert_eq!((&answer.reply[..], answer.zxid), (&b"first"[..], freed_first.zxid));
     assert!(behind.handle.metrics().snapshot > applied, "it came back by a snapshot");
+
     // Each call ran only once: no other call is parked.
     let freed = writer.call("basic", "free", "nobody").await.expect("is answered");
     assert_eq!(&freed.reply[..], b"0");

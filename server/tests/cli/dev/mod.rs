@@ -47,6 +47,7 @@ impl Dev {
     fn begin(data: &Path, flags: &[&str], set: impl FnOnce(&mut Command)) -> Self {
         let mut command = Command::new(BINARY);
         command.args(["dev", "--random-ports", "-o", "json", "--data"]).arg(data).args(flags);
+
         // All tests share the compiled recipes: compiling them takes a node longer than everything
         // else.
         if std::env::var_os("QUORATE_CACHE_DIR").is_none() {
@@ -57,6 +58,7 @@ impl Dev {
             command.stdout(Stdio::piped()).stdin(Stdio::null()).spawn().expect("dev starts");
         let mut line = String::new();
         let out = child.stdout.take().expect("piped");
+
         BufReader::new(out).read_line(&mut line).expect("a line");
         let ready: Value =
             serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line:?}"));
@@ -66,11 +68,13 @@ impl Dev {
                 texts(name).iter().map(|text| text.as_str().expect("text").into()).collect();
             all.join(",")
         };
+
         let pids = texts("pids")
             .iter()
             .map(|pid| pid.as_i64().and_then(|pid| pid.try_into().ok()).expect("a pid"))
             .collect();
         assert!(ready["data"].is_string());
+
         Self {
             child,
             endpoints: joined("endpoints"),

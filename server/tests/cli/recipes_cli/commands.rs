@@ -44,14 +44,17 @@ fn what_is_held_is_held_until_the_whole_process_group_is_gone() {
         let command = leaves_worker(&stage, name);
         (name, Running::start(&stage.cluster, &[arguments, &["--", "sh", "-c", &command]].concat()))
     });
+
     for (name, _) in &started {
         stage.written(name);
     }
+
     // The first processes of the groups have exited, or will in a moment.
     assert_eq!(stage.code(&["lock", "run", "a", "--timeout", "1s", "--", "true"]), Some(1));
     assert_eq!(stage.code(&["semaphore", "run", "a", "--timeout", "1s", "--", "true"]), Some(1));
     assert_eq!(stage.cluster.json(&["queue", "show", "jobs"])["in_flight"], 1);
     assert_eq!(stage.cluster.json(&["group", "show", "g"])[0]["id"], "w");
+
     for (name, running) in started {
         stage.go(name);
         assert_eq!(running.code(), Some(0), "{name}: the exit code is that of the first process");
@@ -76,17 +79,21 @@ fn workers_that_do_not_heed_sigterm_are_killed_before_another_holds_the_lock() {
         let worker: i32 = stage.written(name).parse().expect("a pid");
         (running, worker)
     };
+
     // SIGTERM stops the shell, but not its worker, so the lock is still held.
     let (obedient, _) = run("a", "told");
     obedient.send(Signal::TERM);
     assert_eq!(stage.code(&["lock", "run", "a", "--timeout", "1s", "--", "true"]), Some(1));
+
     stage.go("told");
     assert_eq!(obedient.code(), Some(143));
+
     // The lock is broken: the worker is killed soon afterwards.
     let (broken, worker) = run("a", "broken");
     stage.cluster.json(&["lock", "break", "a", "--reason", "repair"]);
     wait_for_exit(worker);
     assert_eq!(broken.code(), Some(143));
+
     // The connection to the cluster is lost: the worker is killed, although `quorate` can't find
     // out whether the session has expired.
     let (cut, worker) = run("a", "cut");
@@ -108,6 +115,7 @@ fn a_command_is_gone_before_another_holds_the_lock_of_a_frozen_verb() {
             &["lock", "run", "a", "--ttl", ttl, "--", "sh", "-c", command],
         )
     };
+
     let frozen = run("2s", &stage.command_until_go_file("old"));
     let (_, old) = stage.token_and_pid("old");
     frozen.send(Signal::STOP);
@@ -116,8 +124,10 @@ fn a_command_is_gone_before_another_holds_the_lock_of_a_frozen_verb() {
         run("2s", &format!("if [ -d /proc/{old} ]; then echo both; else echo alone; fi > {next}"));
     assert_eq!(next.code(), Some(0));
     assert_eq!(stage.text("next"), "alone");
+
     frozen.send(Signal::CONT);
     assert_eq!(frozen.code(), Some(137));
+
     // `quorate` is stopped only for a moment: the command stops and continues together with it. On
     // a busy machine this may take seconds. The shell must not start a process in the meantime: if
     // one is stopped before it runs its program, the shell doesn't stop.
@@ -131,6 +141,7 @@ fn a_command_is_gone_before_another_holds_the_lock_of_a_frozen_verb() {
     );
     let (_, command) = stage.token_and_pid("short");
     let state = || fs::read_to_string(format!("/proc/{command}/stat")).unwrap_or_default();
+
     short.send(Signal::STOP);
     wait("the command is stopped", || state().contains(") T "));
     short.send(Signal::CONT);
@@ -160,6 +171,7 @@ fn the_end_of_the_keeper_is_the_end_of_its_command() {
 fn signals_go_on_to_the_command_or_stay_ignored() {
     let stage = Stage::new(&["--nodes", "1"]);
     let file = |name: &str| stage.file(name).display().to_string();
+
     // Signals for which the command has a handler reach it, and stop nothing.
     let output_file = file("said");
     let traps = format!(
@@ -170,8 +182,10 @@ fn signals_go_on_to_the_command_or_stay_ignored() {
     stage.written("ready");
     running.send(Signal::USR1);
     assert_eq!(stage.written("said"), "again");
+
     running.send(Signal::ALARM);
     assert_eq!(running.code(), Some(4));
+
     // Like under `nohup`: neither `quorate` nor the command exits.
     let mut command = Command::new("env");
     command.args([
@@ -186,6 +200,7 @@ fn signals_go_on_to_the_command_or_stay_ignored() {
         "sh",
         "-c",
     ]);
+
     let survives = format!("kill -HUP $$; {}", stage.command_until_go_file("nohup"));
     let running = Running(command.arg(survives).stdin(Stdio::null()).spawn().expect("it runs"));
     stage.written("nohup");
@@ -227,6 +242,7 @@ fn a_consumer_goes_on_after_any_exit_code_and_stops_when_it_is_asked_to() {
     }
     stage.cluster.json(&["queue", "configure", "jobs", "--attempts", "1"]);
     let ready = stage.file("ready").display().to_string();
+
     // On SIGTERM, the command finishes its work and exits with 0, like services do.
     let work = format!(
         "read item; case $item in 255) exit 255;; kill) kill -KILL $$;; esac; \
@@ -236,6 +252,7 @@ fn a_consumer_goes_on_after_any_exit_code_and_stops_when_it_is_asked_to() {
         &stage.cluster,
         &["queue", "take", "jobs", "--forever", "--", "sh", "-c", &work],
     );
+
     stage.written("ready");
     consumer.send(Signal::TERM);
     assert_eq!(consumer.code(), Some(0));

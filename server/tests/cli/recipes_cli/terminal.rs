@@ -39,6 +39,7 @@ impl Shell {
             .env("QUORATE_ENDPOINTS", &stage.cluster.endpoints)
             .env("QUORATE", BINARY)
             .env_remove("QUORATE_AUTH");
+
         let mut script = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -48,6 +49,7 @@ impl Shell {
         let mut output = script.stdout.take().expect("piped");
         let screen = Arc::new(Mutex::new(String::new()));
         let written_screen = screen.clone();
+
         std::thread::spawn(move || {
             let mut buffer = [0; 4096];
             while let Ok(length @ 1..) = output.read(&mut buffer) {
@@ -57,6 +59,7 @@ impl Shell {
                     .push_str(&String::from_utf8_lossy(&buffer[..length]));
             }
         });
+
         Self { script, keyboard, screen }
     }
 
@@ -134,6 +137,7 @@ fn print_and_wait(stage: &Stage, text: &str) -> String {
 fn ctrl_z_stops_the_job_and_fg_continues_it() {
     let stage = Stage::new(&["--nodes", "1"]);
     let mut shell = Shell::start(&stage);
+
     // Once alone, and once with input from a pipe.
     for prefix in ["", "echo | "] {
         shell.command(&format!(
@@ -151,6 +155,7 @@ fn ctrl_z_stops_the_job_and_fg_continues_it() {
         shell.command("echo code=$?");
         shell.shows("code=130");
     }
+
     // The job is stopped for longer than its session timeout. Its command must be killed before
     // another client gets the lock.
     let pid = stage.file("pid").display().to_string();
@@ -159,11 +164,13 @@ fn ctrl_z_stops_the_job_and_fg_continues_it() {
         "$QUORATE lock run a --ttl 2s -- sh -c 'echo $$ > {pid}; exec sleep 600'"
     ));
     let command: i32 = stage.written("pid").parse().expect("a pid");
+
     shell.press(CTRL_Z);
     shell.shows("Stopped");
     let look = format!("if [ -d /proc/{command} ]; then echo both; else echo alone; fi > {next}");
     assert_eq!(stage.code(&["lock", "run", "a", "--", "sh", "-c", &look]), Some(0));
     assert_eq!(stage.text("next"), "alone");
+
     wait_for_exit(command);
     shell.command("fg");
     shell.shows("the command is killed");
@@ -178,6 +185,7 @@ fn a_script_can_ask_and_be_interrupted_after_a_command() {
         fs::write(stage.file(name), text).expect("writable");
         format!("sh {}", stage.file(name).display())
     };
+
     let mut shell = Shell::start(&stage);
     shell.command(&script(
         "ask",
@@ -186,6 +194,7 @@ fn a_script_can_ask_and_be_interrupted_after_a_command() {
     shell.shows("go on? ");
     shell.answer("yes");
     shell.shows("answer: yes");
+
     // The shell also gets the terminal back after a command that can't be executed, or that was
     // killed.
     let killed =
@@ -203,6 +212,7 @@ fn a_command_and_its_neighbours_can_read_from_the_terminal() {
     let stage = Stage::new(&["--nodes", "1"]);
     let mut shell = Shell::start(&stage);
     let asks = "sh -c 'printf \"name\"\"? \"; read x; echo \"hello $x\"'";
+
     // Alone, in a script, and with input from a pipe.
     for line in [
         format!("$QUORATE lock run a -- {asks}"),
@@ -217,6 +227,7 @@ fn a_command_and_its_neighbours_can_read_from_the_terminal() {
         shell.answer("ann");
         shell.shows("hello ann");
     }
+
     // A pager that reads keys while the command runs.
     let pager = "sh -c 'read line; printf \"$line\"\"? \"; read x < /dev/tty; echo \"pager: $x\"; kill $(cat $PID_FILE)'";
     let pid = stage.file("pid").display().to_string();

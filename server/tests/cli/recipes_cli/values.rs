@@ -55,6 +55,7 @@ fn what_is_put_comes_back_byte_for_byte() {
         run_with(&stage, &["queue", "put", "jobs", "-"], value);
         let output = stage.cluster.run(&["queue", "take", "jobs", "--timeout", "30s", "--", "cat"]);
         assert_eq!(output.stdout, value, "{what}: a command's input");
+
         run_with(&stage, &["counter", "value", "set", "v", "-"], value);
         assert_eq!(
             stage.cluster.run(&["counter", "value", "get", "v", "--raw"]).stdout,
@@ -67,6 +68,7 @@ fn what_is_put_comes_back_byte_for_byte() {
             "{what}"
         );
     }
+
     // As an argument, and printed again.
     for text in TEXTS {
         stage.cluster.json(&["queue", "put", "jobs", text]);
@@ -90,6 +92,7 @@ fn metadata_and_reasons_are_shown_as_they_were_given() {
         let text =
             String::from_utf8(stage.cluster.run(&[command, "show", "a"]).stdout).expect("text");
         assert!(text.contains(meta), "{text}");
+
         // Programs get JSON with all digits.
         let json =
             String::from_utf8(stage.cluster.run(&[command, "show", "a", "-o", "json"]).stdout)
@@ -97,6 +100,7 @@ fn metadata_and_reasons_are_shown_as_they_were_given() {
         let expected = if command == "lock" { version } else { r#"{"a":2,"b":1.10}"# };
         assert!(json.contains(&format!("\"meta\":{expected}")), "{json}");
         assert!(serde_json::from_str::<Value>(&json).is_ok());
+
         stage.go(command);
         assert_eq!(running.code(), Some(7));
     }
@@ -132,6 +136,7 @@ async fn programs_get_the_json_that_they_and_the_command_line_put() {
         let meaning = serde_json::from_str(text).unwrap_or(Value::Null);
         let meaning = if meaning.is_null() { json!(text) } else { meaning };
         assert_eq!((job.data(), &*job.payload().to_bytes()), (&meaning, text.as_bytes()), "{text}");
+
         job.ack().await.expect("ours");
         // A value from a program: an equal value is returned, and text stays text.
         for value in [meaning.clone(), json!(text), json!({"nested": meaning})] {
@@ -140,6 +145,7 @@ async fn programs_get_the_json_that_they_and_the_command_line_put() {
             assert_eq!(job.data(), &value);
             job.ack().await.expect("ours");
         }
+
         let shared = client.shared_value("v");
         shared.set(Payload::text(text), None).await.expect("set");
         assert_eq!(shared.get_as::<Payload>().await.expect("set").value, Some(Payload::text(text)));

@@ -42,17 +42,20 @@ impl Serve {
         }
         command.args(["--set", "log.format=json"]).args(flags);
         command.env("QUORATE_RECIPES__STANDARD", "false");
+
         let mut child =
             command.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().expect("there is a shell");
         let lines = BufReader::new(child.stderr.take().expect("piped")).lines();
         let log = Arc::new(Mutex::new(Vec::new()));
         let lines_of_thread = log.clone();
+
         // Reads until the node exits. If its log weren't read, the node would block.
         thread::spawn(move || {
             lines
                 .map_while(Result::ok)
                 .for_each(|line| lines_of_thread.lock().expect("no panic").push(line))
         });
+
         let mut node = Self {
             child,
             log,
@@ -63,6 +66,7 @@ impl Serve {
         };
         let serving = node.wait_for("serving");
         let text = |name: &str| serving[name].as_str().expect("an address").to_owned();
+
         (node.client, node.peer) = (text("client"), text("peer"));
         (node.zookeeper, node.http) = (text("zookeeper"), text("http"));
         node

@@ -69,6 +69,7 @@ impl Raw {
                 client.attach(outgoing).await.expect("answers").into_inner().map(Result::ok).boxed()
             }
         };
+
         Self { frames, replies }
     }
 

@@ -275,6 +275,7 @@ mod tests {
             verdict(&known, [&fair[..], &fair[1..]].concat()),
             "lock: `7 b true 1 1` took place twice"
         );
+
         known.stale.insert(fair[0].clone());
         assert!(verdict(&known, fair.clone()).contains("under a token that was released"));
         known.stale.clear();
@@ -293,6 +294,7 @@ mod tests {
             acked,
             maybe_acked,
         };
+
         let verdict = |item: Item, dead_letters: &[&str]| {
             let known =
                 Evidence { items: BTreeMap::from([("x".to_owned(), item)]), ..Evidence::default() };
@@ -315,6 +317,7 @@ mod tests {
         );
         assert!(verdict(item(None, &["1"], 1, 0), &["x"]).contains("and is a dead letter"));
         assert!(verdict(item(None, &[], 0, 0), &["y"]).contains("y was never put"));
+
         let known = Evidence {
             sums: BTreeMap::from([("n".into(), Sum { sure: 5, maybe: 2 })]),
             ..Evidence::default()

@@ -39,6 +39,7 @@ async fn crash_at(n: u64, seed: u64) -> bool {
             return false;
         }
     }
+
     disk.restart();
     let wal = reopen(&disk, &load, n.is_multiple_of(3));
     load.check_after_crash(&wal);
@@ -47,6 +48,7 @@ async fn crash_at(n: u64, seed: u64) -> bool {
     }
     flush(&wal).await.unwrap();
     close(wal, &disk).await;
+
     let (wal, recovered) = load.open(&disk).unwrap();
     assert_eq!((view(&wal), recovered.cut), (load.model.view.clone(), None));
     true
@@ -81,6 +83,7 @@ fn crash_between_syncs_tears_and_loses_only_what_was_not_acknowledged() {
                         tokio::task::yield_now().await;
                     }
                 }
+
                 // A write is interrupted: it is never synced.
                 disk.crash_at_sync(1 + load.random.below(3));
                 (0..5).for_each(|_| load.step(&wal));
@@ -111,6 +114,7 @@ fn failed_sync_is_final_and_what_the_page_cache_shows_is_made_durable() {
                 load.step(&wal);
                 let _ = flush(&wal).await;
             }
+
             let errors = load.errors.load(SeqCst);
             let syncs = disk.syncs();
             (0..10).for_each(|_| load.step(&wal));
@@ -118,6 +122,7 @@ fn failed_sync_is_final_and_what_the_page_cache_shows_is_made_durable() {
             assert!(load.errors.load(SeqCst) > errors, "calls after the failure hear of it");
             assert_eq!(disk.syncs(), syncs, "no sync is tried again");
             assert!(load.acked.load(SeqCst) >= acked);
+
             // The process ends and starts again: the page cache has data that never reached the
             // disk.
             disk.kill();
@@ -126,6 +131,7 @@ fn failed_sync_is_final_and_what_the_page_cache_shows_is_made_durable() {
             ahead += u32::from(seen != load.history[load.acked.load(SeqCst)].view);
             load.check_after_crash(&again);
             disk.crash();
+
             let (third, _) = load.open(&disk).unwrap();
             assert_eq!(view(&third), seen, "shown once, it stays");
         });
@@ -170,6 +176,7 @@ fn full_disk_ends_the_log_and_room_brings_it_back() {
                 }
             }
             assert!(wal.failed().unwrap().contains("no storage space"), "{:?}", wal.failed());
+
             disk.crash();
             disk.set_capacity(u64::MAX);
             let (wal, _) = load.open(&disk).unwrap();

@@ -31,6 +31,7 @@ fn history(clean: bool) -> History {
                 flush(&wal).await.unwrap();
             }
         }
+
         flush(&wal).await.unwrap();
         // The last batch is a single one of two sectors, and begins in the middle of a segment.
         let (last, view) = loop {
@@ -48,6 +49,7 @@ fn history(clean: bool) -> History {
                 }
             })
             .unwrap();
+
             let place = place.unwrap();
             if place.2 - place.1 > 600 && place.1 > 4096 {
                 break (place, load.model.view.clone());
@@ -135,6 +137,7 @@ fn flipped_bit_anywhere_is_found_or_harmless() {
                 {
                     continue;
                 }
+
                 for bit in if dense { 0..8 } else { byte * 5 % 8..byte * 5 % 8 + 1 } {
                     let what = format!("clean {clean}, {} byte {byte} bit {bit}", path.display());
                     history.disk.flip_bit(&path, byte * 8 + bit).unwrap();
@@ -162,6 +165,7 @@ fn lost_sector_is_found_except_in_the_one_place_that_is_documented() {
                     file.write_all_at(&[0; 512], range.start).unwrap();
                     file.sync_data().unwrap();
                 };
+
                 let in_last = history.last.0 == path
                     && range.start < history.last.2
                     && range.end > history.last.1;
@@ -173,6 +177,7 @@ fn lost_sector_is_found_except_in_the_one_place_that_is_documented() {
                     inspect(&copy, &dir(), |_| {}).unwrap();
                     continue;
                 }
+
                 hits += u32::from(found(
                     &history,
                     zero,
@@ -209,6 +214,7 @@ fn missing_file_is_found() {
         let mut used: Vec<PathBuf> = history.records.iter().map(|(p, _, _)| p.clone()).collect();
         used.retain(|path| *path != history.records[0].0);
         assert!(!used.is_empty());
+
         for (path, _) in files(&history) {
             let remove = |disk: &SimDisk| {
                 disk.remove(&path).unwrap();
@@ -256,6 +262,7 @@ fn segment_in_the_wrong_place_is_found() {
             );
         }
     }
+
     // The same segment of another log, with another salt.
     let other = run(async {
         let disk = SimDisk::new(1);
@@ -271,6 +278,7 @@ fn segment_in_the_wrong_place_is_found() {
         close(open(&disk).unwrap().0, &disk).await;
         disk
     });
+
     write(&fresh, &dir().join("00000000000000000001.wal"), &other);
     let verdict = open(&fresh).unwrap_err().to_string();
     assert!(verdict.contains("belongs to another log"), "{verdict}");
@@ -314,6 +322,7 @@ fn newest_segment_gone_with_its_successor_is_missed_also_after_a_power_cut() {
             load.step(&wal);
             flush(&wal).await.unwrap();
         }
+
         let cut = disk.fork(1);
         inspect(&cut, &dir(), |_| {}).unwrap();
         let segments: Vec<PathBuf> = cut
@@ -323,6 +332,7 @@ fn newest_segment_gone_with_its_successor_is_missed_also_after_a_power_cut() {
             .filter(|p| p.extension().is_some_and(|e| e == "wal"))
             .collect();
         assert_eq!(segments.len(), 3, "two in use, one ready");
+
         segments[1..].iter().for_each(|path| cut.remove(path).unwrap());
         let verdict = inspect(&cut, &dir(), |_| {}).unwrap_err().to_string();
         assert!(verdict.contains("was acknowledged"), "{verdict}");

@@ -29,6 +29,7 @@ fn reopen_equals_the_model_after_random_calls() {
                     (recovered.entries, &recovered.cut),
                     (load.model.view.entries.len() as u64, &None)
                 );
+
                 for _ in 0..load.random.below(50) {
                     load.step(&wal);
                     assert_eq!(view(&wal), load.model.view, "readable before it is durable");
@@ -36,6 +37,7 @@ fn reopen_equals_the_model_after_random_calls() {
                         tokio::task::yield_now().await;
                     }
                 }
+
                 close(wal, &disk).await;
                 let found = inspect(&disk, &dir(), |_| {}).unwrap();
                 let entries = &load.model.view.entries;
@@ -65,6 +67,7 @@ fn purged_segments_are_recycled_and_the_directory_stays_small() {
             // prepared.
             assert!(disk.files().len() <= 7, "{:?}", names(&disk));
         }
+
         let sequence = names(&disk).into_iter().rfind(|n| n.ends_with(".wal")).unwrap();
         assert!(sequence.as_str() > "00000000000000000050.wal", "{sequence}");
         assert_eq!(wal.bytes_in_memory() / 1000, 3, "eight entries");
@@ -88,6 +91,7 @@ fn refused_calls_change_nothing_and_the_log_goes_on() {
             assert_eq!(error.kind(), io::ErrorKind::InvalidInput);
             error.to_string()
         };
+
         wal.append(vec![entry(5, 10), entry(6, 10)], Box::new(|done| done.unwrap()));
         wal.purge(5, Bytes::from_static(b"five"));
         let before = view(&wal);
@@ -99,14 +103,17 @@ fn refused_calls_change_nothing_and_the_log_goes_on() {
             refused(&|done| wal.append(vec![entry(7, 1), entry(9, 1)], done))
                 .contains("entry 9 does not follow")
         );
+
         let large = wal.max_payload() + 1;
         assert!(refused(&|done| wal.append(vec![entry(7, large)], done)).contains("limit"));
         assert!(refused(&|done| wal.truncate_after(Some(4), done)).contains("below the purged 5"));
         assert!(
             refused(&|done| wal.save_vote(Bytes::from(vec![0; 1025]), done)).contains("limit 1024")
         );
+
         wal.purge(5, Bytes::from_static(b"again"));
         assert_eq!(view(&wal), before);
+
         // The largest accepted payload fits into a segment, and so do many together.
         wal.append((7..20).map(|i| entry(i, large - 1)).collect(), Box::new(|done| done.unwrap()));
         flush(&wal).await.unwrap();
@@ -114,6 +121,7 @@ fn refused_calls_change_nothing_and_the_log_goes_on() {
         close(wal, &disk).await;
         let (wal, _) = open(&disk).unwrap();
         assert_eq!(view(&wal), expected);
+
         // A call without a callback can't be refused, so it stops the log.
         wal.save_committed(Bytes::from(vec![0; 1025]));
         assert!(wal.failed().unwrap().contains("limit 1024"));
@@ -135,6 +143,7 @@ fn committed_and_purge_ride_along_and_never_sync_alone() {
             tokio::task::yield_now().await;
         }
         assert_eq!(wal.metrics().syncs, syncs);
+
         wal.save_vote(Bytes::from_static(b"v"), Box::new(|done| done.unwrap()));
         flush(&wal).await.unwrap();
         assert_eq!(wal.metrics().syncs, syncs + 1);
@@ -157,11 +166,13 @@ fn one_round_is_one_sync_and_a_long_one_is_split() {
         flush(&wal).await.unwrap();
         let metrics = wal.metrics();
         assert_eq!((metrics.syncs, metrics.records), (syncs + 1, 100));
+
         // 20 MiB in one call: batches of 4 MiB, over three segments.
         wal.append((101..=5100).map(|i| entry(i, 4096)).collect(), Box::new(|done| done.unwrap()));
         flush(&wal).await.unwrap();
         assert!((5..=7).contains(&(wal.metrics().syncs - metrics.syncs)), "{:?}", wal.metrics());
         assert_eq!(wal.metrics().segments, 3);
+
         let expected = view(&wal);
         close(wal, &disk).await;
         let (wal, _) = Wal::open(Arc::new(disk.attach()), &dir(), options(8 << 20)).unwrap();
@@ -204,6 +215,7 @@ fn wait(receive: &mpsc::Receiver<io::Result<()>>) {
 fn real_files_and_threads_with_a_second_open_refused() {
     let temp = tempfile::tempdir().unwrap();
     let dir = temp.path().join("log");
+
     // With these limits, most entries are read from disk.
     let small = || Options { segment_bytes: 64 << 10, memory_bytes: 20_000, ..Options::default() };
     let open = |dir: &Path| Wal::open(Arc::new(SystemDisk), dir, small());
@@ -214,6 +226,7 @@ fn real_files_and_threads_with_a_second_open_refused() {
         assert_eq!(view(&wal), expected);
         let verdict = open(&dir).unwrap_err();
         assert!(matches!(&verdict, OpenError::Locked(path) if *path == dir), "{verdict}");
+
         let (send, receive) = mpsc::channel();
         for index in round * 500 + 1..=round * 500 + 500 {
             let send = send.clone();
@@ -222,10 +235,12 @@ fn real_files_and_threads_with_a_second_open_refused() {
                 (0..100).for_each(|_| wait(&receive));
             }
         }
+
         wal.save_vote(Bytes::from(vec![round as u8]), Box::new(|done| done.unwrap()));
         wal.save_committed(Bytes::from(vec![round as u8]));
         expected = view(&wal);
     }
+
     let (wal, _) = open(&dir).unwrap();
     assert_eq!(view(&wal), expected, "what rode along was written at the end");
 }

@@ -43,6 +43,7 @@ fn entries_beyond_the_bound_are_read_back_across_the_border_of_memory_and_disk()
         let disk = SimDisk::new(1);
         let (wal, _) = open_holding(&disk, 20 * ENTRY).unwrap();
         let written = entries(1..=600, 1);
+
         // Batches of all sizes, with votes between them.
         let mut rest = &written[..];
         for size in (1..40).cycle() {
@@ -57,6 +58,7 @@ fn entries_beyond_the_bound_are_read_back_across_the_border_of_memory_and_disk()
                 break;
             }
         }
+
         for wal in [wal, open_holding(&disk.fork(1), 20 * ENTRY).unwrap().0] {
             assert!(wal.bytes_in_memory() <= 20 * ENTRY && wal.bytes() > 600 * ENTRY);
             assert!(all(&wal) == written);
@@ -83,6 +85,7 @@ fn truncated_entries_never_show_behind_others_of_the_same_index() {
             let disk = SimDisk::new(flushed);
             let (wal, _) = open_holding(&disk, 0).unwrap();
             let mut expected = Vec::new();
+
             // Each bit of `flushed`: whether that attempt begins a new batch.
             for (attempt, after) in [(1, 0), (2, 150), (3, 40), (4, 41)] {
                 wal.truncate_after(Some(after), Box::new(|done| done.unwrap()));
@@ -98,6 +101,7 @@ fn truncated_entries_never_show_behind_others_of_the_same_index() {
                     assert_eq!(wal.bytes_in_memory(), 0);
                 }
             }
+
             wal.truncate_after(Some(30), Box::new(|done| done.unwrap()));
             assert_eq!(wal.last(), Some((30, 1)), "known, though no entry is in memory");
             flush(&wal).await.unwrap();
@@ -124,10 +128,12 @@ fn memory_stays_within_the_bound_while_a_log_grows_and_when_it_is_opened() {
             assert!(wal.bytes_in_memory() <= bound && wal.bytes() == bytes);
         }
         assert!(wal.bytes_in_memory() > bound / 2, "as much as may be");
+
         close(wal, &disk).await;
         let (wal, recovered) = open_holding(&disk, bound).unwrap();
         assert_eq!((recovered.entries, wal.bytes(), wal.last()), (3000, bytes, Some((3000, 1))));
         assert!((bound / 2..=bound).contains(&wal.bytes_in_memory()));
+
         wal.purge(2990, Bytes::new());
         assert_eq!(
             wal.bytes(),
@@ -145,6 +151,7 @@ fn flipped_bit_in_an_old_entry_after_opening_is_an_error_and_never_data() {
             append(&wal, &entries(first..=first + 29, 1));
             flush(&wal).await.unwrap();
         }
+
         close(wal, &disk).await;
         let mut places = Vec::new();
         inspect(&disk, &dir(), |seen| {
@@ -187,6 +194,7 @@ fn valid_batch_in_the_place_of_another_is_an_error_and_never_data() {
         flush(&wal).await.unwrap();
         append(&wal, &entries(1..=3, 2));
         flush(&wal).await.unwrap();
+
         let mut places = Vec::new();
         inspect(&disk, &dir(), |seen| match seen.record {
             Record::Append(entry) if entry.index == 1 => {
@@ -195,6 +203,7 @@ fn valid_batch_in_the_place_of_another_is_an_error_and_never_data() {
             _ => {}
         })
         .unwrap();
+
         let file = disk.open(&places[0].0, Open::ReadWrite).unwrap();
         let mut sector = [0; 512];
         file.read_exact_at(&mut sector, places[0].1).unwrap();
@@ -296,6 +305,7 @@ fn segment_recycled_under_a_reader_is_no_damage_and_the_reader_gets_what_is_left
     let (wal, _) = Wal::open(disk, &dir(), small).unwrap();
     let deadline = Instant::now() + DEADLINE;
     let mut first = 1;
+
     // A segment may also be removed instead; then its reader still has the old bytes, so try with
     // another one.
     loop {
@@ -305,6 +315,7 @@ fn segment_recycled_under_a_reader_is_no_damage_and_the_reader_gets_what_is_left
             assert!(Instant::now() < deadline, "memory keeps what is written");
             std::thread::yield_now();
         }
+
         let old = std::thread::scope(|scope| {
             let (began, reads) = mpsc::channel();
             let (go_on, may) = mpsc::channel();
@@ -321,6 +332,7 @@ fn segment_recycled_under_a_reader_is_no_damage_and_the_reader_gets_what_is_left
             reader.join().unwrap()
         });
         assert!(all(&wal) == entries(first..=first + 99, 1));
+
         first += 100;
         if old.is_empty() {
             break;
@@ -349,6 +361,7 @@ fn purge_that_recycles_segments_during_reads_gives_no_error() {
                 reads.fetch_add(1, SeqCst);
             }
         });
+
         let mut first = 1;
         while first < 60_000 || reads.load(SeqCst) < 50 {
             assert!(Instant::now() < deadline, "the reader hangs");
@@ -356,6 +369,7 @@ fn purge_that_recycles_segments_during_reads_gives_no_error() {
             wal.purge(first.saturating_sub(400), Bytes::new());
             first += 200;
         }
+
         ended.store(true, SeqCst);
     });
     assert_eq!(wal.failed(), None);

@@ -26,6 +26,7 @@ fn a_log_without_a_descriptor_for_its_next_file_waits_and_goes_on() {
         let sender = sender.clone();
         wal.append(vec![entry(index)], Box::new(move |result| drop(sender.send(result))));
     };
+
     let mut last = 0;
     // EMFILE, ENFILE, ENOMEM, ENOSPC
     for errno in [24, 23, 12, 28] {
@@ -43,6 +44,7 @@ fn a_log_without_a_descriptor_for_its_next_file_waits_and_goes_on() {
             }
         }
         assert!(acknowledged <= last - first, "what waits is not acknowledged");
+
         // A purge frees old segments, which also needs a descriptor.
         wal.purge(last / 2, Bytes::new());
         disk.open_errno.store(0, SeqCst);
@@ -51,6 +53,7 @@ fn a_log_without_a_descriptor_for_its_next_file_waits_and_goes_on() {
         }
         assert_eq!((wal.waits_for(), wal.failed()), (None, None));
     }
+
     drop(wal);
     let (wal, _) = Wal::open(disk, &dir, options).unwrap();
     assert_eq!(wal.last(), Some((last, 1)), "everything that was acknowledged is there");
@@ -68,6 +71,7 @@ fn a_log_that_waits_can_be_closed_and_has_acknowledged_nothing_that_is_missing()
     let (sender, done) = mpsc::channel();
     let mut last = 0;
     let begun = Instant::now();
+
     while wal.waits_for().is_none() {
         assert!(begun.elapsed() < PATIENCE, "the log needs no further file");
         last += 1;
@@ -75,15 +79,18 @@ fn a_log_that_waits_can_be_closed_and_has_acknowledged_nothing_that_is_missing()
         wal.append(vec![entry(last)], Box::new(move |result| sender.send(result.is_ok()).unwrap()));
         std::thread::yield_now();
     }
+
     let (closing, closed) = mpsc::channel();
     std::thread::spawn(move || {
         drop(wal);
         closing.send(()).unwrap();
     });
+
     closed.recv_timeout(PATIENCE).expect("it does not wait for room");
     disk.open_errno.store(0, SeqCst);
     let acknowledged = done.try_iter().filter(|good| *good).count() as u64;
     assert!(acknowledged < last, "the last one found no room");
+
     let (wal, _) = Wal::open(disk, &dir, options).unwrap();
     assert!(wal.last().map_or(0, |(index, _)| index) >= acknowledged);
 }

@@ -82,6 +82,7 @@ fn main() {
             };
             Trial::test(name, run).with_ignored_flag(!here)
         };
+
     let mut trials = vec![
         trial("kazoo::one_node", 1, kazoo),
         trial("curator::one_node", 1, curator),
@@ -95,6 +96,7 @@ fn main() {
             trial("cli_mt::three_nodes_one_lost", 3, cli_mt_loses),
         ]);
     }
+
     libtest_mimic::run(&args, trials).exit();
 }
 
@@ -161,6 +163,7 @@ fn recipes(
         program.send_line("gone")?;
         program.line_with("ok lose")?;
     }
+
     for check in checks {
         program.line_with(&format!("ok {check}"))?;
     }

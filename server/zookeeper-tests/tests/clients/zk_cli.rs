@@ -114,6 +114,7 @@ pub(crate) fn every_verb(tools: &Tools, servers: &mut Servers) -> Result<(), Fai
             .into());
         }
     }
+
     Ok(())
 }
 
@@ -128,6 +129,7 @@ fn typed(tools: &Tools, place: &str) -> Result<[(&'static str, Vec<String>); 3],
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let mut stdin = child.stdin.take().ok_or("its input is open")?;
+
     stdin.write_all(VERBS.replace("PLACE", place).as_bytes())?;
     drop(stdin);
     let output = child.wait_with_output()?;
@@ -135,15 +137,18 @@ fn typed(tools: &Tools, place: &str) -> Result<[(&'static str, Vec<String>); 3],
         let text = String::from_utf8_lossy(bytes).replace(place, "PLACE");
         text.lines().map(blanked).filter(|line| !line.is_empty() && line != "WATCHER::").collect()
     };
+
     let (mut events, answers): (Vec<_>, Vec<_>) =
         lines(&output.stdout).into_iter().partition(|line| line.starts_with("WatchedEvent"));
     events.sort();
+
     // The client's identities are printed in the order of a hash table.
     let mut answers = answers;
     if let Some(head) = answers.iter().position(|line| line == "Auth scheme: User") {
         let table = answers[head + 1..].iter().take_while(|line| line.contains(": ")).count();
         answers[head + 1..=head + table].sort();
     }
+
     let complaints =
         lines(&output.stderr).into_iter().filter(|line| !line.starts_with('[')).collect();
     Ok([("answers", answers), ("complaints", complaints), ("watch events", events)])

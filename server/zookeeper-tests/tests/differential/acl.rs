@@ -31,6 +31,7 @@ fn matrix(pair: &mut Pair) {
     let a = pair.open();
     let b = pair.open();
     pair.expect(a, &auth("digest", b"root:x"), 0);
+
     // Quorate drops undefined permission bits, and ZooKeeper keeps them.
     for perms in [0, 1, 2, 4, 8, 16, 31, 30, 29, 27, 23, 15] {
         let path = format!("/matrix{perms}");
@@ -102,6 +103,7 @@ fn every_form(pair: &mut Pair) {
         ],
         &[(0, "world", "anyone")],
     ];
+
     for (at, form) in forms.iter().enumerate() {
         let path = format!("/forms/n{at}");
         let created = pair.call(a, &create_as(1, &path, Some(b""), form, 0));
@@ -158,6 +160,7 @@ fn order_of_checks(pair: &mut Pair) {
 fn auth_expands(pair: &mut Pair) {
     let a = pair.open();
     let mine: &[(i32, &str, &str)] = &[(31, "auth", "")];
+
     // The client is not authenticated: it only has its address, which `auth` does not include.
     pair.call(a, &create_as(1, "/expands", Some(b""), mine, 0));
     pair.expect(a, &auth("digest", b"ann:one"), 0);
@@ -187,6 +190,7 @@ fn digest(pair: &mut Pair) {
     pair.expect(b, &auth("digest", b"ann:secret"), 0);
     pair.expect(b, &get_data("/private", false), 0);
     pair.expect(b, &who_am_i(), 0);
+
     // Identities belong to the connection, not to the session.
     let session = pair.session(b);
     pair.cut(b);
@@ -229,6 +233,7 @@ fn ip(pair: &mut Pair) {
         pair.call(a, &get_data(&path, false));
         pair.call(a, &get_acl(&path));
     }
+
     pair.call(a, &auth("ip", b"10.0.0.1"));
     pair.call(a, &auth("ip", b""));
     pair.call(a, &auth("world", b"anyone"));

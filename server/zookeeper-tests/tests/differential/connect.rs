@@ -85,6 +85,7 @@ fn last_seen_zxid(pair: &mut Pair) {
     pair.expect(b, &exists("/seen", false), 0);
     let b = pair.connect(&Hello { seen: [-1; 2], ..Hello::default() });
     pair.expect(b, &exists("/seen", false), 0);
+
     // A zxid that the server has not reached: the client has to try another server.
     let c = pair.dial();
     pair.hello(c, &Hello { seen: seen.map(|zxid| zxid + 1_000_000), ..Hello::default() });
@@ -227,6 +228,7 @@ fn ping_first(pair: &mut Pair) {
         pair.send_raw(b, &[byte]);
         std::thread::sleep(Duration::from_millis(1));
     }
+
     pair.expect_connected(b);
     pair.expect_reply(b, 7, Shape::Stat);
     for byte in request {

@@ -95,5 +95,6 @@ fn trials(addresses: Option<(SocketAddr, SocketAddr)>) -> Vec<Trial> {
         })
         .with_ignored_flag(addresses.is_none())
     });
+
     scripts.chain(random).collect()
 }

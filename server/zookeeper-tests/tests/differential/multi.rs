@@ -44,6 +44,7 @@ fn every_step(pair: &mut Pair) {
         check("/every-step/old", 1),
         delete("/every-step/old", 1),
     ];
+
     for step in &steps {
         let alone = multi(std::slice::from_ref(step));
         pair.expect(a, &alone, 0);
@@ -74,6 +75,7 @@ fn failure_at_every_place(pair: &mut Pair) {
         check("/fails", 9),
         check("/fails/none", -1),
     ];
+
     for bad in &bad {
         for place in 0..3 {
             let mut steps =
@@ -86,6 +88,7 @@ fn failure_at_every_place(pair: &mut Pair) {
         // Two invalid steps: only the first is reported.
         pair.call(a, &multi(&[bad.clone(), bad.clone(), create("/fails/good", b"", 0)]));
     }
+
     pair.expect(a, &get_children2("/fails", false), 0);
 }
 
@@ -141,6 +144,7 @@ fn failed_one_leaves_no_trace(pair: &mut Pair) {
         delete("/trace/old", 1),
         delete("/trace/none", 0),
     ];
+
     pair.expect(a, &multi(&steps), 0);
     pair.expect(a, &get_children2("/trace", false), 0);
     pair.expect(a, &get_data("/trace/old", false), 0);
@@ -219,11 +223,13 @@ fn wrong_kinds(pair: &mut Pair) {
         sync("/kinds"),
         add_watch("/kinds", 0),
     ];
+
     for wrong in &wrong {
         pair.call(a, &multi(std::slice::from_ref(wrong)));
         pair.call(a, &multi(&[create("/kinds/x", b"", 0), wrong.clone()]));
         pair.call(a, &multi_read(&[get_data("/kinds", false), wrong.clone()]));
     }
+
     for write in [
         create("/kinds/y", b"", 0),
         delete("/kinds", -1),
@@ -233,6 +239,7 @@ fn wrong_kinds(pair: &mut Pair) {
         pair.call(a, &multi_read(std::slice::from_ref(&write)));
         pair.call(a, &multi_read(&[get_data("/kinds", false), write]));
     }
+
     pair.expect(a, &get_data("/kinds", false), 0);
     pair.expect(a, &get_children2("/kinds", false), 0);
 }
@@ -254,6 +261,7 @@ fn reads(pair: &mut Pair) {
         get_data("bad", false),
         get_children("/mreads/kid", false),
     ];
+
     pair.expect(a, &multi_read(&all), 0);
     // Reads in a multiRead set watches, as single reads do.
     pair.expect(
@@ -287,6 +295,7 @@ fn checks(pair: &mut Pair) {
             0,
         );
     }
+
     for path in ["/", "/none", "", "bad", "/checks/"] {
         pair.expect(a, &multi(&[check(path, -1)]), 0);
     }
@@ -321,6 +330,7 @@ fn headers(pair: &mut Pair) {
         // An empty request.
         Put::new(),
     ];
+
     for op in [14, 22] {
         for body in &bodies {
             let b = pair.open();

@@ -80,11 +80,13 @@ pub(crate) fn run(left: SocketAddr, right: SocketAddr, round: u64) {
             let at = usize::try_from(dice.roll(3)).expect("is small");
             step(&mut pair, &mut dice, &root, &mut conns[at]);
         }
+
         // Compare all that is left of the tree.
         for path in ["", "/a", "/b", "/a/c"] {
             pair.send(conns[0], &get_children2(&format!("{root}{path}"), false));
             pair.send(conns[0], &get_data(&format!("{root}{path}"), false));
         }
+
         pair.settle();
     }
 }
@@ -101,6 +103,7 @@ fn step(pair: &mut Pair, dice: &mut SeededRandom, root: &str, conn: &mut Conn) {
         pair.call(*conn, &auth("digest", user));
         return;
     }
+
     let mut reads = false;
     for _ in 0..=dice.roll(4) {
         let request = any(dice, root);
@@ -118,6 +121,7 @@ fn step(pair: &mut Pair, dice: &mut SeededRandom, root: &str, conn: &mut Conn) {
             break;
         }
     }
+
     pair.settle_from(*conn);
 }
 

@@ -75,11 +75,13 @@ fn create_every_way(pair: &mut Pair) {
             pair.expect(a, &get_data("/every", false), 0);
         }
     }
+
     for flags in [5, 6] {
         let created =
             pair.expect(a, &create_ttl(&format!("/every/t{flags}-"), b"x", flags, 3_600_000), 0);
         pair.expect(a, &get_data(created.text("path"), false), 0);
     }
+
     pair.expect(a, &get_children2("/every", false), 0);
 }
 
@@ -139,6 +141,7 @@ fn create_order_of_checks(pair: &mut Pair) {
         "/order/a\u{0}b",
         "/order/eph/\u{1}",
     ];
+
     for path in paths {
         for flags in [0, 1, 2, 9] {
             for acl in [
@@ -199,6 +202,7 @@ fn paths(pair: &mut Pair) {
         "/paths/zookeeper",
         &long,
     ];
+
     for path in unusual {
         let created = pair.call(a, &create(path, b"", 0));
         pair.call(a, &exists(path, false));
@@ -208,6 +212,7 @@ fn paths(pair: &mut Pair) {
         pair.call(a, &get_acl(path));
         pair.call(a, &set_data(path, Some(b"1"), -1));
         pair.call(a, &set_acl(path, OPEN, -1));
+
         // For the empty path, ZooKeeper counts one more than for the root.
         if !path.is_empty() {
             pair.call(a, &get_all_children_number(path));
@@ -237,6 +242,7 @@ fn sequential_suffix(pair: &mut Pair) {
     pair.call(a, &create("/seq/a//", b"", 2));
     pair.call(a, &create("/seq/.", b"", 2));
     pair.call(a, &create("/seq/..", b"", 2));
+
     // Creates the name that the next sequential create would get, so that it fails.
     pair.expect(a, &create("/seq/m-0000000008", b"", 0), 0);
     pair.call(a, &create("/seq/m-", b"", 2));
@@ -258,6 +264,7 @@ fn ephemerals(pair: &mut Pair) {
         pair.expect(a, &get_ephemerals(prefix), 0);
         pair.expect(b, &get_ephemerals(prefix), 0);
     }
+
     pair.expect(a, &get_data("/eph/b1", false), 0);
     pair.expect(a, &set_data("/eph/b1", Some(b"by another"), 0), 0);
     pair.expect(a, &delete("/eph/b1", 1), 0);
@@ -284,6 +291,7 @@ fn ttl_values(pair: &mut Pair) {
             pair.call(a, &exists(&path, false));
         }
     }
+
     pair.expect(a, &get_children2("/ttls", false), 0);
     // A TTL znode may have children, and is not ephemeral.
     pair.expect(a, &create_ttl("/ttls/keep", b"", 5, 1 << 30), 0);
@@ -345,6 +353,7 @@ fn delete_refusals(pair: &mut Pair) {
     ] {
         pair.call(a, &delete(path, version));
     }
+
     pair.expect(a, &get_children2("/del", false), 0);
 }
 
@@ -388,6 +397,7 @@ fn stat_of_parent(pair: &mut Pair) {
         pair.expect(a, &exists("/stat", false), 0);
         pair.expect(a, &exists("/", false), 0);
     };
+
     for at in 0..3 {
         pair.expect(a, &create(&format!("/stat/n{at}"), b"", 0), 0);
         compare_stat(pair);
@@ -487,6 +497,7 @@ fn quota_nodes(pair: &mut Pair) {
         0,
     );
     pair.expect(a, &create("/zookeeper/quota/watched/zookeeper_stats", b"count=1,bytes=4", 0), 0);
+
     let read_usage = |pair: &mut Pair| {
         let reply = pair.expect(a, &get_data("/zookeeper/quota/watched/zookeeper_stats", false), 0);
         reply.field("data").cloned()
@@ -494,6 +505,7 @@ fn quota_nodes(pair: &mut Pair) {
     let before = read_usage(pair);
     pair.expect(a, &create("/watched/kid", b"56", 0), 0);
     assert_ne!(before, read_usage(pair), "the usage shows");
+
     pair.expect(a, &set_data("/watched/kid", Some(b"567890"), -1), 0);
     read_usage(pair);
     pair.expect(a, &delete("/watched/kid", -1), 0);

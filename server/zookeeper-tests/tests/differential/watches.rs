@@ -66,6 +66,7 @@ fn every_kind_by_every_change(pair: &mut Pair) {
                 pair.call(w, &ways(watched)[way]);
                 pair.call(a, request);
             };
+
             change(pair, &create(&top, b"", 0));
             change(pair, &create(&node, b"", 0));
             change(pair, &set_data(&node, Some(b"1"), -1));
@@ -86,6 +87,7 @@ fn before_the_own_reply(pair: &mut Pair) {
     pair.expect(a, &create("/own", b"", 0), 0);
     pair.expect(a, &get_data("/own", true), 0);
     pair.expect(a, &get_children("/own", true), 0);
+
     // Pipelined: each event comes before the reply of the write that caused it, and after the
     // replies before that.
     for request in [
@@ -99,6 +101,7 @@ fn before_the_own_reply(pair: &mut Pair) {
     ] {
         pair.send(a, &request);
     }
+
     pair.settle();
 }
 
@@ -158,6 +161,7 @@ fn multi_in_order(pair: &mut Pair) {
     pair.expect(w, &get_data("/mw/old", true), 0);
     pair.expect(w, &get_children("/mw", true), 0);
     pair.expect(w, &get_data("/mw", true), 0);
+
     let steps = [
         set_data("/mw", Some(b"1"), -1),
         create("/mw/new", b"", 0),
@@ -166,6 +170,7 @@ fn multi_in_order(pair: &mut Pair) {
         delete("/mw/old", 1),
         create("/mw/old", b"", 0),
     ];
+
     pair.expect(a, &multi(&steps), 0);
     pair.expect(w, &add_watch("/mw", 1), 0);
     let steps = [
@@ -174,6 +179,7 @@ fn multi_in_order(pair: &mut Pair) {
         delete("/mw/t", 1),
         delete("/mw/new", -1),
     ];
+
     pair.expect(a, &multi(&steps), 0);
 }
 
@@ -201,6 +207,7 @@ fn refused_changes_tell_nothing(pair: &mut Pair) {
     ] {
         pair.call(a, &request);
     }
+
     pair.expect(a, &set_data("/refused", None, 0), 0);
 }
 
@@ -257,6 +264,7 @@ fn recursive(pair: &mut Pair) {
         pair.expect(a, &delete("/recuother", -1), 0);
         pair.expect(a, &delete("/recu", -1), 0);
     }
+
     pair.expect(v, &remove_watches("/", 3), 0);
 }
 
@@ -308,10 +316,12 @@ fn remove_every_type(pair: &mut Pair) {
             pair.close(w);
         }
     }
+
     let w = pair.open();
     for path in ["", "bad", "/none", "/rem/"] {
         pair.call(w, &remove_watches(path, 3));
     }
+
     // Removes one of several kinds.
     for way in ways("/rem") {
         pair.call(w, &way);
@@ -355,6 +365,7 @@ fn set_watches_catches_up(pair: &mut Pair) {
     pair.expect(a, &create("/back/kids/k", b"", 0), 0);
     pair.expect(a, &delete("/back/lost/k", -1), 0);
     pair.expect(a, &create("/back/made", b"", 0), 0);
+
     let all = [
         "/back",
         "/back/same",
@@ -365,6 +376,7 @@ fn set_watches_catches_up(pair: &mut Pair) {
         "/back/made",
         "/back/never",
     ];
+
     for at in 0..3 {
         for path in all {
             let w = pair.open();
@@ -379,6 +391,7 @@ fn set_watches_catches_up(pair: &mut Pair) {
             pair.close(w);
         }
     }
+
     let w = pair.open();
     pair.expect(w, &set_watches(seen, &all, &all, &all), 0);
     pair.expect(w, &set_watches([0; 2], &all, &all, &all), 0);
@@ -434,6 +447,7 @@ fn hidden_by_acl(pair: &mut Pair) {
     pair.expect(a, &set_data("/hidden/open", None, -1), 0);
     pair.expect(a, &delete("/hidden/open", -1), 0);
     pair.expect(a, &delete("/hidden/k", -1), 0);
+
     // The read permission is removed between the watch and the change, and then restored.
     pair.expect(a, &create("/shown", b"", 0), 0);
     pair.expect(v, &get_data("/shown", true), 0);

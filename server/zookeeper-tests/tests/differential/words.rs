@@ -33,6 +33,7 @@ fn names_of_mntr(pair: &mut Pair) {
             .map(|(name, _)| name.to_owned())
             .collect()
     };
+
     let [left, right] = both(pair, "mntr");
     let left = names(&left);
     let right = names(&right);

@@ -66,6 +66,7 @@ impl Cluster {
             return ignored(Code::OutOfOrder);
         }
         opened.last_seq = seq;
+
         let result = match write {
             Write::Set { data: Some(data), .. } if data.starts_with(b"refused") => {
                 Err(Refused::from(Code::BadVersion))
@@ -78,6 +79,7 @@ impl Cluster {
             other => panic!("the test sends no {other:?}"),
         };
         let reply: v1::Reply = Replied { xid: Xid(xid), zxid: Zxid(zxid), result }.into();
+
         opened.records.insert(seq, reply.clone());
         assert!(opened.records.len() <= SESSION_WINDOW, "the window was left");
         reply
@@ -153,6 +155,7 @@ impl World {
             with_values: false,
             acl_events: false,
         };
+
         client.watch(1, request);
         let zxid = rng.below(1000);
         Self {
@@ -215,6 +218,7 @@ impl World {
                 self.client.submit(read(self.rng.below(2) == 0), ticket(id), deadline);
                 continue;
             }
+
             let kind = if self.rng.below(20) == 0 { "refused" } else { "write" };
             let data = Bytes::from(format!("{kind} {id}"));
             self.writes.insert(id, (data.clone(), Fate::Pending));
@@ -225,6 +229,7 @@ impl World {
                 call.abandoned.set(true);
                 self.abandoned.insert(id);
             }
+
             self.client.submit(write, call, deadline);
         }
     }
@@ -245,6 +250,7 @@ impl World {
                 self.wires[index].to_client.push_back((self.now, goodbye(code)));
             }
         }
+
         if self.fault(400) {
             self.paused_until = self.now + self.rng.below(2 * TIMEOUT);
         }
@@ -279,6 +285,7 @@ impl World {
                 self.send(index, answer);
                 continue;
             };
+
             if let Some(opened) = self.cluster.sessions.get_mut(&session) {
                 opened.acked = opened.acked.max(frame.acked);
                 opened.records.retain(|&seq, _| seq > frame.acked);
@@ -306,8 +313,10 @@ impl World {
                             Replied { xid: Xid(xid), zxid: Zxid(self.cluster.zxid), result }.into()
                         }
                     };
+
                 answer.replies.push(reply);
             }
+
             for wire in frame.unwatch {
                 self.wires[index].watches.remove(&wire);
             }
@@ -322,6 +331,7 @@ impl World {
                 answer.events.extend(self.new_events(index, order.id));
                 answer.events.push(encode_event(order.id, WatchMessage::Established(established)));
             }
+
             if frame.ping != 0 && !self.wires[index].deaf {
                 answer.pong = frame.ping;
                 if let Some(opened) =
@@ -330,8 +340,10 @@ impl World {
                     opened.deadline = self.now + TIMEOUT;
                 }
             }
+
             self.send(index, answer);
         }
+
         let orders: Vec<u64> = self.wires[index].watches.keys().copied().collect();
         let events: Vec<_> =
             orders.into_iter().flat_map(|order| self.new_events(index, order)).collect();
@@ -380,6 +392,7 @@ impl World {
         let Some(opened) = cluster.sessions.get_mut(&session).filter(|opened| opened.open) else {
             return goodbye(Code::SessionExpired);
         };
+
         opened.generation += 1;
         let wire = &mut self.wires[index];
         wire.session = Some((session, opened.generation));
@@ -393,6 +406,7 @@ impl World {
             node: 1,
             ..Default::default()
         };
+
         v1::ServerFrame { welcome: Some(welcome), ..Default::default() }
     }
 
@@ -460,6 +474,7 @@ impl World {
                 Action::Disconnect => None,
             };
         }
+
         if let Some(index) = self.current {
             while self.client.wants_to_send(self.now)
                 && let Some(frame) = self.client.frame(self.now)
@@ -469,6 +484,7 @@ impl World {
                 self.wires[index].to_server.push_back((at.max(after), frame));
             }
         }
+
         while let Some(output) = self.client.output() {
             match output {
                 Output::Notice(notice) => panic!("unexpected notice {notice:?}"),
@@ -502,6 +518,7 @@ impl World {
             }
             return;
         }
+
         let (_, fate) = self.writes.get_mut(&id).expect("a call of ours");
         assert_eq!(*fate, Fate::Pending, "{id} got two results");
         *fate = match result.as_ref().map_err(Error::retry) {
@@ -539,6 +556,7 @@ impl World {
                 }
             }
         }
+
         let mut last: BTreeMap<u64, u64> = BTreeMap::new();
         for (_, session, data) in &self.cluster.applied {
             let text = std::str::from_utf8(data).expect("ours");
@@ -546,6 +564,7 @@ impl World {
             let before = last.insert(*session, id).unwrap_or(0);
             assert!(before < id, "seed {seed}: {before} came before {id}");
         }
+
         if let Some(from) = self.established {
             let changes: Vec<u64> = self.cluster.changes_after(from).collect();
             assert_eq!(self.reported, changes, "seed {seed}: the watch");
@@ -566,6 +585,7 @@ fn whatever_happens_users_are_told_the_truth() {
         for _ in 0..1_500 {
             world.step();
         }
+
         // There are no more faults, so all calls must finish.
         world.faults = false;
         for wire in &mut world.wires {
@@ -585,6 +605,7 @@ fn whatever_happens_users_are_told_the_truth() {
             world.client.calls.acked, world.client.calls.last_seq,
             "seed {seed}: numbers without an answer"
         );
+
         world.check_results(seed);
         for (_, fate) in world.writes.values() {
             match fate {
@@ -594,9 +615,11 @@ fn whatever_happens_users_are_told_the_truth() {
                 Fate::Never | Fate::Pending => {}
             }
         }
+
         losses += world.losses;
         resyncs += world.resyncs;
     }
+
     // A run in which nothing went wrong would prove nothing.
     assert!(
         done > 50_000 && unknown > 500 && safe > 500 && losses > 50 && resyncs > 50,

@@ -40,13 +40,16 @@ fn a_parked_call_is_answered_once_and_the_next_call_acknowledges_it() {
     let xid = session.frame(10).expect("a frame").requests[0].xid;
     session.receive(20, replies(vec![parked(xid, 101)]));
     assert!(outputs(&mut session).is_empty());
+
     // Its number is answered: the window is open, later writes continue.
     session.submit(write("x"), ticket(2), 50_000);
     let frame = session.frame(30).expect("a frame");
     assert_eq!((seqs(&frame), frame.acked), (vec![2], 1));
+
     session.receive(40, completion(1, 105));
     assert_eq!(outputs(&mut session), ["1 ok"]);
     assert_eq!(session.last_zxid(), Zxid(105));
+
     // The answer is sent again, as after each attach, but reported only once.
     session.receive(50, completion(1, 105));
     assert!(outputs(&mut session).is_empty());
@@ -92,6 +95,7 @@ fn a_withdrawn_call_comes_to_what_the_cluster_says() {
             [Write::Cancel { seq: 1 }],
             "asked once"
         );
+
         let cancelled = Reply::Cancelled { answer };
         session.receive(
             40,
@@ -99,12 +103,14 @@ fn a_withdrawn_call_comes_to_what_the_cluster_says() {
         );
         assert_eq!(outputs(&mut session), [expected]);
     }
+
     // A call that was not sent yet is cancelled at once; one in flight is cancelled as soon as it
     // is known to be parked.
     let mut session = up(0);
     session.submit_call(call(""), ticket(1), 50_000, 9);
     session.withdraw(9);
     assert_eq!(outputs(&mut session), ["1 Cancelled Safe"]);
+
     session.submit_call(call(""), ticket(2), 50_000, 10);
     let xid = session.frame(10).expect("a frame").requests[0].xid;
     session.withdraw(10);
@@ -162,6 +168,7 @@ fn a_call_past_its_deadline_is_withdrawn_and_told_what_came_of_it() {
     let xid = session.frame(10).expect("a frame").requests[0].xid;
     session.receive(20, replies(vec![parked(xid, 101)]));
     assert!(session.wake_at(20) <= 1_000);
+
     session.tick(1_000);
     assert!(outputs(&mut session).is_empty(), "whether it was answered is not known yet");
     let frame = session.frame(1_000).expect("a frame");
@@ -171,6 +178,7 @@ fn a_call_past_its_deadline_is_withdrawn_and_told_what_came_of_it() {
         replies(vec![reply(frame.requests[0].xid, 103, Ok(Body::Write(cancelled)))]),
     );
     assert_eq!(outputs(&mut session), ["1 OperationTimeout Safe"]);
+
     // Without a reply in time, it may have been answered.
     session.submit_call(call(""), ticket(2), 2_000, 10);
     let xid = session.frame(1_020).expect("a frame").requests[0].xid;

@@ -65,6 +65,7 @@ fn callers_on_several_threads_get_their_own_results_while_others_leave() {
                 }
             });
         }
+
         let mut next = [0; 3];
         while next != [EACH; 3] {
             let batch = block_on(commands(&task)).expect("commands");

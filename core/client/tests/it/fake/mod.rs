@@ -292,6 +292,7 @@ impl World {
                     stat: list.with_stat.then_some(*stat),
                     data: None,
                 };
+
                 let entries = rest.by_ref().take(limit).map(entry).collect();
                 Ok(Answer::Children { entries, stat: Stat::default(), more: rest.peek().is_some() })
             }
@@ -352,6 +353,7 @@ impl Fake {
                     .ok();
                 return false;
             }
+
             *session = match hello.kind {
                 Some(v1::hello::Kind::Open(open)) => {
                     let fresh = world.nonces.len() as u64 + 1;
@@ -360,6 +362,7 @@ impl Fake {
                 Some(v1::hello::Kind::Attach(attach)) => attach.session,
                 _ => 0,
             };
+
             let last_seq = world.sessions.entry(*session).or_default().last_seq;
             let zxid = world.zxid;
             let timeout_ms = 10_000;
@@ -367,6 +370,7 @@ impl Fake {
                 v1::Welcome { session: *session, last_seq, zxid, timeout_ms, ..Default::default() };
             answer.welcome = Some(welcome);
         }
+
         world.frames += usize::from(!frame.requests.is_empty());
         world.requests += frame.requests.len();
         for request in frame.requests {
@@ -390,6 +394,7 @@ impl Fake {
                             .insert(seq, reply.clone());
                         reply
                     });
+
                     if std::mem::take(&mut world.cut_before_answer) {
                         world.cut();
                         return false;
@@ -405,6 +410,7 @@ impl Fake {
                 }
             }
         }
+
         for order in frame.watches {
             let order = Order::try_from(order).expect("the client orders what can be read");
             world.orders.push((order.path.clone(), order.from.map(|(zxid, _)| zxid.0)));
@@ -416,6 +422,7 @@ impl Fake {
                     .map(|event| world.message_of(&order, event));
                 frames.send(Some(events_frame(order.id, missed.collect()))).ok();
             }
+
             frames
                 .send(Some(events_frame(
                     order.id,
@@ -424,11 +431,13 @@ impl Fake {
                 .ok();
             world.watchers.push(Watcher { frames: frames.clone(), order });
         }
+
         for id in frame.unwatch {
             world
                 .watchers
                 .retain(|watcher| watcher.order.id != id || !watcher.frames.same_channel(frames));
         }
+
         frames.send(Some(answer)).is_ok()
     }
 }

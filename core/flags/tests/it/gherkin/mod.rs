@@ -70,6 +70,7 @@ pub(crate) fn scenarios(text: &str) -> Vec<Scenario> {
             _ => panic!("{line:?} is no line of Gherkin that this reader knows"),
         }
     }
+
     let (scenarios, backgrounds): (Vec<_>, Vec<_>) =
         outlines.into_iter().partition(|outline| outline.name.is_some());
     let background: Vec<Step> =
@@ -90,6 +91,7 @@ impl Outline {
                     text.replace(&format!("<{name}>"), value)
                 })
             };
+
             let steps = background.iter().chain(&self.steps);
             Scenario {
                 name: format!(
@@ -103,6 +105,7 @@ impl Outline {
                     .collect(),
             }
         };
+
         if self.examples.is_empty() {
             return vec![scenario(&[], &BTreeMap::new())];
         }
@@ -111,6 +114,7 @@ impl Outline {
             let (names, rows) = rows.split_first().expect("a table has a row with names");
             all.extend(rows.iter().map(|row| scenario(tags, &names.iter().zip(row).collect())));
         }
+
         all
     }
 }

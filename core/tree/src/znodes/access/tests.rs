@@ -101,6 +101,7 @@ fn where_grants_are_required_each_request_needs_one_and_the_acl() {
     bench.order(grant("ip:10.1.2.3/8", &["write:/ab"])).expect("new");
     let app = || vec![who("x509:CN=app")];
     assert_eq!(bench.set_as(session, vec![], "/ab"), Ok(()), "they are not required yet");
+
     bench.order(AccessOrder::Require(true)).expect("new");
     assert_eq!(bench.set_as(session, app(), "/a"), Ok(()));
     assert_eq!(bench.set_as(session, app(), "/a/b"), Ok(()));
@@ -117,6 +118,7 @@ fn where_grants_are_required_each_request_needs_one_and_the_acl() {
     assert_eq!(bench.set_as(session, vec![who("ip:10.9.9.9")], "/ab"), Ok(()));
     assert_eq!(bench.set_as(session, vec![who("ip:11.9.9.9")], "/ab"), Err(Code::NoAuth));
     assert_eq!(bench.set_as(session, vec![who("super:")], "/ab"), Ok(()));
+
     // The ACL is checked as well.
     bench.identities = vec![who("super:")];
     let closed =
@@ -125,6 +127,7 @@ fn where_grants_are_required_each_request_needs_one_and_the_acl() {
         .code(session, Write::SetAcl { path: "/a/b".into(), acl: vec![closed], version: -1 })
         .expect("super");
     assert_eq!(bench.set_as(session, app(), "/a/b"), Err(Code::NoAuth));
+
     // All steps of a multi are checked before the first one is applied.
     bench.identities = app();
     let steps = ["/a/c", "/c"].map(|path| {
@@ -132,10 +135,12 @@ fn where_grants_are_required_each_request_needs_one_and_the_acl() {
     });
     let refused = bench.write(session, Write::Multi(steps.into())).expect_err("the second one");
     assert_eq!((refused.code, refused.step), (Code::NoAuth, Some(1)));
+
     // A sequential znode is created next to the given path, so the parent's grant counts.
     let beside =
         Create { path: "/a".into(), acl: Acl::open(), sequential: true, ..Create::default() };
     assert_eq!(bench.code(session, Write::Create(beside)), Err(Code::NoAuth));
+
     let view = bench.state.view();
     let read = |identity: &str, read: Read| {
         let subject = Subject { session: None, identities: [who(identity)].into() };
@@ -162,14 +167,17 @@ fn a_role_gives_its_grants_to_those_who_have_it() {
         })
         .expect("new");
     bench.order(AccessOrder::Give { role: role("ops"), to: who("x509:CN=ann") }).expect("new");
+
     let may = |bench: &Bench, permission| {
         bench.state.access().allows(&[who("x509:CN=ann")], permission, "/")
     };
     assert!(may(&bench, Permission::Members) && !may(&bench, Permission::Sessions));
+
     bench.order(grant("role:ops", &["sessions"])).expect("the role is there");
     assert!(may(&bench, Permission::Sessions));
     let again = AccessOrder::CreateRole { role: role("ops"), grants: grants(&["members"]) };
     assert_eq!(bench.order(again).map_err(|error| error.0), Err(Code::Conflict));
+
     bench.order(AccessOrder::RemoveRole { role: role("ops") }).expect("there");
     assert!(!may(&bench, Permission::Members));
     assert_eq!(bench.state.access().holders().len(), 0);
@@ -189,9 +197,11 @@ fn a_revoked_token_stays_revoked_when_another_gets_its_name() {
         let (name, token) = bench.state.access().token_of(&[secret; 32])?;
         Some(token.identity(name))
     };
+
     let first = known(&bench, 1).expect("known by its hash");
     assert_eq!(known(&bench, 2), None);
     assert_eq!(bench.set_as(session, vec![first.clone()], "/a"), Ok(()));
+
     // An ACL that a client with a token creates for itself names the token without its entry.
     bench.identities = vec![first.clone()];
     let own = Create { path: "/a/own".into(), acl: Acl::creator(), ..Create::default() };
@@ -203,15 +213,18 @@ fn a_revoked_token_stays_revoked_when_another_gets_its_name() {
     assert!(
         matches!(acl, Ok(quorate_model::Answer::Acl { acl, .. }) if acl[0].identity == who("token:phone"))
     );
+
     let (code, text) =
         bench.order(token("phone", 2, &["write:/a"], None)).expect_err("it is there");
     assert!(code == Code::Conflict && text.contains("revoke it first"), "{text}");
     bench.order(AccessOrder::RevokeToken { token: "phone".into() }).expect("there");
     assert_eq!(bench.set_as(session, vec![first.clone()], "/a"), Err(Code::AuthFailed));
+
     bench.order(token("phone", 2, &["write:/a"], Some(5_000))).expect("free again");
     assert_eq!(bench.set_as(session, vec![first], "/a"), Err(Code::AuthFailed));
     let second = known(&bench, 2).expect("known");
     assert_eq!(bench.set_as(session, vec![second.clone()], "/a"), Ok(()));
+
     bench.stamp.wall_ms = 5_000;
     assert_eq!(bench.set_as(session, vec![second], "/a"), Err(Code::AuthFailed), "it has expired");
     let (code, _) = bench.order(token("late", 3, &[], Some(5_000))).expect_err("over already");
@@ -226,12 +239,14 @@ fn the_last_administrator_stays() {
     let by_ann =
         |bench: &mut Bench, order| bench.order_by("x509:CN=ann", order).map_err(|error| error.0);
     assert_eq!(by_ann(&mut bench, revoke("x509:CN=ann", &["admin"])), Err(Code::Conflict));
+
     by_ann(&mut bench, token("ops", 1, &["access"], Some(9_000))).expect("she may");
     assert_eq!(
         by_ann(&mut bench, revoke("x509:CN=ann", &["admin"])),
         Err(Code::Conflict),
         "the token will expire"
     );
+
     by_ann(&mut bench, grant("x509:CN=bob", &["access"])).expect("she may");
     by_ann(&mut bench, revoke("x509:CN=ann", &["admin"])).expect("bob is left");
     assert_eq!(
@@ -239,6 +254,7 @@ fn the_last_administrator_stays() {
         Err(Code::NoAuth),
         "she may no more"
     );
+
     let (code, text) = bench
         .order_by("x509:CN=bob", revoke("x509:CN=bob", &["access"]))
         .expect_err("the last one");
@@ -263,11 +279,13 @@ fn what_cannot_be_is_refused_with_the_next_step() {
         assert!(text.contains(named), "{impossible}: {text}");
         assert!(!text.contains("secret"), "a password is not repeated: {text}");
     }
+
     let wrong = Grant { permission: Permission::Read, path: "config".into() };
     let order = AccessOrder::Grant { to: who("x509:CN=a"), grants: vec![wrong] };
     assert_eq!(bench.order(order).map_err(|error| error.0), Err(Code::BadArguments));
     let (code, text) = bench.order(revoke("x509:CN=a", &["read"])).expect_err("it has none");
     assert!(code == Code::NotFound && text.contains("access ls"), "{text}");
+
     let many: Vec<Grant> = (0..=GRANTS_MAX)
         .map(|n| Grant { permission: Permission::Read, path: format!("/{n}") })
         .collect();

@@ -117,12 +117,14 @@ impl Instance {
             total,
             bytes,
         });
+
         self.bench.done(RecipeCommand::Activate {
             instance: self.name.clone(),
             plugin,
             config: Bytes::new(),
             new: false,
         });
+
         self.settle();
     }
 

@@ -427,6 +427,7 @@ mod tests {
             next_order(1, &[], &[Abilities { epochs: (3, 4), ..member(4, &[]) }, member(2, &[])]),
             None
         );
+
         let keys = Some(RecipeCommand::Trust { keys: vec![[7; 32]] });
         assert_eq!(next_order(1, &[], &[member(1, &[7]), member(1, &[7])]), keys);
         assert_eq!(next_order(1, &[[7; 32]], &[member(1, &[7]), member(1, &[7])]), None);

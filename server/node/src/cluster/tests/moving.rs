@@ -46,6 +46,7 @@ async fn a_member_that_is_started_at_another_address_is_followed() {
     let mut cluster = Cluster::start(3, 0).await;
     cluster.write(0, "/a").await;
     let leader = cluster.leader().await;
+
     // A follower first, then the leader: then its successor gets the report.
     for at in [(leader + 1) % 3, leader] {
         cluster.down(at).await;
@@ -54,6 +55,7 @@ async fn a_member_that_is_started_at_another_address_is_followed() {
         cluster.all_recorded().await;
         assert!(cluster.reads(at, "/a").await);
     }
+
     // It leads at its new address, and the others find it.
     let id = cluster.id(leader).expect("has an id");
     let now = cluster.leader().await;
@@ -91,6 +93,7 @@ async fn a_restored_node_is_recorded_where_it_is_before_others_join() {
     cluster.write(0, "/kept").await;
     let snapshot =
         cluster.active(0).expect("active").handle.snapshot_now().await.expect("a snapshot");
+
     // The addresses that `snapshot restore` writes by default.
     let default = Member {
         peer: "127.0.0.1:2381".into(),
@@ -108,12 +111,14 @@ async fn a_restored_node_is_recorded_where_it_is_before_others_join() {
         carry_out(cluster.node(1).context(), add).await.expect("adds");
         assert!(cluster.reads(at, "/kept").await);
     }
+
     let third = cluster.id(2).expect("has an id");
     carry_out(cluster.node(1).context(), MembershipChange::Transfer(third))
         .await
         .expect("hands over");
     wait("the heir to lead", || cluster.leads(2).then_some(())).await;
     assert!(cluster.reads(1, "/kept").await, "the restored one follows");
+
     cluster.down(2).await;
     cluster.write(3, "/later").await;
 }
@@ -177,15 +182,18 @@ async fn rule_01_a_node_with_a_damaged_identity_is_a_new_node() {
                 bytes[at + start.len() - 1] ^= 1;
             }
         }
+
         fs::write(&file, bytes).expect("writes");
         cluster.up(damaged).await;
         let fresh = wait("a new id", || cluster.id(damaged)).await;
         assert!(fresh != old && fresh.0 > 3, "{fresh}");
+
         let joined = || {
             cluster.active(damaged).filter(|active| {
                 crate::cluster::membership::joining::settled(active, fresh, Some(old))
             })
         };
+
         wait("its vote", joined).await;
         assert!(cluster.reads(damaged, "/acked").await);
     }
@@ -215,6 +223,7 @@ async fn a_damaged_identity_with_nobody_to_ask_names_the_way_out() {
     };
     let next = format!("quorate recover --force-new-cluster --data {}", dir.display());
     assert!(message.contains(&file.display().to_string()) && message.contains(&next), "{message}");
+
     let (renewed, _) = offline::recover(&dir, None).expect("log and snapshots are whole");
     assert_eq!(renewed.node, NodeId(1));
     cluster.up(0).await;
@@ -230,6 +239,7 @@ async fn a_node_killed_while_it_was_taken_in_is_taken_in_again() {
     let old = cluster.active(joiner).expect("active").identity.clone();
     cluster.down(joiner).await;
     cluster.wipe(joiner);
+
     // It was asked to join under an id that the leader removed again, because it got no answer.
     let half = Identity {
         node: NodeId(SystemRandom.next_u64() >> 33),
@@ -241,8 +251,10 @@ async fn a_node_killed_while_it_was_taken_in_is_taken_in_again() {
         ..old.clone()
     };
     let store = IdentityStore::open(&SystemDisk, cluster.places[joiner].dir.path()).expect("opens");
+
     store.save(&half).expect("writes");
     drop(store);
+
     // A node that waited for the leader's answer instead of asking the members would miss the
     // deadline.
     const {
@@ -250,6 +262,7 @@ async fn a_node_killed_while_it_was_taken_in_is_taken_in_again() {
             PATIENCE.as_secs() <= crate::cluster::membership::joining::TAKE_IN_DEADLINE.as_secs()
         )
     };
+
     cluster.up(joiner).await;
     let fresh = wait("another id", || cluster.id(joiner).filter(|id| *id != half.node)).await;
     let joined = || {
@@ -257,6 +270,7 @@ async fn a_node_killed_while_it_was_taken_in_is_taken_in_again() {
             crate::cluster::membership::joining::settled(active, fresh, Some(old.node))
         })
     };
+
     wait("its vote", joined).await;
     assert!(cluster.reads(joiner, "/acked").await);
 }
@@ -270,6 +284,7 @@ async fn a_node_with_a_slow_disk_can_join() {
     let stop = Arc::new(tokio::sync::Notify::new());
     let stopped = stop.clone();
     let (sender, started) = tokio::sync::oneshot::channel();
+
     // One thread for the network, as in `quorate serve`: if it waited for the disk, the node would
     // not answer.
     let node = std::thread::spawn(move || {
@@ -287,6 +302,7 @@ async fn a_node_with_a_slow_disk_can_join() {
     let add = MembershipChange::Add { peer: cluster.places[1].peer.clone(), voter: false };
     let added = carry_out(cluster.node(0).context(), add).await;
     let id = context.active().map(|active| active.identity.node);
+
     drop(context);
     stop.notify_one();
     node.join().expect("ends well");
@@ -309,6 +325,7 @@ async fn a_token_puts_no_healthy_member_out() {
         .await
         .expect_err("it is running");
     assert!(refused.detail.contains(&format!("node {healthy} at")), "{refused}");
+
     // The member can't be replaced in two steps either.
     members::handle_request(
         &context,

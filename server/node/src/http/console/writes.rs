@@ -229,6 +229,7 @@ mod tests {
             }
             is_own_page(&headers)
         };
+
         let host = ("host", "db1:9181");
         assert!(check(&[host]), "a program");
         assert!(check(&[host, ("origin", "http://DB1:9181"), ("sec-fetch-site", "same-origin")]));

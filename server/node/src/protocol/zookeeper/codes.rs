@@ -422,6 +422,7 @@ mod tests {
         ] {
             assert_eq!(shows(&get, &write), expected, "{write:?}");
         }
+
         let exists = Request::Exists { path: "/s-0000000000".into(), watch: true };
         assert!(shows(&exists, &made("/s-", 2)));
         assert!(shows(&Request::AddWatch { path: "/r".into(), mode: 1 }, &set("/b")));

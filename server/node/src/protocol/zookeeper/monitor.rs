@@ -320,11 +320,13 @@ mod tests {
             (traffic.sums().received, traffic.sums().queued, traffic.lines().len()),
             (3, 2, 1)
         );
+
         drop(first);
         let second = traffic.enter(Line::new("a:2".into(), SessionId(2), 10));
         second.line.latency.lock().add(Duration::from_millis(8));
         let sums = traffic.sums();
         assert_eq!((sums.received, sums.queued, sums.latency.ms()), (3, 0, (4, 6.0, 8)));
+
         traffic.reset();
         assert_eq!(
             (traffic.sums().received, traffic.sums().latency.count, traffic.lines().len()),
