@@ -45,11 +45,13 @@ pub(crate) fn install(
     if is_installed(home) {
         return Ok(root);
     }
+
     println!("installing {what} into {}", home.display());
     if home.exists() {
         fs::remove_dir_all(home)?;
     }
     fs::create_dir_all(&root)?;
+
     let installed = unpack(&root).with_context(|| {
         format!("can't install {what}; that needs apt (on Debian or Ubuntu), and its mirror once")
     })?;
@@ -93,10 +95,12 @@ fn unpack_by(verb: &[&str], home: &Path, root: &Path, packages: &[&str]) -> Resu
     if !Path::new(KEYS).is_file() {
         bail!("{KEYS} is missing; the package debian-archive-keyring has it");
     }
+
     let sources = work.join("sources.list");
     fs::write(&sources, format!("deb [signed-by={KEYS}] {} {SUITE} main\n", mirror()))?;
     let status = work.join("status");
     fs::write(&status, "")?;
+
     let apt = |verb: &[&str]| {
         let mut apt = Command::new("apt-get");
         apt.current_dir(&debs).args([
@@ -120,10 +124,12 @@ fn unpack_by(verb: &[&str], home: &Path, root: &Path, packages: &[&str]) -> Resu
         apt.args(["-o", "Debug::NoLocking=1"]).args(verb);
         apt
     };
+
     step::run(apt(&["update"]))?;
     let mut download = apt(verb);
     download.args(packages);
     step::run(download)?;
+
     let mut files: Vec<PathBuf> =
         fs::read_dir(&debs)?.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
     files.retain(|file| file.extension().is_some_and(|end| end == "deb"));
@@ -140,8 +146,10 @@ fn unpack_by(verb: &[&str], home: &Path, root: &Path, packages: &[&str]) -> Resu
             String::from_utf8(step::read(describe)?)?
         );
     }
+
     fs::create_dir_all(root.join("var/lib/dpkg"))?;
     fs::write(root.join("var/lib/dpkg/status"), installed)?;
+
     let sums = Command::new("sha256sum")
         .current_dir(&debs)
         .args(files.iter().filter_map(|file| file.file_name()))
@@ -168,6 +176,7 @@ pub(crate) fn script(
     };
     let loader =
         loaders.find(is_loader).context("Debian's loader is not among what was unpacked")?;
+
     let text = format!(
         "#!/bin/sh\nexec '{}' --library-path '{libraries}' --argv0 {called} '{}' {arguments} \"$@\"\n",
         loader.display(),

@@ -106,6 +106,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     check_features()?;
     let folder = step::target().join("dist");
     fs::create_dir_all(&folder)?;
+
     match &args.what {
         None => {
             // Packages of an earlier version would match the patterns in the docs, such as
@@ -122,6 +123,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         }
         Some(What::Sdks) => sdk::make_packages(&folder)?,
     }
+
     write_checksums(&folder)?;
     println!("packages are in {}:", folder.display());
     for (name, bytes) in packages_in(&folder)? {
@@ -138,17 +140,20 @@ pub(crate) fn server(built: &Path, folder: &Path, effort: Effort) -> Result<()> 
         cfg!(target_os = "linux"),
         "packages of the server are made on Linux; here, `cargo build --release --bin quorate` makes the program"
     );
+
     fs::create_dir_all(folder)?;
     let work = step::target().join("dist-work");
     if work.exists() {
         fs::remove_dir_all(&work)?;
     }
     fs::create_dir_all(&work)?;
+
     let symbols = folder.join(format!("quorate-{VERSION}-{}-{}.debug", consts::OS, consts::ARCH));
     let binary = binary::split(built, &work, &symbols, effort)?;
     let contents = contents::collect(&binary, &work)?;
     let release =
         Release { binary, contents, effort, folder: folder.to_path_buf(), work: work.clone() };
+
     archive::make(&release)?;
     deb::make(&release).context("the Debian package can't be made")?;
     wheel::make(&release)?;

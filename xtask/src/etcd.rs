@@ -40,6 +40,7 @@ pub(crate) fn command(
         .enumerate()
         .map(|(number, peer)| format!("node{number}=http://{peer}"))
         .collect();
+
     let mut command = Command::new(program);
     command
         .args(["--name", &format!("node{number}"), "--log-level", "error", "--data-dir"])

@@ -22,11 +22,13 @@ fn table(source: &str) -> Result<String> {
     let mut rows = String::from("| limit | value | notes |\n|---|--:|---|\n");
     let mut comment = String::new();
     let mut known = BTreeMap::new();
+
     for line in source.lines() {
         if let Some(text) = line.strip_prefix("///") {
             comment.push_str(text);
             continue;
         }
+
         if let Some(rest) = line.strip_prefix("pub const ")
             && let (Some((name, _)), Some((_, expression))) =
                 (rest.split_once(':'), rest.split_once('='))
@@ -36,6 +38,7 @@ fn table(source: &str) -> Result<String> {
                 .value()
                 .with_context(|| format!("{SOURCE}: cannot calculate {name}: {expression}"))?;
             known.insert(name.to_owned(), value);
+
             let comment = comment.trim().replace('|', "\\|");
             let (what, notes) =
                 comment.split_once(". ").unwrap_or((comment.trim_end_matches('.'), ""));

@@ -51,10 +51,12 @@ pub(crate) fn verify(report: &mut Report) -> Result<()> {
     timed("no feature for tests is turned on", dist::check_features)?;
     install_tools()?;
     let built = sdk::build()?;
+
     let place = Place { work: step::target().join("packages-test") };
     if place.work.exists() {
         fs::remove_dir_all(&place.work)?;
     }
+
     timed("all packages are made", || {
         dist::server(&built.join("quorate"), &place.dist(), Effort::Fast)
     })?;
@@ -75,6 +77,7 @@ pub(crate) fn verify(report: &mut Report) -> Result<()> {
         chart::check(&place, report)
     })?;
     timed("the alert rules", || monitoring::check(&place, &built.join("quorate")))?;
+
     // Half of the time is waiting, so two tests run at the same time.
     thread::scope(|scope| {
         let debian = scope.spawn(|| timed("the Debian package", || debian_package::check(&place)));
@@ -85,6 +88,7 @@ pub(crate) fn verify(report: &mut Report) -> Result<()> {
         let debian = debian.join().unwrap_or_else(|panic| resume_unwind(panic));
         others.and(debian)
     })?;
+
     Ok(fs::remove_dir_all(&place.work)?)
 }
 

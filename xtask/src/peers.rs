@@ -70,12 +70,14 @@ pub(crate) struct Args {
 /// Runs all measurements and prints the tables.
 pub(crate) fn run(args: &Args) -> Result<()> {
     zookeeper::install()?;
+
     let home = step::target().join("peers");
     fs::create_dir_all(&home)?;
     let program = home.join("quorate");
     step::precompile(&args.binary.clone().map_or_else(step::shipped, Ok)?, &program)?;
     let results = home.join("results.jsonl");
     let comparison = Comparison { args, program, home, results: fs::File::create(&results)? };
+
     let (degraded, whole): (Vec<Part>, _) =
         args.parts.iter().partition(|part| **part == Part::Degraded);
     let mut tables = comparison.compare(&whole)? + &comparison.compare(&degraded)?;
@@ -88,6 +90,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if args.sessions > 0 && args.parts.contains(&Part::Hold) {
         tables += &comparison.hold()?;
     }
+
     println!("{tables}\nevery run as JSON: {}", results.display());
     Ok(())
 }
@@ -178,6 +181,8 @@ impl Comparison<'_> {
             }
             clusters.insert(system, cluster);
         }
+
+        // The other systems' nodes are paused during a measurement, so that they use no CPU time.
         let mut reports = Reports::new();
         for load in LOADS {
             let mut sides: Vec<Side> = self.sides(load, parts).into_iter().collect();
@@ -192,6 +197,7 @@ impl Comparison<'_> {
                 sides.reverse();
             }
         }
+
         let table = |part: &Part| match part {
             Part::Client | Part::Locks => {
                 tables::comparison(*part, &reports) + &tables::cpu_times(*part, &reports)
@@ -207,6 +213,7 @@ impl Comparison<'_> {
         let mut sides: Vec<Side> =
             Part::Failover.sides().iter().copied().filter(|side| self.has(*side)).collect();
         let mut gaps: BTreeMap<Side, Vec<f64>> = BTreeMap::new();
+
         for _ in 0..self.args.rounds {
             for &side in &sides {
                 // etcd answers a write that was forwarded to the killed leader only after its own
@@ -226,6 +233,7 @@ impl Comparison<'_> {
             }
             sides.reverse();
         }
+
         Ok(tables::gaps(&gaps))
     }
 
@@ -240,6 +248,7 @@ impl Comparison<'_> {
             ("write 64x16, us", "put --outstanding 16", 1.0),
             ("call of a counter 64x16, us", "call --keys 64 --outstanding 16", 1.0),
         ];
+
         let mut sides: Vec<Side> =
             [Side::Native, Side::Baseline].into_iter().filter(|side| self.has(*side)).collect();
         let mut figures: BTreeMap<_, Vec<f64>> = BTreeMap::new();
@@ -255,6 +264,7 @@ impl Comparison<'_> {
             }
             sides.reverse();
         }
+
         let rows = figures.into_iter().map(|((name, side), all)| {
             format!("| {name} | {} | {:.2} |\n", side.name(), median(all))
         });
@@ -272,6 +282,7 @@ impl Comparison<'_> {
              |---|--:|--:|--:|\n",
             sessions * 10
         );
+
         for side in [Side::ZooKeeper, Side::Port].into_iter().filter(|side| self.has(*side)) {
             let cluster = self.start(side.system(), 1)?;
             let before = rss(cluster.nodes[0].pid)? / 1_000_000;

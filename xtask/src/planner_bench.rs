@@ -56,6 +56,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let kafka = install_kafka()?;
     let quorate = build()?;
     let groups = GROUPS.as_flattened();
+
     let mut ours = Results::new();
     let mut theirs = Results::new();
     let mut replicated = Results::new();
@@ -73,6 +74,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         }
         measure(Command::new(&quorate), &mut replicated)?;
     }
+
     print!("{}", tables(&ours, &theirs, &replicated)?);
     Ok(())
 }
@@ -99,11 +101,13 @@ fn install_kafka() -> Result<String> {
         step::has("mvn") && step::has("javac"),
         "`mvn` or `javac` is missing: Kafka's assignor needs Maven and a JDK"
     );
+
     let source = step::root().join("core/planner/benches/kafka");
     let home = step::target().join("tools/kafka");
     let jars = home.join("jars");
     let classes = home.join("classes");
     let wanted = fs::read_to_string(source.join("pom.xml"))?;
+
     // This copy is written last, so it shows which libraries were installed completely.
     let installed = home.join("pom.xml");
     if fs::read_to_string(&installed).ok().as_ref() != Some(&wanted) {
@@ -119,6 +123,7 @@ fn install_kafka() -> Result<String> {
             .context("can't install Kafka's libraries; Maven needs its repository once")?;
         fs::write(&installed, wanted)?;
     }
+
     let all = jars.join("*").display().to_string();
     let mut compile = Command::new("javac");
     compile.arg("-d").arg(&classes).args(["-cp", &all]).arg(source.join("MeasureKafka.java"));
@@ -160,6 +165,7 @@ fn tables(ours: &Results, theirs: &Results, replicated: &Results) -> Result<Stri
         all.sort();
         Ok::<_, anyhow::Error>(all[all.len() / 2])
     };
+
     let mut text = String::from(
         "\n| topics x partitions, members | event | Quorate | Kafka | moves | greatest minus least |\n|---|---|---|---|---|---|\n",
     );
@@ -179,6 +185,7 @@ fn tables(ours: &Results, theirs: &Results, replicated: &Results) -> Result<Stri
             );
         }
     }
+
     text += "\n10,000 partitions with 3 replicas over 200 members in 3 zones:\n\n";
     text += "| event | by count | moves | by weight | moves |\n|---|---|---|---|---|\n";
     for (event, title) in EVENTS {

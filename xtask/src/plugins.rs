@@ -203,6 +203,7 @@ fn check(files: &BuiltFiles) -> Result<()> {
         println!("{} components match their sources, byte for byte", files.len() - 1);
         return Ok(());
     }
+
     if let (Some((_, now)), Ok(then)) = (files.last(), fs::read(step::root().join(SUMS))) {
         let compilers = |sums: &[u8]| {
             let text = String::from_utf8_lossy(sums).into_owned();
@@ -213,6 +214,7 @@ fn check(files: &BuiltFiles) -> Result<()> {
             println!("here:\n{}", compilers(now).join("\n"));
         }
     }
+
     bail!(
         "{wrong} of {} files differ from what their sources give; `cargo xtask plugins` writes them again",
         files.len()
@@ -259,8 +261,10 @@ impl Toolchain {
         if !list.is_file() {
             install_packages(&home, &root, &list)?;
         }
+
         let bin = home.join("bin");
         wrap(&root, &bin)?;
+
         let mut versions = String::new();
         for line in fs::read_to_string(&list)?.lines() {
             let package = line.split_whitespace().nth(1).unwrap_or_default();
@@ -284,13 +288,16 @@ fn install_packages(home: &Path, root: &Path, list: &Path) -> Result<()> {
             );
         }
     }
+
     println!("Debian's compilers for wasm32 are not here: bringing them into {}", home.display());
     if home.exists() {
         fs::remove_dir_all(home)?;
     }
     fs::create_dir_all(root)?;
+
     let packages = debian::unpack(home, root, &PACKAGES)
         .context("cannot fetch Debian's compilers; apt needs its mirror once")?;
+
     // Removes other targets, which are the largest part of the unpacked files.
     for target in ["wasm32-wasip1", "wasm32-wasip2"] {
         let other = root.join("usr/lib/rustlib").join(target);
@@ -298,6 +305,7 @@ fn install_packages(home: &Path, root: &Path, list: &Path) -> Result<()> {
             fs::remove_dir_all(other)?;
         }
     }
+
     fs::write(list, packages)?;
     Ok(())
 }
@@ -313,6 +321,7 @@ fn wrap(root: &Path, bin: &Path) -> Result<()> {
         usr.join("lib").join(triple).display(),
         usr.join("lib/llvm-19/lib").display()
     );
+
     let stage = stage();
     let programs = [
         ("cargo", "bin/cargo", String::new()),
@@ -333,6 +342,7 @@ fn wrap(root: &Path, bin: &Path) -> Result<()> {
             format!("-resource-dir '{}'", usr.join("lib/llvm-19/lib/clang/19").display()),
         ),
     ];
+
     for (name, program, arguments) in programs {
         // rustc names the flavour of the linker in its arguments.
         let called = if name == "wasm-ld" { "lld" } else { name };
@@ -405,6 +415,7 @@ fn build(toolchain: &Toolchain) -> Result<BuiltFiles> {
     place(&stage.join("Cargo.toml"), workspace().as_bytes(), &mut copied)?;
     place(&stage.join(".cargo/config.toml"), CARGO_CONFIG.as_bytes(), &mut copied)?;
     sweep(&stage, &copied)?;
+
     let target = step::target().join("plugins").join("build");
     let run = |program: &str| {
         let mut command = Command::new(program);
@@ -415,6 +426,7 @@ fn build(toolchain: &Toolchain) -> Result<BuiltFiles> {
             .env("CARGO_TARGET_DIR", &target);
         command
     };
+
     let mut cargo = run("cargo");
     if toolchain.versions.contains("developer") {
         cargo = Command::new("cargo");
@@ -425,6 +437,7 @@ fn build(toolchain: &Toolchain) -> Result<BuiltFiles> {
         cargo.args(["--package", package]);
     }
     step::run(cargo).context("the recipes do not build")?;
+
     let target_with_bulk = step::target().join("plugins").join("bulk");
     let mut cargo = run("cargo");
     if toolchain.versions.contains("developer") {
@@ -442,6 +455,7 @@ fn build(toolchain: &Toolchain) -> Result<BuiltFiles> {
         cargo.args(["--package", package]);
     }
     step::run(cargo).context("the recipes with bulk memory do not build")?;
+
     if cores.exists() {
         fs::remove_dir_all(&cores)?;
     }
@@ -454,6 +468,7 @@ fn build(toolchain: &Toolchain) -> Result<BuiltFiles> {
         fs::copy(&module, cores.join(format!("{}.wasm", short(folder))))
             .with_context(|| module.display().to_string())?;
     }
+
     for folder in C {
         let source = step::root().join(folder).join(format!("{}.c", short(folder)));
         let object = cores.join("c.o");
@@ -468,6 +483,7 @@ fn build(toolchain: &Toolchain) -> Result<BuiltFiles> {
         ]);
         clang.args(["-Wall", "-Wextra", "-Werror", "-c"]).arg(&source).arg("-o").arg(&object);
         step::run(clang)?;
+
         let mut link = run("wasm-ld");
         link.args(["-flavor", "wasm", "--no-entry", "--strip-all", "-zstack-size=65536"])
             .arg(&object);
@@ -475,6 +491,7 @@ fn build(toolchain: &Toolchain) -> Result<BuiltFiles> {
         step::run(link)?;
         fs::remove_file(object)?;
     }
+
     encode(&cores, toolchain)
 }
 
@@ -484,6 +501,7 @@ fn encode(cores: &Path, toolchain: &Toolchain) -> Result<BuiltFiles> {
     if out.exists() {
         fs::remove_dir_all(&out)?;
     }
+
     // With the features of the whole workspace, so that the tests don't compile its dependencies
     // again.
     step::run(step::cargo_command(&[
@@ -504,6 +522,7 @@ fn encode(cores: &Path, toolchain: &Toolchain) -> Result<BuiltFiles> {
     if !output.status.success() {
         bail!("the modules do not become components");
     }
+
     let folders = || RUST.iter().map(|(_, folder)| *folder).chain(C);
     let folder_of = |name: &str| folders().find(|folder| folder.ends_with(&format!("/{name}")));
     let mut files = BuiltFiles::new();
@@ -528,6 +547,7 @@ fn copy(folder: &str, stage: &Path, copied: &mut BTreeSet<PathBuf>) -> Result<()
         &fs::read(from.join("Cargo.toml")).context(folder.to_owned())?,
         copied,
     )?;
+
     let mut open = vec![PathBuf::from("src")];
     while let Some(next) = open.pop() {
         for entry in fs::read_dir(from.join(&next)).context(folder.to_owned())? {

@@ -85,10 +85,12 @@ fn set_times(
     if last.root.is_empty() && !only_ci {
         return Ok(fs::write(note, Checkout { root: here, ..last }.to_json())?);
     }
+
     let moved = last.root != here;
     if !moved && !only_ci {
         return Ok(());
     }
+
     let now = now.duration_since(SystemTime::UNIX_EPOCH)?;
     let mut current = Checkout { root: here, files: BTreeMap::new() };
     for file in files {
@@ -102,12 +104,14 @@ fn set_times(
         let kept =
             last.files.get(file).filter(|(old, _)| only_ci && *old == hash && !(moved && has_path));
         let time = kept.map_or(now, |(_, time)| *time);
+
         let opened = fs::File::options().append(true).open(root.join(file));
         opened
             .and_then(|opened| opened.set_modified(SystemTime::UNIX_EPOCH + time))
             .with_context(|| file.clone())?;
         current.files.insert(file.clone(), (hash, time));
     }
+
     Ok(fs::write(note, current.to_json())?)
 }
 
@@ -120,6 +124,7 @@ mod tests {
         let home = std::env::temp_dir().join(format!("quorate-reuse-{}", std::process::id()));
         let files = ["same.rs", "changed.rs", "with_path.rs"].map(String::from);
         let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+
         let clone = |name: &str, changed: &str, only_ci: bool, now: u64| {
             let root = home.join(name);
             fs::create_dir_all(&root).expect("writable");
@@ -131,6 +136,7 @@ mod tests {
                 fs::metadata(root.join(file)).and_then(|file| file.modified()).expect("there")
             })
         };
+
         assert_ne!(
             clone("fresh", "b", false, 500)[0],
             at(500),

@@ -102,6 +102,7 @@ pub(crate) fn torture(args: &Torture) -> Result<()> {
             &args.clients.to_string(),
         ]),
     };
+
     if args.recipes {
         torture.arg("--recipes");
     }
@@ -125,6 +126,7 @@ pub(crate) fn gaps(args: &Gaps) -> Result<()> {
         command.args(flags);
         step::run(command)
     };
+
     run(&["--gap", "killed"])?;
     run(&["--gap", "silent"])?;
     run(&["--absent", "--load", "10"])?;

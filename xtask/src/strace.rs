@@ -29,6 +29,7 @@ pub(crate) fn install() -> Result<()> {
         step::has("apt-get"),
         "strace is missing, and so is apt, which would install it",
     )?;
+
     println!("strace is not here: bringing it into {}", home.display());
     if home.exists() {
         fs::remove_dir_all(&home)?;
@@ -37,6 +38,7 @@ pub(crate) fn install() -> Result<()> {
     fs::create_dir_all(&root)?;
     let packages = debian::unpack(&home, &root, &PACKAGES)
         .context("cannot fetch Debian's strace; apt needs its mirror once")?;
+
     let libraries = root.join("usr/lib").join(format!("{}-linux-gnu", std::env::consts::ARCH));
     let bin = home.join("bin");
     fs::create_dir_all(&bin)?;

@@ -53,6 +53,7 @@ pub(crate) fn tools() -> Result<()> {
         || etcd::install().map(drop),
         packages::install_tools,
     ];
+
     for install in installers {
         match install() {
             Err(why) if why.is::<Missing>() => println!("not installed: {why:#}"),

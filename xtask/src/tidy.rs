@@ -33,6 +33,7 @@ pub(crate) fn run() -> Result<()> {
     let mut complaints = Vec::new();
     let mut used = BTreeSet::new();
     let files = files(&root)?;
+
     for file in &files {
         let Ok(text) = std::fs::read_to_string(root.join(file)) else { continue };
         if GENERATED.contains(&file.as_str()) {
@@ -58,6 +59,7 @@ pub(crate) fn run() -> Result<()> {
             links::check(file, &text, &read, &mut complaints);
         }
     }
+
     for (at, exception) in EXCEPTIONS.iter().enumerate() {
         if !used.contains(&at) && files.iter().any(|file| file == exception.file) {
             let rules::Exception { file, name, why } = exception;
@@ -66,6 +68,7 @@ pub(crate) fn run() -> Result<()> {
             ));
         }
     }
+
     let mut metadata = step::cargo_command(&["metadata", "--format-version", "1", "--locked"]);
     let metadata = metadata.output().context("cannot start cargo metadata")?;
     if !metadata.status.success() {
@@ -73,6 +76,7 @@ pub(crate) fn run() -> Result<()> {
     }
     complaints.extend(check_crates(&serde_json::from_slice(&metadata.stdout)?));
     complaints.extend(limits::check(&root).unwrap_or_else(|why| Some(format!("{why:#}"))));
+
     for complaint in &complaints {
         println!("{complaint}");
     }
@@ -117,6 +121,7 @@ fn check_source(file: &str, text: &str, used: &mut BTreeSet<usize>) -> Vec<Strin
             "the file has no comment at its top: begin it with `//!` and what the file does, and doesn't do".into(),
         );
     }
+
     for (at, line) in text.lines().enumerate() {
         let columns = line.chars().count();
         if columns > COMMENT_COLUMNS && line.trim_start().starts_with("//") {
@@ -129,6 +134,7 @@ fn check_source(file: &str, text: &str, used: &mut BTreeSet<usize>) -> Vec<Strin
             );
         }
     }
+
     let all = source::strip(text);
     let code = source::without_tests(&all);
     let is_test = file.contains("/tests/")
@@ -145,6 +151,7 @@ fn check_source(file: &str, text: &str, used: &mut BTreeSet<usize>) -> Vec<Strin
             );
         }
     }
+
     let mut excused = |name: &str| {
         let at = EXCEPTIONS.iter().position(|e| e.file == file && within(name, e.name));
         at.inspect(|at| {
@@ -152,6 +159,7 @@ fn check_source(file: &str, text: &str, used: &mut BTreeSet<usize>) -> Vec<Strin
         })
         .is_some()
     };
+
     let all_paths = source::paths(&all);
     let paths = source::paths(&code);
     let applies = |ban: &&rules::Ban| {
@@ -169,6 +177,7 @@ fn check_source(file: &str, text: &str, used: &mut BTreeSet<usize>) -> Vec<Strin
             complain(line, format!("`{}` is banned here: {}", ban.name, ban.instead));
         }
     }
+
     modules::check_imports(file, &code, &paths, &mut excused, &mut complain);
     check_layers(file, &paths, &mut complain);
     check_log_targets(file, &code, &mut complain);
@@ -210,6 +219,7 @@ fn check_layers(file: &str, paths: &[(usize, String)], complain: &mut dyn FnMut(
         let Some(own) = own.and_then(|own| layers.iter().position(|layer| *layer == own)) else {
             continue;
         };
+
         let lower = &layers[..=own];
         for (line, path) in paths {
             let Some(path) = path.strip_prefix("crate::") else { continue };
@@ -252,6 +262,7 @@ fn check_crates(metadata: &Value) -> Vec<String> {
     let names: BTreeMap<&str, &str> =
         packages.iter().filter_map(|p| Some((p["id"].as_str()?, p["name"].as_str()?))).collect();
     let ours: BTreeSet<&str> = members.iter().filter_map(|id| names.get(id).copied()).collect();
+
     let mut edges: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for node in list(&metadata["resolve"]["nodes"]) {
         let normal = |dep: &&Value| {
@@ -270,6 +281,7 @@ fn check_crates(metadata: &Value) -> Vec<String> {
             to.map(str::to_owned).collect(),
         );
     }
+
     let mut out = Vec::new();
     for id in members {
         let Some(&name) = names.get(id) else { continue };
@@ -277,6 +289,7 @@ fn check_crates(metadata: &Value) -> Vec<String> {
             out.push(format!("{name}: this crate has no row in xtask/src/tidy/rules.rs: add one"));
             continue;
         };
+
         let direct = edges.get(id).into_iter().flatten().filter_map(|to| names.get(to.as_str()));
         for &to in direct {
             let allowed = if ours.contains(to) {
@@ -290,6 +303,7 @@ fn check_crates(metadata: &Value) -> Vec<String> {
                 ));
             }
         }
+
         let mut reached = BTreeSet::new();
         let mut queue = vec![id.to_owned()];
         while let Some(next) = queue.pop() {
@@ -438,6 +452,7 @@ mod tests {
                 {"id": "proptest", "deps": []},
             ]},
         });
+
         assert_eq!(
             check_crates(&metadata),
             [

@@ -76,11 +76,13 @@ fn from_wheel() -> Result<bool> {
     if !pip.is_ok_and(|status| status.success()) {
         return Ok(false);
     }
+
     let home = home();
     std::fs::create_dir_all(&home)?;
     let wanted = home.join("requirements.txt");
     let hashes: String = DENY_HASHES.iter().map(|hash| format!(" --hash=sha256:{hash}")).collect();
     std::fs::write(&wanted, format!("{DENY_WHEEL}=={DENY_VERSION}{hashes}\n"))?;
+
     let mut install = Command::new("python3");
     install.args([
         "-m",

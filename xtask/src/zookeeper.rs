@@ -67,6 +67,7 @@ pub(crate) fn install() -> Result<()> {
     if list.is_file() {
         return Ok(());
     }
+
     for (tool, arg) in [
         ("java", "-version"),
         ("javac", "-version"),
@@ -79,6 +80,7 @@ pub(crate) fn install() -> Result<()> {
             "the tests with a real ZooKeeper need a JDK (17 or later), Debian's apt and Python 3";
         step::require(found, &format!("`{tool}` is missing: {needed}"))?;
     }
+
     println!(
         "genuine ZooKeeper and its clients are not here: bringing them into {}",
         home.display()
@@ -89,6 +91,7 @@ pub(crate) fn install() -> Result<()> {
     fs::create_dir_all(&home)?;
     let packages = debian::unpack(&home, &home, &PACKAGES)
         .context("cannot fetch Debian's packages; apt needs its mirror once")?;
+
     environment(&home)?;
     kazoo(&home).context("cannot install kazoo; pip needs PyPI once")?;
     fs::write(list, packages)?;
@@ -124,6 +127,7 @@ fn copy_libraries(home: &Path, jars: &Path) -> Result<PathBuf> {
         "zookeeper-contrib",
         "zookeeper-it",
     ];
+
     let all = home.join("jars");
     fs::create_dir_all(&all)?;
     for entry in fs::read_dir(jars)? {
@@ -146,6 +150,7 @@ fn kazoo(home: &Path) -> Result<()> {
     let mut venv = Command::new("python3");
     venv.args(["-m", "venv"]).arg(&python);
     step::run(venv)?;
+
     let wanted = home.join("requirements.txt");
     fs::write(&wanted, KAZOO)?;
     let mut install = Command::new(python.join("bin/python"));

@@ -46,14 +46,17 @@ pub(crate) async fn run(target: &str, id: &str, dir: &Path) -> Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?.to_string();
     let client = Client::builder().reopen().timeout(SESSION).connect(target).await?;
+
     let broker = Arc::new(Broker {
         id: id.to_owned(),
         dir: dir.to_owned(),
         partitions: Partitions::default(),
         table: client.assignment(BROKERS).table().await?,
     });
+
     tokio::spawn(serve(broker.clone(), listener));
     tokio::spawn(control(client.clone(), id.to_owned()));
+
     loop {
         let joining = client.assignment(BROKERS).member(id).meta(address.as_str()).grace(GRACE);
         match joining.join().await {
@@ -62,6 +65,7 @@ pub(crate) async fn run(target: &str, id: &str, dir: &Path) -> Result<()> {
                 if let Err(error) = work(&broker, &member).await {
                     eprintln!("{id}: {error:#}");
                 }
+
                 // Other brokers lead these partitions by now.
                 for partition in broker.partitions.lock().await.values() {
                     partition.lock().await.resign();
@@ -69,6 +73,7 @@ pub(crate) async fn run(target: &str, id: &str, dir: &Path) -> Result<()> {
             }
             Err(error) => eprintln!("{id}: {error}"),
         }
+
         sleep(Duration::from_millis(100)).await;
     }
 }
@@ -107,6 +112,7 @@ async fn follow(broker: Arc<Broker>, member: Arc<Membership>, order: Order) {
             // Another order will follow.
             return;
         }
+
         // This table may get the new epoch later than the membership did.
         if let Some(leader) = leader.filter(|leader| leader.epoch == order.epoch) {
             let request = Request::Follow { place: place.clone(), follower: broker.id.clone() };
@@ -120,6 +126,7 @@ async fn follow(broker: Arc<Broker>, member: Arc<Membership>, order: Order) {
                 }
             }
         }
+
         if member.guard().is_lost() {
             return;
         }
@@ -143,6 +150,7 @@ async fn control(client: Client, id: String) {
                         _ => {}
                     }
                 }
+
                 tokio::select! {
                     loss = office.lost() => {
                         eprintln!("{id} is not the controller any more: {loss}");
@@ -152,6 +160,7 @@ async fn control(client: Client, id: String) {
                 }
             }
         };
+
         if let Err(error) = served.await {
             eprintln!("{id}: {error:#}");
         }
@@ -205,6 +214,7 @@ impl Broker {
         let mut partition = partition.lock().await;
         let table = &self.table;
         let id = self.id.as_str();
+
         match request {
             Request::Produce { place, record } => {
                 partition.produce(&place, record, table, id).await

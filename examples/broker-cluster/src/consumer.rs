@@ -53,6 +53,7 @@ async fn work(client: &Client, brokers: &Table, id: &str) -> Result<()> {
     let group = client.assignment(REPORT);
     // After an outage, the previous session of this consumer may still have the id.
     let member = group.member(id).takeover().join().await?;
+
     let mut reading: BTreeMap<(String, u32), (watch::Sender<bool>, JoinHandle<()>)> =
         BTreeMap::new();
     while let Some(order) = member.next().await? {
@@ -62,6 +63,7 @@ async fn work(client: &Client, brokers: &Table, id: &str) -> Result<()> {
             stop.send_replace(true);
             reader.await?;
         }
+
         if order.kind == OrderKind::Acquire {
             let (stop, stopped) = watch::channel(false);
             let group = group.clone();
@@ -75,6 +77,7 @@ async fn work(client: &Client, brokers: &Table, id: &str) -> Result<()> {
             });
             reading.insert(key, (stop, reader));
         }
+
         member.confirm(&order).await?;
     }
     Ok(())
@@ -90,12 +93,14 @@ async fn read(
     let topic = order.resource.as_str();
     let partition = order.partition;
     let epoch = order.epoch.0;
+
     let offsets = group.offsets(topic).await?;
     let mut offset = offsets
         .iter()
         .find(|known| known.partition == partition)
         .and_then(|known| known.offset)
         .unwrap_or(0);
+
     while !*stopped.borrow() {
         let leader = brokers.now().owner_of(topic, partition);
         let records = match leader {
@@ -114,11 +119,13 @@ async fn read(
             sleep(Duration::from_millis(20)).await;
             continue;
         }
+
         for record in records {
             let consumed = Consumed { consumer: id.to_owned(), epoch, partition, offset, record };
             writeln!(stdout(), "{}", serde_json::to_string(&consumed)?)?;
             offset += 1;
         }
+
         match group.commit(topic, &[(partition, offset, epoch)]).await {
             Ok(()) => {}
             Err(error) if error.code() == Code::StaleFence => {

@@ -115,6 +115,7 @@ impl Partition {
         own: &str,
     ) -> Result<Reply> {
         self.check(place)?;
+
         // The table may be older than the order that the follower has received.
         table.refresh().await?;
         let is_named = table
@@ -124,6 +125,7 @@ impl Partition {
         if !is_named {
             bail!("{follower} is not to copy this partition any more");
         }
+
         self.copying.insert(follower);
         self.replicate(place, table, own).await?;
         Ok(Reply::Done { offset: self.committed })
@@ -141,6 +143,7 @@ impl Partition {
             if seen.epoch != place.epoch {
                 bail!("epoch {} is not in the table", place.epoch);
             }
+
             // Members that are unavailable or are going to lose the partition can't confirm that
             // they have copied everything.
             let is_present =
@@ -152,6 +155,8 @@ impl Partition {
             };
             all.map(|id| (id.clone(), address(id).unwrap_or_default())).collect()
         };
+
+        // Each follower's log is searched backwards for the last record on which both agree.
         for (id, address) in followers {
             let mut offset = self.agreed.get(&id).copied().unwrap_or(self.log.records.len());
             loop {
@@ -167,6 +172,7 @@ impl Partition {
             }
             self.agreed.insert(id, self.log.records.len());
         }
+
         self.committed = self.log.records.len();
         Ok(())
     }
@@ -184,12 +190,14 @@ impl Partition {
             bail!("epoch {} is over, the newest is {}", place.epoch, self.epoch);
         }
         self.begin(place.epoch);
+
         if offset > self.log.records.len() {
             return Ok(Reply::Behind { offset: self.log.records.len() });
         }
         if self.log.epoch_before(offset) != epoch_before {
             return Ok(Reply::Behind { offset: offset - 1 });
         }
+
         for (at, record) in (offset..).zip(records) {
             if self.log.records.get(at) != Some(&record) {
                 self.log.cut(at)?;

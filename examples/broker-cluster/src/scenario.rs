@@ -139,6 +139,7 @@ async fn create_topic(client: &Client) -> Result<()> {
             _ => {}
         }
     }
+
     // A group is created together with its first resource.
     for (group, replicas) in [(BROKERS, Some(2)), (REPORT, None)] {
         match client.assignment(group).create(TOPIC, &settings(replicas)).await {
@@ -201,6 +202,7 @@ async fn produce(
         let key = format!("customer-{}", (sequence * 7 + u64::from(producer)) % 40);
         let record =
             Record { epoch: 0, producer, sequence, value: format!("{key} pays {sequence}") };
+
         let begun = Instant::now();
         loop {
             if let Some(owner) = table.owner(TOPIC, key.as_bytes())? {
@@ -217,6 +219,7 @@ async fn produce(
                     break;
                 }
             }
+
             ensure!(begun.elapsed() < PATIENCE, "nobody takes {record:?}");
             sleep(Duration::from_millis(20)).await;
         }
@@ -280,6 +283,8 @@ fn check(acknowledged: &BTreeMap<(u32, u64), Record>, read: &[Consumed]) -> Resu
             "out of order, after {before:?}: {one:?}"
         );
     }
+
+    // Each acknowledged record must have been consumed, in the order of its producer.
     let mut sent: BTreeMap<(u32, u32), u64> = BTreeMap::new();
     for ((partition, offset), record) in acknowledged {
         let Some(read) = known.get(&(*partition, *offset)) else { bail!("{record:?} was lost") };
@@ -295,5 +300,6 @@ fn check(acknowledged: &BTreeMap<(u32, u64), Record>, read: &[Consumed]) -> Resu
             "{record:?} overtook number {before:?}"
         );
     }
+
     Ok((acknowledged.len(), read.len()))
 }

@@ -38,11 +38,13 @@ async fn once(client: &Client, job: &str, run: &str, command: &mut Command) -> R
     let folder = format!("/cron/{job}");
     let record = format!("{folder}/{run}");
     client.ensure_path(&folder).await?;
+
     let guard = client.lock(format!("cron-{job}")).meta(run).acquire().await?;
     if let Some(stat) = client.exists(&record).await? {
         guard.release().await?;
         return Ok(format!("{job} {run} was done with token {}", stat.czxid));
     }
+
     let token = guard.token();
     let mut work =
         command.env("QUORATE_FENCING_TOKEN", token.to_string()).kill_on_drop(true).spawn()?;
@@ -54,6 +56,7 @@ async fn once(client: &Client, job: &str, run: &str, command: &mut Command) -> R
     if !status.success() {
         bail!("{job} {run} failed: {status}; it is not on record, so the next host tries");
     }
+
     let recorded = client
         .multi(vec![step::guard(guard.path(), token), step::create(record, token.to_string())])
         .await;
@@ -63,6 +66,7 @@ async fn once(client: &Client, job: &str, run: &str, command: &mut Command) -> R
         }
         recorded => recorded.context("the run could not be recorded")?,
     };
+
     guard.release().await?;
     Ok(format!("{job} {run} done with token {token}"))
 }

@@ -35,9 +35,11 @@ impl Recipe for RateLimiter {
         if method != "hit" {
             return Err(Failure::unknown_method(method));
         }
+
         let key = args.key("key")?;
         let limit = args.number("limit", 1..=1000)?.unwrap_or(10);
         let window = args.number("window-ms", 1..=86_400_000)?.unwrap_or(1000);
+
         let now = context::now_ms();
         let mut hits = hits(&key)?;
         hits.retain(|hit| hit + window > now);
@@ -47,6 +49,7 @@ impl Recipe for RateLimiter {
                 object([("allowed", false.into()), ("retry-ms", (room_at - now).into())]).into()
             );
         }
+
         hits.push(now);
         let data = Json::from(hits.iter().map(|hit| (*hit).into()).collect::<Vec<Json>>()).encode();
         // After the window, the znode has no meaning any more, so it expires by itself.

@@ -34,6 +34,7 @@ async fn main() -> Result<()> {
         [target, "watch", name, changes] => watch(target, name, Some(changes.parse()?)).await,
         _ => bail!(USAGE),
     };
+
     match done {
         // The reader of the output has closed the pipe, which is no error.
         Err(error)
@@ -56,6 +57,7 @@ async fn serve(target: &str, name: &str, address: &str) -> Result<()> {
     let client = Client::builder().timeout(TIMEOUT).connect(target).await?;
     let root = format!("/services/{name}");
     client.ensure_path(&root).await?;
+
     let mut states = client.states();
     loop {
         let announced = client
@@ -64,12 +66,14 @@ async fn serve(target: &str, name: &str, address: &str) -> Result<()> {
             .sequential()
             .await?;
         say(&format!("announced {} as {}", address, announced.path))?;
+
         loop {
             match states.next().await.context("the client was closed")? {
                 State::Lost => break,
                 state => say(&format!("{state:?}"))?,
             }
         }
+
         say("session lost: announcing anew")?;
         client.reopen().await?;
     }

@@ -51,6 +51,7 @@ pub fn component(module: &[u8]) -> Result<Vec<u8>> {
     if !wasmparser::Parser::is_core_wasm(module) {
         bail!("this is no WebAssembly module");
     }
+
     let mut module = module.to_vec();
     if !names_its_world(&module)? {
         let (resolve, world) = contract()?;
@@ -61,6 +62,7 @@ pub fn component(module: &[u8]) -> Result<Vec<u8>> {
             StringEncoding::UTF8,
         )?;
     }
+
     let encoder = ComponentEncoder::default().validate(true).module(&module);
     let bytes = encoder.and_then(|mut encoder| encoder.encode()).map_err(|why| match missing_wasi(&why) {
         Some(import) => why.context(format!(
@@ -68,6 +70,7 @@ pub fn component(module: &[u8]) -> Result<Vec<u8>> {
         )),
         None => why.context("the module doesn't match the contract plugins/wit/recipe.wit"),
     })?;
+
     if bytes.len() > COMPONENT_MAX_BYTES {
         bail!(
             "component too large: {} bytes, limit {COMPONENT_MAX_BYTES}; build it for size",
@@ -99,6 +102,7 @@ pub fn float_functions(bytes: &[u8]) -> Result<usize> {
             }
         }
     }
+
     Ok(count)
 }
 

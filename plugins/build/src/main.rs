@@ -23,10 +23,12 @@ fn run() -> Result<()> {
     let [from, to] = folders.as_slice() else {
         bail!("two folders are wanted: where modules are, where components go")
     };
+
     let entries = fs::read_dir(from).with_context(|| format!("cannot read {}", from.display()))?;
     let mut modules = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     modules.retain(|path| path.extension().is_some_and(|extension| extension == "wasm"));
     modules.sort();
+
     fs::create_dir_all(to)?;
     for module in modules {
         let name = module.file_name().unwrap_or_default().to_string_lossy().into_owned();

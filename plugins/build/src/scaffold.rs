@@ -65,12 +65,14 @@ pub fn scaffold(name: &str) -> Result<Vec<(String, String)>> {
             "a recipe's name is 1 to 64 lower-case letters, digits and single `-`, beginning with a letter: `{name}`"
         );
     }
+
     let capitalized = name.split('-').map(|part| part[..1].to_uppercase() + &part[1..]);
     let snake = name.replace('-', "_");
     let camel = capitalized.collect::<String>();
     let named = |text: &str| {
         text.replace("my-recipe", name).replace("my_recipe", &snake).replace("MyRecipe", &camel)
     };
+
     let own = TEMPLATE.iter().map(|(path, text)| ((*path).to_owned(), named(text)));
     Ok(own
         .chain(GUEST.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned())))

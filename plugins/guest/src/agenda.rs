@@ -50,6 +50,7 @@ pub fn due(folder: &str, limit: u32) -> Result<Vec<Vec<u8>>, Failure> {
         Err(TreeError::NoNode) => return Ok(Vec::new()),
         found => found?,
     };
+
     let mut list = Vec::with_capacity(found.len());
     for child in found.into_iter().take_while(|child| is_due(&child.name)) {
         strike(folder, &child.name)?;

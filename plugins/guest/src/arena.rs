@@ -49,6 +49,7 @@ unsafe impl GlobalAlloc for Arena {
             *next = self.memory.get() as usize;
             *end = *next + ARENA_BYTES;
         }
+
         let mut start = (*next + layout.align() - 1) & !(layout.align() - 1);
         if start.checked_add(layout.size()).is_none_or(|stop| stop > *end) {
             // Pages have a larger alignment than any layout requests.
@@ -60,6 +61,7 @@ unsafe impl GlobalAlloc for Arena {
             start = before * PAGE_BYTES;
             *end = start + pages * PAGE_BYTES;
         }
+
         *next = start + layout.size();
         start as *mut u8
     }
@@ -80,6 +82,7 @@ unsafe impl GlobalAlloc for Arena {
             *next = start + size;
             return block;
         }
+
         if size <= layout.size() {
             return block;
         }

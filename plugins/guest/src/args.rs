@@ -42,6 +42,7 @@ impl Args {
                 "arguments are a JSON object, such as {\"key\":\"a\"}",
             ));
         };
+
         let mut args = Args { fields, size: bytes.len() };
         match args.number("v", 1..=u64::MAX)? {
             None | Some(VERSION) => Ok(args),
@@ -99,6 +100,7 @@ impl Args {
         if self.size <= limit {
             return Ok(value);
         }
+
         let length = |value: &Json| {
             if let Json::Raw(bytes) = value {
                 bytes.len()

@@ -282,6 +282,7 @@ pub(crate) fn plain(bytes: &[u8]) -> usize {
         let control = word.wrapping_sub(ONES * 0x20) & !word;
         (zero(word ^ (ONES * 0x22)) | zero(word ^ (ONES * 0x5c)) | control) & HIGH != 0
     };
+
     let mut at = 0;
     while let Some(chunk) = bytes.get(at..at + 8) {
         if special(u64::from_le_bytes(chunk.try_into().unwrap_or([0; 8]))) {
@@ -483,6 +484,7 @@ impl Reader<'_> {
         if self.take(b'}') {
             return Ok(Json::Object(fields));
         }
+
         loop {
             self.space();
             if self.peek() != b'"' {
@@ -501,6 +503,7 @@ impl Reader<'_> {
                 return Err(self.expected("`,` or `}`"));
             }
         }
+
         sort(&mut fields);
         match fields.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             Some(pair) => {
@@ -536,6 +539,7 @@ impl Reader<'_> {
             return Err(self.expected("a number without leading zeros"));
         }
         let integer = self.at;
+
         if self.peek() == b'.' {
             self.at += 1;
             self.digits()?;
@@ -545,6 +549,7 @@ impl Reader<'_> {
             self.at += usize::from(matches!(self.peek(), b'+' | b'-'));
             self.digits()?;
         }
+
         let text = std::str::from_utf8(&self.bytes[from..self.at])
             .map_err(|_| self.expected("a number"))?;
         let exact = if self.at > integer {
@@ -571,6 +576,7 @@ impl Reader<'_> {
                 _ => return Err(self.expected("a character or `\"`")),
             }
         }
+
         self.at += 1;
         String::from_utf8(out).map_err(|_| self.expected("UTF-8"))
     }

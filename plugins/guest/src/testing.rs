@@ -133,6 +133,7 @@ impl<R: Recipe> Bench<R> {
         assert!(self.world.sessions.contains(&session), "session {session} is closed");
         let declared = R::describe().methods.iter().find(|declared| declared.name == method);
         assert!(!declared.is_some_and(|declared| declared.read_only), "`{method}` is a query");
+
         let result = self.run(method, Some(session), || dispatch::call::<R>(method, args));
         match result {
             Err(why) => Called::Failed(why),
@@ -231,6 +232,7 @@ impl<R: Recipe> Bench<R> {
         self.world.sessions.remove(&session);
         let mut removed = self.world.remove_owned(session);
         let mut lost = self.world.lose_all(session);
+
         let wants = match R::describe().session_closed {
             None => false,
             Some(Interest::All) => true,
@@ -239,6 +241,7 @@ impl<R: Recipe> Bench<R> {
         if !wants {
             return;
         }
+
         loop {
             let nodes: Vec<_> = removed.drain(..removed.len().min(PORTION)).collect();
             let calls: Vec<_> = lost.drain(..lost.len().min(PORTION - nodes.len())).collect();

@@ -218,6 +218,7 @@ impl<R: Recipe> handler::Guest for Guest<R> {
             may_park: method.may_park,
             doc: method.doc.into(),
         };
+
         let want = |want: &crate::Want| {
             let all = [
                 handler::Rights::READ,
@@ -233,6 +234,7 @@ impl<R: Recipe> handler::Guest for Guest<R> {
             }
             handler::Want { name: want.name.into(), rights, doc: want.doc.into() }
         };
+
         handler::Descriptor {
             name: from.name.into(),
             version: from.version.into(),

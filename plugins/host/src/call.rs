@@ -69,6 +69,7 @@ impl Ready {
                 .and_then(|handler| component.get_export_index(Some(handler), name));
             found.ok_or_else(|| wasmtime::format_err!("no export `{name}`"))
         };
+
         Ok(Self {
             recipe,
             init: find("init")?,
@@ -98,6 +99,7 @@ pub(crate) fn run(
     let limit = scope.fuel(export);
     let mut sandbox = idle.take(component).unwrap_or_else(|| Sandbox::new(component.engine(), log));
     sandbox.begin(scope, limit);
+
     let returned = match sandbox.instance(recipe.recipe.instance_pre()) {
         Ok(instance) => {
             call(&mut sandbox, instance, recipe, export).map_err(|error| (error, Part::Call))
@@ -105,6 +107,7 @@ pub(crate) fn run(
         Err(error) => Err((error, Part::Instantiate)),
     };
     let (scope, left) = sandbox.end();
+
     // An instance that has trapped can't be entered again.
     if returned.is_ok()
         && let Some((reset, data)) = &recipe.reset
@@ -112,6 +115,7 @@ pub(crate) fn run(
     {
         idle.put(component, sandbox);
     }
+
     let result = match returned {
         Ok(answer) => Ok(answer.map_err(error::failure)),
         Err((error, part)) => error::classify(&error, part).map(Err),
@@ -184,6 +188,7 @@ fn call(
                 name: child.name.clone(),
                 node: imports::node(child.node.clone()),
             };
+
             let removed: Vec<types::Child> = removed.iter().map(child).collect();
             let lost: Vec<handler::LostCall> = lost.iter().map(lost_call).collect();
             let args = (session.0, why, removed.as_slice(), lost.as_slice());
@@ -231,6 +236,7 @@ pub(crate) fn describe(
     let mut sandbox = Sandbox::new(engine, log);
     sandbox.begin(Scope::describe(), RUN_FUEL);
     let mut store = sandbox.store;
+
     let described = match recipe.recipe.instantiate(&mut store) {
         Ok(instance) => instance
             .quorate_recipe_handler()
@@ -238,6 +244,7 @@ pub(crate) fn describe(
             .map_err(|error| (error, Part::Call)),
         Err(error) => Err((error, Part::Instantiate)),
     };
+
     match described {
         Ok(descriptor) => Ok(Ok(descriptor_of(descriptor))),
         Err((error, part)) => error::classify(&error, part).map(|stop| Err(stop.failure())),

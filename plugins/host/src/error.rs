@@ -54,6 +54,7 @@ pub(crate) fn classify(error: &Error, part: Part) -> Result<Stop, NodeFault> {
     if let Some(no_memory) = error.downcast_ref::<NoMemory>() {
         return Err(NodeFault(no_memory.to_string()));
     }
+
     match error.downcast_ref::<Trap>() {
         Some(Trap::OutOfFuel) => Ok(Stop::Fuel),
         Some(

@@ -123,6 +123,7 @@ fn link_context(linker: &mut Linker<Guest>) -> Result<()> {
     context.func_wrap("current-zxid", |mut store: Store<'_>, ()| {
         Ok((call_scope(&mut store, 0, Scope::zxid, free)?.0,))
     })?;
+
     context.func_wrap("get-caller", |mut store: Store<'_>, ()| {
         let caller = call_scope(&mut store, 0, Scope::caller, free)?;
         Ok((caller.map(|caller| context::Caller {
@@ -131,6 +132,7 @@ fn link_context(linker: &mut Linker<Guest>) -> Result<()> {
             cxid: caller.cxid,
         }),))
     })?;
+
     context.func_wrap("instance", |mut store: Store<'_>, ()| {
         Ok((call_scope(&mut store, 0, Scope::instance, free)?,))
     })?;
@@ -139,12 +141,14 @@ fn link_context(linker: &mut Linker<Guest>) -> Result<()> {
             call_scope(&mut store, 0, Scope::config, |config| BYTE_FUEL * config.len() as u64)?;
         Ok((Vec::from(config),))
     })?;
+
     context.func_wrap("session-alive", |mut store: Store<'_>, (session,): (u64,)| {
         Ok((call_scope(&mut store, 0, |scope| scope.session_alive(SessionId(session)), free)?,))
     })?;
     context.func_wrap("random", |mut store: Store<'_>, ()| {
         Ok((call_scope(&mut store, 0, Scope::random, free)?,))
     })?;
+
     context.func_wrap("log", |mut store: Store<'_>, (level, text): (u8, String)| {
         call_scope(&mut store, text.len(), Scope::charge_log_line, free)?;
         let text: String = text.chars().take(LOG_MAX_CHARS).collect();
@@ -164,6 +168,7 @@ fn link_tree(linker: &mut Linker<Guest>) -> Result<()> {
         )?;
         Ok((found.map(node).map_err(error::tree),))
     })?;
+
     tree.func_wrap("exists", |mut store: Store<'_>, (path,): (String,)| {
         let found = call_scope(&mut store, path.len(), |scope| scope.exists(&path), free)?;
         Ok((found.map(|found| found.map(stat)).map_err(error::tree),))
@@ -181,6 +186,7 @@ fn link_tree(linker: &mut Linker<Guest>) -> Result<()> {
             Ok((created.map(stat).map_err(error::tree),))
         },
     )?;
+
     tree.func_wrap(
         "create-seq",
         |mut store: Store<'_>, (prefix, data, life): (String, Vec<u8>, types::Lifetime)| {
@@ -194,6 +200,7 @@ fn link_tree(linker: &mut Linker<Guest>) -> Result<()> {
             Ok((created.map_err(error::tree),))
         },
     )?;
+
     tree.func_wrap(
         "set",
         |mut store: Store<'_>, (path, data, version): (String, Vec<u8>, Option<u32>)| {
@@ -207,11 +214,13 @@ fn link_tree(linker: &mut Linker<Guest>) -> Result<()> {
             Ok((set.map(stat).map_err(error::tree),))
         },
     )?;
+
     tree.func_wrap("delete", |mut store: Store<'_>, (path, version): (String, Option<u32>)| {
         let deleted =
             call_scope(&mut store, path.len(), |scope| scope.delete(&path, version), free)?;
         Ok((deleted.map_err(error::tree),))
     })?;
+
     tree.func_wrap("delete-tree", |mut store: Store<'_>, (path,): (String,)| {
         let deleted = call_scope(
             &mut store,
@@ -240,6 +249,7 @@ fn link_tree(linker: &mut Linker<Guest>) -> Result<()> {
             Ok((found.map_err(error::tree),))
         },
     )?;
+
     tree.func_wrap(
         "scan",
         |mut store: Store<'_>, (path, after, limit): (String, Option<String>, u32)| {
@@ -278,6 +288,7 @@ fn link_calls(linker: &mut Linker<Guest>) -> Result<()> {
             Ok((call_scope(&mut store, bytes, |scope| scope.complete(Zxid(id), answer), free)?,))
         },
     )?;
+
     calls.func_wrap(
         "list-parked",
         |mut store: Store<'_>, (tag, after, limit): (Option<String>, Option<u64>, u32)| {
@@ -316,6 +327,7 @@ fn link_timers(linker: &mut Linker<Guest>) -> Result<()> {
             }),))
         },
     )?;
+
     timers.func_wrap("cancel", |mut store: Store<'_>, (name,): (String,)| {
         Ok((call_scope(&mut store, name.len(), |scope| scope.cancel_timer(&name), free)?,))
     })

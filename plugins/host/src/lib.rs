@@ -239,6 +239,7 @@ fn check_descriptor(descriptor: &Descriptor) -> Result<(), Refused> {
             descriptor.min_state_version, descriptor.state_version
         ));
     }
+
     let methods = descriptor.methods.iter().map(|method| &method.name);
     let wants = descriptor.wants.iter().map(|want| &want.name);
     let names: Vec<&String> =
@@ -253,6 +254,7 @@ fn check_descriptor(descriptor: &Descriptor) -> Result<(), Refused> {
     if let Some(bad) = names.iter().find(|text| text.contains(char::is_control)) {
         return refuse(format!("a name with control characters: {bad:?}"));
     }
+
     let docs = descriptor
         .methods
         .iter()
@@ -264,6 +266,7 @@ fn check_descriptor(descriptor: &Descriptor) -> Result<(), Refused> {
             "more than {METHODS_MAX} methods, or {DOCS_MAX_BYTES} bytes of documentation"
         ));
     }
+
     for (at, method) in descriptor.methods.iter().enumerate() {
         if descriptor.methods[..at].iter().any(|before| before.name == method.name) {
             return refuse(format!("method {} twice", method.name));
@@ -318,6 +321,7 @@ impl Inner {
                 component
             }
         };
+
         let pre = self
             .linker
             .instantiate_pre(&component)
@@ -349,6 +353,7 @@ impl Inner {
                 next
             };
             let Some((plugin, component)) = next else { return };
+
             let ready = match self.compile(plugin, &component) {
                 Ok(pre) => Ready::Done(Arc::new(pre)),
                 Err(why) => Ready::Failed(why),
@@ -444,6 +449,7 @@ impl Recipes for Host {
             Ok(pre) => pre,
             Err(fault) => return (scope, Err(fault)),
         };
+
         if let Export::Query { .. } = export {
             // Queries can use at most half of the slots, so that apply always finds one.
             let mut queries = self.0.queries.lock();
@@ -452,10 +458,12 @@ impl Recipes for Host {
             }
             *queries += 1;
             drop(queries);
+
             let ran = call::run(&self.0.idle, &pre, export, scope, &self.0.log);
             *self.0.queries.lock() -= 1;
             return ran;
         }
+
         call::run(&self.0.idle, &pre, export, scope, &self.0.log)
     }
 }

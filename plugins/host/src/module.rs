@@ -80,6 +80,7 @@ pub(crate) fn admit(author: &[u8]) -> Result<Vec<u8>, Refused> {
     if !Parser::is_component(author) {
         return refuse("not a component: it does not begin like one; is it the right file?");
     }
+
     check(author)?;
     let admitted = rewrite_component(author)?;
     if admitted.len() > PLUGIN_MAX_BYTES {
@@ -88,6 +89,7 @@ pub(crate) fn admit(author: &[u8]) -> Result<Vec<u8>, Refused> {
             admitted.len()
         ));
     }
+
     // The rewritten component is validated like an uploaded one, so that a bug here can't get into
     // the log.
     Validator::new_with_features(features()).validate_all(&admitted)?;
@@ -102,6 +104,7 @@ fn check(bytes: &[u8]) -> Result<(), Refused> {
     let mut depth = 0_usize;
     let mut handler = false;
     let mut allocations = Default::default();
+
     for payload in Parser::new(0).parse_all(bytes) {
         let payload = payload?;
         match &payload {
@@ -137,6 +140,7 @@ fn check(bytes: &[u8]) -> Result<(), Refused> {
             }
             _ => {}
         }
+
         if let ValidPayload::Func(to_validate, body) = validator.payload(&payload)? {
             functions += 1;
             if functions > FUNCTIONS_MAX {
@@ -147,6 +151,7 @@ fn check(bytes: &[u8]) -> Result<(), Refused> {
             allocations = function.into_allocations();
         }
     }
+
     if !handler {
         return refuse(format!("it does not export {PACKAGE}handler@{}.{}", VERSION.0, VERSION.1));
     }
@@ -162,6 +167,7 @@ fn check_function<T: wasmparser::WasmModuleResources>(
     if size > FUNCTION_MAX_BYTES {
         return refuse(format!("function {index} has {size} bytes, limit {FUNCTION_MAX_BYTES}"));
     }
+
     let mut reader = body.get_binary_reader();
     function.read_locals(&mut reader)?;
     let locals = function.len_locals();
@@ -170,6 +176,7 @@ fn check_function<T: wasmparser::WasmModuleResources>(
             "function {index} has {locals} locals and parameters, limit {LOCALS_MAX}"
         ));
     }
+
     let mut operators = OperatorsReader::new(reader);
     while !operators.eof() {
         let (operator, offset) = operators.read_with_offset()?;
@@ -244,6 +251,7 @@ fn section(id: u8, content: &[u8], out: &mut Vec<u8>) {
 fn rewrite_component(bytes: &[u8]) -> Result<Vec<u8>, Refused> {
     let mut out = COMPONENT_HEADER.to_vec();
     let mut inner: usize = 0;
+
     for payload in Parser::new(0).parse_all(bytes) {
         let payload = payload?;
         // Payloads inside a module or a nested component were already rewritten with it.
@@ -279,6 +287,7 @@ fn rewrite_component(bytes: &[u8]) -> Result<Vec<u8>, Refused> {
             _ => {}
         }
     }
+
     Ok(out)
 }
 
@@ -290,6 +299,7 @@ fn rewrite_module(bytes: &[u8]) -> Result<Vec<u8>, Refused> {
     let mut own_globals: Option<u32> = None;
     let mut bodies: Vec<Vec<u8>> = Vec::new();
     let mut bodies_left = 0;
+
     for payload in Parser::new(0).parse_all(bytes) {
         let payload = payload?;
         match &payload {
@@ -324,6 +334,7 @@ fn rewrite_module(bytes: &[u8]) -> Result<Vec<u8>, Refused> {
             }
             _ => {}
         }
+
         let Some((id, range)) = payload.as_section() else { continue };
         // The counter must come before everything that follows globals, such as exports.
         if id > GLOBAL_SECTION && own_globals.is_none() {
@@ -332,6 +343,7 @@ fn rewrite_module(bytes: &[u8]) -> Result<Vec<u8>, Refused> {
             counter_entry(&mut content);
             section(GLOBAL_SECTION, &content, &mut out);
         }
+
         match id {
             CUSTOM_SECTION => {}
             // An empty section has no last entry after which it could be written.

@@ -191,6 +191,7 @@ impl Module {
     fn read(component: &[u8], range: Range<usize>) -> Option<Self> {
         let bytes = component.get(range.clone())?;
         let mut module = Self { range, ..Self::default() };
+
         for payload in Parser::new(0).parse_all(bytes) {
             match payload.ok()? {
                 Payload::TypeSection(types) => module.types = types.count(),
@@ -238,6 +239,7 @@ impl Module {
                 _ => {}
             }
         }
+
         Some(module)
     }
 

@@ -15,6 +15,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     };
     let subject = Subject::new(&fs::read(component)?, Plan::parse(&fs::read_to_string(plan)?)?)?;
     let first: u64 = rest.first().map_or(Ok(1), |first| first.parse())?;
+
     let since = Instant::now();
     let mut entries = 0;
     let mut calls = 0;
@@ -30,6 +31,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             break;
         }
     }
+
     println!("{calls} calls, {entries} entries in {:?}\n{}", since.elapsed(), subject.card());
     Ok(())
 }

@@ -101,6 +101,7 @@ impl Recipes for Meter {
         let since = Instant::now();
         let (scope, ran) = self.recipes.run(plugin, component, export, scope);
         let micros = u64::try_from(since.elapsed().as_micros()).unwrap_or(u64::MAX);
+
         if let Ok(ran) = &ran {
             let mut card = self.costs.lock().unwrap_or_else(PoisonError::into_inner);
             let cost = card.0.entry(name_of(export)).or_default();
@@ -115,6 +116,7 @@ impl Recipes for Meter {
                 *most = (*most).max(measured);
             }
         }
+
         (scope, ran)
     }
 }

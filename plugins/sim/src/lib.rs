@@ -186,6 +186,7 @@ impl Subject {
         let instance = admitted.descriptor.name.clone();
         let has_invariant =
             admitted.descriptor.method("invariant").is_some_and(|method| method.read_only);
+
         let mut subject = Self {
             meter: Meter::new(Arc::clone(&recipes)),
             instance,
@@ -209,6 +210,7 @@ impl Subject {
                 origin: Origin::default(),
             })?;
         }
+
         let bytes = Bytes::copy_from_slice(&admitted.component);
         for start in (0..bytes.len()).step_by(PLUGIN_CHUNK_MAX_BYTES) {
             let piece = bytes.slice(start..(start + PLUGIN_CHUNK_MAX_BYTES).min(bytes.len()));
@@ -221,6 +223,7 @@ impl Subject {
                 bytes: piece,
             })?;
         }
+
         self.order(RecipeCommand::Activate {
             instance: self.instance.clone(),
             plugin: admitted.plugin,
@@ -284,6 +287,7 @@ impl Subject {
         let Some(rule) = self.run(scenario, false).violation.map(|violation| violation.rule) else {
             return scenario;
         };
+
         let breaks = |candidate: Scenario| {
             let run = self.run(candidate, false);
             run.violation.is_some_and(|broken| broken.rule == rule).then_some(run.begun)
@@ -301,9 +305,11 @@ impl Subject {
                 Some(if breaks(fewer).is_some() { fewer } else { candidate })
             })
         };
+
         let is_same = |left: &Scenario, right: &Scenario| {
             Scenario { seed: 0, ..*left } == Scenario { seed: 0, ..*right }
         };
+
         let mut best = scenario;
         loop {
             let before = best;
@@ -312,17 +318,20 @@ impl Subject {
                     best = fails(Scenario { steps, ..best }, SEEDS_TRIED).unwrap_or(best);
                 }
             }
+
             for name in Faults::NAMES {
                 let mut faults = best.faults;
                 let Some(on) = faults.by_name(name).filter(|on| **on) else { continue };
                 *on = false;
                 best = fails(Scenario { faults, ..best }, SEEDS_TRIED).unwrap_or(best);
             }
+
             for clients in [best.clients / 2, best.clients.saturating_sub(1)] {
                 if clients > 0 && clients < best.clients {
                     best = fails(Scenario { clients, ..best }, SEEDS_TRIED).unwrap_or(best);
                 }
             }
+
             if is_same(&best, &before) || left.get() == 0 {
                 return best;
             }

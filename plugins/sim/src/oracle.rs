@@ -399,6 +399,7 @@ impl<'a> Oracle<'a> {
         if self.waiting.is_empty() {
             return Ok(());
         }
+
         let mut first: BTreeMap<&str, u64> = BTreeMap::new();
         for waiting in self.waiting.values() {
             for line in &waiting.lines {
@@ -406,6 +407,7 @@ impl<'a> Oracle<'a> {
                 *place = (*place).min(waiting.place);
             }
         }
+
         let used = self.used();
         for ((session, _), waiting) in &self.waiting {
             let Some(requested) = &waiting.requested else { continue };
@@ -441,6 +443,7 @@ impl<'a> Oracle<'a> {
         if self.ended.contains(&session) {
             return Ok(());
         }
+
         let list = self.undelivered_answers.entry((session, zxid)).or_default();
         match list.iter().position(|logged| logged == answer) {
             Some(at) => {
@@ -465,6 +468,7 @@ impl<'a> Oracle<'a> {
             let what = format!("session {session} waits although all is over: {}", waiting.args);
             return Err((Rule::LostWakeup, what));
         }
+
         if let Some(((session, owner), holding)) = self.holdings.iter().next() {
             let what = format!(
                 "{owner} of session {session} holds {:?} although its client has let go",
@@ -472,6 +476,7 @@ impl<'a> Oracle<'a> {
             );
             return Err((Rule::LostWakeup, what));
         }
+
         for ((session, zxid), answers) in &self.undelivered_answers {
             if let Some(reply) = answers.iter().find_map(|answer| answer.as_ref().ok()) {
                 let what = format!(

@@ -139,12 +139,14 @@ impl Plan {
                 action.name.clone_from(&action.method);
             }
         }
+
         if plan.keys.is_empty() || plan.clients == 0 || plan.clients > 64 || plan.steps > 10_000 {
             return Err(wrong("keys: at least one; clients: 1 to 64; steps: 10000 at most".into()));
         }
         if plan.actions.iter().all(|action| action.weight == 0) {
             return Err(wrong("no action has a weight: nothing would begin".into()));
         }
+
         for action in &plan.actions {
             let names = action.then.iter().chain(&action.otherwise);
             if let Some(unknown) = names.into_iter().find(|name| plan.action(name).is_none()) {
@@ -154,6 +156,7 @@ impl Plan {
                 )));
             }
         }
+
         Ok(plan)
     }
 
@@ -248,6 +251,7 @@ fn fill_value(
         Value::String(text) => text,
         other => return other.clone(),
     };
+
     let Some(name) = text.strip_prefix('$') else { return value.clone() };
     if let Some(list) = name.strip_prefix("pick:") {
         let list: Vec<&str> = list.split(',').collect();
@@ -264,6 +268,7 @@ fn fill_value(
     {
         return random.between(least, most).into();
     }
+
     match name {
         "key" => keys[random.below(keys.len() as u64) as usize].as_str().into(),
         "id" => {

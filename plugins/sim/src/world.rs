@@ -188,6 +188,7 @@ impl<'a> World<'a> {
         let mut random = Random::new(scenario.seed);
         // The first random numbers of similar seeds resemble each other, so one is skipped.
         random.next();
+
         let node = || Node {
             state: subject.base.clone(),
             applied: 0,
@@ -221,6 +222,7 @@ impl<'a> World<'a> {
             violation: None,
             trace: trace.then(Vec::new),
         };
+
         for client in 0..scenario.clients as usize {
             let begin_at = world.random.below(500);
             world.clients.push(Client {
@@ -237,6 +239,7 @@ impl<'a> World<'a> {
             });
             world.revive(client);
         }
+
         world.at(SWEEP_MS, Event::Sweep);
         if scenario.faults.any() {
             let first = world.random.below(400);
@@ -255,6 +258,7 @@ impl<'a> World<'a> {
         if self.violation.is_none() {
             self.finish();
         }
+
         let latest = self.latest();
         Run {
             entries: self.log.len(),
@@ -328,6 +332,7 @@ impl<'a> World<'a> {
                     let until = self.clients[client].paused_until;
                     return self.at(until, Event::ToClient { conn, frame });
                 }
+
                 let over = frame.goodbye.is_some();
                 let now = self.now;
                 if let Some(machine) = &mut self.clients[client].machine {
@@ -370,6 +375,7 @@ impl<'a> World<'a> {
                 && client.open_calls.is_empty()
                 && client.next.is_empty()
         });
+
         match self.part {
             Part::Active => {
                 if self.steps_left == 0 || self.now > ACTIVE_MAX_MS {
@@ -390,6 +396,7 @@ impl<'a> World<'a> {
                 let through =
                     self.nodes.iter().all(|node| node.up && node.applied == self.log.len());
                 let quiet = state.next_wake().is_none_or(|due| due > state.tick_ms());
+
                 if idle
                     && through
                     && quiet
@@ -399,6 +406,7 @@ impl<'a> World<'a> {
                     if let Err(broken) = self.oracle.check_nothing_left() {
                         return self.broken(broken);
                     }
+
                     self.part = Part::Closing;
                     self.part_since = self.now;
                     self.add_trace(|| "all sessions are closed".into());
@@ -429,6 +437,7 @@ impl<'a> World<'a> {
                     && self.clients.iter().all(|client| client.closed);
                 let through = self.nodes.iter().all(|node| node.applied == self.log.len());
                 let quiet = state.next_wake().is_none();
+
                 if is_closed && through && (quiet || self.now > self.part_since + REST_MAX_MS) {
                     self.part = Part::Over;
                 } else if !is_closed && self.now > self.part_since + CALM_MAX_MS {
@@ -449,6 +458,7 @@ impl<'a> World<'a> {
         if self.nodes.iter().any(|node| node.state.digest() != state.digest()) {
             return self.broken((Rule::Replicas, "the last states differ".into()));
         }
+
         let view = state.view();
         let Some(info) = view.instances().find(|info| info.name == self.subject.instance) else {
             return;
@@ -460,6 +470,7 @@ impl<'a> World<'a> {
             );
             return self.broken((Rule::Bounded, what));
         }
+
         let root = info.facts.root.to_string();
         if let Some(most) = self.subject.plan.leaves
             && let Ok(quorate_model::Answer::Count(below)) =

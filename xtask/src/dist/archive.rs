@@ -53,6 +53,7 @@ impl File {
 /// Makes `quorate-VERSION-linux-PROCESSOR.tar.zst`. Its folders are those of `/usr/local`.
 pub(super) fn make(release: &Release) -> Result<()> {
     ensure!(step::has("zstd"), "`zstd` is missing: install the package zstd");
+
     let name = format!("quorate-{VERSION}-linux-{}", consts::ARCH);
     let unit = String::from_utf8(source("packaging/systemd/quorate.service")?.to_vec())?;
     let mut files = vec![
@@ -69,6 +70,7 @@ pub(super) fn make(release: &Release) -> Result<()> {
     for file in &mut files {
         file.path = format!("{name}/{}", file.path);
     }
+
     let mut compress = Command::new("zstd");
     let level = if release.effort == Effort::Small { "-12" } else { "-1" };
     compress
@@ -78,6 +80,7 @@ pub(super) fn make(release: &Release) -> Result<()> {
     let input = zstd.stdin.take().context("zstd has an input")?;
     // Dropping the input ends it.
     drop(write_tar(input, &files)?);
+
     let status = zstd.wait()?;
     ensure!(status.success(), "zstd failed: {status}");
     Ok(())

@@ -40,6 +40,7 @@ pub(super) fn split(built: &Path, work: &Path, symbols: &Path, effort: Effort) -
         step::has("objcopy") && step::has("readelf"),
         "`objcopy` or `readelf` is missing: install binutils"
     );
+
     let stripped = work.join("stripped");
     let path = work.join("quorate");
     let mut keep = Command::new("objcopy");
@@ -49,11 +50,13 @@ pub(super) fn split(built: &Path, work: &Path, symbols: &Path, effort: Effort) -
     }
     keep.arg(built).arg(symbols);
     step::run(keep)?;
+
     let mut strip = Command::new("objcopy");
     let mut link = std::ffi::OsString::from("--add-gnu-debuglink=");
     link.push(symbols);
     strip.arg("--strip-all").arg(link).arg(built).arg(&stripped);
     step::run(strip)?;
+
     let mut readelf = Command::new("readelf");
     readelf
         .env("LC_ALL", "C")
@@ -61,6 +64,7 @@ pub(super) fn split(built: &Path, work: &Path, symbols: &Path, effort: Effort) -
         .arg(&stripped);
     let needs = needs(&String::from_utf8_lossy(&step::read(readelf)?))
         .with_context(|| format!("{} is no program for Linux with glibc", built.display()))?;
+
     step::precompile(&stripped, &path)?;
     let bytes = fs::read(&path)?.into();
     Ok(Binary { path, bytes, needs })

@@ -29,10 +29,12 @@ pub(super) fn collect(binary: &Binary, work: &Path) -> Result<Contents> {
         step::read(command)
             .context("the packages need a binary of `quorate` that runs on this machine")
     };
+
     let mut completions = Vec::new();
     for shell in ["bash", "zsh", "fish"] {
         completions.push((shell, run(&["completion", shell])?.into()));
     }
+
     let folder = work.join("man");
     run(&["man", &folder.display().to_string()])?;
     let mut pages = Vec::new();
@@ -48,6 +50,7 @@ pub(super) fn collect(binary: &Binary, work: &Path) -> Result<Contents> {
     }
     pages.sort();
     ensure!(!pages.is_empty(), "`quorate man` wrote no page");
+
     Ok(Contents { completions, pages, licence: source("LICENSE")? })
 }
 

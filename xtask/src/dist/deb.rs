@@ -23,6 +23,7 @@ const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 pub(super) fn make(release: &Release) -> Result<()> {
     ensure!(step::has("dpkg-deb"), "`dpkg-deb` is missing: install the package dpkg");
     let processor = Processor::this()?.debian;
+
     let mut files = vec![
         File::program("usr/bin/quorate", release.binary.bytes.clone()),
         File::new(
@@ -33,6 +34,7 @@ pub(super) fn make(release: &Release) -> Result<()> {
         File::new("usr/share/doc/quorate/copyright", release.contents.licence.clone()),
     ];
     files.extend(release.contents.below("usr/share", "vendor-completions"));
+
     let size: usize = files
         .iter()
         .filter_map(|file| file.data.as_ref())
@@ -54,6 +56,7 @@ pub(super) fn make(release: &Release) -> Result<()> {
             source(&format!("packaging/debian/{script}"))?,
         ));
     }
+
     let root = release.work.join("deb");
     fs::create_dir_all(&root)?;
     unpack(&files, &root)?;

@@ -51,6 +51,7 @@ pub(super) fn make(release: &Release) -> Result<()> {
         File::new("usr/share/doc/quorate/copyright", release.contents.licence.clone()),
         File::folder(DATA, 0o700, USER),
     ];
+
     let mut blobs = Blobs::default();
     let mut layers = Vec::new();
     let mut contents = Vec::new();
@@ -62,6 +63,7 @@ pub(super) fn make(release: &Release) -> Result<()> {
             blobs.add("application/vnd.oci.image.layer.v1.tar+gzip", gzip(&layer, release.effort)?),
         );
     }
+
     let created = written_time()?;
     let config = json!({
         "created": created,
@@ -100,6 +102,7 @@ pub(super) fn make(release: &Release) -> Result<()> {
     });
     let config =
         blobs.add("application/vnd.oci.image.config.v1+json", serde_json::to_vec(&config)?);
+
     let path = |blob: &Value| {
         blob["digest"].as_str().map(|digest| format!("blobs/{}", digest.replace(':', "/")))
     };
@@ -109,6 +112,7 @@ pub(super) fn make(release: &Release) -> Result<()> {
         "RepoTags": [name],
         "Layers": layers.iter().map(path).collect::<Vec<_>>(),
     }]);
+
     let manifest =
         json!({ "schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": layers });
     let mut manifest = blobs.add(MANIFEST, serde_json::to_vec(&manifest)?);
@@ -122,6 +126,7 @@ pub(super) fn make(release: &Release) -> Result<()> {
         "mediaType": "application/vnd.oci.image.index.v1+json",
         "manifests": [manifest],
     });
+
     let file = |name: &str, value: &Value| -> Result<File> {
         Ok(File::new(name, serde_json::to_vec(value)?.into()))
     };
@@ -143,6 +148,7 @@ fn system(release: &Release) -> Result<Vec<File>> {
             .into())
     };
     let text = |path: &str, text: &str| File::new(path, text.as_bytes().into());
+
     let needs = &release.binary.needs;
     let folder = format!("usr/lib/{}-linux-gnu", consts::ARCH);
     let loader =
@@ -158,6 +164,7 @@ fn system(release: &Release) -> Result<Vec<File>> {
             read(&Path::new(&folder).join(&*loader))?,
         ),
     ];
+
     for library in needs.libraries.iter().filter(|library| **library != loader) {
         let path = format!("{folder}/{library}");
         files.push(File::new(path.clone(), read(Path::new(&path))?));
@@ -166,5 +173,6 @@ fn system(release: &Release) -> Result<Vec<File>> {
         let path = format!("usr/share/doc/{package}/copyright");
         files.push(File::new(path.clone(), read(Path::new(&path))?));
     }
+
     Ok(files)
 }

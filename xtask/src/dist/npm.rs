@@ -26,6 +26,7 @@ pub(super) fn make(release: &Release) -> Result<()> {
         "cpu": [Processor::this()?.node],
         "libc": ["glibc"],
     });
+
     let files = [
         File::new("package/package.json", serde_json::to_vec_pretty(&manifest)?.into()),
         File::new("package/LICENSE", release.contents.licence.clone()),

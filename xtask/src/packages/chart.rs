@@ -82,11 +82,13 @@ pub(super) fn check(place: &Place, report: &mut Report) -> Result<()> {
             expected.trim()
         );
     }
+
     let Some(helm) = install()? else {
         let missing =
             Missing::new("`helm` is missing: install it, or micromamba, which then installs it");
         return report.skip_outside_ci("rendering the chart", &missing);
     };
+
     let package = place.package("quorate-helm-", ".tgz")?;
     let template = |flag: &str, value: &str| {
         let mut template = Command::new(&helm);
@@ -98,12 +100,14 @@ pub(super) fn check(place: &Place, report: &mut Report) -> Result<()> {
         ]);
         quiet(template)
     };
+
     let objects =
         VARIANTS.iter().map(|value| template("--set", value)).collect::<Result<String>>()?;
     ensure!(
         objects.matches("kind: StatefulSet").count() == VARIANTS.len(),
         "a variant of the chart has no nodes"
     );
+
     let file = place.folder("chart")?.join("objects.yaml");
     fs::write(&file, &objects)?;
     for version in KUBERNETES {
@@ -116,9 +120,11 @@ pub(super) fn check(place: &Place, report: &mut Report) -> Result<()> {
             "{results}"
         );
     }
+
     for value in WRONG {
         ensure!(template("--set", value).is_err(), "the chart accepts {value}");
     }
+
     let objects = template(
         "--set-json",
         r#"settings={"a.large":100000000,"a.part":0.5,"a.on":true,"a.text":"1 GiB"}"#,
@@ -129,6 +135,7 @@ pub(super) fn check(place: &Place, report: &mut Report) -> Result<()> {
             "the chart doesn't pass on {setting}"
         );
     }
+
     let mut lint = Command::new(helm);
     lint.args(["lint", "--strict"]).arg(step::root().join("packaging/helm/quorate"));
     quiet(lint).map(drop)

@@ -81,6 +81,7 @@ impl Service<'_> {
         let setting = |key: &str| {
             unit.get(key).map(String::as_str).with_context(|| format!("the unit has no {key}"))
         };
+
         let program: Vec<&str> = setting("ExecStart")?.split(' ').collect();
         let mut notifications = Notifications::listen(&self.root.path.join("run/notify"))?;
         let mut command =
@@ -89,6 +90,7 @@ impl Service<'_> {
         for (key, port) in ["CLIENT", "PEER", "HTTP", "ZOOKEEPER"].iter().zip(&self.ports) {
             command.env(format!("QUORATE_LISTEN__{key}"), port);
         }
+
         let service = Running::start(command, log)?;
         notifications.wait_for("READY=1", &service)?;
         self.root.run(&[
@@ -96,11 +98,13 @@ impl Service<'_> {
             "-c",
             &format!("export MAINPID={}; {}", service.pid(), setting("ExecReload")?),
         ])?;
+
         // An ordinary user of the machine, with the installed command line.
         using(&self.ports[0], &|arguments| {
             self.root.command("nobody:nogroup", &[&["quorate"], arguments].concat())
         })
         .with_context(|| service.messages())?;
+
         notifications.wait_for("WATCHDOG=1", &service)?;
         service.terminate()?;
         notifications.wait_for("STOPPING=1", &service)?;
@@ -123,13 +127,16 @@ pub(super) fn check_unit(place: &Place, report: &mut Report) -> Result<()> {
             &step::Missing::new("`systemd-analyze` is missing"),
         );
     }
+
     let unit = fs::read_to_string(step::root().join("packaging/systemd/quorate.service"))?;
     let file = place.folder("unit")?.join("quorate.service");
     // The program has to exist.
     fs::write(&file, unit.replace("/usr/bin/quorate", "/bin/true"))?;
+
     let mut verify = Command::new("systemd-analyze");
     verify.args(["verify", "--man=no"]).arg(&file);
     let output = verify.output()?;
+
     // It also reports problems of this machine's own units.
     let messages = String::from_utf8_lossy(&output.stderr);
     let ours: Vec<&str> =

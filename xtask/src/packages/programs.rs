@@ -25,6 +25,7 @@ pub(super) fn archive(place: &Place) -> Result<()> {
     let version = command(&folder.join("bin/quorate"), &["--version"]);
     let version = quiet(version)?;
     ensure!(version.trim() == format!("quorate {VERSION}"), "unexpected version {version:?}");
+
     for file in [
         "LICENSE",
         "README",

@@ -102,6 +102,7 @@ impl Cluster {
             let port = base + node;
             fs::create_dir_all(&dir)?;
             fs::write(dir.join("myid"), node.to_string())?;
+
             // The limits are longer than the nodes are stopped while other systems are measured.
             let mut config = format!(
                 "tickTime=2000\ninitLimit=60\nsyncLimit=60\ndataDir={}\nclientPort={port}\n\
@@ -113,6 +114,7 @@ impl Cluster {
                     &format!("server.{peer}=127.0.0.1:{}:{}\n", base + 10 + peer, base + 20 + peer);
             }
             fs::write(dir.join("zoo.cfg"), config)?;
+
             let mut java = Command::new("java");
             java.args(["-Xmx2g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp"])
                 .arg(zookeeper::class_path());
@@ -154,10 +156,12 @@ impl Cluster {
         // The original ZooKeeper has the same setting.
         dev.env("QUORATE_ZOOKEEPER__MAX_CLIENT_CNXNS", "0").envs(variables.iter().cloned());
         dev.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(fs::File::create(data.join("log"))?);
+
         let mut child =
             dev.spawn().with_context(|| format!("cannot start {}", program.display()))?;
         let out = child.stdout.take().context("it has no output")?;
         cluster.children.push(child);
+
         let mut line = String::new();
         BufReader::new(out).read_line(&mut line)?;
         let ready: Value = serde_json::from_str(&line).unwrap_or_default();
@@ -172,6 +176,7 @@ impl Cluster {
         cluster.nodes = all.with_context(|| {
             format!("`quorate dev` printed {line:?}; see {}/log", data.display())
         })?;
+
         cluster.wait_until_ready()
     }
 
@@ -243,6 +248,7 @@ impl Cluster {
             .context("there is no leader")?;
         let leader = self.nodes.remove(leader).pid;
         self.nodes.truncate(1);
+
         let started = Instant::now();
         let (report, killed) = thread::scope(|scope| {
             let bench = scope.spawn(|| self.bench(protocol, flags));
@@ -251,6 +257,7 @@ impl Cluster {
             (bench.join().expect("measuring doesn't panic"), killed)
         });
         let report = killed.and(report)?;
+
         // Everything but the measurement could have come before it.
         let latest_start =
             started.elapsed().as_secs_f64() - report["seconds"].as_f64().context("no duration")?;
@@ -269,6 +276,7 @@ impl Cluster {
         let list = |item: &dyn Fn(&Node) -> String| {
             self.nodes.iter().map(item).collect::<Vec<_>>().join(",")
         };
+
         let mut command = Command::new(&self.client);
         command.arg("bench").args(flags.split_whitespace()).args(["-o", "json"]);
         if !flags.contains("--timeout") {

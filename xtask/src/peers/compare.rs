@@ -71,12 +71,14 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         args.only,
         names.join("\n")
     );
+
     let binary = args.binary.clone().map_or_else(step::shipped, Ok)?;
     let sides = [(&binary, &args.set[..]), (args.baseline.as_ref().unwrap_or(&binary), &[])];
     let home = step::target().join("compare");
     let start = |side: usize| {
         Cluster::quorate(sides[side].0, &home.join(side.to_string()), 3, sides[side].1)
     };
+
     let mut ratios: BTreeMap<&str, (Vec<f64>, Vec<f64>)> = BTreeMap::new();
     let mut order = [0, 1];
     for round in 1..=args.rounds {
@@ -93,12 +95,14 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         }
         order.reverse();
     }
+
     println!(
         "\n| compared with the baseline (standard error) | speed | CPU time of one operation |\n|---|--:|--:|"
     );
     for (name, (speeds, costs)) in &ratios {
         println!("| {name} | {} | {} |", mean_with_error(speeds), mean_with_error(costs));
     }
+
     // Nodes that are just ending may still write there. The next run deletes the rest.
     let _ = fs::remove_dir_all(home);
     Ok(())

@@ -50,6 +50,7 @@ pub(super) fn comparison(part: Part, reports: &Reports) -> String {
         let (Some(target), [(_, ours), others @ ..]) = (load.target(part), &sides[..]) else {
             continue;
         };
+
         if table.is_empty() {
             let names: Vec<_> = sides.iter().map(|(side, _)| side.name()).collect();
             table = format!(
@@ -58,6 +59,7 @@ pub(super) fn comparison(part: Part, reports: &Reports) -> String {
                 "--:|".repeat(names.len() + 1)
             );
         }
+
         let ratio = |theirs: &[f64]| {
             median(ours.iter().zip(theirs).map(|(ours, theirs)| {
                 if load.is_latency() { theirs / ours } else { ours / theirs }
@@ -67,6 +69,7 @@ pub(super) fn comparison(part: Part, reports: &Reports) -> String {
         for (_, theirs) in others {
             table += &format!(" {:.0} ({:.2}x) |", median(theirs.clone()), ratio(theirs));
         }
+
         let (unit, is_missed) = if load.targets_are_rates {
             ("/s", median(ours.clone()) < target)
         } else {

@@ -207,11 +207,13 @@ impl Setup {
             }
             Client::NodeEtcd3 => (Path::new("node"), node.join("benches/etcd.js"), &self.etcd),
         };
+
         let mut command = Command::new(program);
         command.arg(script).arg(&server.address);
         command.env("PYTHONPATH", self.sdks.join("python")).env("PYTHONDONTWRITEBYTECODE", "1");
         command.env("NODE_PATH", &self.node_modules);
         let result = json_output(command)?;
+
         let mut times = Times::default();
         for (time, (name, _)) in times.iter_mut().zip(CALLS) {
             *time = result[name].as_f64().with_context(|| format!("no {name} in {result}"))?;
@@ -236,6 +238,7 @@ impl Setup {
             ensure!(result["failed"] == 0, "calls have failed: {result}");
             result[figure].as_f64().with_context(|| format!("no {figure} in {result}"))
         };
+
         Ok([
             measure("get --local", "1", "p50_us")?,
             measure("put", "1", "p50_us")?,
@@ -341,6 +344,7 @@ fn copy_sdks(built: &Path, home: &Path) -> Result<PathBuf> {
     let node = sdks.join("node");
     fs::create_dir_all(&python)?;
     fs::create_dir_all(&node)?;
+
     let mut copy = Command::new("cp");
     copy.arg("-R").arg(root.join("sdk-python/python/quorate")).arg(&python);
     step::run(copy)?;
@@ -351,6 +355,7 @@ fn copy_sdks(built: &Path, home: &Path) -> Result<PathBuf> {
         )
         .arg(&node);
     step::run(copy)?;
+
     fs::copy(built.join("libsdk_python.so"), python.join("quorate/_native.abi3.so"))?;
     fs::copy(built.join("libsdk_node.so"), node.join("quorate.node"))?;
     Ok(sdks)
@@ -366,10 +371,12 @@ fn install_python_clients() -> Result<PathBuf> {
     if fs::read_to_string(&installed).is_ok_and(|present| present == requirements) {
         return Ok(python);
     }
+
     println!("installing kazoo and etcd3 for Python into {}", home.display());
     let mut venv = Command::new("python3");
     venv.args(["-m", "venv", "--clear"]).arg(&home);
     step::run(venv)?;
+
     let etcd3 = home.join("etcd3.txt");
     fs::write(&etcd3, ETCD3)?;
     // etcd3 is built with the setuptools that are among the others.
@@ -403,10 +410,12 @@ fn install_node_clients() -> Result<PathBuf> {
     if installed && fs::read(home.join("package-lock.json")).is_ok_and(|present| present == lock) {
         return Ok(modules);
     }
+
     println!("installing etcd3 for Node into {}", home.display());
     fs::create_dir_all(&home)?;
     fs::copy(wanted.join("package.json"), home.join("package.json"))?;
     fs::write(home.join("package-lock.json"), lock)?;
+
     let mut install = Command::new("npm");
     install
         .args(["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"])
@@ -494,6 +503,7 @@ mod tests {
             (Client::PythonEtcd3, rounds([290.0, 580.0, 900.0])),
             (Client::NodeEtcd3, rounds([300.0, 600.0, 900.0])),
         ]);
+
         let text = tables(&results);
         assert!(
             text.contains("| `get`, one after another | 20 | 200 | 200 | 800 | 580 | 600 |\n"),

@@ -72,10 +72,12 @@ pub(crate) fn install_tools() -> Result<()> {
     if fs::read(&installed).is_ok_and(|present| present == requirements) {
         return Ok(());
     }
+
     println!("installing the tools of the Python SDK into {}", home.display());
     let mut venv = Command::new("python3");
     venv.args(["-m", "venv", "--clear"]).arg(&home);
     step::run(venv)?;
+
     let options = ["--quiet", "--disable-pip-version-check", "--no-input", "--no-deps"];
     let mut install = tool("python", &["-m", "pip", "install"]);
     install.args(options).args(["--require-hashes", "--only-binary=:all:", "-r"]).arg(&wanted);

@@ -81,12 +81,14 @@ pub(crate) fn install_tools() -> Result<()> {
             "Swift is missing, and installing it needs Debian's apt and root",
         );
     }
+
     println!("installing Swift into {}", home.display());
     if home.exists() {
         fs::remove_dir_all(&home)?;
     }
     let root = home.join("root");
     fs::create_dir_all(&root)?;
+
     // The only package whose name has the architecture.
     let linker = format!("binutils-{}-linux-gnu", consts::ARCH.replace('_', "-"));
     let packages: Vec<&str> = PACKAGES.split_whitespace().chain([linker.as_str()]).collect();
@@ -140,6 +142,7 @@ fn write_sources(built: &Path) -> Result<()> {
     let mut build = step::cargo_command(&["build", "--locked", "--package", "sdk-swift"]);
     build.args(generator);
     step::run(build)?;
+
     let generated = package().join("generated");
     let fresh = step::target().join("swift-sources");
     for part in ["--swift-sources", "--headers"] {
@@ -147,6 +150,7 @@ fn write_sources(built: &Path) -> Result<()> {
         generate.arg(part).arg(built.join(SHARED)).arg(&fresh).current_dir(step::root());
         step::run(generate)?;
     }
+
     let library = fresh.join(LIBRARY);
     fs::copy(built.join(LIBRARY), &library)?;
     let mut strip = Command::new("strip");
@@ -156,9 +160,11 @@ fn write_sources(built: &Path) -> Result<()> {
     let mut hash = DefaultHasher::new();
     hash.write(&library);
     let header = fs::read(fresh.join("QuorateFFI.h"))?;
+
     write_if_changed(&generated.join("lib").join(LIBRARY), &library)?;
     write_if_changed(&generated.join("QuorateFFI/QuorateFFI.h"), &header)?;
     write_if_changed(&generated.join("QuorateFFI/module.modulemap"), MODULE_MAP.as_bytes())?;
+
     // Swift's build doesn't look at libraries, and links again only if some compiled code has
     // changed.
     let mut sources = fs::read(fresh.join("QuorateNative.swift"))?;
@@ -187,6 +193,7 @@ pub(crate) fn verify() -> Result<()> {
     let server = format!("QUORATE_BIN={}", built.join("quorate").display());
     let package = package.display().to_string();
     let scratch = scratch.display().to_string();
+
     let test = [
         "env",
         &server,
@@ -198,6 +205,7 @@ pub(crate) fn verify() -> Result<()> {
         "--scratch-path",
         &scratch,
     ];
+
     let sources = ["Package.swift", "Sources", "Tests", "Examples", "OpenFeature"]
         .map(|part| format!("{package}/{part}"));
     let mut format = vec!["swift", "format", "lint", "--strict", "--recursive", "--configuration"];
@@ -207,6 +215,7 @@ pub(crate) fn verify() -> Result<()> {
     let format = with_swift(&format)?;
     let mut test = with_swift(&test)?;
     step::use_test_cache(&mut test);
+
     step::run(format)?;
     write_sources(&built)?;
     step::run(test)

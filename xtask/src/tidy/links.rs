@@ -26,6 +26,7 @@ pub(super) fn check(
         if fenced {
             continue;
         }
+
         let mut complain = |what: String| out.push(format!("{file}:{}: {what}", number + 1));
         for target in targets(line) {
             let target = target.split('#').next().unwrap_or_default();
@@ -36,6 +37,7 @@ pub(super) fn check(
                 complain(format!("the link `{target}` has no target"));
             }
         }
+
         if EXACT.contains(&file) {
             // Names refer to the file in the same cell of the table.
             line.split('|').for_each(|cell| named(cell, read, &mut complain));

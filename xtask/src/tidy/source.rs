@@ -20,6 +20,7 @@ pub(super) fn strip(source: &str) -> String {
             ('\'', Some(_)) if chars.get(at + 2) == Some(&'\'') => at + 3,
             _ => at,
         };
+
         if end == at {
             out.push(chars[at]);
             at += 1;
@@ -134,6 +135,7 @@ pub(super) fn paths(code: &str) -> Vec<(usize, String)> {
             rest = close;
             continue;
         }
+
         let mut stop = end;
         while code[stop..].starts_with("::") && code[stop + 2..].starts_with(is_word) {
             stop += 2 + code[stop + 2..].find(|c| !is_word(c)).unwrap_or(code.len() - stop - 2);

@@ -173,6 +173,7 @@ fn run_and_read(mut command: Command, mut read: impl FnMut(&str)) -> Result<Exit
     // The command has a copy of the pipe's writing end. If it weren't closed, the reader would wait
     // forever.
     drop(command);
+
     let (sender, lines) = mpsc::channel();
     thread::spawn(move || {
         for line in BufReader::new(reader).split(b'\n').map_while(Result::ok) {
@@ -181,6 +182,7 @@ fn run_and_read(mut command: Command, mut read: impl FnMut(&str)) -> Result<Exit
             }
         }
     });
+
     let mut status = None;
     loop {
         match lines.recv_timeout(CHECK_EVERY) {
@@ -223,6 +225,7 @@ mod tests {
             "     Summary [ 361.000s] 3 tests run: 1 passed, 1 failed, 1 timed out, 0 skipped",
             "        FAIL [   1.000s] (3/3) quorate-server::cli verbs::c",
         ]);
+
         assert!(summary.contains("quorate-server::cli (0 passed, 2 failed)"), "{summary}");
         assert!(
             summary.ends_with("panicked at a.rs:1:2:\n  no leader\n\n1 passed, 2 failed\n"),

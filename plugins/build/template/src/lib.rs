@@ -49,17 +49,20 @@ impl Recipe for MyRecipe {
                 } else {
                     tree::set(&key, &data, None)?;
                 }
+
                 answer(&key, count)?;
                 Ok(object([("count", count.into())]).into())
             }
             "wait-for" => {
                 let wanted = args.number("count", 1..=1_000_000)?;
                 let wanted = args.need("count", wanted)?;
+
                 let count = count(&key)?;
                 let wait = args.wait()?;
                 if count >= wanted {
                     return Ok(object([("count", count.into())]).into());
                 }
+
                 let deadline_ms = wait.deadline(|| format!("{count} of {wanted} hits"))?;
                 Ok(Outcome::Park(Park { tag: tag(&key, wanted), deadline_ms, note: Vec::new() }))
             }
@@ -80,6 +83,7 @@ impl Recipe for MyRecipe {
                     let Some((key, wanted)) = wanted else {
                         return Err(Failure::internal("a tag is malformed"));
                     };
+
                     let count = count(key)?;
                     if count >= wanted {
                         return Err(Failure::internal(&format!(

@@ -165,6 +165,7 @@ impl World {
             self.told.extend(telling);
             return;
         }
+
         for step in undo.into_iter().rev() {
             match step {
                 Undo::Made(path, stat) => {
@@ -240,6 +241,7 @@ impl World {
         self.asked();
         check(path)?;
         self.wrote(data.len())?;
+
         let zxid = self.zxid;
         let now_ms = self.now_ms;
         if self.nodes.contains_key(path) {
@@ -252,6 +254,7 @@ impl World {
             Lifetime::Ephemeral(session) => Some(session),
             _ => None,
         };
+
         let above = self.nodes.get_mut(parent(path)).ok_or(TreeError::NoNode)?;
         if above.stat.ephemeral_owner.is_some() {
             return Err(TreeError::NoChildrenForEphemerals);
@@ -261,6 +264,7 @@ impl World {
         above.stat.pzxid = zxid;
         above.stat.cversion += 1;
         above.stat.num_children += 1;
+
         let data_length = u32::try_from(data.len()).map_err(|_| TreeError::TooLarge)?;
         let stat = Stat {
             czxid: zxid,
@@ -307,12 +311,14 @@ impl World {
         self.asked();
         check(path)?;
         self.wrote(data.len())?;
+
         let zxid = self.zxid;
         let now_ms = self.now_ms;
         let node = self.nodes.get_mut(path).ok_or(TreeError::NoNode)?;
         if version.is_some_and(|version| version != node.stat.version) {
             return Err(TreeError::BadVersion);
         }
+
         self.undo.push(Undo::Written(path.into(), node.data.clone(), node.stat, node.written_ms));
         node.data = data.into();
         node.written_ms = now_ms;
@@ -425,6 +431,7 @@ impl World {
             self.what,
             park.note.len()
         );
+
         self.put_parked(Parked {
             id,
             session,
@@ -492,6 +499,7 @@ impl World {
     ) -> Result<(), TimerError> {
         self.asked();
         assert!(!self.read_only, "the query `{}` sets a timer", self.what);
+
         if at_ms < self.now_ms {
             return Err(TimerError::TooSoon);
         }
@@ -501,6 +509,7 @@ impl World {
         if self.timers.len() >= 10_000 && !self.timers.contains_key(name) {
             return Err(TimerError::TooMany);
         }
+
         let old = self.timers.insert(name.into(), (at_ms, payload.into()));
         self.undo.push(Undo::Timer(name.into(), old));
         Ok(())

@@ -68,6 +68,7 @@ fn nothing_stays_in_memory_or_globals() {
     let fill = "(memory.fill (i32.const 0) (i32.const 90) (i32.const 131072))";
     let globals = "(global i32 (i32.const 1)) (global $a (mut i64) (i64.const -5)) (global $b (mut f64) (f64.const 2))";
     let sum = "(i32.add (i32.wrap_i64 (global.get $a)) (i32.trunc_f64_s (global.get $b)))";
+
     for text in [
         guest("", checksum, fill),
         // Later segments overwrite earlier ones.
@@ -89,6 +90,7 @@ fn an_instance_with_other_state_is_not_used_again() {
     let copy = "(memory.init $d (i32.const 0) (i32.const 0) (i32.const 1)) (data.drop $d)";
     let start = "(func $start (i32.store (i32.const 5000) (i32.const 7))) (start $start)";
     let taken = r#"(export "quorate-reset" (func $nothing))"#;
+
     for text in [
         guest("", "(memory.size)", "(drop (memory.grow (i32.const 1)))"),
         guest(table, is_null, "(table.set $t (i32.const 0) (ref.func $nothing))"),

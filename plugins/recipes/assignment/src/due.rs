@@ -72,9 +72,11 @@ impl Due {
         let (head, rest) = bytes.split_at_checked(2)?;
         let (group, rest) = rest.split_at_checked(usize::from(head[1]))?;
         let group = String::from_utf8(group.to_vec()).ok()?;
+
         let short = |bytes: &[u8]| Some(u16::from_le_bytes(bytes.get(..2)?.try_into().ok()?));
         let word = |bytes: &[u8]| Some(u32::from_le_bytes(bytes.get(..4)?.try_into().ok()?));
         let long = |bytes: &[u8]| Some(u64::from_le_bytes(bytes.get(..8)?.try_into().ok()?));
+
         match head[0] {
             0 => Some(Due::Grace { group, id: String::from_utf8(rest.to_vec()).ok()? }),
             1 => {

@@ -229,6 +229,7 @@ fn end_predecessor(
                 ("token", tree::get(&path)?.stat.czxid.into()),
                 ("reason", "taken over by another session".into()),
             ]);
+
             tree::delete(&path, None)?;
             events::notify(session, &notice);
             sweep::request(store, number, Cause::Replaced);

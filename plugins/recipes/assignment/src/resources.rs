@@ -102,6 +102,7 @@ fn take(
     if let Some(replicas) = args.number("replicas", 1..=u64::from(REPLICAS_MAX))? {
         settings.replicas = replicas as u8;
     }
+
     if let Some(name) = args.text("strategy")? {
         let found = STRATEGIES.iter().find(|(known, _)| *known == name);
         let unknown = || {
@@ -110,6 +111,7 @@ fn take(
         };
         settings.strategy = found.ok_or_else(unknown)?.1;
     }
+
     if let Some(level) = args.text("spread")? {
         let found = ZONES.iter().position(|known| *known == level).map(|at| at as u8 + 1);
         let none = if level == "none" { Some(0) } else { None };
@@ -122,11 +124,13 @@ fn take(
         let wrong = || Failure::bad_arguments("`spread-soft` is true or false");
         settings.spread_soft = soft.as_bool().ok_or_else(wrong)?;
     }
+
     for (field, bits) in [("tags", &mut settings.tags), ("near", &mut settings.near)] {
         if let Some(tags) = args.json(field) {
             *bits = names::tag_bits(store, field, &tags)?;
         }
     }
+
     if let Some(max) = args.number("member-max", 0..=u64::from(u32::MAX))? {
         settings.member_max = max as u32;
     }
@@ -137,6 +141,7 @@ fn take(
         settings.apart = self::apart(store, &apart)?;
     }
     store.record.head.limited |= settings.member_max > 0 || !settings.apart.is_empty();
+
     if let Some(states) = args.json("states") {
         settings.states = self::states(&states)?;
     }

@@ -86,6 +86,7 @@ impl Recipe for Barrier {
                 let Some(stat) = tree::exists(&path)? else {
                     return Ok(object([("opened", false.into())]).into());
                 };
+
                 tree::delete(&path, None)?;
                 answer(&tag(&path, &stat))?;
                 Ok(object([("opened", true.into())]).into())
@@ -114,6 +115,7 @@ impl Recipe for Barrier {
                     Some(_) => tree::delete(&path, None)?,
                     None => {}
                 }
+
                 tree::create(
                     &path,
                     &object([("count", count.into())]).encode(),
@@ -125,6 +127,7 @@ impl Recipe for Barrier {
                 let by = args.number("by", 1..=u64::from(u32::MAX))?.unwrap_or(1);
                 let path = format!("l/{key}");
                 let (count, stat) = latch(&path)?.ok_or_else(|| no_latch(&key))?;
+
                 let left = count.saturating_sub(by);
                 let data = object([("count", left.into())]).encode();
                 if left == 0 && count > 0 {
@@ -157,11 +160,13 @@ impl Recipe for Barrier {
         if method != "state" {
             return Err(Failure::unknown_method(method));
         }
+
         let w = format!("w/{key}");
         let d = format!("d/{key}");
         let count = |folder: &str| {
             tree::exists(folder).map(|stat| stat.map_or(0, |stat| stat.num_children))
         };
+
         let meeting = match Cycle::find(&w)? {
             Some(cycle) => object([
                 ("waiting", count(&cycle.folder)?.into()),
@@ -169,6 +174,7 @@ impl Recipe for Barrier {
             ]),
             None => Json::Null,
         };
+
         let double = match Cycle::find(&d)? {
             Some(cycle) => {
                 let count = |part: &str| count(&format!("{}/{part}", cycle.folder)).map(Json::from);
@@ -181,6 +187,7 @@ impl Recipe for Barrier {
             }
             None => Json::Null,
         };
+
         let closed = tree::exists(&format!("g/{key}"))?.is_some();
         let latch = latch(&format!("l/{key}"))?.map(|(count, _)| count);
         let gate = if closed { "closed" } else { "open" };
@@ -316,6 +323,7 @@ fn gather(base: &str, part: &str, args: &mut Args) -> Result<Outcome, Failure> {
     let parties = args.number("parties", 1..=PARTIES_MAX)?;
     let parties = args.need("parties", parties)?;
     let wait = args.wait()?;
+
     let cycle = match Cycle::find(base)? {
         Some(cycle) => cycle,
         None => Cycle::begin(base, part, parties)?,
@@ -326,11 +334,14 @@ fn gather(base: &str, part: &str, args: &mut Args) -> Result<Outcome, Failure> {
             cycle.parties
         )));
     }
+
+    // A repeated `enter` of a party that is inside already gets the same answer.
     let inside = format!("{}/in/h{}", cycle.folder, owner.name());
     let entered = if part.is_empty() { None } else { tree::exists(&inside)? };
     if let Some(stat) = entered {
         return Ok(reply(&cycle.folder, Some((stat.czxid, &inside))).into());
     }
+
     let folder = format!("{}{part}", cycle.folder);
     let path = format!("{folder}/h{}", owner.name());
     let call = object([("call", context::zxid().into())]).encode();
@@ -347,15 +358,18 @@ fn gather(base: &str, part: &str, args: &mut Args) -> Result<Outcome, Failure> {
         );
         return Ok(Outcome::Park(Park { tag: folder, deadline_ms, note: path.into_bytes() }));
     }
+
     if cycle.inside {
         return Err(Failure::conflict("they are inside; it is free once all have left"));
     }
+
     tree::create(&path, &call, Lifetime::Ephemeral(owner.session))?;
     let there = tree::exists(&folder)?.map_or(0, |stat| u64::from(stat.num_children));
     if there < cycle.parties {
         let deadline_ms = wait.deadline(|| format!("{there} of {} are there", cycle.parties))?;
         return Ok(Outcome::Park(Park { tag: folder, deadline_ms, note: path.into_bytes() }));
     }
+
     // The last party is answered immediately.
     tree::delete(&path, None)?;
     let reply = if part.is_empty() {
@@ -371,6 +385,7 @@ fn gather(base: &str, part: &str, args: &mut Args) -> Result<Outcome, Failure> {
         tree::set(base, &object(state).encode(), None)?;
         reply(&cycle.folder, Some((context::zxid(), &inside)))
     };
+
     go_on(&folder)?;
     Ok(reply.into())
 }
@@ -381,6 +396,7 @@ fn go_on(folder: &str) -> Result<(), Failure> {
         Err(TreeError::NoNode) => return Ok(()),
         found => found?,
     };
+
     let entering = folder.strip_suffix("/new");
     let mut is_done = found.len() < SERVED_MAX;
     for child in &found {
@@ -388,6 +404,7 @@ fn go_on(folder: &str) -> Result<(), Failure> {
             is_done = false;
             break;
         }
+
         let owner = Owner::parse(&child.name[1..])
             .ok_or_else(|| Failure::internal("a node names no owner"))?;
         tree::delete(&format!("{folder}/{}", child.name), None)?;
@@ -399,10 +416,12 @@ fn go_on(folder: &str) -> Result<(), Failure> {
             tree::create(&inside, b"", Lifetime::Ephemeral(owner.session))?;
         }
     }
+
     if !is_done {
         timers::set(folder, context::now_ms(), b"")?;
         return Ok(());
     }
+
     match entering {
         // The sessions of all parties inside may have ended. Then those that have left needn't wait
         // any more.
@@ -416,6 +435,7 @@ fn leave(base: &str, args: &mut Args) -> Result<Outcome, Failure> {
     let wait = args.wait()?;
     let not_inside = || Failure::not_owner("this holder is not inside");
     let cycle = Cycle::find(base)?.filter(|cycle| cycle.inside).ok_or_else(not_inside)?;
+
     let inside = format!("{}/in/h{}", cycle.folder, owner.name());
     let out = format!("{}/out", cycle.folder);
     let path = format!("{out}/h{}", owner.name());
@@ -435,6 +455,8 @@ fn leave(base: &str, args: &mut Args) -> Result<Outcome, Failure> {
         }
         Err(other) => return Err(other.into()),
     }
+
+    // The last party that leaves lets all others go.
     let empty = |part: &str| {
         tree::exists(&format!("{}/{part}", cycle.folder))
             .map(|stat| stat.is_none_or(|stat| stat.num_children == 0))
@@ -444,6 +466,7 @@ fn leave(base: &str, args: &mut Args) -> Result<Outcome, Failure> {
         depart(&cycle.folder, false)?;
         return Ok(object([("cycle", cycle_of(&cycle.folder))]).into());
     }
+
     let deadline_ms = wait.deadline(|| "others are inside".into())?;
     Ok(Outcome::Park(Park { tag: out, deadline_ms, note: path.into_bytes() }))
 }
@@ -474,6 +497,8 @@ fn missing(folder: &str) -> Result<(), Failure> {
     if now.as_ref().is_some_and(|now| now.inside) && !folder.ends_with("/out") {
         return depart(&cycle, true);
     }
+
+    // A round is deleted only when no party is left in it.
     let parts = ["new", "in", "out"].map(|part| format!("{cycle}/{part}"));
     for path in parts.iter().chain([&cycle]) {
         if tree::exists(path)?.is_some_and(|stat| stat.num_children > 0)
@@ -482,6 +507,7 @@ fn missing(folder: &str) -> Result<(), Failure> {
             return Ok(());
         }
     }
+
     for path in parts.iter().chain([&cycle]) {
         match tree::delete(path, None) {
             Ok(()) | Err(TreeError::NoNode) => {}
@@ -491,6 +517,7 @@ fn missing(folder: &str) -> Result<(), Failure> {
     if now.is_some() {
         tree::set(base, b"", None)?;
     }
+
     match tree::delete(base, None) {
         // Another round has begun.
         Ok(()) | Err(TreeError::NoNode | TreeError::NotEmpty) => Ok(()),

@@ -82,6 +82,7 @@ impl Recipe for Counter {
                 let expect = args.integer("expect")?;
                 let value = args.integer("value")?;
                 let value = args.need("value", value)?;
+
                 let now = number(&path)?;
                 if now != expect {
                     return Ok(object([("swapped", false.into()), ("value", now.into())]).into());
@@ -109,6 +110,7 @@ impl Recipe for Counter {
                     Json::stored(&node.data).map(|next| next.as_u64())
                 })?;
                 let first = first.ok_or_else(|| Failure::internal("the next id does not read"))?;
+
                 let next = first
                     .checked_add(count)
                     .ok_or_else(|| Failure::limit("there are no more ids of 64 bits"))?;
@@ -215,6 +217,8 @@ fn take(path: &str, args: &mut Args) -> Result<Json, Failure> {
             "{tokens} tokens are wanted of a bucket of {capacity}"
         )));
     }
+
+    // The level is counted in 1/`per` tokens, so that a refill needs no fractions.
     let now = context::now_ms();
     let full = capacity * per;
     let level = match tree::find(path)? {
@@ -229,11 +233,13 @@ fn take(path: &str, args: &mut Args) -> Result<Json, Failure> {
             u64::try_from(level + gained).unwrap_or(u64::MAX).min(full)
         }
     };
+
     let price = tokens * per;
     if level < price {
         let retry = (price - level).div_ceil(refill);
         return Ok(object([("allowed", false.into()), ("retry-ms", retry.into())]));
     }
+
     let left = level - price;
     let data =
         object([("level", left.into()), ("per-ms", per.into()), ("at-ms", now.into())]).encode();

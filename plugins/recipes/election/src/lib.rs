@@ -92,6 +92,7 @@ impl Recipe for Election {
                 let data = args.need("data", data)?;
                 let (mut leader, node) = leads(&folder, &owner)?;
                 leader.set("data", data);
+
                 tree::set(&leader_path(&folder), &leader.encode(), None)?;
                 tell(&folder, "proclaimed", &shown(&leader, node.stat.czxid), Json::Null);
                 Ok(elected(&folder, &leader, node.stat.czxid).into())
@@ -102,6 +103,7 @@ impl Recipe for Election {
                 let (to, session) =
                     (args.need("to", to)?, args.number("to-session", 0..=u64::MAX)?);
                 let next = candidate(&folder, &to, session)?;
+
                 tree::delete(&leader_path(&folder), None)?;
                 elect(&folder, Some(next), "handed over".into())?;
                 let leader = leader(&folder)?.map(|(leader, node)| shown(&leader, node.stat.czxid));
@@ -111,6 +113,7 @@ impl Recipe for Election {
                 let token = args.number("token", 0..=u64::MAX)?;
                 let reason = args.meta("reason")?;
                 let reason = args.need("reason", reason)?;
+
                 let (leader, node) = leader(&folder)?
                     .ok_or_else(|| Failure::not_found(format!("nobody leads `{key}`")))?;
                 let fence = node.stat.czxid;
@@ -120,6 +123,7 @@ impl Recipe for Election {
                 if fence == context::zxid() {
                     return Err(Failure::conflict("it was elected in this very entry; ask again"));
                 }
+
                 tree::delete(&leader_path(&folder), None)?;
                 if let Some(owner) = leader.get("owner").as_text().and_then(Owner::parse) {
                     let notice = object([
@@ -131,6 +135,7 @@ impl Recipe for Election {
                     ]);
                     events::notify(owner.session, &notice);
                 }
+
                 elect(&folder, None, reason)?;
                 Ok(object([("deposed", shown(&leader, fence))]).into())
             }
@@ -203,6 +208,8 @@ fn campaign(folder: &str, args: &mut Args) -> Result<Outcome, Failure> {
     let wait = args.wait()?;
     // Lists contain the complete request, so its data have the same limit as other metadata.
     let wish = object([("priority", priority.into()), ("data", args.meta("data")?.into())]);
+
+    // A campaign can be repeated: this owner may lead already, or be a candidate.
     let current = leader(folder)?;
     if let Some((leader, node)) = current.as_ref().filter(|(leader, _)| is_owner(leader, &owner)) {
         return Ok(elected(folder, leader, node.stat.czxid).into());
@@ -210,12 +217,14 @@ fn campaign(folder: &str, args: &mut Args) -> Result<Outcome, Failure> {
     if let Some(old) = line::find(folder, &owner) {
         return line::take_over(&old, wait.deadline(|| "it is a candidate already".into())?);
     }
+
     tree::ensure(folder)?;
     // If there are candidates but no leader, a timer is about to elect one of them.
     if current.is_none() && line::head_name(folder)?.is_none() {
         let leader = take_office(folder, &owner, &wish, Json::Null)?;
         return Ok(elected(folder, &leader, context::zxid()).into());
     }
+
     let deadline = wait.deadline(|| "another one leads; the query `leader` names it".into())?;
     let folders = [folder.to_owned()];
     let name = format!("q{:03}-{:020}", PRIORITY_MAX - priority, context::zxid());
@@ -232,6 +241,7 @@ fn take_office(folder: &str, owner: &Owner, wish: &Json, why: Json) -> Result<Js
         Json::stored(&node.data)?.get("ordinal").as_u64().unwrap_or(0)
     } + 1;
     tree::set(folder, &object([("ordinal", ordinal.into())]).encode(), None)?;
+
     let leader = object([
         ("owner", owner.name().into()),
         ("ordinal", ordinal.into()),
@@ -326,6 +336,7 @@ fn candidate(folder: &str, holder: &str, session: Option<u64>) -> Result<line::W
             after = last.name;
         }
     }
+
     Err(Failure::not_found(format!(
         "no candidate has the holder id `{holder}`; `candidates` lists them"
     )))

@@ -81,6 +81,7 @@ impl Recipe for Group {
                         member.set(field, value);
                     }
                 }
+
                 tree::set(&path, &member.encode(), None)?;
                 tell(&folder, "updated", &id, &member, node.stat.czxid, Json::Null);
                 object([("token", node.stat.czxid.into())])
@@ -103,6 +104,7 @@ impl Recipe for Group {
                         return Err(Failure::not_found(format!("the group has no member `{id}`")));
                     }
                 };
+
                 tree::delete(&path, None)?;
                 let member = decode(&node.data)?;
                 back(&member)?;
@@ -110,6 +112,7 @@ impl Recipe for Group {
                 if let Some(session) = node.stat.ephemeral_owner {
                     notify(session, &folder, &id, token, reason.clone());
                 }
+
                 tell(&folder, "left", &id, &member, token, reason);
                 tidy(&folder)?;
                 object([])
@@ -125,6 +128,7 @@ impl Recipe for Group {
                 Ok(child.name.as_str().into())
             });
         }
+
         let folder = format!("g/{}", args.key("group")?);
         match method {
             "member" => {
@@ -156,6 +160,7 @@ impl Recipe for Group {
             else {
                 continue;
             };
+
             let mut member = decode(&gone.node.data)?;
             let token = gone.node.stat.czxid;
             match member.get("grace-ms").as_u64() {
@@ -190,6 +195,7 @@ impl Recipe for Group {
             else {
                 continue;
             };
+
             let member = decode(&node.data)?;
             tree::delete(&path, None)?;
             tell(
@@ -265,6 +271,7 @@ fn join(folder: &str, id: &str, args: &mut Args) -> Result<Outcome, Failure> {
     let meta = args.meta("meta")?;
     let tags = tags(args)?;
     let member = object([("meta", meta.into()), ("tags", tags.into()), ("grace-ms", grace.into())]);
+
     let path = format!("{folder}/m{id}");
     let away = format!("{folder}/a{id}");
     tree::ensure(folder)?;
@@ -305,6 +312,7 @@ fn join(folder: &str, id: &str, args: &mut Args) -> Result<Outcome, Failure> {
             before
         }
     };
+
     tree::create(&path, &member.encode(), Lifetime::Ephemeral(session))?;
     match &known {
         None => tell(folder, "joined", id, &member, context::zxid(), Json::Null),

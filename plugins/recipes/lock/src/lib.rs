@@ -141,6 +141,7 @@ fn folders(args: &mut Args) -> Result<Vec<String>, Failure> {
     if keys.is_empty() || keys.len() > KEYS_MAX {
         return Err(Failure::bad_arguments(format!("`keys` is a list of 1 to {KEYS_MAX} names")));
     }
+
     let mut folders: Vec<String> = Vec::with_capacity(keys.len());
     for name in keys {
         let name = name.as_text().ok_or_else(|| Failure::bad_arguments("`keys` holds names"))?;
@@ -163,6 +164,7 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
     }
     let wait = args.wait()?;
     let mut wish = object([("mode", mode.into()), ("meta", args.meta("meta")?.into())]);
+
     let firsts = folders.iter().map(|folder| first(folder)).collect::<Result<Vec<_>, _>>()?;
     // An acquire can be repeated: this owner may hold all keys already, or wait for them.
     let mut held = None;
@@ -178,6 +180,7 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
             }
         }
     }
+
     if let Some(node) = held {
         if is_shared(&node) != wants_shared(&wish) {
             return Err(Failure::conflict(
@@ -186,6 +189,7 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
         }
         return Ok(granted(node.stat.czxid, &wish, &folders, &owner).into());
     }
+
     // A waiter has a znode in the folder of its first key.
     let waits = firsts[0].as_ref().and_then(|_| line::find(&folders[0], &owner));
     if let Some(old) = waits {
@@ -194,6 +198,7 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
         }
         return line::take_over(&old, wait.deadline(|| "it waits already".into())?);
     }
+
     let mut free = true;
     for (folder, first) in folders.iter().zip(&firsts) {
         free = free
@@ -207,6 +212,7 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
     } else {
         wait.deadline(|| "held or waited for by others; `holders` and `waiters` name them".into())?
     };
+
     for (folder, first) in folders.iter().zip(&firsts) {
         if first.is_none() {
             tree::ensure(folder)?;
@@ -216,6 +222,7 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
         let token = grant(&folders, &owner, &wish)?;
         return Ok(granted(token, &wish, &folders, &owner).into());
     }
+
     if folders.len() > 1 {
         let keys =
             Json::List(folders.iter().map(|folder| folder.as_str().into()).collect()).encode();
@@ -303,11 +310,13 @@ fn release(args: &mut Args) -> Result<Outcome, Failure> {
             Err(other) => return Err(other.into()),
         }
     }
+
     if released == 0 {
         return Err(Failure::not_owner(
             "this holder does not hold it: released, broken, or never granted",
         ));
     }
+
     serve(folders)?;
     Ok(object([("released", released.into())]).into())
 }

@@ -113,6 +113,7 @@ impl Recipe for Queue {
         if matches!(method, "put" | "take" | "configure") {
             make(&name)?;
         }
+
         let queue = At::find(&name)?;
         match method {
             "put" => put(&queue, args),
@@ -123,6 +124,7 @@ impl Recipe for Queue {
                 let delay = args.number("delay-ms", 0..=DELAY_MAX_MS)?;
                 let reason = args.meta("reason")?.unwrap_or_else(|| "nack".into());
                 let unused = args.flag("unused")?;
+
                 tree::delete(&queue.at("f", &id), None)?;
                 agenda::strike(&queue.folder("t"), text(&flight, "due"))?;
                 let attempts = number(&flight, "attempts").saturating_sub(u64::from(unused));
@@ -202,6 +204,7 @@ impl Recipe for Queue {
                         other => other?,
                     }
                 }
+
                 tree::delete(&queue.base, None)?;
                 timers::cancel(&queue.folder("t"));
                 Ok(object([]).into())
@@ -272,6 +275,7 @@ impl Recipe for Queue {
                 names.push(name);
             }
         }
+
         // Each queue is served in its own entry, because a session can have items of many queues.
         names
             .into_iter()
@@ -292,6 +296,7 @@ impl Recipe for Queue {
         let Some(key) = name.split('/').nth(1).filter(|_| tree::exists(name) != Ok(None)) else {
             return Ok(());
         };
+
         let queue = At::find(key)?;
         if !name.ends_with("/t") || name.split('/').count() < 3 {
             return queue.serve();
@@ -404,6 +409,7 @@ impl At {
                 "there is no queue `{name}`; `put`, `take` or `configure` makes it"
             ))
         };
+
         let settings = Json::stored(&tree::find(&base)?.ok_or_else(none)?.data)?;
         let or = |field, default| settings.get(field).as_u64().unwrap_or(default);
         Ok(At {
@@ -483,9 +489,11 @@ impl At {
                 duplicates += 1;
                 continue;
             }
+
             if let Some(dedup) = dedup {
                 tree::create(&dedup, id.as_bytes(), Lifetime::Persistent)?;
             }
+
             let known = object(["priority", "dedup"].map(|field| (field, item.get(field).clone())));
             let body = pack(&known, data_of(item));
             tree::create(&self.at("i", &id), &body, Lifetime::Persistent)?;
@@ -495,6 +503,7 @@ impl At {
             }
             ids.push(id.into());
         }
+
         Ok(object([("ids", ids.into()), ("duplicates", duplicates.into())]))
     }
 
@@ -757,6 +766,7 @@ fn put(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
             )));
         }
     };
+
     let bytes: usize = items.iter().map(|item| data_of(item).len()).sum();
     if bytes > BATCH_MAX_BYTES {
         return Err(Failure::bad_arguments(format!(
@@ -771,10 +781,12 @@ fn put(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
         return Err(too_large_together(bytes));
     }
 
+    // A put can be repeated while it waits.
     let putters = [queue.folder("p")];
     if let Some(old) = line::find(&putters[0], &owner) {
         return line::take_over(&old, wait.deadline(|| "it waits already".into())?);
     }
+
     if queue.count("i")? + items.len() as u64 <= queue.max
         && line::head_name(&putters[0])?.is_none()
     {
@@ -782,6 +794,7 @@ fn put(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
         queue.serve()?;
         return Ok(reply.into());
     }
+
     let deadline = wait.deadline(|| format!("the queue is full: limit {} items", queue.max))?;
     if bytes > WAITING_MAX_BYTES {
         return Err(Failure::would_block(format!(
@@ -817,12 +830,14 @@ fn take(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
     if let Some(old) = line::find(&takers[0], &owner) {
         return line::take_over(&old, wait.deadline(|| "it waits already".into())?);
     }
+
     if line::head_name(&takers[0])?.is_none() {
         if let Some((taken, reply)) = queue.first(&wish)? {
             queue.fly(&taken, owner.session, &wish)?;
             return Ok(reply.into());
         }
     }
+
     let deadline = wait.deadline(|| "nothing is ready".into())?;
     let name = line::join(&takers, &owner, &wish)?;
     Ok(line::park(&takers, &owner, &name, deadline))
@@ -842,6 +857,7 @@ fn ack(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
             vec![object([("id", id.into()), ("token", args.need("token", token)?.into())])]
         }
     };
+
     let mut acked = 0u64;
     let mut gone = Vec::new();
     for item in &items {
@@ -856,6 +872,7 @@ fn ack(queue: &At, args: &mut Args) -> Result<Outcome, Failure> {
         queue.forget(id, &body)?;
         acked += 1;
     }
+
     if acked == 0 {
         return Err(stale());
     }

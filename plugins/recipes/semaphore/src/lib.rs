@@ -91,6 +91,7 @@ impl Recipe for Semaphore {
                 let folder = folder(args)?;
                 let limit = args.number("limit", 1..=PERMITS_MAX)?;
                 let limit = args.need("limit", limit)?;
+
                 tree::ensure(&folder)?;
                 let mut state =
                     State::find(&folder)?.unwrap_or(State { limit, used: 0, pinned: true });
@@ -185,6 +186,7 @@ impl Recipe for Semaphore {
         if name != LEASES {
             return State::find(name)?.map_or(Ok(()), |state| serve(name, state, 0));
         }
+
         while budget::allows(STEP_FUEL, 3) {
             let Some(due) = agenda::due(LEASES, 1)?.pop() else { break };
             let due = Json::stored(&due)?;
@@ -194,6 +196,7 @@ impl Recipe for Semaphore {
             let Some(token) = state.take_back(folder, &owner)?.map(|(_, token)| token) else {
                 continue;
             };
+
             let notice = [
                 ("lost", "semaphore".into()),
                 ("key", folder[2..].into()),
@@ -206,6 +209,7 @@ impl Recipe for Semaphore {
             // Waiters are served in another entry, because many leases can end in this one.
             timers::set(folder, context::now_ms(), b"")?;
         }
+
         agenda::arm(LEASES)
     }
 }
@@ -302,6 +306,7 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
         ("lease-ms", lease.into()),
         ("meta", args.meta("meta")?.into()),
     ]);
+
     let mut state = match State::find(&folder)? {
         Some(state) => state,
         None => {
@@ -310,6 +315,7 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
             state
         }
     };
+
     if let Some(limit) = limit.filter(|limit| *limit != state.limit) {
         return Err(Failure::conflict(format!(
             "it has {} permits and not {limit}; `resize` changes that",
@@ -322,6 +328,8 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
             state.limit
         )));
     }
+
+    // An acquire can be repeated: this owner may have its permits already.
     if let Some(node) = tree::find(&grant_path(&folder, &owner))? {
         let mut held = Json::stored_with(&node.data, OPAQUE)?;
         if held.get("permits").as_u64() != Some(permits) {

@@ -47,6 +47,7 @@ impl Recipe for BrokenLock {
                     grant(&key, owner.session, &owner.holder)?;
                     return Ok(object([("token", context::zxid().into())]).into());
                 }
+
                 let deadline_ms = wait.deadline(|| "it is held".into())?;
                 Ok(Outcome::Park(Park { tag: key, deadline_ms, note: owner.name().into_bytes() }))
             }
@@ -58,6 +59,7 @@ impl Recipe for BrokenLock {
                 if !held.is_some_and(|node| mine(&node.data, node.stat.ephemeral_owner)) {
                     return Err(Failure::not_owner("this holder does not hold it"));
                 }
+
                 tree::delete(&key, None)?;
                 while let Some(call) = calls::list(Some(&key), None, 1).pop() {
                     let next = Owner::parse(std::str::from_utf8(&call.note).unwrap_or_default());

@@ -56,10 +56,12 @@ impl<'a> World<'a> {
             let until = self.clients[client].paused_until;
             return self.wake_client(client, until);
         }
+
         loop {
             let now = self.now;
             let Some(machine) = &mut self.clients[client].machine else { return };
             machine.tick(now);
+
             let mut idle = true;
             while let Some(action) =
                 self.clients[client].machine.as_mut().and_then(Machine::next_action)
@@ -73,10 +75,12 @@ impl<'a> World<'a> {
                 idle = false;
                 self.handle_report(client, report);
             }
+
             let Some(machine) = &mut self.clients[client].machine else { return };
             if let Some(session) = machine.session() {
                 self.clients[client].session = Some(session);
             }
+
             idle &= !self.work(client);
             while let Some(frame) =
                 self.clients[client].machine.as_mut().and_then(|machine| machine.frame(now))
@@ -89,10 +93,13 @@ impl<'a> World<'a> {
                 self.events
                     .insert((at, self.number), Event::ToServer { conn, frame: Box::new(frame) });
             }
+
             if idle {
                 break;
             }
         }
+
+        // The client wakes up for whatever is due first.
         let this = &self.clients[client];
         let Some(machine) = &this.machine else { return };
         let follow = this.next.iter().map(|next| next.at).min().unwrap_or(u64::MAX);
@@ -135,6 +142,7 @@ impl<'a> World<'a> {
                     down_at: 0,
                     log_at: 0,
                 });
+
                 self.clients[client].conn = Some(conn);
                 let at = self.now + self.random.between(1, 10);
                 self.at(at, Event::Dialled { conn, up: true });
@@ -207,6 +215,7 @@ impl<'a> World<'a> {
         {
             return self.broken(broken);
         }
+
         let plan = &self.subject.plan;
         let action = &plan.actions[open_call.action];
         let reply: Value = serde_json::from_slice(reply).unwrap_or(Value::Null);
@@ -217,6 +226,7 @@ impl<'a> World<'a> {
         if action.then.is_empty() || !is_granted {
             return;
         }
+
         let (args, reply) = open_call.after.unwrap_or((open_call.args, reply));
         let actions = action.then.iter().filter_map(|name| plan.action(name)).collect();
         let hold = if self.part == Part::Active {
@@ -232,6 +242,7 @@ impl<'a> World<'a> {
         if self.clients[client].closing {
             return false;
         }
+
         let mut any = false;
         let now = self.now;
         if let Some(at) = self.clients[client].next.iter().position(|next| next.at <= now) {
@@ -240,6 +251,7 @@ impl<'a> World<'a> {
             self.call(client, action, Some((args, reply)));
             any = true;
         }
+
         let this = &self.clients[client];
         if self.part == Part::Active
             && self.steps_left > 0
@@ -254,6 +266,8 @@ impl<'a> World<'a> {
             }
             self.clients[client].begin_at = now + self.random.between(1, 800);
         }
+
+        // Once the active part is over, calls that could wait forever are withdrawn too.
         let all = self.part > Part::Active;
         let withdraw: Vec<u64> = self.clients[client]
             .open_calls
@@ -267,6 +281,7 @@ impl<'a> World<'a> {
             })
             .map(|(call, _)| *call)
             .collect();
+
         for call in withdraw {
             any = true;
             if let Some(open_call) = self.clients[client].open_calls.get_mut(&call) {
@@ -293,11 +308,13 @@ impl<'a> World<'a> {
             &mut self.fresh,
             &mut self.random,
         );
+
         let withdraws = action.cancel
             && self.scenario.faults.cancels
             && self.part == Part::Active
             && self.random.once_in(4);
         let withdraw_at = withdraws.then(|| self.now + self.random.below(1_000));
+
         self.calls += 1;
         let call = Call {
             instance: self.subject.instance.clone(),

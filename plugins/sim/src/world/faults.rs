@@ -13,6 +13,7 @@ impl<'a> World<'a> {
         if self.part != Part::Active {
             return;
         }
+
         let faults = self.scenario.faults;
         let client = self.random.below(self.clients.len() as u64) as usize;
         let node = self.random.below(NODES as u64) as usize;
@@ -59,6 +60,7 @@ impl<'a> World<'a> {
                         }
                     }
                 }
+
                 let at = self.now + self.random.between(10, 2_000);
                 self.at(at, Event::NodeUp(node));
             }
@@ -73,6 +75,7 @@ impl<'a> World<'a> {
             11 if faults.snapshots && self.random.once_in(4) => self.reload(node),
             _ => {}
         }
+
         let at = self.now + self.random.between(20, 600);
         self.at(at, Event::Fault);
     }
@@ -118,6 +121,7 @@ impl<'a> World<'a> {
                 if jump { "from a snapshot of another node" } else { "from its own log" }
             )
         });
+
         let (state, applied) = if jump {
             (self.nodes[other].state.clone(), self.nodes[other].applied)
         } else {
@@ -125,6 +129,7 @@ impl<'a> World<'a> {
         };
         let state = if jump { self.snapshot_round_trip(&state) } else { Some(state) };
         let Some(state) = state else { return };
+
         let this = &mut self.nodes[node];
         this.saved = (state.clone(), applied);
         (this.state, this.applied) = (state, applied);
@@ -140,6 +145,7 @@ pub(super) fn describe(command: &Command, applied: &Applied) -> String {
         Ok(reply) => String::from_utf8_lossy(reply).into_owned(),
         Err(failure) => failure.to_string(),
     };
+
     let mut line = format!("entry {}: ", applied.zxid);
     line += &match &command.body {
         Body::Write { caller, write } => {
@@ -179,6 +185,7 @@ pub(super) fn describe(command: &Command, applied: &Applied) -> String {
         Body::Wake => "what is due".into(),
         _ => "another entry".into(),
     };
+
     for (session, seq, _, result) in &applied.completions {
         line += &format!("; session {session}, call {seq} -> {}", answer(result));
     }

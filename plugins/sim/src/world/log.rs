@@ -49,6 +49,7 @@ impl<'a> World<'a> {
             self.nodes[node].state.apply(zxid, *term, command, &*self.subject.recipes)
         };
         self.nodes[node].applied += 1;
+
         let digest = self.nodes[node].state.digest();
         if first {
             self.digests.push(digest);
@@ -60,6 +61,7 @@ impl<'a> World<'a> {
             );
             self.broken((Rule::Replicas, what));
         }
+
         self.deliver(node, &applied);
     }
 
@@ -70,10 +72,12 @@ impl<'a> World<'a> {
             let line = describe(&self.log[at].1, applied);
             self.add_trace(|| line);
         }
+
         let state = &self.nodes[node].state;
         let next_wake = state.next_wake();
         let summary = StateSummary { busy: next_wake.is_some_and(|due| due <= state.tick_ms()) };
         let checked = self.oracle.check_entry(&self.log[at].1, applied, &summary);
+
         let mut own = None;
         let view = self.nodes[node].state.view();
         if let Some(info) = view.instances().next().filter(|info| info.facts.faults > 0) {
@@ -92,6 +96,7 @@ impl<'a> World<'a> {
                 Err(fault) => own = Some(fault.to_string()),
             }
         }
+
         for news in &applied.sessions {
             match news {
                 SessionNews::Attached { session, generation, .. } => {
@@ -100,12 +105,14 @@ impl<'a> World<'a> {
                 SessionNews::Ended { session, .. } => drop(self.touched.remove(session)),
             }
         }
+
         if let Body::Wake = self.log[at].1.body {
             self.waking = false;
         }
         if let Some(due) = next_wake {
             self.wake_by(due.saturating_sub(self.subject.tick_ms).max(self.now + 1));
         }
+
         if let Err(broken) = checked {
             self.broken(broken);
         }
@@ -204,15 +211,18 @@ impl<'a> World<'a> {
                 self.commit(Body::Expire { term: self.term, sessions: over });
             }
         }
+
         if self.subject.plans() && self.has_leader && self.random.once_in(2) {
             self.plan();
         }
+
         // Proposes writes again whose proposal was lost, because they would never get an answer.
         if self.random.once_in(4) {
             for conn in 0..self.conns.len() {
                 self.propose_again(conn);
             }
         }
+
         self.advance_part();
         if self.part != Part::Over {
             self.at(self.now + SWEEP_MS, Event::Sweep);
@@ -232,6 +242,8 @@ impl<'a> World<'a> {
                 }
                 Err(fault) => return self.broken((Rule::Own, fault.to_string())),
             };
+
+            // A plan is a list of pieces, each after its length. Each piece is one proposal.
             let mut rest = plan;
             let at = self.now + self.random.between(1, 300);
             while let Some(length) =

@@ -25,6 +25,7 @@ impl<'a> World<'a> {
                 hash[..secret.len().min(32)].copy_from_slice(&secret[..secret.len().min(32)]);
                 hash
             };
+
             match hello.kind {
                 Some(v1::hello::Kind::Open(open)) => {
                     let mut nonce = [0; 16];
@@ -48,6 +49,7 @@ impl<'a> World<'a> {
                 _ => {}
             }
         }
+
         let Some(attached) = self.conns[conn].session else { return };
         self.conns[conn].acked = self.conns[conn].acked.max(frame.acked);
         for request in frame.requests {
@@ -64,6 +66,7 @@ impl<'a> World<'a> {
                 )),
             }
         }
+
         if frame.ping != 0 && self.has_leader {
             if let Some(touched) = self.touched.get_mut(&attached.0) {
                 touched.1 = self.now;
@@ -102,6 +105,7 @@ impl<'a> World<'a> {
             if self.conns.get(conn).is_none_or(|conn| !conn.at_server || conn.session.is_some()) {
                 continue;
             }
+
             match reply {
                 OriginReply::Opened { session, generation, timeout_ms, last_seq }
                 | OriginReply::Attached { session, generation, timeout_ms, last_seq } => {
@@ -125,11 +129,13 @@ impl<'a> World<'a> {
                 _ => {}
             }
         }
+
         if let Some((session, seq, verdict)) = &applied.reply
             && let Some(conn) = self.attached(node, *session)
         {
             self.reply(conn, *seq, verdict);
         }
+
         for (session, seq, zxid, answer) in &applied.completions {
             if let Some(conn) = self.attached(node, *session) {
                 let completed = Completed { seq: *seq, zxid: *zxid, answer: answer.clone() };
@@ -142,6 +148,7 @@ impl<'a> World<'a> {
                 );
             }
         }
+
         for (session, notice) in &applied.notices {
             if let Some(conn) = self.attached(node, *session) {
                 self.send(
@@ -150,6 +157,7 @@ impl<'a> World<'a> {
                 );
             }
         }
+
         for news in &applied.sessions {
             match *news {
                 SessionNews::Attached { session, generation, .. } => {
@@ -191,6 +199,7 @@ impl<'a> World<'a> {
         let Some(at) = self.conns[conn].lane.iter().position(|(other, ..)| *other == seq) else {
             return;
         };
+
         let xid = Xid(self.conns[conn].lane[at].1);
         let replied = match verdict {
             Verdict::Answered { zxid, result } => {
@@ -205,6 +214,7 @@ impl<'a> World<'a> {
                 Replied { xid, zxid: Zxid(0), result: Err(Refused::from(*code)) }
             }
         };
+
         self.conns[conn].lane.remove(at);
         self.send(conn, v1::ServerFrame { replies: vec![replied.into()], ..Default::default() });
     }
