@@ -84,7 +84,7 @@ pub(crate) fn unpack_with_dependencies(
 }
 
 /// Unpacks what this command of apt downloads.
-fn unpack_by(verb: &[&str], home: &Path, root: &Path, packages: &[&str]) -> Result<String> {
+fn unpack_by(action: &[&str], home: &Path, root: &Path, packages: &[&str]) -> Result<String> {
     let work = home.join("apt");
     let lists = work.join("lists");
     let cache = work.join("cache");
@@ -101,7 +101,7 @@ fn unpack_by(verb: &[&str], home: &Path, root: &Path, packages: &[&str]) -> Resu
     let status = work.join("status");
     fs::write(&status, "")?;
 
-    let apt = |verb: &[&str]| {
+    let apt = |action: &[&str]| {
         let mut apt = Command::new("apt-get");
         apt.current_dir(&debs).args([
             "-qq",
@@ -121,12 +121,12 @@ fn unpack_by(verb: &[&str], home: &Path, root: &Path, packages: &[&str]) -> Resu
             apt.arg("-o").arg(format!("{key}={}", path.display()));
         }
         // There is no other user of these folders, and nothing is installed.
-        apt.args(["-o", "Debug::NoLocking=1"]).args(verb);
+        apt.args(["-o", "Debug::NoLocking=1"]).args(action);
         apt
     };
 
     step::run(apt(&["update"]))?;
-    let mut download = apt(verb);
+    let mut download = apt(action);
     download.args(packages);
     step::run(download)?;
 

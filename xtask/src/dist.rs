@@ -223,7 +223,7 @@ fn packages_in(folder: &Path) -> Result<Vec<(String, u64)>> {
 }
 
 fn sha256(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(bytes))
 }
 
 /// Returns a file of the repository.

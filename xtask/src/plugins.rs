@@ -256,7 +256,8 @@ impl Toolchain {
 
     /// Returns Debian's toolchain. Installs it if necessary.
     fn of_debian() -> Result<Toolchain> {
-        let (home, root) = (home(), home().join("root"));
+        let home = home();
+        let root = home.join("root");
         let list = home.join("packages.txt");
         if !list.is_file() {
             install_packages(&home, &root, &list)?;
@@ -289,7 +290,7 @@ fn install_packages(home: &Path, root: &Path, list: &Path) -> Result<()> {
         }
     }
 
-    println!("Debian's compilers for wasm32 are not here: bringing them into {}", home.display());
+    println!("installing Debian's compilers for wasm32 into {}", home.display());
     if home.exists() {
         fs::remove_dir_all(home)?;
     }

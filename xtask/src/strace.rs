@@ -30,7 +30,7 @@ pub(crate) fn install() -> Result<()> {
         "strace is missing, and so is apt, which would install it",
     )?;
 
-    println!("strace is not here: bringing it into {}", home.display());
+    println!("installing strace into {}", home.display());
     if home.exists() {
         fs::remove_dir_all(&home)?;
     }

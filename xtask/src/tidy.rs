@@ -1,15 +1,17 @@
 //! `cargo xtask tidy`: checks the repository's rules: imports, forbidden names, comments at the top
-//! of files, `unwrap`, line lengths, and links.
+//! of files, `unwrap`, words, lengths, and links.
 //!
 //! The rules are tables (`tidy/rules.rs`). The source code is read by a small lexer
 //! (`tidy/source.rs`), the docs by `tidy/links.rs`. Every error names the file, the line and what
 //! to do instead. It checks all files that git tracks or would track. The tests at the end of each
 //! file use sources in memory.
 
+mod lengths;
 mod links;
 mod modules;
 mod rules;
 mod source;
+mod words;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,10 +24,6 @@ use rules::{BANS, CRATES, EXCEPTIONS, GENERATED, LAYERS};
 use serde_json::Value;
 
 use crate::{limits, step};
-
-/// Maximum length of a comment line. Comments are written for 120 columns, like code, but a long
-/// word may exceed that.
-const COMMENT_COLUMNS: usize = 124;
 
 /// Checks the repository.
 pub(crate) fn run() -> Result<()> {
@@ -40,8 +38,9 @@ pub(crate) fn run() -> Result<()> {
             continue;
         }
         if [".rs", ".py", ".js", ".ts", ".swift"].iter().any(|end| file.ends_with(end)) {
-            complaints.extend(check_length(file, &text));
+            complaints.extend(lengths::check_file(file, &text));
         }
+        complaints.extend(words::check(file, &text));
         if file.ends_with(".rs") {
             complaints.extend(check_source(file, &text, &mut used));
             links::check_cited(file, &text, &files, &mut complaints);
@@ -100,16 +99,6 @@ pub(crate) fn files(root: &Path) -> Result<Vec<String>> {
     Ok(String::from_utf8(listed.stdout)?.lines().map(str::to_owned).collect())
 }
 
-/// Maximum length of a source file. A longer one usually does more than one thing.
-const LINES_MAX: usize = 800;
-
-/// Returns an error for a source file that is too long.
-fn check_length(file: &str, text: &str) -> Option<String> {
-    let lines = text.lines().count();
-    (lines > LINES_MAX)
-        .then(|| format!("{file}: {lines} lines, limit {LINES_MAX}: split it by what it does"))
-}
-
 /// Returns everything that is wrong with a Rust file. Adds the exceptions that the file needs to
 /// `used`.
 fn check_source(file: &str, text: &str, used: &mut BTreeSet<usize>) -> Vec<String> {
@@ -123,10 +112,6 @@ fn check_source(file: &str, text: &str, used: &mut BTreeSet<usize>) -> Vec<Strin
     }
 
     for (at, line) in text.lines().enumerate() {
-        let columns = line.chars().count();
-        if columns > COMMENT_COLUMNS && line.trim_start().starts_with("//") {
-            complain(at + 1, format!("a comment of {columns} columns, limit 120"));
-        }
         if line.contains(concat!("FIX", "ME")) || line.contains(concat!("TO", "DO:")) {
             complain(
                 at + 1,
@@ -136,6 +121,9 @@ fn check_source(file: &str, text: &str, used: &mut BTreeSet<usize>) -> Vec<Strin
     }
 
     let all = source::strip(text);
+    lengths::check_comments(text, &mut complain);
+    lengths::check_functions(text, &all, &mut complain);
+
     let code = source::without_tests(&all);
     let is_test = file.contains("/tests/")
         || file.ends_with("_test.rs")
@@ -334,22 +322,15 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_head_and_with_long_comments_is_told() {
-        let text = format!("use a::b;\n// {}\n// {}\n", "ä".repeat(121), "ä".repeat(122));
+    fn a_missing_head_comment_and_long_comments_are_reported() {
+        let text = format!("use a::b;\n// {}\n// {}\n", "ä".repeat(97), "ä".repeat(98));
         let got = complaints("core/model/src/x.rs", &text);
         assert_eq!(got.len(), 2, "{got:?}");
         assert!(
             got[0].starts_with("core/model/src/x.rs:1: the file has no comment at its top"),
             "{got:?}"
         );
-        assert_eq!(got[1], "core/model/src/x.rs:3: a comment of 125 columns, limit 120");
-    }
-
-    #[test]
-    fn long_files_are_refused() {
-        assert_eq!(check_length("a.py", &"x\n".repeat(800)), None);
-        let refused = check_length("a.py", &"x\n".repeat(801)).expect("too long");
-        assert_eq!(refused, "a.py: 801 lines, limit 800: split it by what it does");
+        assert_eq!(got[1], "core/model/src/x.rs:3: a comment of 101 columns, limit 100");
     }
 
     #[test]

@@ -81,10 +81,7 @@ pub(crate) fn install() -> Result<()> {
         step::require(found, &format!("`{tool}` is missing: {needed}"))?;
     }
 
-    println!(
-        "genuine ZooKeeper and its clients are not here: bringing them into {}",
-        home.display()
-    );
+    println!("installing ZooKeeper and its clients into {}", home.display());
     if home.exists() {
         fs::remove_dir_all(&home)?;
     }

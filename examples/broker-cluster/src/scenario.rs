@@ -42,7 +42,7 @@ const PARTITIONS: u32 = 6;
 const PRODUCERS: u32 = 3;
 
 /// Longest accepted time without progress.
-const PATIENCE: Duration = Duration::from_secs(120);
+const DEADLINE: Duration = Duration::from_secs(120);
 
 /// Longest time until a killed broker is started again.
 const DOWN_MAX: Duration = Duration::from_secs(20);
@@ -53,7 +53,7 @@ type Read = Arc<Mutex<Vec<Consumed>>>;
 
 pub(crate) async fn run(target: &str, faults: u32) -> Result<()> {
     let dir = std::env::temp_dir().join(format!("broker-cluster-{}", std::process::id()));
-    let client = Client::builder().operation_timeout(PATIENCE).connect(target).await?;
+    let client = Client::builder().operation_timeout(DEADLINE).connect(target).await?;
     create_topic(&client).await?;
     let mut brokers = BTreeMap::new();
     for id in ["b1", "b2", "b3"] {
@@ -220,7 +220,7 @@ async fn produce(
                 }
             }
 
-            ensure!(begun.elapsed() < PATIENCE, "nobody takes {record:?}");
+            ensure!(begun.elapsed() < DEADLINE, "nobody takes {record:?}");
             sleep(Duration::from_millis(20)).await;
         }
     }
@@ -234,7 +234,7 @@ async fn all_in_sync(table: &mut Table) -> Result<()> {
             .resource(TOPIC)
             .is_some_and(|topic| topic.partitions().all(|partition| partition.is_complete()))
     };
-    timeout(PATIENCE, table.wait_for(in_sync)).await.context("replicas are missing")??;
+    timeout(DEADLINE, table.wait_for(in_sync)).await.context("replicas are missing")??;
     Ok(())
 }
 
@@ -244,7 +244,7 @@ async fn progress(acknowledged: &Acknowledged, read: &Read, more: usize) -> Resu
     let before = now();
     let begun = Instant::now();
     while now().0 < before.0 + more || now().1 <= before.1 {
-        ensure!(begun.elapsed() < PATIENCE, "no progress: {:?} acknowledged and consumed", now());
+        ensure!(begun.elapsed() < DEADLINE, "no progress: {:?} acknowledged and consumed", now());
         sleep(Duration::from_millis(20)).await;
     }
     Ok(())
@@ -262,7 +262,7 @@ async fn everything_is_read(acknowledged: &Acknowledged, read: &Read) -> Result<
         if missing == 0 {
             return Ok(());
         }
-        ensure!(begun.elapsed() < PATIENCE, "{missing} acknowledged records were not consumed");
+        ensure!(begun.elapsed() < DEADLINE, "{missing} acknowledged records were not consumed");
         sleep(Duration::from_millis(50)).await;
     }
 }

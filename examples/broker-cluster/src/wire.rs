@@ -16,7 +16,7 @@ use tokio::{
 use crate::log::Record;
 
 /// Time limit for an answer. After that, the broker is asked again, or considered dead.
-const PATIENCE: Duration = Duration::from_secs(2);
+const DEADLINE: Duration = Duration::from_secs(2);
 
 /// A partition of a topic, in requests to its leader. The epoch shows which leader is meant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,7 +65,7 @@ pub(crate) async fn ask(address: &str, request: &Request) -> Result<Reply> {
         send(&mut stream, request).await?;
         receive(&mut stream).await?.ok_or_else(|| anyhow!("it hung up"))
     };
-    timeout(PATIENCE, asked).await.with_context(|| format!("{address} does not answer"))?
+    timeout(DEADLINE, asked).await.with_context(|| format!("{address} does not answer"))?
 }
 
 pub(crate) async fn send(

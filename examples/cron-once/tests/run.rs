@@ -12,7 +12,7 @@ use tokio::{
 };
 
 /// Time limit for waiting. Busy machines are slow.
-const PATIENCE: Duration = Duration::from_secs(120);
+const DEADLINE: Duration = Duration::from_secs(120);
 
 fn host(target: &str, run: &str, work: &str) -> Child {
     Command::new(env!("CARGO_BIN_EXE_example-cron-once"))
@@ -26,7 +26,7 @@ fn host(target: &str, run: &str, work: &str) -> Child {
 
 async fn ended(host: Child) -> (bool, String) {
     let output =
-        timeout(PATIENCE, host.wait_with_output()).await.expect("ends in time").expect("ours");
+        timeout(DEADLINE, host.wait_with_output()).await.expect("ends in time").expect("ours");
     let said = [output.stdout, output.stderr].concat();
     (output.status.success(), String::from_utf8(said).expect("text"))
 }
@@ -38,7 +38,7 @@ async fn appears(path: &Path) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(PATIENCE, seen).await.expect("the work begins in time");
+    timeout(DEADLINE, seen).await.expect("the work begins in time");
 }
 
 fn send(host: &Child, signal: Signal) {

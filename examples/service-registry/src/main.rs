@@ -74,7 +74,7 @@ async fn serve(target: &str, name: &str, address: &str) -> Result<()> {
             }
         }
 
-        say("session lost: announcing anew")?;
+        say("session lost: announcing again")?;
         client.reopen().await?;
     }
 }

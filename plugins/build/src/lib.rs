@@ -44,12 +44,10 @@ fn contract() -> Result<(Resolve, WorldId)> {
 /// lacks a required export, or if the component would be larger than 4 MiB.
 pub fn component(module: &[u8]) -> Result<Vec<u8>> {
     if wasmparser::Parser::is_component(module) {
-        bail!(
-            "this is a component already; what is wanted is the core module that a compiler gave"
-        );
+        bail!("this is a component already; pass the core module that the compiler wrote");
     }
     if !wasmparser::Parser::is_core_wasm(module) {
-        bail!("this is no WebAssembly module");
+        bail!("this is not a WebAssembly module");
     }
 
     let mut module = module.to_vec();
@@ -88,7 +86,7 @@ pub fn float_functions(bytes: &[u8]) -> Result<usize> {
     let mut count = 0;
     for payload in wasmparser::Parser::new(0).parse_all(bytes) {
         if let wasmparser::Payload::CodeSectionEntry(body) =
-            payload.context("this is no WebAssembly")?
+            payload.context("this is not WebAssembly")?
         {
             let mut operators = body.get_operators_reader()?;
             while !operators.eof() {
@@ -109,13 +107,13 @@ pub fn float_functions(bytes: &[u8]) -> Result<usize> {
 /// Returns the SHA-256 in hexadecimal, by which a cluster identifies a component.
 #[must_use]
 pub fn sha256(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(bytes))
 }
 
 fn names_its_world(module: &[u8]) -> Result<bool> {
     for payload in wasmparser::Parser::new(0).parse_all(module) {
         if let wasmparser::Payload::CustomSection(section) =
-            payload.context("this is no WebAssembly module")?
+            payload.context("this is not a WebAssembly module")?
             && section.name().starts_with(WORLD_SECTION)
         {
             return Ok(true);
@@ -139,7 +137,7 @@ mod tests {
     fn what_is_no_module_is_refused() {
         assert_eq!(
             component(b"hello").expect_err("text").to_string(),
-            "this is no WebAssembly module"
+            "this is not a WebAssembly module"
         );
         let empty = b"\0asm\x01\0\0\0";
         let why = format!("{:#}", component(empty).expect_err("an empty module exports nothing"));

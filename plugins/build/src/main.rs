@@ -21,7 +21,7 @@ fn main() -> ExitCode {
 fn run() -> Result<()> {
     let folders: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();
     let [from, to] = folders.as_slice() else {
-        bail!("two folders are wanted: where modules are, where components go")
+        bail!("expected two folders: that of the modules, and one for the components")
     };
 
     let entries = fs::read_dir(from).with_context(|| format!("cannot read {}", from.display()))?;

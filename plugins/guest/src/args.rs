@@ -47,7 +47,7 @@ impl Args {
         match args.number("v", 1..=u64::MAX)? {
             None | Some(VERSION) => Ok(args),
             Some(other) => Err(Failure::bad_arguments(format!(
-                "version {other} of the arguments; spoken is {VERSION}"
+                "version {other} of the arguments; only version {VERSION} is supported"
             ))),
         }
     }

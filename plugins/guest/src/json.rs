@@ -251,7 +251,7 @@ impl Json {
 }
 
 fn unreadable(why: Failure) -> Failure {
-    Failure::internal(format!("stored state does not read: {}", why.detail))
+    Failure::internal(format!("stored state can't be decoded: {}", why.detail))
 }
 
 /// Number of digits of the greatest `u64`. Numbers are converted without Rust's formatting code,

@@ -22,10 +22,18 @@ pub struct Waiter {
     pub call: CallId,
     /// The owner that waits.
     pub owner: Owner,
-    /// The request, as it was given to [`join`], with the call and its owner.
+    /// The field behind [`Waiter::request`], under its name of 0.1.0.
     pub wish: Json,
     /// Size of the znode's data, in bytes.
     pub size: usize,
+}
+
+impl Waiter {
+    /// Returns the request, as it was given to [`join`], with the call and its owner.
+    #[must_use]
+    pub fn request(&self) -> &Json {
+        &self.wish
+    }
 }
 
 /// Returns the name of a waiter's znode.
@@ -51,10 +59,10 @@ pub fn find(folder: &str, owner: &Owner) -> Option<Parked> {
 ///
 /// # Errors
 /// The tree's errors.
-pub fn join(folders: &[String], owner: &Owner, wish: &Json) -> Result<String, Failure> {
+pub fn join(folders: &[String], owner: &Owner, request: &Json) -> Result<String, Failure> {
     let call = context::zxid();
     let name = name(call);
-    stand(&name, call, folders, owner, wish)?;
+    enqueue(&name, call, folders, owner, request)?;
     Ok(name)
 }
 
@@ -62,18 +70,23 @@ pub fn join(folders: &[String], owner: &Owner, wish: &Json) -> Result<String, Fa
 ///
 /// # Errors
 /// The tree's errors.
-pub fn join_as(name: &str, folders: &[String], owner: &Owner, wish: &Json) -> Result<(), Failure> {
-    stand(name, context::zxid(), folders, owner, wish)
+pub fn join_as(
+    name: &str,
+    folders: &[String],
+    owner: &Owner,
+    request: &Json,
+) -> Result<(), Failure> {
+    enqueue(name, context::zxid(), folders, owner, request)
 }
 
-fn stand(
+fn enqueue(
     name: &str,
     call: CallId,
     folders: &[String],
     owner: &Owner,
-    wish: &Json,
+    request: &Json,
 ) -> Result<(), Failure> {
-    let mut data = wish.clone();
+    let mut data = request.clone();
     data.set("call", call);
     data.set("owner", owner.name());
     let data = data.encode();
@@ -167,13 +180,14 @@ pub fn waiter(name: &str, data: &[u8]) -> Result<Waiter, Failure> {
 /// # Errors
 /// The same as for [`waiter`].
 pub fn waiter_with(name: &str, data: &[u8], opaque: Opaque) -> Result<Waiter, Failure> {
-    let wish = Json::stored_with(data, opaque)?;
+    let request = Json::stored_with(data, opaque)?;
     let read = || {
-        let owner = Owner::parse(wish.get("owner").as_text()?)?;
-        Some((wish.get("call").as_u64()?, owner))
+        let owner = Owner::parse(request.get("owner").as_text()?)?;
+        Some((request.get("call").as_u64()?, owner))
     };
-    let (call, owner) = read().ok_or_else(|| Failure::internal("a waiter's node does not read"))?;
-    Ok(Waiter { name: name.into(), call, owner, wish, size: data.len() })
+    let (call, owner) =
+        read().ok_or_else(|| Failure::internal("a waiter's znode can't be decoded"))?;
+    Ok(Waiter { name: name.into(), call, owner, wish: request, size: data.len() })
 }
 
 /// Removes a waiter from its lines. Missing znodes are no error: the server has removed them with

@@ -31,7 +31,7 @@ pub fn key(field: &str, text: &str) -> Result<(), Failure> {
         c == '/' || c.is_control() || matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..='\u{ffff}')
     };
     match text.chars().find(|c| refused(*c)) {
-        Some(c) => bad(format!("holds {c:?}, which no name may")),
+        Some(c) => bad(format!("contains {c:?}, which is not allowed in a name")),
         None => Ok(()),
     }
 }

@@ -14,8 +14,10 @@ mod world;
 
 use std::{marker::PhantomData, mem};
 
+#[allow(deprecated)]
+pub use world::Told;
 pub(crate) use world::World;
-pub use world::{Cost, Told};
+pub use world::{Cost, Emitted};
 
 use crate::{
     dispatch::{self, Encoded},
@@ -321,8 +323,14 @@ impl<R: Recipe> Bench<R> {
     }
 
     /// Returns the events that were sent to clients since this was last called.
-    pub fn told(&mut self) -> Vec<Told> {
-        mem::take(&mut self.world.told)
+    pub fn emitted(&mut self) -> Vec<Emitted> {
+        mem::take(&mut self.world.emitted)
+    }
+
+    /// The name of [`emitted`](Bench::emitted) in 0.1.0.
+    #[deprecated(since = "0.2.0", note = "renamed to `emitted`")]
+    pub fn told(&mut self) -> Vec<Emitted> {
+        self.emitted()
     }
 
     /// Runs code of the test as one call in this session, to create state that no method creates.

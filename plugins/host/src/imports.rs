@@ -11,7 +11,10 @@
 use bytes::Bytes;
 use quorate_model::{Code, Failure, SessionId, Stat, Zxid};
 use quorate_tree::recipe::{self, OverLimit, Scope};
-use wasmtime::{Error, Result, StoreContextMut, Trap, component::Linker};
+use wasmtime::{
+    Error, Result, StoreContextMut, Trap,
+    component::{Linker, LinkerInstance},
+};
 
 use crate::{
     bindings::quorate::recipe::{budget, calls, context, timers, types},
@@ -159,6 +162,11 @@ fn link_context(linker: &mut Linker<Guest>) -> Result<()> {
 
 fn link_tree(linker: &mut Linker<Guest>) -> Result<()> {
     let mut tree = linker.instance("quorate:recipe/tree@1.0.0")?;
+    link_tree_reads(&mut tree)?;
+    link_tree_writes(&mut tree)
+}
+
+fn link_tree_reads(tree: &mut LinkerInstance<'_, Guest>) -> Result<()> {
     tree.func_wrap("get", |mut store: Store<'_>, (path,): (String,)| {
         let found = call_scope(
             &mut store,
@@ -173,6 +181,52 @@ fn link_tree(linker: &mut Linker<Guest>) -> Result<()> {
         let found = call_scope(&mut store, path.len(), |scope| scope.exists(&path), free)?;
         Ok((found.map(|found| found.map(stat)).map_err(error::tree),))
     })?;
+    tree.func_wrap(
+        "children",
+        |mut store: Store<'_>, (path, after, limit): (String, Option<String>, u32)| {
+            let bytes = path.len() + text(after.as_ref());
+            let found = call_scope(
+                &mut store,
+                bytes,
+                |scope| scope.children(&path, after.as_deref(), limit),
+                |found| {
+                    found
+                        .iter()
+                        .flatten()
+                        .map(|name| ENTRY_FUEL + BYTE_FUEL * name.len() as u64)
+                        .sum()
+                },
+            )?;
+            Ok((found.map_err(error::tree),))
+        },
+    )?;
+
+    tree.func_wrap(
+        "scan",
+        |mut store: Store<'_>, (path, after, limit): (String, Option<String>, u32)| {
+            let bytes = path.len() + text(after.as_ref());
+            let found = call_scope(
+                &mut store,
+                bytes,
+                |scope| scope.scan(&path, after.as_deref(), limit),
+                |found| {
+                    let cost = |child: &recipe::Child| {
+                        2 * ENTRY_FUEL
+                            + BYTE_FUEL * (child.name.len() + child.node.data.len()) as u64
+                    };
+                    found.iter().flatten().map(cost).sum()
+                },
+            )?;
+            let child =
+                |child: recipe::Child| types::Child { name: child.name, node: node(child.node) };
+            Ok((found
+                .map(|found| found.into_iter().map(child).collect::<Vec<_>>())
+                .map_err(error::tree),))
+        },
+    )
+}
+
+fn link_tree_writes(tree: &mut LinkerInstance<'_, Guest>) -> Result<()> {
     tree.func_wrap(
         "create",
         |mut store: Store<'_>, (path, data, life): (String, Vec<u8>, types::Lifetime)| {
@@ -229,50 +283,7 @@ fn link_tree(linker: &mut Linker<Guest>) -> Result<()> {
             |deleted| deleted.as_ref().map_or(0, |deleted| CALL_FUEL * u64::from(*deleted)),
         )?;
         Ok((deleted.map_err(error::tree),))
-    })?;
-    tree.func_wrap(
-        "children",
-        |mut store: Store<'_>, (path, after, limit): (String, Option<String>, u32)| {
-            let bytes = path.len() + text(after.as_ref());
-            let found = call_scope(
-                &mut store,
-                bytes,
-                |scope| scope.children(&path, after.as_deref(), limit),
-                |found| {
-                    found
-                        .iter()
-                        .flatten()
-                        .map(|name| ENTRY_FUEL + BYTE_FUEL * name.len() as u64)
-                        .sum()
-                },
-            )?;
-            Ok((found.map_err(error::tree),))
-        },
-    )?;
-
-    tree.func_wrap(
-        "scan",
-        |mut store: Store<'_>, (path, after, limit): (String, Option<String>, u32)| {
-            let bytes = path.len() + text(after.as_ref());
-            let found = call_scope(
-                &mut store,
-                bytes,
-                |scope| scope.scan(&path, after.as_deref(), limit),
-                |found| {
-                    let cost = |child: &recipe::Child| {
-                        2 * ENTRY_FUEL
-                            + BYTE_FUEL * (child.name.len() + child.node.data.len()) as u64
-                    };
-                    found.iter().flatten().map(cost).sum()
-                },
-            )?;
-            let child =
-                |child: recipe::Child| types::Child { name: child.name, node: node(child.node) };
-            Ok((found
-                .map(|found| found.into_iter().map(child).collect::<Vec<_>>())
-                .map_err(error::tree),))
-        },
-    )
+    })
 }
 
 fn link_calls(linker: &mut Linker<Guest>) -> Result<()> {

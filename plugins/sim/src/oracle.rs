@@ -95,6 +95,15 @@ pub(crate) struct Oracle<'a> {
     ended: BTreeSet<SessionId>,
 }
 
+/// A call that has succeeded.
+struct Success {
+    number: Number,
+    /// Its position among the actions of the plan.
+    action: usize,
+    args: Value,
+    reply: Value,
+}
+
 fn text(value: &Value) -> Option<String> {
     match value {
         Value::Null => None,
@@ -158,7 +167,27 @@ impl<'a> Oracle<'a> {
         applied: &Applied,
         state: &StateSummary,
     ) -> Result<(), (Rule, String)> {
-        let mut granted: Vec<(Number, usize, Value, Value)> = Vec::new();
+        self.remove_ended(applied);
+
+        let immediate = self.check_write(command, applied)?;
+        let mut successes = self.check_completions(applied)?;
+        if let Some(immediate) = immediate {
+            self.check_no_waiter_is_passed(&immediate)?;
+            successes.push(immediate);
+        }
+        for success in successes {
+            self.record_grant(success, applied.zxid)?;
+        }
+
+        self.exclusion()?;
+        if !state.busy {
+            self.wakeups()?;
+        }
+        Ok(())
+    }
+
+    /// Forgets the grants that a recipe has reported as lost, and everything of ended sessions.
+    fn remove_ended(&mut self, applied: &Applied) {
         for (session, notice) in &applied.notices {
             let fields = notice
                 .payload
@@ -170,6 +199,7 @@ impl<'a> Oracle<'a> {
                 }
             }
         }
+
         for news in &applied.sessions {
             if let SessionNews::Ended { session, .. } = news {
                 self.holdings.retain(|(owner, _), _| owner != session);
@@ -178,6 +208,14 @@ impl<'a> Oracle<'a> {
                 self.ended.insert(*session);
             }
         }
+    }
+
+    /// Follows the write of an entry. Returns its call, if that has succeeded without waiting.
+    fn check_write(
+        &mut self,
+        command: &Command,
+        applied: &Applied,
+    ) -> Result<Option<Success>, (Rule, String)> {
         if let Body::Write { caller, .. } = &command.body
             && let Some((_, _, Verdict::Answered { zxid, result })) = &applied.reply
             && *zxid == applied.zxid
@@ -189,6 +227,7 @@ impl<'a> Oracle<'a> {
                 format!("call {} of session {} ran twice", caller.seq, caller.session),
             ));
         }
+
         let mut own = None;
         if let Body::Write { caller, write } = &command.body
             && let Some((_, _, Verdict::Answered { zxid, result })) = &applied.reply
@@ -198,6 +237,7 @@ impl<'a> Oracle<'a> {
             if !self.ended.contains(&caller.session) {
                 self.seen.insert(caller.session, caller.seq);
             }
+
             match write {
                 Write::Call(call) if call.instance == self.instance => {
                     let args: Value = serde_json::from_slice(&call.args).unwrap_or(Value::Null);
@@ -214,7 +254,7 @@ impl<'a> Oracle<'a> {
                             let reply = self.reply_of_success(action, &args, answer)?;
                             if let Some(reply) = reply {
                                 self.remove_released(caller.session, action, &args, &reply);
-                                own = Some((number, action, args, reply));
+                                own = Some(Success { number, action, args, reply });
                             }
                         }
                         Ok(other) => {
@@ -238,6 +278,13 @@ impl<'a> Oracle<'a> {
                 _ => {}
             }
         }
+        Ok(own)
+    }
+
+    /// Checks that the parked calls which an entry answers were waiting, and were first in their
+    /// lines. Returns those that have succeeded.
+    fn check_completions(&mut self, applied: &Applied) -> Result<Vec<Success>, (Rule, String)> {
+        let mut successes = Vec::new();
         for (session, seq, zxid, answer) in &applied.completions {
             self.undelivered_answers.entry((*session, *zxid)).or_default().push(answer.clone());
             let Some(waiting) = self.waiting.remove(&(*session, *seq)) else {
@@ -246,6 +293,7 @@ impl<'a> Oracle<'a> {
                     format!("call {seq} of session {session} was answered, and does not wait"),
                 ));
             };
+
             if let Some(reply) = self.reply_of_success(waiting.action, &waiting.args, answer)? {
                 let earlier = |(_, other): &(&Number, &Waiting)| {
                     other.place < waiting.place
@@ -260,51 +308,55 @@ impl<'a> Oracle<'a> {
                         ),
                     ));
                 }
+
                 self.remove_released(*session, waiting.action, &waiting.args, &reply);
-                granted.push(((*session, *seq), waiting.action, waiting.args, reply));
+                let Waiting { action, args, .. } = waiting;
+                successes.push(Success { number: (*session, *seq), action, args, reply });
             }
         }
-        if let Some((number, action, args, reply)) = own {
-            if let Some(grant) = &self.plan.actions[action].grant
-                && let Some((owner, holding)) = holding_of(grant, &args, &reply)
-                && !self.holdings.contains_key(&(number.0, owner))
-            {
-                let lines = lines(grant, &args, &holding.keys);
-                let passed = self
-                    .waiting
-                    .values()
-                    .find(|other| other.lines.iter().any(|line| lines.contains(line)));
-                if let Some(passed) = passed {
-                    let what = format!("{args} was granted at once, passing {}", passed.args);
-                    return Err((Rule::Order, what));
-                }
+        Ok(successes)
+    }
+
+    /// Checks that no call waits in the lines of a call that got a new grant without waiting.
+    fn check_no_waiter_is_passed(&self, success: &Success) -> Result<(), (Rule, String)> {
+        let Success { number, action, args, reply } = success;
+        if let Some(grant) = &self.plan.actions[*action].grant
+            && let Some((owner, holding)) = holding_of(grant, args, reply)
+            && !self.holdings.contains_key(&(number.0, owner))
+        {
+            let lines = lines(grant, args, &holding.keys);
+            let passed = self
+                .waiting
+                .values()
+                .find(|other| other.lines.iter().any(|line| lines.contains(line)));
+            if let Some(passed) = passed {
+                let what = format!("{args} was granted at once, passing {}", passed.args);
+                return Err((Rule::Order, what));
             }
-            granted.push((number, action, args, reply));
         }
-        for ((session, _), action, args, reply) in granted {
-            if self.ended.contains(&session) {
-                continue;
-            }
-            let Some(grant) = &self.plan.actions[action].grant else { continue };
-            let Some((owner, holding)) = holding_of(grant, &args, &reply) else { continue };
-            let before =
-                self.holdings.get(&(session, owner.clone())).map(|holding| holding.token.clone());
-            if !holding.token.is_null()
-                && before.as_ref() != Some(&holding.token)
-                && holding.token.as_u64() != Some(applied.zxid.0)
-            {
-                let what = format!(
-                    "a grant of entry {} has the token {}: {args}",
-                    applied.zxid, holding.token
-                );
-                return Err((Rule::Fencing, what));
-            }
-            self.holdings.insert((session, owner), holding);
+        Ok(())
+    }
+
+    /// Records what a call was granted, and checks that a new grant has the token of this entry.
+    fn record_grant(&mut self, success: Success, zxid: Zxid) -> Result<(), (Rule, String)> {
+        let Success { number: (session, _), action, args, reply } = success;
+        if self.ended.contains(&session) {
+            return Ok(());
         }
-        self.exclusion()?;
-        if !state.busy {
-            self.wakeups()?;
+        let Some(grant) = &self.plan.actions[action].grant else { return Ok(()) };
+        let Some((owner, holding)) = holding_of(grant, &args, &reply) else { return Ok(()) };
+
+        let before =
+            self.holdings.get(&(session, owner.clone())).map(|holding| holding.token.clone());
+        if !holding.token.is_null()
+            && before.as_ref() != Some(&holding.token)
+            && holding.token.as_u64() != Some(zxid.0)
+        {
+            let what = format!("a grant of entry {} has the token {}: {args}", zxid, holding.token);
+            return Err((Rule::Fencing, what));
         }
+
+        self.holdings.insert((session, owner), holding);
         Ok(())
     }
 

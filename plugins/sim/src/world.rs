@@ -86,7 +86,7 @@ struct Conn {
     at_server: bool,
     session: Option<(SessionId, u32)>,
     /// Writes without an answer, in order: number, xid, write.
-    lane: VecDeque<(u64, u64, Write)>,
+    pending_writes: VecDeque<(u64, u64, Write)>,
     acked: u64,
     /// When the last frame in each direction and the last proposal arrive. Later ones can't
     /// overtake them.
@@ -128,7 +128,7 @@ struct Client {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Part {
+enum Phase {
     Active,
     Calm,
     Closing,
@@ -155,8 +155,8 @@ pub(crate) struct World<'a> {
     wake_at: u64,
     waking: bool,
     oracle: Oracle<'a>,
-    part: Part,
-    part_since: u64,
+    phase: Phase,
+    phase_since: u64,
     steps_left: u32,
     calls: u64,
     fresh: u64,
@@ -214,8 +214,8 @@ impl<'a> World<'a> {
             wake_at: u64::MAX,
             waking: false,
             oracle: Oracle::new(&subject.plan, &subject.instance),
-            part: Part::Active,
-            part_since: 0,
+            phase: Phase::Active,
+            phase_since: 0,
             steps_left: scenario.steps,
             calls: 0,
             fresh: 0,
@@ -250,7 +250,7 @@ impl<'a> World<'a> {
 
     /// Runs until the end, or until a rule is broken.
     pub(crate) fn run(mut self) -> Run {
-        while self.violation.is_none() && self.part != Part::Over {
+        while self.violation.is_none() && self.phase != Phase::Over {
             let Some(((at, _), event)) = self.events.pop_first() else { break };
             self.now = at;
             self.event(event);
@@ -368,7 +368,7 @@ impl<'a> World<'a> {
 
     // ---- the parts of a run
 
-    fn advance_part(&mut self) {
+    fn advance_phase(&mut self) {
         let idle = self.clients.iter().all(|client| {
             client.machine.is_some()
                 && client.session.is_some()
@@ -376,29 +376,29 @@ impl<'a> World<'a> {
                 && client.next.is_empty()
         });
 
-        match self.part {
-            Part::Active => {
+        match self.phase {
+            Phase::Active => {
                 if self.steps_left == 0 || self.now > ACTIVE_MAX_MS {
-                    self.part = Part::Calm;
-                    self.part_since = self.now;
+                    self.phase = Phase::Calm;
+                    self.phase_since = self.now;
                     self.add_trace(|| "nothing breaks from here on".into());
                     for client in 0..self.clients.len() {
                         self.drive(client);
                     }
                 }
             }
-            Part::Calm => {
+            Phase::Calm => {
                 let latest = self.latest();
                 let state = &self.nodes[latest].state;
                 let has_session = |client: &Client| {
                     client.session.is_some_and(|session| state.session(session).is_some())
                 };
-                let through =
+                let caught_up =
                     self.nodes.iter().all(|node| node.up && node.applied == self.log.len());
                 let quiet = state.next_wake().is_none_or(|due| due > state.tick_ms());
 
                 if idle
-                    && through
+                    && caught_up
                     && quiet
                     && self.clients.iter().all(has_session)
                     && state.sessions().count() == self.clients.len()
@@ -407,8 +407,8 @@ impl<'a> World<'a> {
                         return self.broken(broken);
                     }
 
-                    self.part = Part::Closing;
-                    self.part_since = self.now;
+                    self.phase = Phase::Closing;
+                    self.phase_since = self.now;
                     self.add_trace(|| "all sessions are closed".into());
                     for client in 0..self.clients.len() {
                         self.clients[client].closing = true;
@@ -417,7 +417,7 @@ impl<'a> World<'a> {
                         }
                         self.drive(client);
                     }
-                } else if self.now > self.part_since + CALM_MAX_MS {
+                } else if self.now > self.phase_since + CALM_MAX_MS {
                     let unanswered =
                         self.clients.iter().flat_map(|client| client.open_calls.values()).next();
                     let what = match unanswered {
@@ -430,21 +430,21 @@ impl<'a> World<'a> {
                     self.broken((Rule::LostWakeup, what));
                 }
             }
-            Part::Closing => {
+            Phase::Closing => {
                 let latest = self.latest();
                 let state = &self.nodes[latest].state;
                 let is_closed = state.sessions().next().is_none()
                     && self.clients.iter().all(|client| client.closed);
-                let through = self.nodes.iter().all(|node| node.applied == self.log.len());
+                let caught_up = self.nodes.iter().all(|node| node.applied == self.log.len());
                 let quiet = state.next_wake().is_none();
 
-                if is_closed && through && (quiet || self.now > self.part_since + REST_MAX_MS) {
-                    self.part = Part::Over;
-                } else if !is_closed && self.now > self.part_since + CALM_MAX_MS {
+                if is_closed && caught_up && (quiet || self.now > self.phase_since + REST_MAX_MS) {
+                    self.phase = Phase::Over;
+                } else if !is_closed && self.now > self.phase_since + CALM_MAX_MS {
                     self.broken((Rule::Told, "a session was closed, and is not".into()));
                 }
             }
-            Part::Over => {}
+            Phase::Over => {}
         }
     }
 

@@ -18,7 +18,7 @@ use serde_json::Value;
 use crate::{etcd, step, zookeeper};
 
 /// Time limit for starting a cluster. Starting a JVM three times on a busy machine takes long.
-const PATIENCE: Duration = Duration::from_secs(90);
+const DEADLINE: Duration = Duration::from_secs(90);
 
 /// A running node.
 pub(super) struct Node {
@@ -181,10 +181,10 @@ impl Cluster {
     }
 
     fn wait_until_ready(self) -> Result<Self> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + DEADLINE;
         while let Some(node) = self.nodes.iter().find(|node| node.leads().is_none()) {
             let address = &node.own;
-            let seconds = PATIENCE.as_secs();
+            let seconds = DEADLINE.as_secs();
             let logs = self.data.display();
             ensure!(
                 Instant::now() < deadline,
@@ -203,7 +203,7 @@ impl Cluster {
     /// Waits until the nodes use about a tenth of a processor at most, so that they don't slow down
     /// the next measurement.
     pub(super) fn wait_until_idle(&self) -> Result<()> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + DEADLINE;
         loop {
             let before = self.cpu_seconds()?;
             thread::sleep(Duration::from_millis(200));
@@ -213,7 +213,7 @@ impl Cluster {
             ensure!(
                 Instant::now() < deadline,
                 "the nodes are still busy {} s after a load",
-                PATIENCE.as_secs()
+                DEADLINE.as_secs()
             );
         }
     }

@@ -164,7 +164,7 @@ mod tests {
         );
         assert!(
             complaints("README.md", "| `a/b.rs` `Client::creat` |").is_empty(),
-            "only exact papers"
+            "only these pages are checked"
         );
     }
 

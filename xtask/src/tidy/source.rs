@@ -199,13 +199,13 @@ mod tests {
 
     #[test]
     fn paths_are_spread_out_with_their_lines() {
-        let code = "use crate::{\n    error::Trouble,\n    raft::{self, Deliver as D},\n};\npub use super::x;\nfn f() { crate::a::b(c, Self::d) }\n";
+        let code = "use crate::{\n    error::Failure,\n    raft::{self, Deliver as D},\n};\npub use super::x;\nfn f() { crate::a::b(c, Self::d) }\n";
         let got = paths(code);
         let got: Vec<_> = got.iter().map(|(line, path)| (*line, path.as_str())).collect();
         assert_eq!(
             got,
             [
-                (1, "crate::error::Trouble"),
+                (1, "crate::error::Failure"),
                 (1, "crate::raft"),
                 (1, "crate::raft::Deliver"),
                 (5, "super::x"),

@@ -1,6 +1,6 @@
 //! my-recipe: counts hits, and lets callers wait for a number of them.
 //!
-//! State: a node for each key, with its count. Who waits is a parked call under the tag of its key.
+//! State: a node for each key, with its count. A caller that waits is a parked call with a tag.
 
 use quorate_guest::{
     Args, Descriptor, Failure, Json, Lifetime, Method, Outcome, Park, Recipe, calls, context,
@@ -110,12 +110,12 @@ fn count(key: &str) -> Result<u64, Failure> {
     Ok(node.map_or(Ok(Json::Uint(0)), |node| Json::stored(&node.data))?.as_u64().unwrap_or(0))
 }
 
-/// Who waits for one number of hits of a key.
+/// Returns the tag of the calls that wait for this number of hits of a key.
 fn tag(key: &str, wanted: u64) -> String {
     format!("{key} {wanted}")
 }
 
-/// Answers those who wait for this number.
+/// Answers the calls that wait for this number.
 fn answer(key: &str, count: u64) -> Result<(), Failure> {
     let waiting = calls::list(Some(&tag(key, count)), None, PORTION);
     for call in &waiting {
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_is_answered_by_the_hit_that_makes_it_enough() {
+    fn a_waiting_call_is_answered_by_the_hit_that_reaches_its_count() {
         let mut bench = Bench::<MyRecipe>::default();
         let hitter = bench.session();
         let waiter = bench.session();

@@ -47,7 +47,7 @@ impl Cost {
 
 /// An event that was sent to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct Emitted {
     /// The session that receives it, or `None` for all clients that follow the topic.
     pub session: Option<SessionId>,
     /// The topic. It is empty for an event to one session.
@@ -55,6 +55,10 @@ pub struct Told {
     /// The content of the event.
     pub payload: Json,
 }
+
+/// The name of [`Emitted`] in 0.1.0.
+#[deprecated(since = "0.2.0", note = "renamed to `Emitted`")]
+pub type Told = Emitted;
 
 #[derive(Clone, Debug)]
 struct Znode {
@@ -86,7 +90,7 @@ pub(crate) struct World {
     tags: BTreeSet<(String, CallId)>,
     timers: BTreeMap<String, (u64, Vec<u8>)>,
     pub(crate) answers: BTreeMap<CallId, Result<Json, Failure>>,
-    pub(crate) told: Vec<Told>,
+    pub(crate) emitted: Vec<Emitted>,
     pub(crate) now_ms: u64,
     pub(crate) zxid: Zxid,
     pub(crate) instance: String,
@@ -97,7 +101,7 @@ pub(crate) struct World {
     what: String,
     undo: Vec<Undo>,
     answered: Vec<(CallId, Result<Json, Failure>)>,
-    telling: Vec<Told>,
+    emitting: Vec<Emitted>,
     drawn: u64,
 }
 
@@ -159,10 +163,10 @@ impl World {
     pub(crate) fn end(&mut self, keep: bool) {
         let undo = std::mem::take(&mut self.undo);
         let answered = std::mem::take(&mut self.answered);
-        let telling = std::mem::take(&mut self.telling);
+        let emitting = std::mem::take(&mut self.emitting);
         if keep {
             self.answers.extend(answered);
-            self.told.extend(telling);
+            self.emitted.extend(emitting);
             return;
         }
 
@@ -347,14 +351,14 @@ impl World {
         let node = self.nodes.remove(path).expect("a node that is there");
         let zxid = self.zxid;
         let above = self.nodes.get_mut(parent(path)).expect("a parent");
-        let told =
+        let removed =
             Child { name: path.into(), node: Node { data: node.data.clone(), stat: node.stat } };
         self.undo.push(Undo::Gone(path.into(), Box::new(node), above.stat));
         above.children.remove(name(path));
         above.stat.pzxid = zxid;
         above.stat.cversion += 1;
         above.stat.num_children -= 1;
-        told
+        removed
     }
 
     pub(crate) fn delete_tree(&mut self, path: &str) -> Result<u32, TreeError> {
@@ -524,27 +528,27 @@ impl World {
         was
     }
 
-    fn tell(&mut self, session: Option<SessionId>, topic: &str, payload: &[u8]) {
+    fn emit_event(&mut self, session: Option<SessionId>, topic: &str, payload: &[u8]) {
         self.asked();
-        assert!(!self.read_only, "the query `{}` tells events", self.what);
+        assert!(!self.read_only, "the query `{}` emits events", self.what);
         assert!(
             topic.len() <= 512 && payload.len() <= 64 * 1024,
-            "`{}` tells too large an event",
+            "`{}` emits too large an event",
             self.what
         );
         self.cost.told += 1;
-        assert!(self.cost.told <= 64, "`{}` told more than 64 events", self.what);
+        assert!(self.cost.told <= 64, "`{}` emitted more than 64 events", self.what);
         // Large events are encoded as bytes instead of JSON.
         let payload = Json::decode(payload).unwrap_or_else(|_| Json::Raw(payload.into()));
-        self.telling.push(Told { session, topic: topic.into(), payload });
+        self.emitting.push(Emitted { session, topic: topic.into(), payload });
     }
 
     pub(crate) fn emit(&mut self, topic: &str, payload: &[u8]) {
-        self.tell(None, topic, payload);
+        self.emit_event(None, topic, payload);
     }
 
     pub(crate) fn notify(&mut self, session: SessionId, payload: &[u8]) {
-        self.tell(Some(session), "", payload);
+        self.emit_event(Some(session), "", payload);
     }
 
     pub(crate) fn caller(&self) -> Option<Caller> {

@@ -7,6 +7,10 @@ use std::collections::BTreeMap;
 
 use quorate_model::{Code, SessionId};
 use quorate_planner::layout::{Entry, PAGE_PARTITIONS, entry_bytes};
+use rand_xoshiro::{
+    SplitMix64,
+    rand_core::{RngCore, SeedableRng},
+};
 use serde_json::{Value, json};
 
 use super::stage::{Stage, merged};
@@ -70,16 +74,11 @@ const SMALLEST: Shape = Shape {
     data_bytes: 3,
 };
 
-/// splitmix64 (Steele et al. 2014).
-struct Random(u64);
+struct Random(SplitMix64);
 
 impl Random {
     fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) % bound as u64) as usize
+        (self.0.next_u64() % bound as u64) as usize
     }
 
     /// Returns a size in this range. Both ends and small sizes are frequent.
@@ -95,7 +94,7 @@ impl Random {
 
 impl Shape {
     fn drawn(seed: u64) -> Shape {
-        let mut random = Random(seed);
+        let mut random = Random(SplitMix64::seed_from_u64(seed));
         let replicas = random.size(1, 7) as u8;
         let resources = random.size(1, LARGEST.resources);
         let partitions_max = 32_768.min(900_000 / entry_bytes(replicas));

@@ -34,7 +34,7 @@ impl Recipes for Recorder {
         scope: Scope,
     ) -> (Scope, Result<Ran, NodeFault>) {
         let (scope, ran) = self.host.run(plugin, bytes, export, scope);
-        let outcome = ran.as_ref().expect("this node is well");
+        let outcome = ran.as_ref().expect("the node has no fault");
         let mut lines = self.lines.lock().expect("one thread");
         let what = match export {
             Export::Call { method, args } => format!("call {method}({})", args.len()),

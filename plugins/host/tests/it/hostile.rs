@@ -369,7 +369,7 @@ fn a_component_whose_bytes_no_node_can_compile_is_a_node_fault() {
         let export = Export::Call { method: "make".into(), args: Bytes::new() };
         host().run(admitted.plugin, &admitted.component, &export, Scope::describe())
     };
-    let ran = ran.expect("this node is well");
+    let ran = ran.expect("the node has no fault");
     assert_eq!(ran.result, Err(Stop::Limit));
     assert!(ran.fuel < RUN_FUEL);
 }

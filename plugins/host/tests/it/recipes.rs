@@ -408,7 +408,7 @@ fn queries_see_and_change_nothing() {
             .state
             .view()
             .run_query(&bench.host, &Subject::default(), &query)
-            .expect("this node is well")
+            .expect("the node has no fault")
     };
     assert_eq!(query_result(&bench, "look"), Ok(Ok(text("there"))));
     assert_eq!(query_result(&bench, "echo"), Err(Code::Unsupported.into()));
@@ -497,7 +497,7 @@ fn a_migration_of_many_steps_takes_many_entries() {
             .state
             .view()
             .run_query(&bench.host, &Subject::default(), &query)
-            .expect("this node is well")
+            .expect("the node has no fault")
     };
 
     let status =

@@ -73,7 +73,7 @@ impl Tried {
         let result =
             self.bench.state.view().run_query(&self.bench.host, &Subject::default(), &query);
         let answer = result
-            .expect("this node is well")
+            .expect("the node has no fault")
             .expect("the query is known")
             .expect("it is answered");
         String::from_utf8(answer.to_vec()).expect("text")

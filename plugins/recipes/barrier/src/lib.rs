@@ -66,8 +66,8 @@ impl Recipe for Barrier {
     fn call(method: &str, args: &mut Args) -> Result<Outcome, Failure> {
         let key = args.key("key")?;
         match method {
-            "wait" => gather(&format!("w/{key}"), "", args),
-            "enter" => gather(&format!("d/{key}"), "/new", args),
+            "wait" => arrive(&format!("w/{key}"), "", args),
+            "enter" => arrive(&format!("d/{key}"), "/new", args),
             "leave" => leave(&format!("d/{key}"), args),
             "close" => {
                 let life = match args.flag("ephemeral")? {
@@ -167,7 +167,7 @@ impl Recipe for Barrier {
             tree::exists(folder).map(|stat| stat.map_or(0, |stat| stat.num_children))
         };
 
-        let meeting = match Cycle::find(&w)? {
+        let rendezvous = match Cycle::find(&w)? {
             Some(cycle) => object([
                 ("waiting", count(&cycle.folder)?.into()),
                 ("parties", cycle.parties.into()),
@@ -192,7 +192,7 @@ impl Recipe for Barrier {
         let latch = latch(&format!("l/{key}"))?.map(|(count, _)| count);
         let gate = if closed { "closed" } else { "open" };
         Ok(object([
-            ("rendez-vous", meeting),
+            ("rendez-vous", rendezvous),
             ("double", double),
             ("gate", gate.into()),
             ("latch", latch.into()),
@@ -205,7 +205,7 @@ impl Recipe for Barrier {
                 [b'g', ..] => {
                     timers::set(&tag(&gone.name, &gone.node.stat), context::now_ms(), b"")?
                 }
-                _ => missing(&line::folder_of(gone).unwrap_or_default())?,
+                _ => party_is_gone(&line::folder_of(gone).unwrap_or_default())?,
             }
         }
         Ok(())
@@ -223,13 +223,13 @@ impl Recipe for Barrier {
             // This party has left, although it no longer waits for the others.
             return depart(cycle, false);
         }
-        missing(folder)
+        party_is_gone(folder)
     }
 
     fn timer(name: &str, _payload: &[u8]) -> Result<(), Failure> {
         match name.as_bytes() {
             [b'g' | b'l', ..] => answer(name),
-            _ => go_on(name),
+            _ => release_parties(name),
         }
     }
 }
@@ -318,7 +318,7 @@ fn reply(folder: &str, inside: Option<(u64, &str)>) -> Json {
 
 /// Handles `wait` and `enter`: adds a party, and lets all parties continue when the last one has
 /// come.
-fn gather(base: &str, part: &str, args: &mut Args) -> Result<Outcome, Failure> {
+fn arrive(base: &str, part: &str, args: &mut Args) -> Result<Outcome, Failure> {
     let owner = args.owner()?;
     let parties = args.number("parties", 1..=PARTIES_MAX)?;
     let parties = args.need("parties", parties)?;
@@ -364,9 +364,9 @@ fn gather(base: &str, part: &str, args: &mut Args) -> Result<Outcome, Failure> {
     }
 
     tree::create(&path, &call, Lifetime::Ephemeral(owner.session))?;
-    let there = tree::exists(&folder)?.map_or(0, |stat| u64::from(stat.num_children));
-    if there < cycle.parties {
-        let deadline_ms = wait.deadline(|| format!("{there} of {} are there", cycle.parties))?;
+    let arrived = tree::exists(&folder)?.map_or(0, |stat| u64::from(stat.num_children));
+    if arrived < cycle.parties {
+        let deadline_ms = wait.deadline(|| format!("{arrived} of {} are there", cycle.parties))?;
         return Ok(Outcome::Park(Park { tag: folder, deadline_ms, note: path.into_bytes() }));
     }
 
@@ -386,12 +386,12 @@ fn gather(base: &str, part: &str, args: &mut Args) -> Result<Outcome, Failure> {
         reply(&cycle.folder, Some((context::zxid(), &inside)))
     };
 
-    go_on(&folder)?;
+    release_parties(&folder)?;
     Ok(reply.into())
 }
 
 /// Answers the parties in a folder of a complete cycle: they have met, are inside, or have left.
-fn go_on(folder: &str) -> Result<(), Failure> {
+fn release_parties(folder: &str) -> Result<(), Failure> {
     let found = match tree::scan(folder, None, SERVED_MAX as u32) {
         Err(TreeError::NoNode) => return Ok(()),
         found => found?,
@@ -411,8 +411,8 @@ fn go_on(folder: &str) -> Result<(), Failure> {
         let call = Json::stored(&child.node.data)?.get("call").as_u64().unwrap_or(0);
         let inside = entering.map(|cycle| format!("{cycle}/in/{}", child.name));
         let answer = reply(folder, inside.as_deref().map(|inside| (context::zxid(), inside)));
-        let heard = calls::complete(call, Ok(answer));
-        if let Some(inside) = inside.filter(|_| heard) {
+        let completed = calls::complete(call, Ok(answer));
+        if let Some(inside) = inside.filter(|_| completed) {
             tree::create(&inside, b"", Lifetime::Ephemeral(owner.session))?;
         }
     }
@@ -426,7 +426,7 @@ fn go_on(folder: &str) -> Result<(), Failure> {
         // The sessions of all parties inside may have ended. Then those that have left needn't wait
         // any more.
         Some(cycle) => depart(cycle, true),
-        None => missing(folder),
+        None => party_is_gone(folder),
     }
 }
 
@@ -485,12 +485,12 @@ fn depart(cycle: &str, later: bool) -> Result<(), Failure> {
         tree::set(base, b"", None)?;
     }
     let out = format!("{cycle}/out");
-    if later { Ok(timers::set(&out, context::now_ms(), b"")?) } else { go_on(&out) }
+    if later { Ok(timers::set(&out, context::now_ms(), b"")?) } else { release_parties(&out) }
 }
 
 /// Handles a party that is gone: the others inside may be complete now, and an empty round is
 /// deleted.
-fn missing(folder: &str) -> Result<(), Failure> {
+fn party_is_gone(folder: &str) -> Result<(), Failure> {
     let cycle = folder.split('/').take(3).collect::<Vec<_>>().join("/");
     let Some((base, _)) = cycle.rsplit_once('/') else { return Ok(()) };
     let now = Cycle::find(base)?.filter(|now| now.folder == cycle);

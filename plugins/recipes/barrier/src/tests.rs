@@ -27,7 +27,7 @@ fn leave(bench: &mut Bench<Barrier>, session: SessionId) -> Called {
 }
 
 #[test]
-fn all_go_on_once_all_have_come() {
+fn all_parties_continue_once_all_have_arrived() {
     let mut b = bench();
     let s: Vec<_> = (0..3).map(|_| b.session()).collect();
     let first = member(&mut b, s[0], "wait", 3).parked();
@@ -42,7 +42,7 @@ fn all_go_on_once_all_have_come() {
 }
 
 #[test]
-fn the_dead_the_late_and_the_repeated_count_once_or_not_at_all() {
+fn ended_sessions_and_late_calls_do_not_count_and_repeated_calls_count_once() {
     let mut b = bench();
     let s: Vec<_> = (0..4).map(|_| b.session()).collect();
     member(&mut b, s[0], "wait", 2).parked();
@@ -51,10 +51,13 @@ fn the_dead_the_late_and_the_repeated_count_once_or_not_at_all() {
 
     let late = ask(&mut b, s[1], "wait", r#","holder":"h","parties":2,"wait-ms":100"#).parked();
     b.advance(100);
-    assert!(b.answer(late).expect("told").is_err());
+    assert!(b.answer(late).expect("it has an answer").is_err());
     let older = member(&mut b, s[1], "wait", 2).parked();
     let newer = member(&mut b, s[1], "wait", 2).parked();
-    assert!(b.answer(older).expect("told").is_err() && b.waits(newer), "one holder is one party");
+    assert!(
+        b.answer(older).expect("it has an answer").is_err() && b.waits(newer),
+        "one holder is one party"
+    );
 
     member(&mut b, s[2], "wait", 2).reply();
     b.granted(newer);
@@ -66,7 +69,7 @@ fn the_dead_the_late_and_the_repeated_count_once_or_not_at_all() {
 }
 
 #[test]
-fn a_crowd_meets_and_the_next_one_does_not_mix_with_it() {
+fn many_parties_meet_and_the_next_round_does_not_mix_with_them() {
     let mut b = bench();
     let gather = |b: &mut Bench<Barrier>, count: usize| -> Vec<CallId> {
         (0..count)
@@ -114,7 +117,7 @@ fn a_double_barrier_is_left_together() {
     let out = leave(&mut b, s[0]).parked();
     let gives_up = ask(&mut b, s[1], "leave", r#","holder":"h","wait-ms":50"#).parked();
     b.advance(50);
-    assert!(b.answer(gives_up).expect("told").is_err() && b.waits(out));
+    assert!(b.answer(gives_up).expect("it has an answer").is_err() && b.waits(out));
 
     // The session of the last party ends while it is inside, so it has left too.
     b.close(s[2]);

@@ -109,7 +109,8 @@ impl Recipe for Counter {
                 let first = node.map_or(Ok(Some(1)), |node| {
                     Json::stored(&node.data).map(|next| next.as_u64())
                 })?;
-                let first = first.ok_or_else(|| Failure::internal("the next id does not read"))?;
+                let first =
+                    first.ok_or_else(|| Failure::internal("the next id can't be decoded"))?;
 
                 let next = first
                     .checked_add(count)

@@ -42,7 +42,7 @@ fn numbers_add_up_and_stop_at_their_bounds() {
 }
 
 #[test]
-fn compare_and_set_tells_what_it_found() {
+fn compare_and_set_returns_what_it_found() {
     let (mut b, s) = start();
     let first = r#"{"key":"a","value":1}"#;
     assert_eq!(b.call(s, "compare-and-set", first).reply().get("swapped").as_bool(), Some(true));

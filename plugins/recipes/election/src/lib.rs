@@ -94,14 +94,14 @@ impl Recipe for Election {
                 leader.set("data", data);
 
                 tree::set(&leader_path(&folder), &leader.encode(), None)?;
-                tell(&folder, "proclaimed", &shown(&leader, node.stat.czxid), Json::Null);
+                emit_event(&folder, "proclaimed", &shown(&leader, node.stat.czxid), Json::Null);
                 Ok(elected(&folder, &leader, node.stat.czxid).into())
             }
             "hand-over" => {
                 leads(&folder, &args.owner()?)?;
                 let to = args.text("to")?;
-                let (to, session) =
-                    (args.need("to", to)?, args.number("to-session", 0..=u64::MAX)?);
+                let to = args.need("to", to)?;
+                let session = args.number("to-session", 0..=u64::MAX)?;
                 let next = candidate(&folder, &to, session)?;
 
                 tree::delete(&leader_path(&folder), None)?;
@@ -121,7 +121,9 @@ impl Recipe for Election {
                     return Err(Failure::stale_fence(format!("the leader's token is {fence}")));
                 }
                 if fence == context::zxid() {
-                    return Err(Failure::conflict("it was elected in this very entry; ask again"));
+                    return Err(Failure::conflict(
+                        "it was elected in the same log entry; try again",
+                    ));
                 }
 
                 tree::delete(&leader_path(&folder), None)?;
@@ -155,8 +157,8 @@ impl Recipe for Election {
                 Ok(object([
                     ("session", candidate.owner.session.into()),
                     ("holder", candidate.owner.holder.as_str().into()),
-                    ("priority", candidate.wish.get("priority").clone()),
-                    ("data", candidate.wish.get("data").clone()),
+                    ("priority", candidate.request().get("priority").clone()),
+                    ("data", candidate.request().get("data").clone()),
                 ]))
             }),
             _ => Err(Failure::unknown_method(method)),
@@ -207,7 +209,7 @@ fn campaign(folder: &str, args: &mut Args) -> Result<Outcome, Failure> {
     let priority = args.number("priority", 0..=PRIORITY_MAX)?.unwrap_or(0);
     let wait = args.wait()?;
     // Lists contain the complete request, so its data have the same limit as other metadata.
-    let wish = object([("priority", priority.into()), ("data", args.meta("data")?.into())]);
+    let request = object([("priority", priority.into()), ("data", args.meta("data")?.into())]);
 
     // A campaign can be repeated: this owner may lead already, or be a candidate.
     let current = leader(folder)?;
@@ -221,19 +223,19 @@ fn campaign(folder: &str, args: &mut Args) -> Result<Outcome, Failure> {
     tree::ensure(folder)?;
     // If there are candidates but no leader, a timer is about to elect one of them.
     if current.is_none() && line::head_name(folder)?.is_none() {
-        let leader = take_office(folder, &owner, &wish, Json::Null)?;
+        let leader = make_leader(folder, &owner, &request, Json::Null)?;
         return Ok(elected(folder, &leader, context::zxid()).into());
     }
 
     let deadline = wait.deadline(|| "another one leads; the query `leader` names it".into())?;
     let folders = [folder.to_owned()];
     let name = format!("q{:03}-{:020}", PRIORITY_MAX - priority, context::zxid());
-    line::join_as(&name, &folders, &owner, &wish)?;
+    line::join_as(&name, &folders, &owner, &request)?;
     Ok(line::park(&folders, &owner, &name, deadline))
 }
 
 /// Makes an owner the leader. Returns what is stored about it.
-fn take_office(folder: &str, owner: &Owner, wish: &Json, why: Json) -> Result<Json, Failure> {
+fn make_leader(folder: &str, owner: &Owner, request: &Json, why: Json) -> Result<Json, Failure> {
     let node = tree::get(folder)?;
     let ordinal = if node.data.is_empty() {
         0
@@ -245,10 +247,10 @@ fn take_office(folder: &str, owner: &Owner, wish: &Json, why: Json) -> Result<Js
     let leader = object([
         ("owner", owner.name().into()),
         ("ordinal", ordinal.into()),
-        ("data", wish.get("data").clone()),
+        ("data", request.get("data").clone()),
     ]);
     tree::create(&leader_path(folder), &leader.encode(), Lifetime::Ephemeral(owner.session))?;
-    tell(folder, "elected", &shown(&leader, context::zxid()), why);
+    emit_event(folder, "elected", &shown(&leader, context::zxid()), why);
     Ok(leader)
 }
 
@@ -279,9 +281,9 @@ fn elect(folder: &str, mut next: Option<line::Waiter>, why: Json) -> Result<(), 
         } else {
             Json::stored(&node.data)?.get("ordinal").as_u64().unwrap_or(0)
         };
-        let will = object([("ordinal", (before + 1).into())]);
-        if calls::complete(candidate.call, Ok(elected(folder, &will, context::zxid()))) {
-            take_office(folder, &candidate.owner, &candidate.wish, why)?;
+        let next_leader = object([("ordinal", (before + 1).into())]);
+        if calls::complete(candidate.call, Ok(elected(folder, &next_leader, context::zxid()))) {
+            make_leader(folder, &candidate.owner, candidate.request(), why)?;
             return Ok(());
         }
     }
@@ -290,7 +292,7 @@ fn elect(folder: &str, mut next: Option<line::Waiter>, why: Json) -> Result<(), 
         // There was neither a leader nor a candidate before.
         Err(TreeError::NoNode) => Ok(()),
         other => {
-            tell(folder, "vacant", &Json::Null, why);
+            emit_event(folder, "vacant", &Json::Null, why);
             Ok(other?)
         }
     }
@@ -361,7 +363,7 @@ fn shown(leader: &Json, token: u64) -> Json {
     ])
 }
 
-fn tell(folder: &str, what: &str, leader: &Json, why: Json) {
+fn emit_event(folder: &str, what: &str, leader: &Json, why: Json) {
     events::emit(
         &folder[2..],
         &object([("event", what.into()), ("leader", leader.clone()), ("reason", why)]),

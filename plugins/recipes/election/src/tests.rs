@@ -58,7 +58,7 @@ fn the_first_leads_and_priority_decides_who_follows() {
 }
 
 #[test]
-fn observers_hear_every_change_in_order() {
+fn observers_get_every_change_in_order() {
     let mut b = bench();
     let s1 = b.session();
     let s2 = b.session();
@@ -68,13 +68,13 @@ fn observers_hear_every_change_in_order() {
     b.close(s1);
     ask(&mut b, s2, "resign", "h", "").reply();
 
-    let told: Vec<(String, Option<String>)> = b
-        .told()
+    let emitted: Vec<(String, Option<String>)> = b
+        .emitted()
         .into_iter()
-        .map(|told| {
-            assert_eq!((told.session, told.topic.as_str()), (None, "web"));
-            let data = told.payload.get("leader").get("data").as_text().map(str::to_owned);
-            (told.payload.get("event").as_text().expect("an event").to_owned(), data)
+        .map(|emitted| {
+            assert_eq!((emitted.session, emitted.topic.as_str()), (None, "web"));
+            let data = emitted.payload.get("leader").get("data").as_text().map(str::to_owned);
+            (emitted.payload.get("event").as_text().expect("an event").to_owned(), data)
         })
         .collect();
     let wanted = [
@@ -83,7 +83,7 @@ fn observers_hear_every_change_in_order() {
         ("elected", Some("two")),
         ("vacant", None),
     ];
-    assert_eq!(told, wanted.map(|(event, data)| (event.to_owned(), data.map(str::to_owned))));
+    assert_eq!(emitted, wanted.map(|(event, data)| (event.to_owned(), data.map(str::to_owned))));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn a_repeated_campaign_of_one_holder_is_one() {
     assert_eq!(campaign(&mut b, s1, "h", "").reply(), first);
     let older = campaign(&mut b, s2, "h", "").parked();
     let newer = campaign(&mut b, s2, "h", "").parked();
-    assert!(b.answer(older).expect("told").is_err());
+    assert!(b.answer(older).expect("it has an answer").is_err());
     let own = campaign(&mut b, s1, "other", "").parked();
     b.close(s1);
     b.granted(newer);
@@ -126,7 +126,7 @@ fn a_repeated_campaign_of_one_holder_is_one() {
 }
 
 #[test]
-fn a_deposed_leader_is_told_why() {
+fn a_deposed_leader_is_notified_with_the_reason() {
     let mut b = bench();
     let s1 = b.session();
     let s2 = b.session();
@@ -135,12 +135,12 @@ fn a_deposed_leader_is_told_why() {
     let wrong = format!(r#"{{"key":"web","reason":"stuck","token":{}}}"#, token + 1);
     assert_eq!(b.call(s2, "depose", &wrong).failed(), FailureCode::StaleFence);
 
-    b.told();
+    b.emitted();
     b.call(s2, "depose", &format!(r#"{{"key":"web","reason":"stuck","token":{token}}}"#)).reply();
     b.granted(next);
-    let told = b.told();
+    let emitted = b.emitted();
     assert_eq!(
-        (told[0].session, told[0].payload.get("reason").as_text()),
+        (emitted[0].session, emitted[0].payload.get("reason").as_text()),
         (Some(s1), Some("stuck"))
     );
     assert_eq!(ask(&mut b, s1, "resign", "h", "").failed(), FailureCode::NotOwner);

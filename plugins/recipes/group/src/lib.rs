@@ -83,23 +83,30 @@ impl Recipe for Group {
                 }
 
                 tree::set(&path, &member.encode(), None)?;
-                tell(&folder, "updated", &id, &member, node.stat.czxid, Json::Null);
+                emit_event(&folder, "updated", &id, &member, node.stat.czxid, Json::Null);
                 object([("token", node.stat.czxid.into())])
             }
             "leave" => {
                 let node = own(&path)?;
                 tree::delete(&path, None)?;
-                tell(&folder, "left", &id, &decode(&node.data)?, node.stat.czxid, "left".into());
-                tidy(&folder)?;
+                emit_event(
+                    &folder,
+                    "left",
+                    &id,
+                    &decode(&node.data)?,
+                    node.stat.czxid,
+                    "left".into(),
+                );
+                delete_if_empty(&folder)?;
                 object([])
             }
             "expel" => {
                 let reason = args.meta("reason")?;
                 let reason = args.need("reason", reason)?;
-                let away = format!("{folder}/a{id}");
-                let (path, node) = match (tree::find(&path)?, tree::find(&away)?) {
+                let absent_path = format!("{folder}/a{id}");
+                let (path, node) = match (tree::find(&path)?, tree::find(&absent_path)?) {
                     (Some(node), _) => (path, node),
-                    (None, Some(node)) => (away, node),
+                    (None, Some(node)) => (absent_path, node),
                     (None, None) => {
                         return Err(Failure::not_found(format!("the group has no member `{id}`")));
                     }
@@ -107,14 +114,14 @@ impl Recipe for Group {
 
                 tree::delete(&path, None)?;
                 let member = decode(&node.data)?;
-                back(&member)?;
+                cancel_grace(&member)?;
                 let token = token(&member, &node);
                 if let Some(session) = node.stat.ephemeral_owner {
                     notify(session, &folder, &id, token, reason.clone());
                 }
 
-                tell(&folder, "left", &id, &member, token, reason);
-                tidy(&folder)?;
+                emit_event(&folder, "left", &id, &member, token, reason);
+                delete_if_empty(&folder)?;
                 object([])
             }
             _ => return Err(Failure::unknown_method(method)),
@@ -179,8 +186,8 @@ impl Recipe for Group {
                     tree::create(&path, &member.encode(), Lifetime::Persistent)?;
                 }
                 None => {
-                    tell(&folder, "left", id, &member, token, "its session has ended".into());
-                    tidy(&folder)?;
+                    emit_event(&folder, "left", id, &member, token, "its session has ended".into());
+                    delete_if_empty(&folder)?;
                 }
             }
         }
@@ -198,7 +205,7 @@ impl Recipe for Group {
 
             let member = decode(&node.data)?;
             tree::delete(&path, None)?;
-            tell(
+            emit_event(
                 folder,
                 "left",
                 &name[1..],
@@ -206,14 +213,14 @@ impl Recipe for Group {
                 token(&member, &node),
                 "its grace is over".into(),
             );
-            tidy(folder)?;
+            delete_if_empty(folder)?;
         }
         agenda::arm(AGENDA)
     }
 }
 
 /// Removes the end of a member's grace period from the agenda.
-fn back(member: &Json) -> Result<(), Failure> {
+fn cancel_grace(member: &Json) -> Result<(), Failure> {
     member.get("due").as_text().map_or(Ok(()), |due| agenda::strike(AGENDA, due))
 }
 
@@ -273,7 +280,7 @@ fn join(folder: &str, id: &str, args: &mut Args) -> Result<Outcome, Failure> {
     let member = object([("meta", meta.into()), ("tags", tags.into()), ("grace-ms", grace.into())]);
 
     let path = format!("{folder}/m{id}");
-    let away = format!("{folder}/a{id}");
+    let absent_path = format!("{folder}/a{id}");
     tree::ensure(folder)?;
     // The known member with this id: in this session, in another one, or without a session.
     let known = match tree::find(&path)? {
@@ -281,7 +288,7 @@ fn join(folder: &str, id: &str, args: &mut Args) -> Result<Outcome, Failure> {
             let data = member.encode();
             tree::set(&path, &data, None)?;
             if node.data != data {
-                tell(folder, "updated", id, &member, node.stat.czxid, Json::Null);
+                emit_event(folder, "updated", id, &member, node.stat.czxid, Json::Null);
             }
             return Ok(joined(&path, node.stat.czxid, false));
         }
@@ -304,10 +311,10 @@ fn join(folder: &str, id: &str, args: &mut Args) -> Result<Outcome, Failure> {
             Some(decode(&node.data)?)
         }
         None => {
-            let before = tree::find(&away)?.map(|node| decode(&node.data)).transpose()?;
+            let before = tree::find(&absent_path)?.map(|node| decode(&node.data)).transpose()?;
             if let Some(before) = &before {
-                tree::delete(&away, None)?;
-                back(before)?;
+                tree::delete(&absent_path, None)?;
+                cancel_grace(before)?;
             }
             before
         }
@@ -315,11 +322,11 @@ fn join(folder: &str, id: &str, args: &mut Args) -> Result<Outcome, Failure> {
 
     tree::create(&path, &member.encode(), Lifetime::Ephemeral(session))?;
     match &known {
-        None => tell(folder, "joined", id, &member, context::zxid(), Json::Null),
+        None => emit_event(folder, "joined", id, &member, context::zxid(), Json::Null),
         Some(before) => {
             if before.get("meta") != member.get("meta") || before.get("tags") != member.get("tags")
             {
-                tell(folder, "updated", id, &member, context::zxid(), Json::Null);
+                emit_event(folder, "updated", id, &member, context::zxid(), Json::Null);
             }
         }
     }
@@ -358,7 +365,7 @@ fn shown(child: &Child) -> Result<Json, Failure> {
     ]))
 }
 
-fn tell(folder: &str, what: &str, id: &str, member: &Json, token: u64, why: Json) {
+fn emit_event(folder: &str, what: &str, id: &str, member: &Json, token: u64, why: Json) {
     let event = object([
         ("event", what.into()),
         ("id", id.into()),
@@ -382,7 +389,7 @@ fn notify(session: SessionId, folder: &str, id: &str, token: u64, why: Json) {
 }
 
 /// Deletes the folder of a group, if it is empty.
-fn tidy(folder: &str) -> Result<(), Failure> {
+fn delete_if_empty(folder: &str) -> Result<(), Failure> {
     match tree::delete(folder, None) {
         Ok(()) | Err(TreeError::NotEmpty | TreeError::NoNode) => Ok(()),
         Err(other) => Err(other.into()),

@@ -19,11 +19,11 @@ fn join(bench: &mut Bench<Group>, session: SessionId, id: &str, rest: &str) -> C
 }
 
 /// Returns the events for observers, each with the member's id.
-fn told(bench: &mut Bench<Group>) -> Vec<String> {
-    let public = bench.told().into_iter().filter(|told| told.session.is_none());
+fn emitted(bench: &mut Bench<Group>) -> Vec<String> {
+    let public = bench.emitted().into_iter().filter(|emitted| emitted.session.is_none());
     public
-        .map(|told| {
-            let field = |name| told.payload.get(name).as_text().expect("text").to_owned();
+        .map(|emitted| {
+            let field = |name| emitted.payload.get(name).as_text().expect("text").to_owned();
             format!("{} {}", field("event"), field("id"))
         })
         .collect()
@@ -36,7 +36,7 @@ fn members(bench: &mut Bench<Group>, rest: &str) -> Vec<String> {
 }
 
 #[test]
-fn members_come_and_go_and_observers_hear_it() {
+fn observers_get_an_event_when_members_join_and_leave() {
     let mut b = bench();
     let s1 = b.session();
     let s2 = b.session();
@@ -58,7 +58,7 @@ fn members_come_and_go_and_observers_hear_it() {
     assert_eq!(one.get("member").get("meta").encode(), br#"{"load":0.5}"#);
     b.call(s1, "leave", r#"{"group":"w","id":"a"}"#).reply();
     b.close(s2);
-    assert_eq!(told(&mut b), ["joined a", "joined b", "updated b", "left a", "left b"]);
+    assert_eq!(emitted(&mut b), ["joined a", "joined b", "updated b", "left a", "left b"]);
     assert_eq!(b.paths(), ["g", "t"], "nothing is left of an empty group");
 }
 
@@ -71,7 +71,7 @@ fn one_session_may_leave_for_good_and_for_a_while() {
     b.close(s1);
     assert_eq!(members(&mut b, ""), ["b"], "it is waited for");
     b.advance(500);
-    assert_eq!(told(&mut b), ["joined a", "joined b", "left a", "left b"]);
+    assert_eq!(emitted(&mut b), ["joined a", "joined b", "left a", "left b"]);
     assert_eq!(b.paths(), ["g", "t"]);
 }
 
@@ -86,19 +86,19 @@ fn a_repeated_join_of_one_session_is_one() {
     join(&mut b, s1, "a", r#","meta":1"#).reply();
     assert_eq!(join(&mut b, s2, "a", "").failed(), FailureCode::Conflict);
     assert_eq!(b.call(s2, "leave", r#"{"group":"w","id":"a"}"#).failed(), FailureCode::NotOwner);
-    assert_eq!(told(&mut b), ["joined a", "updated a"]);
+    assert_eq!(emitted(&mut b), ["joined a", "updated a"]);
 
     let token = join(&mut b, s2, "a", r#","meta":1,"takeover":true"#).reply().get("token").as_u64();
     assert!(token > first.get("token").as_u64());
-    let notices = b.told();
+    let notices = b.emitted();
     assert_eq!(
         (notices.len(), notices[0].session),
         (1, Some(s1)),
-        "the old session is told, nobody else"
+        "only the old session is notified"
     );
 
     b.close(s1);
-    assert_eq!((members(&mut b, ""), told(&mut b)), (vec!["a".into()], vec![]));
+    assert_eq!((members(&mut b, ""), emitted(&mut b)), (vec!["a".into()], vec![]));
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn a_rolling_restart_of_stable_members_causes_no_event() {
     for (at, session) in sessions.iter().enumerate() {
         join(&mut b, *session, &format!("m{at}"), stable).reply();
     }
-    told(&mut b);
+    emitted(&mut b);
     for (at, session) in sessions.iter_mut().enumerate() {
         b.close(*session);
         assert_eq!(members(&mut b, "").len(), 3, "who is away is a member still");
@@ -124,20 +124,20 @@ fn a_rolling_restart_of_stable_members_causes_no_event() {
     join(&mut b, newer, "m0", stable).reply();
     b.close(sessions[0]);
     b.advance(100_000);
-    assert_eq!((told(&mut b), members(&mut b, "").len()), (vec![], 3));
+    assert_eq!((emitted(&mut b), members(&mut b, "").len()), (vec![], 3));
 
     b.close(newer);
     b.advance(4999);
-    assert!(told(&mut b).is_empty());
+    assert!(emitted(&mut b).is_empty());
     b.advance(1);
-    assert_eq!(told(&mut b), ["left m0"]);
+    assert_eq!(emitted(&mut b), ["left m0"]);
 
     let late = b.session();
     assert_eq!(join(&mut b, late, "m0", stable).reply().get("returned").as_bool(), Some(false));
 }
 
 #[test]
-fn a_member_that_is_away_can_be_expelled() {
+fn a_member_in_its_grace_period_can_be_expelled() {
     let mut b = bench();
     let s1 = b.session();
     let s2 = b.session();
@@ -151,7 +151,8 @@ fn a_member_that_is_away_can_be_expelled() {
     );
     b.advance(10_000);
     b.call(s2, "expel", r#"{"group":"w","id":"b","reason":"bad"}"#).reply();
-    let notice = b.told().into_iter().find(|told| told.session == Some(s2)).expect("a notice");
+    let notice =
+        b.emitted().into_iter().find(|emitted| emitted.session == Some(s2)).expect("a notice");
     assert_eq!(notice.payload.get("reason").as_text(), Some("bad"));
     assert_eq!(b.paths(), ["g", "t"]);
 }
@@ -213,10 +214,10 @@ fn random_runs_keep_observers_right() {
                 _ => b.advance(rng.below(120)),
             }
 
-            for told in b.told().into_iter().filter(|told| told.session.is_none()) {
-                let id = told.payload.get("id").as_text().expect("an id").to_owned();
-                let meta = told.payload.get("meta").clone();
-                match told.payload.get("event").as_text() {
+            for emitted in b.emitted().into_iter().filter(|emitted| emitted.session.is_none()) {
+                let id = emitted.payload.get("id").as_text().expect("an id").to_owned();
+                let meta = emitted.payload.get("meta").clone();
+                match emitted.payload.get("event").as_text() {
                     Some("joined") => {
                         assert!(believed.insert(id, meta).is_none(), "seed {seed} step {step}")
                     }

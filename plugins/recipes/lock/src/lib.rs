@@ -90,7 +90,7 @@ impl Recipe for Lock {
             "acquire" => acquire(args),
             "release" => release(args),
             "downgrade" => downgrade(args),
-            "break" => take_away(args),
+            "break" => break_lock(args),
             _ => Err(Failure::unknown_method(method)),
         }
     }
@@ -102,7 +102,7 @@ impl Recipe for Lock {
             "holders" => page::list(method, &folder, "h", request, shown_holder),
             "waiters" => page::list(method, &folder, "q", request, |child| {
                 let waiter = line::waiter_with(&child.name, &child.node.data, &["in", "meta"])?;
-                Ok(shown(&waiter.owner, &waiter.wish, ("call", waiter.call)))
+                Ok(shown(&waiter.owner, waiter.request(), ("call", waiter.call)))
             }),
             _ => Err(Failure::unknown_method(method)),
         }
@@ -163,7 +163,7 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
         return Err(Failure::bad_arguments("`mode` is `exclusive` or `shared`"));
     }
     let wait = args.wait()?;
-    let mut wish = object([("mode", mode.into()), ("meta", args.meta("meta")?.into())]);
+    let mut request = object([("mode", mode.into()), ("meta", args.meta("meta")?.into())]);
 
     let firsts = folders.iter().map(|folder| first(folder)).collect::<Result<Vec<_>, _>>()?;
     // An acquire can be repeated: this owner may hold all keys already, or wait for them.
@@ -175,26 +175,28 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
             (Some(node), Some(first)) if node.stat.czxid == first.stat.czxid => {}
             _ => {
                 return Err(Failure::conflict(
-                    "this holder id holds only some of these keys; draw a new one",
+                    "this holder id holds only some of these keys; use a new holder id",
                 ));
             }
         }
     }
 
     if let Some(node) = held {
-        if is_shared(&node) != wants_shared(&wish) {
+        if is_shared(&node) != wants_shared(&request) {
             return Err(Failure::conflict(
-                "this holder id holds it in the other mode; release it first, or draw a new id",
+                "this holder id holds it in the other mode; release it first, or use a new holder id",
             ));
         }
-        return Ok(granted(node.stat.czxid, &wish, &folders, &owner).into());
+        return Ok(granted(node.stat.czxid, &request, &folders, &owner).into());
     }
 
     // A waiter has a znode in the folder of its first key.
     let waits = firsts[0].as_ref().and_then(|_| line::find(&folders[0], &owner));
     if let Some(old) = waits {
         if line::waits_in(&old.note)?.1 != folders {
-            return Err(Failure::conflict("this holder id waits for other keys; draw a new one"));
+            return Err(Failure::conflict(
+                "this holder id waits for other keys; use a new holder id",
+            ));
         }
         return line::take_over(&old, wait.deadline(|| "it waits already".into())?);
     }
@@ -204,7 +206,7 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
         free = free
             && match first {
                 None => true,
-                Some(first) => lets_in(first, &wish) && line::head_name(folder)?.is_none(),
+                Some(first) => admits(first, &request) && line::head_name(folder)?.is_none(),
             };
     }
     let deadline = if free {
@@ -219,8 +221,8 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
         }
     }
     if free {
-        let token = grant(&folders, &owner, &wish)?;
-        return Ok(granted(token, &wish, &folders, &owner).into());
+        let token = grant(&folders, &owner, &request)?;
+        return Ok(granted(token, &request, &folders, &owner).into());
     }
 
     if folders.len() > 1 {
@@ -232,9 +234,9 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
                 keys.len()
             )));
         }
-        wish.set("in", Json::Raw(keys));
+        request.set("in", Json::Raw(keys));
     }
-    let name = line::join(&folders, &owner, &wish)?;
+    let name = line::join(&folders, &owner, &request)?;
     Ok(line::park(&folders, &owner, &name, deadline))
 }
 
@@ -260,14 +262,14 @@ fn is_shared(grant: &Node) -> bool {
     grant.data.ends_with(SHARED_ENDING)
 }
 
-fn wants_shared(wish: &Json) -> bool {
-    wish.get("mode").as_text() == Some("shared")
+fn wants_shared(request: &Json) -> bool {
+    request.get("mode").as_text() == Some("shared")
 }
 
 /// Returns whether the holders of a key allow this request. `first` is the first znode in the key's
 /// folder.
-fn lets_in(first: &Child, wish: &Json) -> bool {
-    !is_holder(first) || wants_shared(wish) && is_shared(&first.node)
+fn admits(first: &Child, request: &Json) -> bool {
+    !is_holder(first) || wants_shared(request) && is_shared(&first.node)
 }
 
 /// Returns this owner's grant of a key.
@@ -281,9 +283,10 @@ fn own_grant(folder: &str, owner: &Owner, first: Option<&Child>) -> Result<Optio
 }
 
 /// Grants the keys. Returns the fencing token.
-fn grant(folders: &[String], owner: &Owner, wish: &Json) -> Result<u64, Failure> {
+fn grant(folders: &[String], owner: &Owner, request: &Json) -> Result<u64, Failure> {
     let data =
-        object([("mode", wish.get("mode").clone()), ("meta", wish.get("meta").clone())]).encode();
+        object([("mode", request.get("mode").clone()), ("meta", request.get("meta").clone())])
+            .encode();
     let mut token = 0;
     for folder in folders {
         token =
@@ -293,9 +296,13 @@ fn grant(folders: &[String], owner: &Owner, wish: &Json) -> Result<u64, Failure>
     Ok(token)
 }
 
-fn granted(token: u64, wish: &Json, folders: &[String], owner: &Owner) -> Json {
+fn granted(token: u64, request: &Json, folders: &[String], owner: &Owner) -> Json {
     let paths: Vec<Json> = folders.iter().map(|folder| grant_path(folder, owner).into()).collect();
-    object([("token", token.into()), ("mode", wish.get("mode").clone()), ("paths", paths.into())])
+    object([
+        ("token", token.into()),
+        ("mode", request.get("mode").clone()),
+        ("paths", paths.into()),
+    ])
 }
 
 fn release(args: &mut Args) -> Result<Outcome, Failure> {
@@ -343,7 +350,7 @@ fn downgrade(args: &mut Args) -> Result<Outcome, Failure> {
     Ok(reply.into())
 }
 
-fn take_away(args: &mut Args) -> Result<Outcome, Failure> {
+fn break_lock(args: &mut Args) -> Result<Outcome, Failure> {
     let name = args.key("key")?;
     let folder = folder(&name);
     let token = args.number("token", 0..=u64::MAX)?;
@@ -362,7 +369,7 @@ fn take_away(args: &mut Args) -> Result<Outcome, Failure> {
         // The next holder would be granted the lock in the same entry, and would get the same
         // token.
         if fence == context::zxid() {
-            return Err(Failure::conflict("it was granted in this very entry; ask again"));
+            return Err(Failure::conflict("it was granted in the same log entry; try again"));
         }
 
         let owner = owner(&child.name)?;
@@ -491,11 +498,11 @@ fn serve_first(folder: &str, reserve: u64) -> Result<Step, Failure> {
     }
 
     let waiter = line::waiter_with(&head.name, &head.node.data, OPAQUE)?;
-    let keys: Vec<String> = match waiter.wish.get("in").as_list() {
+    let keys: Vec<String> = match waiter.request().get("in").as_list() {
         Some(list) => list.iter().filter_map(|folder| Some(folder.as_text()?.to_owned())).collect(),
         None => vec![folder.to_owned()],
     };
-    if !lets_in(&front, &waiter.wish) {
+    if !admits(&front, waiter.request()) {
         return Ok(Step::Idle);
     }
     if keys.len() > 1 && !budget::allows(reserve + KEY_FUEL * keys.len() as u64, 0) {
@@ -503,21 +510,21 @@ fn serve_first(folder: &str, reserve: u64) -> Result<Step, Failure> {
     }
     for other in keys.iter().filter(|other| *other != folder) {
         let is_first = line::head_name(other)?.is_some_and(|name| name == waiter.name);
-        if !is_first || !first(other)?.is_some_and(|first| lets_in(&first, &waiter.wish)) {
+        if !is_first || !first(other)?.is_some_and(|first| admits(&first, waiter.request())) {
             return Ok(Step::Idle);
         }
     }
 
     line::leave(&waiter.name, &keys)?;
-    let reply = granted(context::zxid(), &waiter.wish, &keys, &waiter.owner);
+    let reply = granted(context::zxid(), waiter.request(), &keys, &waiter.owner);
     // If the waiter's call is gone, its own hook runs later, and its place is free.
     let is_waiting = calls::complete(waiter.call, Ok(reply));
     if is_waiting {
-        grant(&keys, &waiter.owner, &waiter.wish)?;
+        grant(&keys, &waiter.owner, waiter.request())?;
     }
 
     // With a new exclusive holder, no further waiter can be served.
-    Ok(Step::Served { keys, others_may_follow: !is_waiting || wants_shared(&waiter.wish) })
+    Ok(Step::Served { keys, others_may_follow: !is_waiting || wants_shared(waiter.request()) })
 }
 
 fn owner(name: &str) -> Result<Owner, Failure> {

@@ -72,7 +72,7 @@ fn a_repeated_acquire_of_one_holder_is_one() {
     let behind = acquire(&mut b, s1, "other", A).parked();
     let newer = acquire(&mut b, s2, "x", A).parked();
     assert_eq!(
-        b.answer(older).expect("told").as_ref().expect_err("replaced").code,
+        b.answer(older).expect("it has an answer").as_ref().expect_err("replaced").code,
         FailureCode::Conflict
     );
     assert_eq!(acquire(&mut b, s2, "x", r#""keys":["a","b"]"#).failed(), FailureCode::Conflict);
@@ -114,7 +114,7 @@ fn a_deadline_frees_the_place_and_wakes_those_behind() {
     assert!(b.waits(writer) && b.waits(reader), "no reader passes a waiting writer");
     b.advance(1);
     assert_eq!(
-        b.answer(writer).expect("told").as_ref().expect_err("late").code,
+        b.answer(writer).expect("it has an answer").as_ref().expect_err("late").code,
         FailureCode::WouldBlock
     );
     assert_eq!(token(b.granted(reader)), b.zxid());
@@ -139,7 +139,7 @@ fn a_cancel_before_the_grant_withdraws_and_after_it_gives_the_answer() {
 }
 
 #[test]
-fn a_dead_holder_and_a_dead_waiter_are_passed_over() {
+fn holders_and_waiters_whose_sessions_ended_are_skipped() {
     let mut b = bench();
     let s1 = b.session();
     let s2 = b.session();
@@ -202,7 +202,7 @@ fn readers_share_and_no_writer_starves() {
 }
 
 #[test]
-fn a_broken_lock_goes_to_the_next_and_the_holder_is_told_why() {
+fn a_broken_lock_goes_to_the_next_waiter_and_the_holder_gets_the_reason() {
     let mut b = bench();
     let s1 = b.session();
     let s2 = b.session();
@@ -217,16 +217,16 @@ fn a_broken_lock_goes_to_the_next_and_the_holder_is_told_why() {
     let stale = format!(r#"{{"key":"a","reason":"x","token":{}}}"#, first + 1);
     assert_eq!(b.call(s2, "break", &stale).failed(), FailureCode::StaleFence);
     assert_eq!(b.call(s2, "break", r#"{"key":"b","reason":"x"}"#).failed(), FailureCode::NotFound);
-    b.told();
+    b.emitted();
     b.call(s2, "break", &format!(r#"{{"key":"a","reason":"stuck","token":{first}}}"#)).reply();
     assert!(token(b.granted(next)) > first);
 
-    let told = b.told();
+    let emitted = b.emitted();
     assert_eq!(
-        (told[0].session, told[0].payload.get("reason").as_text()),
+        (emitted[0].session, emitted[0].payload.get("reason").as_text()),
         (Some(s1), Some("stuck"))
     );
-    assert_eq!((told[1].session, told[1].topic.as_str()), (None, "a"));
+    assert_eq!((emitted[1].session, emitted[1].topic.as_str()), (None, "a"));
     assert_eq!(
         release(&mut b, s1, "h", A).failed(),
         FailureCode::NotOwner,
@@ -287,7 +287,7 @@ fn a_waiter_for_several_keys_that_leaves_wakes_all_their_lines() {
 }
 
 #[test]
-fn a_crowd_of_readers_is_served_in_portions_and_nobody_is_forgotten() {
+fn many_readers_are_served_in_portions_and_none_is_forgotten() {
     let mut b = bench();
     let writer = b.session();
     acquire(&mut b, writer, "h", A).reply();
@@ -444,27 +444,7 @@ fn run(seed: u64) {
         }
 
         held.extend(granted_now);
-        for (at, (one, _)) in held.iter().enumerate() {
-            for (other, _) in &held[at + 1..] {
-                let both = one.keys.iter().any(|key| other.keys.contains(key));
-                assert!(
-                    !both || (one.shared && other.shared),
-                    "seed {seed} step {step}: {one:?} and {other:?}"
-                );
-            }
-        }
-
-        // No wake-up is lost: a waiter that is first in all its lines and compatible with the
-        // holders was served.
-        for asked in &waiting {
-            let first = !waiting
-                .iter()
-                .any(|w| w.call < asked.call && w.keys.iter().any(|k| asked.keys.contains(k)));
-            let fits = held.iter().all(|(h, _)| {
-                !h.keys.iter().any(|k| asked.keys.contains(k)) || (h.shared && asked.shared)
-            });
-            assert!(!(first && fits), "seed {seed} step {step}: {asked:?} was forgotten");
-        }
+        check_holders_and_waiters(&held, &waiting, seed, step);
 
         let nodes: usize = held.iter().map(|(h, _)| h.keys.len()).sum::<usize>()
             + waiting.iter().map(|w| w.keys.len()).sum::<usize>();
@@ -480,4 +460,28 @@ fn run(seed: u64) {
     }
     b.settle();
     assert_eq!(b.paths(), ["k"], "seed {seed}");
+}
+
+fn check_holders_and_waiters(held: &[(Asked, u64)], waiting: &[Asked], seed: u64, step: u32) {
+    for (at, (one, _)) in held.iter().enumerate() {
+        for (other, _) in &held[at + 1..] {
+            let both = one.keys.iter().any(|key| other.keys.contains(key));
+            assert!(
+                !both || (one.shared && other.shared),
+                "seed {seed} step {step}: {one:?} and {other:?}"
+            );
+        }
+    }
+
+    // No wake-up is lost: a waiter that is first in all its lines and compatible with the
+    // holders was served.
+    for asked in waiting {
+        let first = !waiting
+            .iter()
+            .any(|w| w.call < asked.call && w.keys.iter().any(|k| asked.keys.contains(k)));
+        let fits = held.iter().all(|(h, _)| {
+            !h.keys.iter().any(|k| asked.keys.contains(k)) || (h.shared && asked.shared)
+        });
+        assert!(!(first && fits), "seed {seed} step {step}: {asked:?} was forgotten");
+    }
 }

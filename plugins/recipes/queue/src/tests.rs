@@ -83,7 +83,7 @@ fn takers_wait_in_order_and_get_it_in_the_entry_of_the_put() {
     assert!(b.waits(second));
 
     b.advance(1000);
-    assert!(b.answer(second).expect("told").is_err());
+    assert!(b.answer(second).expect("it has an answer").is_err());
     assert_eq!(ask(&mut b, t2, "take", r#","wait-ms":0"#).failed(), FailureCode::WouldBlock);
     let third = ask(&mut b, t2, "take", "").parked();
     b.close(t1);
@@ -111,10 +111,10 @@ fn delays_and_timeouts_come_by_replicated_time() {
     b.advance(1999);
     assert_eq!(stat(&mut b, "in-flight"), 1);
 
-    b.told();
+    b.emitted();
     b.advance(1);
     assert_eq!(
-        (stat(&mut b, "in-flight"), stat(&mut b, "ready"), b.told()[0].session),
+        (stat(&mut b, "in-flight"), stat(&mut b, "ready"), b.emitted()[0].session),
         (0, 1, Some(s))
     );
     assert_eq!(ask(&mut b, s, "ack", &named(&id, token)).failed(), FailureCode::StaleFence);
@@ -155,7 +155,9 @@ fn what_fails_too_often_is_a_dead_letter_with_its_reason() {
         (letter.get("attempts").as_u64(), letter.get("reason").encode()),
         (Some(2), br#"{"why":2}"#.to_vec())
     );
-    assert!(b.told().iter().any(|told| told.payload.get("event").as_text() == Some("dead")));
+    assert!(
+        b.emitted().iter().any(|emitted| emitted.payload.get("event").as_text() == Some("dead"))
+    );
 
     put(&mut b, s, r#","data":"fresh","dedup":"d""#);
     ask(&mut b, s, "revive", &format!(r#","id":"{id}""#)).reply();
@@ -260,7 +262,7 @@ fn a_full_queue_holds_putters_back_in_order() {
 }
 
 #[test]
-fn a_crowd_of_takers_is_served_in_portions() {
+fn many_takers_are_served_in_portions() {
     let (mut b, s) = start();
     let calls: Vec<CallId> = (0..100).map(|_| ask(&mut b, s, "take", "").parked()).collect();
     for _ in 0..5 {
@@ -316,7 +318,7 @@ fn run(seed: u64) {
     let mut waiting: Vec<(SessionId, CallId)> = Vec::new();
 
     // Each item with its taker and its token, as far as the takers know.
-    let mut flying: BTreeMap<String, (SessionId, u64)> = BTreeMap::new();
+    let mut in_flight: BTreeMap<String, (SessionId, u64)> = BTreeMap::new();
     let mut tokens: BTreeMap<String, u64> = BTreeMap::new();
     let mut admitted = 0u64;
     let mut done = 0u64;
@@ -341,46 +343,26 @@ fn run(seed: u64) {
                 Called::Parked(call) => waiting.push((session, call)),
                 Called::Failed(why) => panic!("seed {seed}: {why:?}"),
             },
-            6..=7 => {
-                let all: Vec<_> = flying
-                    .iter()
-                    .map(|(id, (session, token))| (id.clone(), *session, *token))
-                    .collect();
-                if let Some((id, session, token)) = rng.pick(&all) {
-                    let method = ["ack", "nack", "extend"][rng.below(3) as usize];
-                    match ask(&mut b, *session, method, &named(id, *token)) {
-                        Called::Reply(_) if method == "extend" => {}
-                        Called::Reply(_) => {
-                            done += u64::from(method == "ack");
-                            flying.remove(id);
-                        }
-                        // The item's time was over.
-                        other => {
-                            assert_eq!(other.failed(), FailureCode::StaleFence, "seed {seed}");
-                            flying.remove(id);
-                        }
-                    }
-                }
-            }
+            6..=7 => done += end_or_extend_one(&mut b, &mut in_flight, &mut rng, seed),
             8 => {
                 let at = rng.below(sessions.len() as u64) as usize;
                 let gone = std::mem::replace(&mut sessions[at], b.session());
                 b.close(gone);
                 waiting.retain(|(one, _)| *one != gone);
-                flying.retain(|_, (one, _)| *one != gone);
+                in_flight.retain(|_, (one, _)| *one != gone);
             }
             _ => b.advance(rng.below(150)),
         }
 
         b.settle();
-        // Flights that timed out before this step or during it.
+        // Deliveries that timed out before this step or during it.
         let mut over = BTreeSet::new();
-        for told in b.told().into_iter().filter(|told| told.session.is_some()) {
-            let id = told.payload.get("id").as_text().expect("an id").to_owned();
-            over.insert((id, told.payload.get("token").as_u64().expect("a token")));
+        for emitted in b.emitted().into_iter().filter(|emitted| emitted.session.is_some()) {
+            let id = emitted.payload.get("id").as_text().expect("an id").to_owned();
+            over.insert((id, emitted.payload.get("token").as_u64().expect("a token")));
         }
 
-        flying.retain(|id, (_, token)| !over.contains(&(id.clone(), *token)));
+        in_flight.retain(|id, (_, token)| !over.contains(&(id.clone(), *token)));
         waiting.retain(|(session, call)| match b.answer(*call) {
             None => true,
             Some(answer) => {
@@ -399,7 +381,7 @@ fn run(seed: u64) {
                 if over.contains(&(id.clone(), token)) {
                     continue;
                 }
-                let two = flying.insert(id.clone(), (session, token));
+                let two = in_flight.insert(id.clone(), (session, token));
                 assert!(two.is_none(), "seed {seed} step {step}: {id} is with two takers: {two:?}");
             }
         }
@@ -412,7 +394,7 @@ fn run(seed: u64) {
             admitted,
             "seed {seed} step {step}: an item is lost or doubled"
         );
-        assert_eq!(count(&mut b, "in-flight"), flying.len() as u64, "seed {seed} step {step}");
+        assert_eq!(count(&mut b, "in-flight"), in_flight.len() as u64, "seed {seed} step {step}");
         assert!(
             waiting.is_empty() || count(&mut b, "ready") == 0,
             "seed {seed} step {step}: a taker was forgotten"
@@ -432,4 +414,32 @@ fn puts_that_are_added_in_one_entry_get_different_ids() {
     let data: Vec<Json> =
         take(&mut b, s, r#","max":3"#).into_iter().map(|(_, _, data)| data).collect();
     assert_eq!(data, [0_u64, 1, 2].map(Json::from));
+}
+
+/// Acknowledges, returns or extends a random item in flight. Returns the number of finished items.
+fn end_or_extend_one(
+    b: &mut Bench<Queue>,
+    in_flight: &mut BTreeMap<String, (SessionId, u64)>,
+    rng: &mut Rng,
+    seed: u64,
+) -> u64 {
+    let mut done = 0;
+    let all: Vec<_> =
+        in_flight.iter().map(|(id, (session, token))| (id.clone(), *session, *token)).collect();
+    if let Some((id, session, token)) = rng.pick(&all) {
+        let method = ["ack", "nack", "extend"][rng.below(3) as usize];
+        match ask(b, *session, method, &named(id, *token)) {
+            Called::Reply(_) if method == "extend" => {}
+            Called::Reply(_) => {
+                done += u64::from(method == "ack");
+                in_flight.remove(id);
+            }
+            // The item's time was over.
+            other => {
+                assert_eq!(other.failed(), FailureCode::StaleFence, "seed {seed}");
+                in_flight.remove(id);
+            }
+        }
+    }
+    done
 }

@@ -133,7 +133,7 @@ impl Recipe for Semaphore {
             }),
             "waiters" => page::list(method, &folder, "q", request, |child| {
                 let waiter = line::waiter_with(&child.name, &child.node.data, OPAQUE)?;
-                Ok(shown(&waiter.owner, &waiter.wish, ("call", waiter.call)))
+                Ok(shown(&waiter.owner, waiter.request(), ("call", waiter.call)))
             }),
             _ => Err(Failure::unknown_method(method)),
         }
@@ -146,11 +146,11 @@ impl Recipe for Semaphore {
         // Removed znodes are sorted by path, so those of one semaphore are next to each other.
         while let Some(first) = gone.next() {
             let Some(folder) = line::folder_of(first) else { continue };
-            let mut given_back = gone_with(first)?;
+            let mut given_back = permits_of(first)?;
             while let Some(next) =
                 gone.next_if(|next| line::folder_of(next).as_deref() == Some(&folder))
             {
-                given_back += gone_with(next)?;
+                given_back += permits_of(next)?;
             }
             if let Some(mut state) = State::find(&folder)? {
                 state.used = state.used.saturating_sub(given_back);
@@ -256,7 +256,7 @@ impl State {
         Ok(())
     }
 
-    fn room(&self, permits: u64) -> bool {
+    fn has_room_for(&self, permits: u64) -> bool {
         self.used.saturating_add(permits) <= self.limit
     }
 
@@ -266,7 +266,7 @@ impl State {
         let path = grant_path(folder, owner);
         let Some(node) = tree::find(&path)? else { return Ok(None) };
         tree::delete(&path, None)?;
-        let permits = end_of(&Json::stored_with(&node.data, OPAQUE)?)?;
+        let permits = cancel_lease(&Json::stored_with(&node.data, OPAQUE)?)?;
         self.used = self.used.saturating_sub(permits);
         Ok(Some((permits, node.stat.czxid)))
     }
@@ -281,7 +281,7 @@ fn grant_path(folder: &str, owner: &Owner) -> String {
 }
 
 /// Removes the end of a grant's lease from the agenda. Returns the grant's permits.
-fn end_of(grant: &Json) -> Result<u64, Failure> {
+fn cancel_lease(grant: &Json) -> Result<u64, Failure> {
     if let Some(due) = grant.get("due").as_text() {
         agenda::strike(LEASES, due)?;
     }
@@ -289,9 +289,9 @@ fn end_of(grant: &Json) -> Result<u64, Failure> {
 }
 
 /// Returns the permits of a znode that was removed with its session. Waiters have none.
-fn gone_with(removed: &Child) -> Result<u64, Failure> {
+fn permits_of(removed: &Child) -> Result<u64, Failure> {
     let grant = removed.name.rsplit('/').next().is_some_and(|name| name.starts_with('h'));
-    if grant { end_of(&Json::stored_with(&removed.node.data, OPAQUE)?) } else { Ok(0) }
+    if grant { cancel_lease(&Json::stored_with(&removed.node.data, OPAQUE)?) } else { Ok(0) }
 }
 
 fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
@@ -301,7 +301,7 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
     let limit = args.number("limit", 1..=PERMITS_MAX)?;
     let lease = args.number("lease-ms", 1..=LEASE_MAX_MS)?;
     let wait = args.wait()?;
-    let wish = object([
+    let request = object([
         ("permits", permits.into()),
         ("lease-ms", lease.into()),
         ("meta", args.meta("meta")?.into()),
@@ -334,36 +334,39 @@ fn acquire(args: &mut Args) -> Result<Outcome, Failure> {
         let mut held = Json::stored_with(&node.data, OPAQUE)?;
         if held.get("permits").as_u64() != Some(permits) {
             return Err(Failure::conflict(
-                "this holder id has another number of permits; draw a new one",
+                "this holder id has another number of permits; use a new holder id",
             ));
         }
         // A repeated acquire renews the lease.
-        end_of(&held)?;
+        cancel_lease(&held)?;
         held.set("lease-ms", lease);
         start_lease(&folder, &owner, &mut held)?;
         tree::set(&grant_path(&folder, &owner), &held.encode(), None)?;
         return Ok(granted(&folder, &owner, permits, node.stat.czxid).into());
     }
+
     if let Some(old) = line::find(&folder, &owner) {
         return line::take_over(&old, wait.deadline(|| "it waits already".into())?);
     }
-    if state.room(permits) && line::head_name(&folder)?.is_none() {
-        grant(&folder, &owner, &wish)?;
+
+    if state.has_room_for(permits) && line::head_name(&folder)?.is_none() {
+        grant(&folder, &owner, &request)?;
         state.used += permits;
         state.save(&folder)?;
         return Ok(granted(&folder, &owner, permits, context::zxid()).into());
     }
+
     let deadline = wait.deadline(|| {
         format!("{} of {} permits are out, or others wait before", state.used, state.limit)
     })?;
     let folders = [folder];
-    line::join(&folders, &owner, &wish)?;
+    line::join(&folders, &owner, &request)?;
     Ok(line::park(&folders, &owner, &line::name(context::zxid()), deadline))
 }
 
-fn grant(folder: &str, owner: &Owner, wish: &Json) -> Result<(), Failure> {
+fn grant(folder: &str, owner: &Owner, request: &Json) -> Result<(), Failure> {
     let mut grant =
-        object(["permits", "lease-ms", "meta"].map(|name| (name, wish.get(name).clone())));
+        object(["permits", "lease-ms", "meta"].map(|name| (name, request.get(name).clone())));
     start_lease(folder, owner, &mut grant)?;
     tree::create(&grant_path(folder, owner), &grant.encode(), Lifetime::Ephemeral(owner.session))?;
     Ok(())
@@ -405,10 +408,10 @@ fn serve(folder: &str, mut state: State, reserve: u64) -> Result<(), Failure> {
         }
 
         let waiter = line::waiter_with(&head.name, &head.node.data, OPAQUE)?;
-        let permits = waiter.wish.get("permits").as_u64().unwrap_or(0);
+        let permits = waiter.request().get("permits").as_u64().unwrap_or(0);
         // After a `resize`, a waiter can want more permits than exist.
         let never = permits > state.limit;
-        if !never && !state.room(permits) {
+        if !never && !state.has_room_for(permits) {
             break;
         }
 
@@ -422,7 +425,7 @@ fn serve(folder: &str, mut state: State, reserve: u64) -> Result<(), Failure> {
             waiter.call,
             Ok(granted(folder, &waiter.owner, permits, context::zxid())),
         ) {
-            grant(folder, &waiter.owner, &waiter.wish)?;
+            grant(folder, &waiter.owner, waiter.request())?;
             state.used += permits;
         }
     }

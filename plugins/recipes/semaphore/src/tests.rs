@@ -66,7 +66,7 @@ fn a_repeated_acquire_of_one_holder_is_one() {
     let older = acquire(&mut b, s2, "h", "").parked();
     let newer = acquire(&mut b, s2, "h", "").parked();
     assert_eq!(
-        b.answer(older).expect("told").as_ref().expect_err("replaced").code,
+        b.answer(older).expect("it has an answer").as_ref().expect_err("replaced").code,
         FailureCode::Conflict
     );
     release(&mut b, s1, "h").reply();
@@ -99,7 +99,7 @@ fn a_resize_grants_at_once_and_never_takes_away() {
 }
 
 #[test]
-fn a_resize_below_a_waiters_wish_refuses_it() {
+fn a_resize_below_a_waiters_request_refuses_it() {
     let mut b = bench();
     let s1 = b.session();
     let s2 = b.session();
@@ -108,7 +108,7 @@ fn a_resize_below_a_waiters_wish_refuses_it() {
     let modest = acquire(&mut b, s2, "i", "").parked();
     b.call(s1, "resize", r#"{"key":"a","limit":2}"#).reply();
     assert_eq!(
-        b.answer(greedy).expect("told").as_ref().expect_err("never").code,
+        b.answer(greedy).expect("it has an answer").as_ref().expect_err("never").code,
         FailureCode::Limit
     );
     b.granted(modest);
@@ -126,11 +126,11 @@ fn a_lease_ends_by_itself_and_can_be_renewed() {
     b.advance(999);
     assert!(b.waits(next));
 
-    b.told();
+    b.emitted();
     b.advance(1);
     b.granted(next);
-    let told = b.told();
-    assert_eq!((told.len(), told[0].session), (1, Some(s1)));
+    let emitted = b.emitted();
+    assert_eq!((emitted.len(), emitted[0].session), (1, Some(s1)));
     assert_eq!(release(&mut b, s1, "h").failed(), FailureCode::NotOwner);
 
     release(&mut b, s2, "h").reply();
@@ -151,12 +151,12 @@ fn a_deadline_wakes_those_behind() {
     let much = acquire(&mut b, s[1], "h", r#","permits":3,"wait-ms":100"#).parked();
     let little = acquire(&mut b, s[2], "h", "").parked();
     b.advance(100);
-    assert!(b.answer(much).expect("told").is_err());
+    assert!(b.answer(much).expect("it has an answer").is_err());
     b.granted(little);
 }
 
 #[test]
-fn a_crowd_is_served_in_portions() {
+fn many_waiters_are_served_in_portions() {
     let mut b = bench();
     let holder = b.session();
     acquire(&mut b, holder, "h", r#","limit":300,"permits":300"#).reply();

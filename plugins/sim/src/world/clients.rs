@@ -10,7 +10,7 @@ use quorate_client::{
 use quorate_model::{Call, Retry, Zxid};
 use serde_json::Value;
 
-use super::{CALLS_MAX, Conn, Event, NODES, Next, OpenCall, Part, TIMEOUT_MS, World};
+use super::{CALLS_MAX, Conn, Event, NODES, Next, OpenCall, Phase, TIMEOUT_MS, World};
 use crate::{
     oracle::Rule,
     plan::{Variables, fill},
@@ -109,8 +109,11 @@ impl<'a> World<'a> {
             .filter(|open_call| !open_call.withdrawn)
             .filter_map(|open_call| open_call.withdraw_at)
             .min();
-        let begin =
-            if self.part == Part::Active && self.steps_left > 0 { this.begin_at } else { u64::MAX };
+        let begin = if self.phase == Phase::Active && self.steps_left > 0 {
+            this.begin_at
+        } else {
+            u64::MAX
+        };
         let next =
             machine.wake_at(self.now).min(follow).min(withdraw.unwrap_or(u64::MAX)).min(begin);
         if next != u64::MAX {
@@ -136,7 +139,7 @@ impl<'a> World<'a> {
                     at_client: true,
                     at_server: false,
                     session: None,
-                    lane: VecDeque::new(),
+                    pending_writes: VecDeque::new(),
                     acked: 0,
                     up_at: 0,
                     down_at: 0,
@@ -229,7 +232,7 @@ impl<'a> World<'a> {
 
         let (args, reply) = open_call.after.unwrap_or((open_call.args, reply));
         let actions = action.then.iter().filter_map(|name| plan.action(name)).collect();
-        let hold = if self.part == Part::Active {
+        let hold = if self.phase == Phase::Active {
             self.random.below(1_500)
         } else {
             self.random.below(50)
@@ -253,7 +256,7 @@ impl<'a> World<'a> {
         }
 
         let this = &self.clients[client];
-        if self.part == Part::Active
+        if self.phase == Phase::Active
             && self.steps_left > 0
             && this.begin_at <= now
             && this.session.is_some()
@@ -268,7 +271,7 @@ impl<'a> World<'a> {
         }
 
         // Once the active part is over, calls that could wait forever are withdrawn too.
-        let all = self.part > Part::Active;
+        let all = self.phase > Phase::Active;
         let withdraw: Vec<u64> = self.clients[client]
             .open_calls
             .iter()
@@ -277,7 +280,7 @@ impl<'a> World<'a> {
                     && (open_call.withdraw_at.is_some_and(|at| at <= now)
                         || all
                             && self.subject.plan.actions[open_call.action].endless
-                            && self.part_since + 5_000 < now)
+                            && self.phase_since + 5_000 < now)
             })
             .map(|(call, _)| *call)
             .collect();
@@ -311,7 +314,7 @@ impl<'a> World<'a> {
 
         let withdraws = action.cancel
             && self.scenario.faults.cancels
-            && self.part == Part::Active
+            && self.phase == Phase::Active
             && self.random.once_in(4);
         let withdraw_at = withdraws.then(|| self.now + self.random.below(1_000));
 

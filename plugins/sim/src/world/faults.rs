@@ -3,14 +3,14 @@
 use quorate_model::{Reply, Write};
 use quorate_tree::{Applied, Body, Command, SessionNews, State, Verdict, snapshot};
 
-use super::{Event, NODES, Part, TIMEOUT_MS, World};
+use super::{Event, NODES, Phase, TIMEOUT_MS, World};
 use crate::oracle::Rule;
 
 impl<'a> World<'a> {
     // ---- faults
 
     pub(super) fn fault(&mut self) {
-        if self.part != Part::Active {
+        if self.phase != Phase::Active {
             return;
         }
 
@@ -90,7 +90,7 @@ impl<'a> World<'a> {
         match snapshot::read(&mut bytes.as_slice()) {
             Ok((read, _, _)) => Some(read),
             Err(error) => {
-                self.broken((Rule::Replicas, format!("a snapshot does not read back: {error}")));
+                self.broken((Rule::Replicas, format!("a snapshot can't be read back: {error}")));
                 None
             }
         }

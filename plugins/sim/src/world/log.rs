@@ -7,7 +7,7 @@ use quorate_tree::{
 };
 
 use super::faults::describe;
-use super::{Event, NODES, Part, SWEEP_MS, TIMEOUT_MS, World};
+use super::{Event, NODES, Phase, SWEEP_MS, TIMEOUT_MS, World};
 use crate::oracle::{Rule, StateSummary};
 
 impl<'a> World<'a> {
@@ -165,9 +165,12 @@ impl<'a> World<'a> {
             return;
         };
         let acked = self.conns[conn].acked;
-        let lane: Vec<_> =
-            self.conns[conn].lane.iter().map(|(seq, _, write)| (*seq, write.clone())).collect();
-        for (seq, write) in lane {
+        let pending_writes: Vec<_> = self.conns[conn]
+            .pending_writes
+            .iter()
+            .map(|(seq, _, write)| (*seq, write.clone()))
+            .collect();
+        for (seq, write) in pending_writes {
             self.propose_write(conn, (session, generation), seq, acked, write);
         }
     }
@@ -223,8 +226,8 @@ impl<'a> World<'a> {
             }
         }
 
-        self.advance_part();
-        if self.part != Part::Over {
+        self.advance_phase();
+        if self.phase != Phase::Over {
             self.at(self.now + SWEEP_MS, Event::Sweep);
         }
     }

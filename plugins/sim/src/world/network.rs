@@ -56,7 +56,7 @@ impl<'a> World<'a> {
             let xid = request.xid;
             match decode_request(request) {
                 Ok((_, Op::Write { seq, write })) => {
-                    self.conns[conn].lane.push_back((seq, xid, write.clone()));
+                    self.conns[conn].pending_writes.push_back((seq, xid, write.clone()));
                     self.propose_write(conn, attached, seq, frame.acked, write);
                 }
                 Ok(_) => {}
@@ -196,11 +196,12 @@ impl<'a> World<'a> {
     }
 
     pub(super) fn reply(&mut self, conn: usize, seq: u64, verdict: &Verdict) {
-        let Some(at) = self.conns[conn].lane.iter().position(|(other, ..)| *other == seq) else {
+        let Some(at) = self.conns[conn].pending_writes.iter().position(|(other, ..)| *other == seq)
+        else {
             return;
         };
 
-        let xid = Xid(self.conns[conn].lane[at].1);
+        let xid = Xid(self.conns[conn].pending_writes[at].1);
         let replied = match verdict {
             Verdict::Answered { zxid, result } => {
                 let result = result.clone().map(convert::Body::Write).map_err(Refused::from);
@@ -215,7 +216,7 @@ impl<'a> World<'a> {
             }
         };
 
-        self.conns[conn].lane.remove(at);
+        self.conns[conn].pending_writes.remove(at);
         self.send(conn, v1::ServerFrame { replies: vec![replied.into()], ..Default::default() });
     }
 }
