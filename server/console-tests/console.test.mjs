@@ -119,7 +119,7 @@ test('the page is painted before its data have arrived', async () => {
     paints.push(Math.round(await paint.jsonValue()))
   }
   assert.equal(await page.locator('main table').count(), 0)
-  // The figure in docs/performance.md.
+  // Printed only: a test asserts no duration.
   console.log(`first paint after ${paints.join(', ')} ms`)
   await page.close()
 })

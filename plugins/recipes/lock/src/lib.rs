@@ -305,9 +305,11 @@ fn granted(token: u64, request: &Json, folders: &[String], owner: &Owner) -> Jso
     ])
 }
 
+/// Releases the owner's grants of the requested keys, and serves their waiters in the same entry.
 fn release(args: &mut Args) -> Result<Outcome, Failure> {
     let owner = args.owner()?;
     let folders = folders(args)?;
+
     let mut released = 0u64;
     for folder in &folders {
         match tree::delete(&grant_path(folder, &owner), None) {
@@ -317,7 +319,6 @@ fn release(args: &mut Args) -> Result<Outcome, Failure> {
             Err(other) => return Err(other.into()),
         }
     }
-
     if released == 0 {
         return Err(Failure::not_owner(
             "this holder does not hold it: released, broken, or never granted",
