@@ -94,6 +94,7 @@ async function startServer(options) {
   const program = findServer()
   const args = ['dev', '--output', 'json', '--random-ports', '--commands', '--nodes', String(nodes)]
   const server = spawn(program, args, { stdio: ['pipe', 'pipe', 'pipe'] })
+
   let log = ''
   server.stderr.on('data', (text) => {
     log = (log + text).slice(-4000)
@@ -103,15 +104,18 @@ async function startServer(options) {
     const [first] = String(text).split('\n')
     if (first.startsWith('Starting')) console.error(`quorate: ${first}`)
   })
+
   // With `--commands` the cluster ends when its standard input is closed, so it never outlives this process.
   server.stdin.on('error', () => {})
   const ended = new Promise((resolve) => {
     server.once('error', resolve)
     server.once('close', resolve)
   })
+
   const started = new Promise((resolve) => readline.createInterface({ input: server.stdout }).once('line', resolve))
   const deadline = new Promise((resolve) => setTimeout(resolve, timeoutMs, 'timeout').unref())
   const line = await Promise.race([started, deadline, ended.then((why) => why ?? 'ended')])
+
   try {
     const running = new Server(server, ended, JSON.parse(line))
     // Nothing here keeps the process of the tests alive.

@@ -37,12 +37,14 @@ test('the types have the methods of every class', () => {
     ...require('../lib/assignment'),
     ...require('../lib/flags'),
   })
+
   const types = [
     'index.d.ts',
     ...['admin', 'assignment', 'flags', 'leases', 'recipes'].map((name) => `types/${name}.d.ts`),
   ]
     .map(read)
     .join('\n')
+
   for (const [name, { prototype }] of Object.entries(classes)) {
     const [, body] = types.match(new RegExp(`^export (?:class|interface) ${name}\\b.*?\\{\\n(.*?)^\\}`, 'ms'))
     const declared = [...body.matchAll(/^ {2}(?:readonly )?(\w+)[?:(<]/gm)].map(([, member]) => member)
@@ -99,6 +101,7 @@ test('wrong types and values are refused before anything is sent', async () => {
     [() => quorate.connect('a', { timeoutMs: 0 }), RangeError, /timeoutMs/],
     [() => quorate.connect('a', { cluster: 'x' }), RangeError, /32 hex digits/],
   ]
+
   for (const [call, ErrorClass, message] of refused) {
     await assert.rejects(
       async () => call(),

@@ -143,27 +143,32 @@ test('a queue gives each item to one taker, until it is acknowledged', async (t)
   const client = await open(t)
   const queue = client.queue('jobs')
   assert.equal(await queue.tryTake().catch((error) => error.code), null)
+
   const data = { n: 2n ** 64n, token: '7', snake_case: [1.5, null] }
   const id = await queue.put(data, { priority: 5 })
   await queue.putAll([{ data: 'second' }, { data: 'same', dedup: 'x' }, { data: 'same', dedup: 'x' }])
+
   const job = await queue.take({ visibilityMs: 60_000 })
   assert.deepEqual([job.id, job.data, job.priority, job.attempts], [id, data, 5, 1])
   assert(job.isHeld && job.timeLeftMs > 0)
   await job.extend()
   await job.ack()
   await assert.rejects(job.ack(), quorate.NotOwnerError)
+
   const settings = await queue.configure({ attempts: 1 })
   assert.equal(settings.attempts, 1)
   const [second, ...more] = await queue.takeBatch(5)
   assert.equal(await second.nack({ maxAge: 1 }), true)
   const [dead] = await queue.deadLetters()
   assert.deepEqual([dead.id, dead.reason], [second.id, { maxAge: 1 }])
+
   await queue.revive(dead.id)
   await (await queue.take()).ack()
   await Promise.all(more.map((one) => one.ack()))
   assert.deepEqual(await queue.tryTakeBatch(2), [])
   const { ready, inFlight, dead: letters } = await queue.stats()
   assert.deepEqual([ready, inFlight, letters], [0, 0, 0])
+
   await queue.configure({ max: 1 })
   assert.equal(typeof (await queue.tryPut('fits')), 'string')
   assert.equal(await queue.tryPut('full'), null)

@@ -96,7 +96,7 @@ export class DigestSplitError extends QuorateError {}
 export class LimitExceededError extends QuorateError {}
 /** the session ended while the write was in flight; it may have happened */
 export class UnknownError extends QuorateError {}
-/** the guard does not hold: the grant is gone or was made anew */
+/** the guard does not hold: the grant is gone or was made again */
 export class GuardFailedError extends QuorateError {}
 /** the client is closed */
 export class ClientClosedError extends QuorateError {}

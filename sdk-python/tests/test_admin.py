@@ -68,6 +68,7 @@ async def test_a_token_has_exactly_its_grants(endpoints, key):
         await client.create(path, b"v1")
         made = await admin.create_token(role, f"read:{path}", valid=60, note="a test")
         assert made.secret not in repr(made)
+
         await admin.require_grants()
         try:
             async with quorate.connect(endpoints, token=made.secret) as device:
@@ -80,10 +81,12 @@ async def test_a_token_has_exactly_its_grants(endpoints, key):
                 assert role in (await device.admin.who_am_i()).roles
         finally:
             await admin.require_grants(False)
+
         assert (await admin.test_access(f"write:{path}", f"token:{role}")).granted
         [token] = [token for token in (await admin.access()).tokens if token.name == role]
         assert (token.grants, token.note) == ([f"read:{path}"], "a test")
         assert any(entry["event"] == "denied" and entry["path"] == path for entry in await admin.audit(100))
+
         await admin.revoke_token(role)
         await admin.remove_role(role)
         with pytest.raises(errors.AuthFailedError, match="revoked"):

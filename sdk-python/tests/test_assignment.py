@@ -27,6 +27,7 @@ async def test_members_share_partitions_and_hand_them_over(endpoints, key):
         await group.create("orders", partitions=8, config={"a_b": 1.5})
         with pytest.raises(errors.ConflictError):
             await group.create("orders")
+
         first, second = {}, {}
         async with asyncio.TaskGroup() as tasks, group.member("w1", zone="a", meta={"port": 80}) as one:
             tasks.create_task(work(one, first))
@@ -45,10 +46,12 @@ async def test_members_share_partitions_and_hand_them_over(endpoints, key):
                 ]
             await until(lambda: has(first, 8))
         assert one.token and not one.held and not one.rejoined
+
         info = await group.resource("orders")
         assert (info.partitions, info.replicas, info.strategy, info.config) == (8, 1, "sticky", {"a_b": 1.5})
         assert info.states == {"leader": 1, "follower": 0} or "leader" in info.states
         assert "w2 joined" in [plan.cause for plan in (await group.info()).plans]
+
         await group.delete("orders")
         await group.delete_group()
         assert key not in await group.groups()
@@ -70,6 +73,7 @@ async def test_a_former_owner_is_refused(endpoints, key):
             await client.txn([step.set(f"/{key}", b"done")], guard=fence)
             await group.commit("orders", [(0, 10, acquired.epoch)])
             await group.ends("orders", {0: 15})
+
             await group.pin("orders", 0, "w2")
             # The next order is waited for while the last one is confirmed.
             waiting = asyncio.create_task(anext(two))
@@ -80,16 +84,19 @@ async def test_a_former_owner_is_refused(endpoints, key):
             assert (taken.kind, taken.state) == ("acquire", "leader")
             assert taken.epoch > acquired.epoch
             assert not await one.confirm(release)
+
             with pytest.raises(errors.GuardFailedError):
                 await client.txn([step.set(f"/{key}", b"late")], guard=fence)
             for late in (one.fence(acquired), group.commit("orders", [(0, 11, acquired.epoch)])):
                 with pytest.raises(errors.StaleFenceError):
                     await late
+
             with pytest.raises(errors.ConflictError):
                 await group.commit("orders", [(0, 9, taken.epoch)])
             await group.rewind("orders", [(0, 9, taken.epoch)])
             (offset,) = await group.offsets("orders")
             assert (offset.offset, offset.end, offset.lag) == (9, 15, 6)
+
             # A release that was confirmed isn't reported as a loss.
             with pytest.raises(TimeoutError):
                 async with asyncio.timeout(0.2):
@@ -104,8 +111,10 @@ async def test_the_routing_table_answers_locally_and_reports_changes(endpoints, 
         await group.create("orders", partitions=4)
         table = await group.table()
         assert table.owner("orders", "customer-42") is None
+
         changes = table.changes("orders")
         assert [one.leader for one in await anext(changes)] == [None] * 4
+
         async with other.assignment(key).member("w1", meta="host:80") as member:
             leaders = {}
             while len(leaders) < 4:
@@ -118,6 +127,7 @@ async def test_the_routing_table_answers_locally_and_reports_changes(endpoints, 
             assert [one.id for one in table.members()] == ["w1"]
             await table.refresh()
             await member.release()
+
         with pytest.raises(errors.NotFoundError, match="none"):
             table.owner("none", "a")
         with pytest.raises(errors.BadArgumentsError, match="0 to 3"):
@@ -211,14 +221,17 @@ async def test_settings_and_operations_of_a_group(endpoints, key):
         info = await group.resource("orders")
         assert (info.partitions, info.tolerance, info.member_max) == (4, 10, 9)
         assert (info.tags, info.spread, info.spread_soft) == (["ssd"], "zone", True)
+
         await group.configure_group(handover=2.5, moves_max=3, lost_max=1)
         await group.maintenance()
         about = await group.info()
         assert (about.handover, about.moves_max, about.lost_max, about.maintenance) == (2.5, 3, 1, "manual")
         await group.maintenance(False)
+
         await group.freeze("orders")
         assert (await group.resource("orders")).frozen
         await group.freeze("orders", frozen=False)
+
         async with group.member("w1", tags=["ssd"]), group.member("w2", tags=["ssd"]) as two:
             task = asyncio.create_task(work(two, {}))
             await group.drain("w1")
@@ -227,6 +240,7 @@ async def test_settings_and_operations_of_a_group(endpoints, key):
             with pytest.raises(errors.ConflictError):
                 await group.delete_group()
         await task
+
         with pytest.raises(errors.NotFoundError):
             await group.drain("w9")
         with pytest.raises(errors.QuorateError):

@@ -241,6 +241,7 @@ def test_operations_behave_as_in_kazoo(compat, real, key):
         assert client.create(f"{path}/a/b", b"x", makepath=True) == f"{path}/a/b"
         with pytest.raises(errors.NodeExistsError):
             client.create(path)
+
         data, stat = client.get(f"{path}/a/b")
         assert (data, stat.version, stat.data_length, stat.owner_session_id) == (b"x", 0, 1, None)
         with pytest.raises(errors.BadVersionError):
@@ -248,18 +249,21 @@ def test_operations_behave_as_in_kazoo(compat, real, key):
         name, stat = client.create(f"{path}/n-", sequence=True, ephemeral=True, include_data=True)
         assert stat.owner_session_id == client.client_id[0]
         assert name.startswith(f"{path}/n-00")
+
         transaction = client.transaction()
         transaction.create(f"{path}/t")
         transaction.set_data(f"{path}/a", b"y")
         transaction.check(path, 0)
         results = transaction.commit()
         assert (results[0], results[1].version, results[2]) == (f"{path}/t", 1, True)
+
         transaction = client.transaction()
         transaction.delete(f"{path}/t")
         transaction.delete(f"{path}/none")
         transaction.delete(path)
         kinds = [errors.RolledBackError, errors.NoNodeError, errors.RuntimeInconsistency]
         assert [type(result) for result in transaction.commit()] == kinds
+
         acls = [make_digest_acl("ann", "secret", all=True), make_acl("world", "anyone", read=True, admin=True)]
         client.set_acls(f"{path}/t", acls)
         assert [tuple(entry) for entry in client.get_acls(f"{path}/t")[0]] == [tuple(acl) for acl in acls]

@@ -45,6 +45,7 @@ async def test_wrong_arguments_are_refused_before_anything_is_sent(endpoints):
         ):
             with pytest.raises(TypeError):
                 await call()
+
         for call in (
             lambda: client.get("no/slash"),
             lambda: client.get("/a/../b"),
@@ -60,6 +61,7 @@ async def test_wrong_arguments_are_refused_before_anything_is_sent(endpoints):
         ):
             with pytest.raises(ValueError):
                 await call()
+
         assert await client.sync() == before
 
 

@@ -42,6 +42,7 @@ before(async () => {
   cluster = started[0]
   browser = started[1]
   const { run, begin } = cluster
+
   await eventually(() => run('counter', 'add', 'visits', '7'))
   await run('create', '/shop', 'a shop')
   await run('create', '/shop/config', '{"currency":"EUR","rates":[1,2.5],"open":true}')
@@ -52,6 +53,7 @@ before(async () => {
   await run('create', `/hostile/${REVERSED}`, '')
   await run('set', `/hostile/${REVERSED}`, '--file', large)
   for (const name of ['carts', 'orders', 'prices']) await run('create', `/shop/${name}`, '')
+
   // The command copies its orders, which confirms them.
   await run('part', 'create', 'orders', '--partitions', '24')
   for (const [id, zone] of [
@@ -61,10 +63,12 @@ before(async () => {
   ]) {
     begin('part', 'join', 'orders', '--id', id, '--meta', `zone=${zone}`, '--', 'cat')
   }
+
   begin('lock', 'run', 'nightly', '--', 'sleep', '300')
   await run('queue', 'configure', 'jobs', '--attempts', '1')
   await run('queue', 'put', 'jobs', '{"order":17}')
   await run('queue', 'take', 'jobs', '--', 'false').catch(() => {})
+
   await eventually(async () => assert.match(await run('lock', 'show', 'nightly'), /holds/))
   await eventually(async () => assert.doesNotMatch(await run('part', 'ls', 'orders', '-o', 'json'), /"leader":\s*null/))
 })
@@ -164,6 +168,7 @@ test('the keyboard is enough to find a znode and to change it', async () => {
   await keyboard.press('Enter')
   await page.getByRole('heading', { name: '/shop/config', level: 1 }).waitFor()
   await page.locator('summary').waitFor()
+
   const focus = async (/** @type {string} */ selector) => {
     for (let steps = 0; steps < 60; steps++) {
       if (await page.evaluate((selector) => document.activeElement?.matches(selector), selector)) return
@@ -171,6 +176,7 @@ test('the keyboard is enough to find a znode and to change it', async () => {
     }
     assert.fail(`Tab does not lead to ${selector}`)
   }
+
   await focus('summary')
   await keyboard.press('Enter')
   await focus('textarea')
@@ -183,6 +189,7 @@ test('the keyboard is enough to find a znode and to change it', async () => {
   await keyboard.press('Enter')
   await page.getByText('"currency": "USD"').waitFor()
   assert.equal(await cluster.run('get', '/shop/config'), '{"currency":"USD"}')
+
   // The change is also in the live stream.
   await page.locator('#changes a').first().waitFor()
   await page.close()

@@ -135,7 +135,7 @@ codes! {
     /// The session ended while a write was in flight, so its outcome is unknown.
     Unknown = -1015, Unknown, "the session ended while the write was in flight; it may have happened";
     /// The grant that a guard requires is gone, or was replaced by a later one.
-    GuardFailed = -1016, Never, "the guard does not hold: the grant is gone or was made anew";
+    GuardFailed = -1016, Never, "the guard does not hold: the grant is gone or was made again";
     /// The client was closed by its own user.
     ClientClosed = -1017, Never, "the client is closed";
     /// There is no recipe instance of this name.
@@ -149,7 +149,7 @@ codes! {
     /// The call contradicts the state of the recipe.
     Conflict = -1105, Never, "the call contradicts the recipe's state";
     /// The call would have to wait, but asked not to.
-    WouldBlock = -1106, Never, "not available now, and the call was told not to wait";
+    WouldBlock = -1106, Never, "not available now, and the call asked not to wait";
     /// The recipe does not support this.
     Unsupported = -1107, Never, "the recipe does not support this";
     /// The recipe itself reported a failure.

@@ -341,7 +341,7 @@ class UnknownError(QuorateError):
 
 
 class GuardFailedError(QuorateError):
-    """The guard does not hold: the grant is gone or was made anew."""
+    """The guard does not hold: the grant is gone or was made again."""
 
     code = "GuardFailed"
     number = -1016
@@ -390,7 +390,7 @@ class ConflictError(QuorateError):
 
 
 class WouldBlockError(QuorateError):
-    """Not available now, and the call was told not to wait."""
+    """Not available now, and the call asked not to wait."""
 
     code = "WouldBlock"
     number = -1106

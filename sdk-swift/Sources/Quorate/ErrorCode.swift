@@ -86,7 +86,7 @@ public struct ErrorCode: RawRepresentable, Hashable, Sendable, CustomStringConve
     public static let limitExceeded = ErrorCode(rawValue: "LimitExceeded")
     /// The session ended while the write was in flight; it may have happened.
     public static let unknown = ErrorCode(rawValue: "Unknown")
-    /// The guard does not hold: the grant is gone or was made anew.
+    /// The guard does not hold: the grant is gone or was made again.
     public static let guardFailed = ErrorCode(rawValue: "GuardFailed")
     /// The client is closed.
     public static let clientClosed = ErrorCode(rawValue: "ClientClosed")
@@ -100,7 +100,7 @@ public struct ErrorCode: RawRepresentable, Hashable, Sendable, CustomStringConve
     public static let staleFence = ErrorCode(rawValue: "StaleFence")
     /// The call contradicts the recipe's state.
     public static let conflict = ErrorCode(rawValue: "Conflict")
-    /// Not available now, and the call was told not to wait.
+    /// Not available now, and the call asked not to wait.
     public static let wouldBlock = ErrorCode(rawValue: "WouldBlock")
     /// The recipe does not support this.
     public static let unsupported = ErrorCode(rawValue: "Unsupported")

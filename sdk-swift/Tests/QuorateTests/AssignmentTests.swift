@@ -35,10 +35,12 @@ private actor Owned {
         let group = one.assignment("shared")
         try await group.create("orders", ResourceSettings(partitions: 8, config: ["a_b": 1.5]))
         #expect(await code { try await group.create("orders") } == .conflict)
+
         let (first, second) = (Owned(), Owned())
         let here = try await group.join(JoiningMember("w1", zone: "a", metadata: ["port": 80]))
         let working = work(here, first)
         try await wait(for: "all partitions") { await first.partitions.count == 8 }
+
         let there = try await two.assignment("shared").join(JoiningMember("w2", limits: ["disk_gb": 5]))
         let helping = work(there, second)
         try await wait(for: "half of them") { await second.partitions.count == 4 }
@@ -46,18 +48,22 @@ private actor Owned {
         let (mine, others) = (await first.partitions, await second.partitions)
         #expect((Array(mine.keys) + Array(others.keys)).sorted() == Array(0..<8))
         #expect(try await there.owned("orders") == others)
+
         let members = try await group.members()
         #expect(members.map(\.id) == ["w1", "w2"] && members[0].metadata == ["port": 80] && members[0].zone == "a")
         #expect(members[1].limits == ["disk_gb": 5] && members[1].present && !members[1].drained)
+
         try await there.release()
         try await helping.value
         try await wait(for: "all partitions again") { await first.partitions.count == 8 }
         #expect(!here.rejoined)
         try await here.release()
         try await working.value
+
         let resource = try await group.resource("orders")
         #expect(resource.partitions == 8 && resource.strategy == .sticky && resource.config == ["a_b": 1.5])
         #expect(try await group.info().plans.contains { $0.cause.contains("w2 joined") })
+
         try await group.delete("orders")
         try await group.deleteGroup()
         #expect(try await !group.groups().contains("shared"))
@@ -70,11 +76,13 @@ private actor Owned {
         try await client.create("/fenced")
         let (one, two) = (try await group.join(JoiningMember("w1")), try await group.join(JoiningMember("w2")))
         try await group.pin("orders", partition: 0, to: "w1")
+
         let acquired = try #require(try await next(one))
         let fence = try await one.fence(acquired)
         try await client.transaction(then: [.checkOwned(fence), .set("/fenced", Data())])
         try await group.commit("orders", [ProcessedOffset(partition: 0, offset: 10, epoch: acquired.epoch)])
         try await group.ends("orders", [0: 15])
+
         try await group.pin("orders", partition: 0, to: "w2")
         let waiting = Task { try await next(two) }
         let release = try #require(try await next(one))
@@ -82,15 +90,18 @@ private actor Owned {
         #expect(try await one.confirm(release))
         let taken = try #require(try await waiting.value)
         #expect(taken.kind == .acquire && taken.state == "leader" && taken.epoch > acquired.epoch)
+
         #expect(await code { try await client.transaction(then: [.checkOwned(fence)]) } == .guardFailed)
         #expect(await code { _ = try await one.fence(acquired) } == .staleFence)
         let late = ProcessedOffset(partition: 0, offset: 11, epoch: acquired.epoch)
         #expect(await code { try await group.commit("orders", [late]) } == .staleFence)
+
         let back = ProcessedOffset(partition: 0, offset: 9, epoch: taken.epoch)
         #expect(await code { try await group.commit("orders", [back]) } == .conflict)
         try await group.commit("orders", [back], rewind: true)
         let offset = try #require(try await group.offsets("orders").first)
         #expect(offset.offset == 9 && offset.end == 15 && offset.lag == 6)
+
         try await one.release()
         try await two.release()
     }

@@ -116,11 +116,13 @@ struct Host: Codable, Equatable { var host: String, number: UInt64 }
         #expect(put.duplicates == 1 && put.ids.count == 2)
         #expect(try await queue.tryPut([NewItem(host), NewItem(host)]) == nil)
         #expect(try await queue.stats().ready == 2)
+
         let job = try #require(try await queue.take(max: 1).first)
         #expect(job.id == id && job.priority == 5 && job.attempts == 1 && job.isHeld && job.token > 0)
         #expect(try job.data() == host, "ids are converted only where they are ids")
         try await job.extend()
         try await job.acknowledge()
+
         for attempt in 1...2 {
             let job = try #require(try await queue.tryTake(max: 5).first)
             #expect(try await job.fail(reason: "no", retryAfter: .zero) == (attempt == 2))
@@ -128,11 +130,13 @@ struct Host: Codable, Equatable { var host: String, number: UInt64 }
         let letter = try #require(try await queue.deadLetters().first)
         #expect(letter.reason == "no" && letter.data == host && letter.attempts == 2)
         try await queue.revive(letter.id)
+
         let working = Task { try await queue.process { job in try await client.create("/done", "\(job.attempts)") } }
         try await wait(for: "the work") { try await client.exists("/done") != nil }
         try await wait(for: "the acknowledgement") { try await queue.stats().inFlight == 0 }
         working.cancel()
         await #expect(throws: CancellationError.self) { try await working.value }
+
         #expect(await code { try await queue.discard("none") } == .notFound)
         try await queue.delete()
     }

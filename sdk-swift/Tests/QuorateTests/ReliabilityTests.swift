@@ -106,6 +106,7 @@ import Testing
         try await client.create("/failover", "-1")
         let changes = try await client.watch("/failover", withValues: true)
         let lease = try await client.lock("failover").acquire()
+
         let writing = Task {
             for number in 0..<300 {
                 if number == 100 { cluster.send("kill 1") }
@@ -117,6 +118,7 @@ import Testing
                 #expect(stat.version == number + 1)
             }
         }
+
         var versions: Set<UInt64> = []
         var last = ""
         for try await change in changes where change.kind != .resync {
@@ -124,6 +126,7 @@ import Testing
             last = change.text ?? last
             if versions.count == 300 { break }
         }
+
         try await writing.value
         #expect(last == "299" && lease.isHeld)
         try await lease.release()

@@ -467,6 +467,7 @@ def lose(hosts):
     a.create("/lose/ephemeral", b"", ephemeral=True, makepath=True)
     lock = a.Lock("/lose/lock", "a")
     assert lock.acquire(timeout=PATIENCE)
+
     seen, kids, shots = queue.Queue(), queue.Queue(), queue.Queue()
     a.create("/lose/data", b"before")
     a.DataWatch("/lose/data", lambda data, stat: seen.put(data))
@@ -474,6 +475,7 @@ def lose(hosts):
     a.exists("/lose/later", watch=shots.put)
     assert seen.get(timeout=PATIENCE) == b"before"
     kids.get(timeout=PATIENCE)
+
     # The other end of the connection's socket is the server that holds it now.
     print(f"attached {a._connection._socket.getpeername()[1]}", flush=True)
     assert sys.stdin.readline().strip() == "gone"
@@ -481,11 +483,13 @@ def lose(hosts):
     # kazoo drops its one-shot watches with the connection, and says so to each.
     assert shots.get(timeout=PATIENCE).type == EventType.NONE
     a.retry(a.exists, "/lose/later", watch=shots.put)
+
     left = client(hosts)
     assert a.retry(a.exists, "/lose/ephemeral").ephemeralOwner == session
     assert a.client_id[0] == session, "the session goes on"
     left.sync("/")
     assert not left.Lock("/lose/lock", "b").acquire(blocking=False), "the lock is still held"
+
     left.set("/lose/data", b"after")
     while seen.get(timeout=PATIENCE) != b"after":
         pass
@@ -493,6 +497,7 @@ def lose(hosts):
     assert shots.get(timeout=PATIENCE).type == EventType.CREATED
     while "later" not in kids.get(timeout=PATIENCE):
         pass
+
     waits = thread(left.Lock("/lose/lock", "b").acquire, True, PATIENCE)
     lock.release()
     assert waits()

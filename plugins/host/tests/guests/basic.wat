@@ -1,6 +1,6 @@
 ;; A recipe by hand, for tests: a queue of waiters with a timer, and one method for each way to misbehave.
 ;;
-;; Methods, told apart by their first letter:
+;; Methods, distinguished by their first letter:
 ;;   echo   answers its arguments                     park   waits under the tag "w", for 1 s if it has arguments
 ;;   free   answers the first waiter with its arguments, and says "1", or "0" if nobody waited
 ;;   own    creates the caller's ephemeral znode "own"    make   creates the znode "made" with its arguments

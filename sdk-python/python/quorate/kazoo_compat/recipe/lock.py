@@ -79,6 +79,7 @@ class Lock:
             if busy:
                 return False
             self._acquiring = True
+
         try:
             while True:
                 try:
@@ -102,12 +103,14 @@ class Lock:
         self.client.ensure_path(self.path)
         listener = self._on_state
         self.client.add_listener(listener)
+
         try:
             while True:
                 self._wake.clear()
                 if self.cancelled:
                     self.cancelled = False
                     raise CancelledError("the wait for the lock was cancelled")
+
                 names = self.client.get_children(self.path)
                 # Also after a lost connection, when the znode was created and its name didn't arrive.
                 own = next((name for name in names if name.startswith(self.prefix)), None)
@@ -118,12 +121,14 @@ class Lock:
                     self.node = create.rpartition("/")[2]
                     continue
                 self.node = own
+
                 rivals = self._numbers(names, self._rivals)
                 before = [name for name in rivals if rivals[name] < own.removeprefix(self.prefix)]
                 if not before:
                     return True
                 if not blocking:
                     return False
+
                 last = max(before, key=lambda name: rivals[name])
                 if self.client.exists(f"{self.path}/{last}", watch=lambda _: self._wake.set()) is None:
                     continue

@@ -59,12 +59,14 @@ export function start(screen) {
       member.disk_low ? badge('low', 'bad') : member.reachable ? 'enough' : '–',
       member.version || '–',
     ])
+
     const free = number('disk_free_bytes')
     const certificates = (numbers.get('cert_expiry_timestamp_seconds') ?? []).map(({ labels, value }) => {
       const left = value * 1000 - Date.now()
       const text = left > 0 ? `valid for ${duration(left)}` : 'expired'
       return [name(Object.values(labels).join(' ')), badge(text, left > 30 * 86_400_000 ? 'good' : 'bad')]
     })
+
     screen.show(
       'Cluster',
       command('cluster status'),

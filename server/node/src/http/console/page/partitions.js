@@ -137,6 +137,7 @@ async function showWhy(screen, group, resource, partition) {
     other.not_because,
     count(other.replicas),
   ])
+
   screen.show(
     `Partition ${partition} of ${resource}`,
     command('part why', [target(group, resource), partition], options(screen)),

@@ -54,6 +54,7 @@ function lock(found, changed) {
         changed()
       },
     })
+
   return [
     section(
       'Held by',
@@ -110,6 +111,7 @@ function queue(found, changed) {
         changed()
       },
     })
+
   const rows = letters.map((/** @type {any} */ letter) => [
     letter.id,
     data(letter.data),
@@ -117,6 +119,7 @@ function queue(found, changed) {
     letter.attempts,
     el('button', { type: 'button', onclick: () => revive(letter), 'aria-label': `Return ${letter.id}` }, 'Return …'),
   ])
+
   return [
     facts([
       ['ready', count(stats.ready)],
@@ -206,6 +209,7 @@ async function showInstance(screen, instance) {
     const next = more && el('a', { href: link(instance, { kind, after: keys.at(-1).key }) }, 'Next page')
     return section(`In use: ${kind}`, table(columns, rows, 'None.'), el('p', {}, next))
   })
+
   const listed = found.kinds.length > 0
   const words = listed ? `${COMMANDS[found.recipe] ?? found.recipe} ls` : 'recipe describe'
   const back = el('p', { class: 'crumbs' }, el('a', { href: '/console/recipes' }, 'recipes'))
@@ -216,6 +220,7 @@ async function showInstance(screen, instance) {
     el('code', {}, command('query', [instance, 'METHOD'])),
     ' runs one.',
   )
+
   screen.show(
     instance,
     command(words, listed ? [] : [instance], listed ? options(found) : {}),

@@ -20,6 +20,7 @@ export function start(screen) {
         screen.again()
       },
     })
+
   screen.every(5000, async () => {
     const { sessions, more } = await read('/v1/sessions', { after }, screen.signal)
     const rows = sessions.map((/** @type {any} */ session) => [

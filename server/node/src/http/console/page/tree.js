@@ -183,6 +183,7 @@ export function start(screen) {
     { class: 'changes', id: 'changes', 'aria-label': 'Changes' },
     el('li', { class: 'quiet' }, 'None since this page was opened.'),
   )
+
   /** @type {any[]} */
   let recent = []
   let isPlanned = false
@@ -195,6 +196,7 @@ export function start(screen) {
       screen.again()
     }, REFRESH)
   }
+
   const listen = async () => {
     let after = ''
     while (!screen.signal.aborted) {
@@ -214,6 +216,7 @@ export function start(screen) {
     }
   }
   listen()
+
   screen.every(30_000, async () => {
     const listed = { path, prefix, after, limit: PAGE, stats: true }
     const [node, listing, acl] = await Promise.all([
@@ -222,6 +225,7 @@ export function start(screen) {
       // The ACL may need another permission than the data.
       read('/v1/acl', { path }, screen.signal).then(({ acl }) => aclTable(acl), problem),
     ])
+
     screen.show(
       path === '/' ? 'Tree' : path,
       command('get', [path]),
