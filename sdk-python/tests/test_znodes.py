@@ -7,6 +7,7 @@ import pytest
 
 import quorate
 from quorate import acl, compare, errors, step
+from quorate.testing import Server
 
 
 @pytest.mark.parametrize("data", [b"", bytes(range(256)), b"\xff" * 2**20, bytearray(b"ab"), memoryview(b"ab")])
@@ -27,9 +28,16 @@ async def test_unusual_names_work(endpoints, key, name):
         assert (child.path, child.data, child.stat.version) == (name, name.encode(), 0)
 
 
-async def test_wrong_arguments_are_refused_before_anything_is_sent(endpoints):
-    async with quorate.connect(endpoints) as client:
-        before = await client.sync()
+@pytest.fixture
+def own_server():
+    with Server() as server:
+        yield server
+
+
+async def test_wrong_arguments_are_refused_before_anything_is_sent(own_server):
+    async with quorate.connect(own_server.endpoints) as client:
+        # A call that needed the server for its error would wait in vain.
+        own_server.pause(1)
         for call in (
             lambda: client.get(5),
             lambda: client.create("/a", "text"),
@@ -62,7 +70,8 @@ async def test_wrong_arguments_are_refused_before_anything_is_sent(endpoints):
             with pytest.raises(ValueError):
                 await call()
 
-        assert await client.sync() == before
+        own_server.resume(1)
+        assert await client.exists("/a") is None
 
 
 async def test_errors_say_what_happened(endpoints, key):
