@@ -56,6 +56,7 @@ fn renamed(json: Box<RawValue>) -> Box<RawValue> {
         }
         _ => return json,
     };
+
     renamed.expect("maps of text to JSON are always serializable")
 }
 
@@ -86,12 +87,14 @@ impl Following {
             }
             // Refuses a resource that was deleted.
             self.table.owner(&self.resource, b"")?;
+
             let state = self.table.see();
             let now: Vec<Entry> = state
                 .resource(&self.resource)
                 .into_iter()
                 .flat_map(|stored| stored.partitions())
                 .collect();
+
             let first = self.known.is_none();
             let before = self.known.replace(now.clone()).unwrap_or_default();
             let differs = |at: &usize| {

@@ -75,6 +75,7 @@ impl<T: Send + 'static> Call<T> {
         let (sender, receiver) = mpsc::sync_channel(1);
         // Sending fails only where this function has returned already.
         let canceller = self.on_done(move |result| drop(sender.send(result)));
+
         loop {
             match receiver.recv_timeout(CHECK_INTERVAL) {
                 Ok(result) => return Ok(result),

@@ -156,6 +156,7 @@ impl Client {
             if options.with_data {
                 children = children.with_data();
             }
+
             let page = if options.local { children.local() } else { children }.page().into_future();
             Ok(async move {
                 let page = page.await?;
@@ -206,6 +207,7 @@ impl Client {
             for step in or_else {
                 txn = txn.or_else(step.into_step()?);
             }
+
             let commit = txn.commit().into_future();
             Ok(async move {
                 let outcome = commit.await?;

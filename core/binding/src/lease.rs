@@ -269,6 +269,7 @@ impl LeaseState {
                 }
             }
         };
+
         tokio::select! {
             biased;
             _ = released.wait_for(|&released| released) => {}

@@ -42,6 +42,7 @@ impl TlsOptions {
         if let Some(pem) = self.ca_pem {
             tls = tls.ca_pem(pem);
         }
+
         if let Some(path) = self.cert_file {
             tls = tls.cert_file(path);
         }
@@ -58,6 +59,7 @@ impl TlsOptions {
                 ));
             }
         };
+
         Ok(match self.server_name {
             Some(name) => tls.server_name(&name),
             None => tls,
@@ -114,6 +116,7 @@ impl ConnectOptions {
             Some(ms) => builder.connect_timeout(Duration::from_millis(ms)),
             None => builder.fail_fast(),
         };
+
         if self.sessionless {
             builder = builder.sessionless();
         }
@@ -123,6 +126,7 @@ impl ConnectOptions {
         if self.never_reopen {
             builder = builder.never_reopen();
         }
+
         for (scheme, secret) in self.credentials {
             builder = builder.credential(&scheme, secret);
         }
@@ -242,6 +246,7 @@ impl WatchOptions {
                 ));
             }
         };
+
         if let Some(zxid) = self.since {
             watch = watch.from_position((Zxid(zxid), self.since_index));
         }

@@ -438,6 +438,7 @@ impl Client {
                 _ => return Err(unknown(name, LEASE_REQUESTS)),
             })
         };
+
         request().unwrap_or_else(|failure| Call::finished(Err(failure)))
     }
 
@@ -499,6 +500,7 @@ async fn acquire(core: CoreClient, name: String, args: Args) -> Result<Option<Le
             Some(guard)
         }
     };
+
     Ok(guard.map(|guard| Lease::new(guard, rejoined)))
 }
 

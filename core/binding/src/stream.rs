@@ -65,10 +65,13 @@ impl<T> Source<T> {
         if let Some(failure) = self.failure.take() {
             return Err(failure);
         }
+
         let mut items = match self.stream.next().await {
             None => return Ok(Vec::new()),
             Some(item) => vec![item?],
         };
+
+        // Adds the items that are ready now, without waiting for more.
         while items.len() < max {
             match self.stream.as_mut().poll_next(&mut Context::from_waker(Waker::noop())) {
                 Poll::Ready(Some(Ok(item))) => items.push(item),

@@ -253,6 +253,7 @@ impl From<WatchItem> for Change {
                 return Self { kind: "Resync", path, zxid: zxid.0, index, data: None, stat: None };
             }
         };
+
         let kind = match event.kind {
             EventKind::Created => "Created",
             EventKind::Deleted => "Deleted",
@@ -301,6 +302,7 @@ impl Step {
         let token = self.required();
         let Self { kind, path, data, create, .. } = self;
         let data = data.unwrap_or_default();
+
         Ok(match kind.as_str() {
             "create" | "create_if_absent" => {
                 let step = match kind.as_str() {
@@ -335,6 +337,7 @@ impl Step {
         let number = self.required();
         let version = self.version();
         let Self { kind, path, data, .. } = self;
+
         Ok(match kind.as_str() {
             "exists" => Compare::Exists(path),
             "absent" => Compare::Absent(path),

@@ -22,13 +22,16 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         })
         .collect();
     let document = json!({"flags": flags}).to_string();
+
     let publisher = Client::connect(&target).await?;
     publisher.ensure_path("/flags").await?;
     publisher.create("/flags/flags-start", document.clone()).await?;
+
     let cache = std::env::temp_dir().join(format!("flags-start-{}", std::process::id()));
     let client = Client::builder().sessionless().connect(&target).await?;
     let first = client.flags("flags-start").cache(&cache).open()?;
     let is_live = first.wait_until_live(Duration::from_secs(10)).await;
+
     let mut times = Vec::new();
     while is_live && times.len() < STARTS {
         let begin = Instant::now();
@@ -40,8 +43,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
         tokio::task::yield_now().await;
     }
+
     publisher.delete("/flags/flags-start").await?;
     std::fs::remove_dir_all(cache)?;
+
     times.sort_unstable();
     let (median, _) = times.get(times.len() / 2).ok_or("the flags didn't arrive")?;
     println!(

@@ -225,6 +225,7 @@ impl Builder {
         let timeout = self.connect_timeout.unwrap_or(self.operation_timeout);
         let fail_fast = self.fail_fast;
         let client = self.connect_lazy(target)?;
+
         let shared = &client.inner.shared;
         let mut status = shared.status.subscribe();
         let mut unreachable = shared.unreachable.subscribe();
@@ -237,6 +238,7 @@ impl Builder {
                 _ = unreachable.wait_for(|&unreachable| unreachable && fail_fast) => State::Connecting,
             }
         };
+
         if tokio::time::timeout(timeout, settled).await == Ok(State::Connected) {
             return Ok(client);
         }
@@ -257,6 +259,7 @@ impl Builder {
         if let Some(token) = token {
             self = self.token(&token);
         }
+
         target.tls = self.tls.or(target.tls);
         let mut connector = tls::connector(target.tls.clone(), self.connector)?;
         if self.credentials.iter().any(|(scheme, _)| scheme == TOKEN) {
@@ -267,6 +270,7 @@ impl Builder {
             }
             connector = tls::for_token(connector);
         }
+
         let certificate = target.tls.as_ref().map(Tls::certificate_name).unwrap_or_default();
         let cache_key = CacheKey::new(&target, &self.cluster, &self.credentials, &certificate);
         let config = Config {
@@ -276,11 +280,13 @@ impl Builder {
             credentials: self.credentials,
             cluster: self.cluster,
         };
+
         let mut seed = [0; 8];
         (self.entropy)(&mut seed);
         let host_count = target.hosts.len();
         let hosts = Hosts::new(target.hosts, u64::from_le_bytes(seed));
         let namespace = Namespace::new(&target.namespace);
+
         let (mailbox, task_end) = mailbox::ends();
         let shared = Arc::new(Shared {
             status: watch::Sender::new(SessionStatus { state: State::Connecting, losses: 0 }),
@@ -298,6 +304,7 @@ impl Builder {
             clock: self.clock,
             unreachable: watch::Sender::new(false),
         });
+
         let driver = Driver {
             config,
             entropy: self.entropy,
@@ -309,6 +316,7 @@ impl Builder {
             host_count,
         };
         tokio::spawn(driver.run());
+
         let inner = Inner {
             mailbox,
             shared,

@@ -143,6 +143,7 @@ impl Opening {
                 ))
             }
         };
+
         let now = self.client.inner.shared.clock.now_ms();
         let mut values = Values { defaults, context: Arc::new(self.context), ..Values::default() };
         let mut problem = String::new();
@@ -150,6 +151,7 @@ impl Opening {
         let cache = self.cache.map(|folder| {
             cache::Cache::new(folder, &self.set, &path, &self.client.inner.cache_key)
         });
+
         if let Some(cache) = &cache {
             match cache.read() {
                 Ok(None) => {}
@@ -163,6 +165,7 @@ impl Opening {
                         document,
                         written_at: None,
                     });
+
                     values.set = Some(Arc::new(cached.set));
                     values.source = Source::Cache;
                     values.version = Some((cluster, version));
@@ -176,6 +179,7 @@ impl Opening {
                 Err(why) => problem = why,
             }
         }
+
         let shared = Arc::new(Shared {
             client: self.client,
             path,

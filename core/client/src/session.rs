@@ -112,6 +112,7 @@ impl<C: Call> Session<C> {
             actions: VecDeque::new(),
             outputs: VecDeque::new(),
         };
+
         session.generate_secrets();
         session.tick(now);
         session
@@ -218,6 +219,7 @@ impl<C: Call> Session<C> {
         if let Some(welcome) = frame.welcome {
             self.welcome(now, welcome);
         }
+
         if matches!(self.connection.link, Link::Up(_)) {
             // Events first: a reply that shows a change comes after the change.
             for event in frame.events {
@@ -226,6 +228,7 @@ impl<C: Call> Session<C> {
             if frame.pong != 0 {
                 self.pong(frame.pong);
             }
+
             if self.outputs.is_empty() {
                 callers = self.take_frequent(&first_replies);
             }
@@ -235,6 +238,7 @@ impl<C: Call> Session<C> {
             for reply in frame.replies {
                 self.reply(now, reply.xid, reply.zxid, reply.try_into());
             }
+
             // One that cannot be decoded stays unacknowledged. It is sent again after the next
             // attach, perhaps by another node.
             for completed in frame.completions.into_iter().flat_map(convert::decode_completion) {
@@ -244,11 +248,13 @@ impl<C: Call> Session<C> {
                 self.notice(notice.into());
             }
         }
+
         if let Some(goodbye) = frame.goodbye
             && matches!(self.connection.link, Link::Up(_) | Link::Greeting { .. })
         {
             self.goodbye(now, goodbye);
         }
+
         callers
             .into_iter()
             .zip(first_replies)
@@ -303,10 +309,12 @@ impl<C: Call> Session<C> {
             *hello_at = Some(now);
             return Some(v1::ClientFrame { hello: Some(self.hello(now)), ..Default::default() });
         }
+
         let third = self.timeout_ms() / 3;
         let has_acks = self.has_acks();
         let Link::Up(up) = &mut self.connection.link else { return None };
         let mut frame = v1::ClientFrame::default();
+
         if !self.closing
             && !self.parked.acking
             && has_acks
@@ -319,18 +327,21 @@ impl<C: Call> Session<C> {
                 u64::MAX,
             ));
         }
+
         if now >= up.next_ping {
             self.connection.last_ping += 1;
             up.pings.push_back((self.connection.last_ping, now));
             up.next_ping = now.saturating_add(third.max(1));
             frame.ping = self.connection.last_ping;
         }
+
         frame.unwatch = std::mem::take(&mut self.watches.unwatch);
         while frame.watches.len() < FRAME_MAX_REQUESTS
             && let Some(watch) = self.watches.orders.pop_front()
         {
             frame.watches.extend(self.order(watch));
         }
+
         if self.fill(out) == 0 && frame == v1::ClientFrame::default() {
             return None;
         }
@@ -364,6 +375,7 @@ impl<C: Call> Session<C> {
             );
             self.handle_loss(now, Error::never(Code::SessionExpired, "", detail));
         }
+
         match &self.connection.link {
             Link::Waiting { until } if now >= *until => {
                 self.connection.link =
@@ -383,9 +395,11 @@ impl<C: Call> Session<C> {
             }
             _ => {}
         }
+
         if now >= self.calls.next_deadline {
             self.expire(now);
         }
+
         if self.calls.retry_at.is_some_and(|at| now >= at) {
             self.calls.retry_at = None;
             self.calls.retry_round += 1;

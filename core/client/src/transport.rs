@@ -223,6 +223,7 @@ impl Wire {
                 if full && matches!(flushed, Poll::Ready(Ok(()))) {
                     return Poll::Ready(Wake::Writable);
                 }
+
                 match (line.poll_next_unpin(cx), flushed) {
                     // The last frame of the node is more useful than the error that it receives
                     // nothing any more.
@@ -475,11 +476,13 @@ fn publish(
             }
         }
     }
+
     let reader_state = session.reader_state();
     if shared.reader_status.borrow().state != reader_state {
         lock(&shared.trouble).1 = session.end_reason().cloned();
         shared.reader_status.send_modify(|status| status.state = reader_state);
     }
+
     // It never becomes empty again.
     if !session.trouble().is_empty() {
         session.trouble().clone_into(&mut lock(&shared.trouble).0);

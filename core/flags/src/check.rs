@@ -35,6 +35,7 @@ pub fn check(document: &[u8]) -> Result<FlagSet, Vec<Problem>> {
     }
     let root: Value =
         serde_json::from_str(&text).map_err(|error| vec![syntax_problem(&text, &error)])?;
+
     let mut found = Vec::new();
     let mut report = |pointer: &str, message: String| {
         if found.len() < PROBLEMS_MAX {
@@ -46,6 +47,7 @@ pub fn check(document: &[u8]) -> Result<FlagSet, Vec<Problem>> {
     if found.is_empty() {
         return FlagSet::from_text(&text).map_err(|problem| vec![problem]);
     }
+
     let mut problems: Vec<Problem> =
         found.into_iter().map(|(pointer, message)| problem_at(&text, &pointer, message)).collect();
     problems.sort_by_key(|problem| (problem.line, problem.column));
@@ -77,6 +79,7 @@ fn check_root(root: &Value, report: &mut Report<'_>) {
     };
     check_names(members, ROOT_PROPERTIES, "", report);
     check_metadata(members.get("metadata"), "", report);
+
     let none = Map::new();
     let shared = match members.get("$evaluators") {
         None => &none,
@@ -92,6 +95,7 @@ fn check_root(root: &Value, report: &mut Report<'_>) {
     for (name, rule) in shared {
         check_rule(shared, rule, &step("/$evaluators", name), report);
     }
+
     let mut references = ReferenceCheck::new(shared, report);
     match members.get("flags") {
         Some(Value::Object(flags)) => {
@@ -148,6 +152,7 @@ fn check_flag(
     };
     check_names(members, FLAG_PROPERTIES, pointer, report);
     check_metadata(members.get("metadata"), pointer, report);
+
     match members.get("state") {
         Some(Value::String(state)) if state == "ENABLED" || state == "DISABLED" => {}
         Some(other) => report(
@@ -159,6 +164,7 @@ fn check_flag(
             "the property \"state\" is missing; expected \"ENABLED\" or \"DISABLED\"".into(),
         ),
     }
+
     let at_variants = step(pointer, "variants");
     let variants = match members.get("variants") {
         Some(Value::Object(variants)) if !variants.is_empty() => variants,
@@ -175,6 +181,7 @@ fn check_flag(
             );
         }
     };
+
     let first = variants.values().next().map(type_of).unwrap_or_default();
     for (name, value) in variants {
         let at = step(&at_variants, name);
@@ -201,6 +208,7 @@ fn check_flag(
             _ => {}
         }
     }
+
     match members.get("defaultVariant") {
         None | Some(Value::Null) => {}
         Some(Value::String(name)) if variants.contains_key(name) => {}
@@ -212,6 +220,7 @@ fn check_flag(
             );
         }
     }
+
     let at_targeting = step(pointer, "targeting");
     match members.get("targeting") {
         None => {}

@@ -188,6 +188,7 @@ impl FlagSet {
                 "the flag {name:?} is invalid: {message}"
             )));
         }
+
         let result = |variant, value, reason| Evaluation {
             value,
             variant,
@@ -197,6 +198,7 @@ impl FlagSet {
         if flag.disabled {
             return Ok(result(None, None, Reason::Disabled));
         }
+
         let target = match &flag.targeting {
             Some(rule) => self.target(name, flag, rule, context, unix_time, budget)?,
             None => None,
@@ -216,6 +218,7 @@ impl FlagSet {
             }
             (None, None) => (None, Reason::Default),
         };
+
         let Some((variant, value)) = chosen else { return Ok(result(None, None, reason)) };
         if !kind.accepts(value) {
             let message = format!(

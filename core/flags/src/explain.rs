@@ -26,12 +26,14 @@ impl FlagSet {
         // What can be compiled has no rule that refers to itself, so the loops below end.
         let mut budget = Budget::default();
         self.compiled(flag, rule, &mut budget).ok()?;
+
         let mut decided = None;
         loop {
             while let Some(shared) = reference(rule) {
                 pointer = step("/$evaluators", shared);
                 rule = self.evaluators.get(shared)?;
             }
+
             let Some(branches) = rule.get("if").and_then(Value::as_array) else { break };
             let mut chosen = None;
             for (index, pair) in branches.chunks(2).enumerate() {
@@ -54,6 +56,7 @@ impl FlagSet {
                 None => break,
             }
         }
+
         // A literal is the result of the condition before it; a rule decides by itself.
         match decided {
             Some(decided) if !rule.is_object() => Some(decided),

@@ -53,6 +53,7 @@ fn bucket<'a>(args: &[&'a DataValue<'a>], root: &DataValue<'_>) -> Option<&'a Da
         DataValue::Null => (default_key(root)?, rest),
         _ => (default_key(root)?, args),
     };
+
     let mut total = 0;
     let mut weighted = Vec::with_capacity(buckets.len());
     for bucket in buckets {
@@ -70,6 +71,8 @@ fn bucket<'a>(args: &[&'a DataValue<'a>], root: &DataValue<'_>) -> Option<&'a Da
     if !(1..=TOTAL_WEIGHT_MAX).contains(&total) {
         return None;
     }
+
+    // Scales the 32-bit hash to a number below the total weight.
     let chosen = (i64::from(murmur3(key.as_bytes())) * total) >> 32;
     weighted.into_iter().find(|&(_, end)| chosen < end).map(|(result, _)| result)
 }

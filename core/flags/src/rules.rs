@@ -105,6 +105,7 @@ pub(crate) fn check_rule(
             check_rule(shared, item, &step(pointer, &index.to_string()), report);
         }
     }
+
     let Value::Object(members) = rule else { return };
     if let Some(name) = reference(rule) {
         if !shared.contains_key(name) {
@@ -118,6 +119,7 @@ pub(crate) fn check_rule(
         }
         return;
     }
+
     let Some((operator, arguments, first, listed)) = operation(rule, pointer) else {
         return report(
             pointer,
@@ -139,6 +141,7 @@ pub(crate) fn check_rule(
         };
         return report(pointer, format!("the operator {operator:?} is unknown; {advice}"));
     };
+
     let count = arguments.len();
     if !(least..=greatest).contains(&count) {
         let expected = match (least, greatest) {
@@ -148,6 +151,7 @@ pub(crate) fn check_rule(
         };
         report(&first, format!("{operator:?} has {count} arguments; expected {expected}"));
     }
+
     let at = |index: usize| if listed { step(&first, &index.to_string()) } else { first.clone() };
     match operator {
         "var" => check_variable(arguments.first(), &at(0), report),
@@ -162,6 +166,7 @@ pub(crate) fn check_rule(
         "fractional" => check_buckets(arguments, &at, report),
         _ => {}
     }
+
     for (index, argument) in arguments.iter().enumerate() {
         check_rule(shared, argument, &at(index), report);
     }
@@ -229,6 +234,7 @@ fn check_buckets(arguments: &[Value], at: &dyn Fn(usize) -> String, report: &mut
             None => report(&at(index), "expected a bucket such as [\"on\", 25]".into()),
         }
     }
+
     if total > i32::MAX as u64 {
         report(&at(0), format!("the weights add up to {total}; expected at most {}", i32::MAX));
     }
@@ -250,6 +256,7 @@ pub(crate) fn check_results(
         };
         return check_results(shared, variants, rule, pointer, &mut report_here);
     }
+
     let missing = |name: &str| !variants.contains_key(name);
     let known = || one_of(variants.keys().map(String::as_str));
     match rule {
@@ -261,6 +268,7 @@ pub(crate) fn check_results(
         }
         _ => {}
     }
+
     let Some((operator, arguments, first, _)) = operation(rule, pointer) else { return };
     match operator {
         "if" => {

@@ -95,6 +95,7 @@ impl FlagSet {
             Err(error) if !error.is_data() => return Err(syntax_problem(text, &error)),
             _ => return Err(problem("expected an object with the property \"flags\"")),
         };
+
         // If a property occurs twice, the last one counts.
         let property = |name: &str| {
             root.iter().rfind(|(property, _)| property == name).map(|(_, value)| value.get())
@@ -104,6 +105,7 @@ impl FlagSet {
         let Ok(Members(members)) = serde_json::from_str(flags) else {
             return Err(problem_at(text, "/flags", "expected an object of flags by name"));
         };
+
         let listed = flags.starts_with('[');
         let definition = |(index, (name, text)): (usize, (String, &RawValue))| {
             let name = if listed { key(text)? } else { name };
@@ -119,6 +121,7 @@ impl FlagSet {
         let object = |name: &str| {
             property(name).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
         };
+
         Ok(Self {
             flags: members.into_iter().enumerate().filter_map(definition).collect(),
             evaluators: object("$evaluators"),
@@ -282,6 +285,7 @@ impl Flag {
                 Map::new()
             }
         };
+
         let disabled = match members.get("state").and_then(Value::as_str) {
             Some("ENABLED") => false,
             Some("DISABLED") => true,
@@ -290,6 +294,7 @@ impl Flag {
                 false
             }
         };
+
         let variants = match members.remove("variants") {
             Some(Value::Object(variants)) => variants,
             _ => {
@@ -297,6 +302,7 @@ impl Flag {
                 Map::new()
             }
         };
+
         let default_variant = match members.remove("defaultVariant") {
             Some(Value::String(name)) => Some(name),
             None | Some(Value::Null) => None,
@@ -305,6 +311,7 @@ impl Flag {
                 None
             }
         };
+
         let targeting = members
             .remove("targeting")
             .filter(|rule| !rule.is_null() && rule.as_object().is_none_or(|rule| !rule.is_empty()));
@@ -312,6 +319,7 @@ impl Flag {
             Some(Value::Object(metadata)) => metadata,
             _ => Map::new(),
         };
+
         Self {
             disabled,
             variants,

@@ -54,6 +54,7 @@ pub fn text(document: &[u8]) -> Result<Cow<'_, str>, Problem> {
             Problem { line: 1, column: 1, pointer: String::new(), message }
         });
     }
+
     let document = document.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(document);
     std::str::from_utf8(document).map(Cow::Borrowed).map_err(|error| {
         let (line, column) =
@@ -69,6 +70,7 @@ pub(crate) fn syntax_problem(text: &str, error: &serde_json::Error) -> Problem {
     let line_start: usize = lines.map(str::len).sum();
     let at = text.floor_char_boundary(line_start + error.column().saturating_sub(1));
     let (line, column) = line_and_column(&text[..at]);
+
     let message = error.to_string();
     let message = message.rsplit_once(" at line ").map_or(message.as_str(), |(message, _)| message);
     let advice = match message {
@@ -80,6 +82,7 @@ pub(crate) fn syntax_problem(text: &str, error: &serde_json::Error) -> Problem {
         "key must be a string" => "expected a name in double quotes",
         _ => "",
     };
+
     let message =
         format!("not valid JSON: {message}{}{advice}", if advice.is_empty() { "" } else { "; " });
     Problem { line, column, pointer: String::new(), message }

@@ -285,6 +285,7 @@ impl MultiResult {
             Self::Error(error) => (op::ERROR, *error),
         };
         put_multi_header(out, op, false, error);
+
         match self {
             Self::Created { path, stat } => {
                 put::text(out, path);
@@ -311,6 +312,7 @@ fn results(reader: &mut Reader<'_>) -> Result<Vec<MultiResult>, DecodeError> {
         if done {
             return Ok(results);
         }
+
         results.push(match op {
             op::CREATE => MultiResult::Created { path: reader.path()?, stat: None },
             op::CREATE2 => MultiResult::Created { path: reader.path()?, stat: Some(stat(reader)?) },

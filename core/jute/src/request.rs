@@ -524,12 +524,14 @@ fn steps(reader: &mut Reader<'_>) -> Result<Vec<Request>, DecodeError> {
         if done {
             return Ok(steps);
         }
+
         let read = match op {
             op::CREATE | op::CREATE2 | op::CREATE_CONTAINER | op::CREATE_TTL => false,
             op::DELETE | op::SET_DATA | op::CHECK => false,
             op::GET_DATA | op::GET_CHILDREN => true,
             other => return Err(DecodeError::Operation(other)),
         };
+
         let step = Request::decode(op, reader)?;
         if let Request::Create(create_step)
         | Request::Create2(create_step)
@@ -541,6 +543,7 @@ fn steps(reader: &mut Reader<'_>) -> Result<Vec<Request>, DecodeError> {
         if *reads.get_or_insert(read) != read {
             return Err(DecodeError::Mixed);
         }
+
         steps.push(step);
     }
 }

@@ -74,6 +74,7 @@ fn requests() -> Vec<(Request, String)> {
     let more =
         || SetWatches { persistent: vec!["/p".into()], recursive: vec!["/r".into()], ..watches() };
     let ttl = || CreateRequest { flags: 5, ttl_ms: 1000, ..create() };
+
     vec![
         (R::Create(create()), CREATE.into()),
         (R::Create2(create()), CREATE.into()),
@@ -282,6 +283,7 @@ fn headers_and_events() {
 fn what_means_nothing_is_refused() {
     use DecodeError::{Mixed, Null, Number, Operation, Short};
     let a = "000000022f61";
+
     for (op, bytes, expected) in [
         (999, String::new(), Operation(999)),
         (codes::op::CREATE, "ffffffff".into(), Null),

@@ -55,6 +55,7 @@ pub fn validate(path: &str) -> Result<(), PathError> {
     if rest.ends_with('/') {
         return Err(PathError::TrailingSlash(path.into()));
     }
+
     // Nearly all paths are printable ASCII, and have no name that begins with a dot. One pass
     // without branches finds out.
     let is_unusual = |(before, byte): (u8, u8)| {
@@ -63,6 +64,7 @@ pub fn validate(path: &str) -> Result<(), PathError> {
     if !path.bytes().zip(rest.bytes()).fold(false, |found, pair| found | is_unusual(pair)) {
         return Ok(());
     }
+
     for element in rest.split('/') {
         if matches!(element, "" | "." | "..") {
             return Err(PathError::Element(path.into()));
@@ -197,6 +199,7 @@ mod tests {
         for good in ["/", "/a", "/a/b.c", "/ä/…", "/...", "/a b"] {
             assert_eq!(validate(good), Ok(()), "{good}");
         }
+
         for bad in [
             "",
             "a",
@@ -213,6 +216,7 @@ mod tests {
         ] {
             assert!(validate(bad).is_err(), "{bad:?}");
         }
+
         assert_eq!(validate(&long), Err(PathError::TooLong(PATH_MAX_BYTES + 1)));
     }
 

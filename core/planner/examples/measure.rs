@@ -69,6 +69,7 @@ fn group(
         spread: u8::from(replicas > 1),
         ..Resource::default()
     };
+
     let resources = (1..=topics).map(resource).collect();
     Problem { members: (1..=members).map(member).collect(), resources, ..Problem::default() }
 }
@@ -89,6 +90,7 @@ fn measure(name: &str, group: &mut Problem) {
     while start.elapsed() < WARM_UP {
         black_box(plan(black_box(group)));
     }
+
     let mut times = Vec::with_capacity(RUNS);
     for _ in 0..RUNS {
         let start = Instant::now();
@@ -96,12 +98,14 @@ fn measure(name: &str, group: &mut Problem) {
         times.push(start.elapsed());
     }
     times.sort();
+
     let plan = plan(group);
     for change in &plan.changes {
         let resource = &mut group.resources[usize::from(change.resource) - 1];
         let first = change.partition as usize * change.owners.len();
         resource.owners[first..first + change.owners.len()].copy_from_slice(&change.owners);
     }
+
     println!("{name} {} {} {}", times[RUNS / 2].as_micros(), plan.after.moves, difference(group));
 }
 

@@ -13,6 +13,7 @@ pub(crate) fn measure(state: &State, owners: &[u16]) -> Cost {
     let mut weights = vec![0_u64; members];
     let mut leaders = vec![0_u64; members];
     let mut cost = Cost::default();
+
     for (resource, part) in state.parts.iter().enumerate() {
         let weighted = state.given(resource).strategy == Strategy::Weighted;
         let places = &owners[part.first_place..part.first_place + part.partitions * part.replicas];
@@ -31,11 +32,13 @@ pub(crate) fn measure(state: &State, owners: &[u16]) -> Cost {
                 counts[at] += 1;
             }
         }
+
         for leader in places.iter().step_by(part.replicas.max(1)).filter(|leader| **leader != NONE)
         {
             leaders[usize::from(*leader)] += 1;
         }
     }
+
     cost.imbalance = imbalance(state, &counts).max(imbalance(state, &weights));
     cost.leader_imbalance = imbalance(state, &leaders);
     cost

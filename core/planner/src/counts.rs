@@ -65,6 +65,7 @@ impl Counts<'_> {
             let saved = (2 * u64::from(counts[from])).saturating_sub(1) * self.shares[to];
             saved.cmp(&((2 * u64::from(counts[to]) + 1) * self.shares[from]))
         };
+
         let fair = |member: usize, less: u32| {
             let total = u64::from(self.total[member].saturating_sub(less));
             (total * self.sums.1).cmp(&(self.sums.0 * self.shares[member]))
@@ -74,6 +75,7 @@ impl Counts<'_> {
             Aim::Excess => fair(from, 1).is_ge() && fair(to, 0).is_lt(),
             Aim::Group => fair(from, 0).is_gt() && fair(to, 0).is_lt(),
         };
+
         let gain = compare(self.held);
         self.held[from] > 0
             && (gain.is_gt() || (together && gain.is_eq() && compare(self.total).is_gt()))
@@ -240,6 +242,7 @@ impl Planner<'_> {
         if count < 2 {
             return false;
         }
+
         let mut extremes = core::mem::take(&mut self.extremes);
         extremes.clear();
         extremes.resize(count, (NONE, NONE));
@@ -253,6 +256,7 @@ impl Planner<'_> {
                 *gets = member;
             }
         }
+
         let mut improved = false;
         for (gives, gets) in &extremes {
             let gains = *gives != NONE && *gets != NONE && self.counts().gains(*gives, *gets);
@@ -282,6 +286,7 @@ impl Planner<'_> {
         let all = self.replicas_and_shares(|_| true);
         let zones =
             Some(self.state.zone_count(resource)).filter(|zones| *zones <= ZONES_MAX).unwrap_or(1);
+
         for zone in 0..zones.max(1) {
             if !self.state.effort.allows(self.state.members.len()) {
                 return;
@@ -289,6 +294,7 @@ impl Planner<'_> {
             let is_inside =
                 |member: u16| zones == 1 || usize::from(self.state.zone(resource, member)) == zone;
             let fair = [all, self.replicas_and_shares(is_inside)];
+
             let members = (0..self.state.members.len() as u16).filter(|member| is_inside(*member));
             let mut gives: Vec<u16> =
                 members.clone().filter(|member| self.has_too_many(*member, fair)).collect();
@@ -297,6 +303,7 @@ impl Planner<'_> {
             let held = |member: &u16| self.state.held[usize::from(*member)];
             gives.sort_by_key(|member| Reverse(held(member)));
             gets.sort_by_key(held);
+
             let mut next = 0;
             for to in gets {
                 let mut refused = 0;
@@ -352,6 +359,7 @@ impl Planner<'_> {
         if scope == Scope::Moving && !has_moving {
             return false;
         }
+
         let mut next = state.lists.first(from);
         let mut found = None;
         while let Some(place) = next.filter(|_| state.effort.allows(1)) {
@@ -369,6 +377,7 @@ impl Planner<'_> {
                 }
             }
         }
+
         let Some(slot) = found else { return false };
         let may = state.may_move(u32::from(state.had(slot, from)));
         if may {

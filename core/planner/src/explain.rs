@@ -128,9 +128,11 @@ pub fn explain(problem: &Problem, resource: u16, partition: u32) -> Option<Expla
     if partition as usize >= state.parts[at].partitions {
         return None;
     }
+
     state.divide();
     state.enter(at);
     let state = &planner.state;
+
     let mut leads = vec![0; state.members.len()];
     for partition in 0..state.parts[at].partitions {
         let leader =
@@ -139,6 +141,7 @@ pub fn explain(problem: &Problem, resource: u16, partition: u32) -> Option<Expla
             *leads += 1;
         }
     }
+
     let given = problem.resources[at].owners_of(partition as usize);
     let owners = state.slots(at, partition as usize).zip(given).map(|(slot, number)| {
         let owner = state.owners[slot.place];
@@ -150,6 +153,7 @@ pub fn explain(problem: &Problem, resource: u16, partition: u32) -> Option<Expla
             leads: leads.get(known).copied().unwrap_or(0),
         }
     });
+
     let slot = state.slots(at, partition as usize).next()?;
     let others = (0..state.members.len())
         .filter(|member| !state.owners_at(slot).contains(&(*member as u16)));
@@ -159,6 +163,7 @@ pub fn explain(problem: &Problem, resource: u16, partition: u32) -> Option<Expla
         replicas: state.held[member],
         leads: leads[member],
     });
+
     Some(Explanation { owners: owners.collect(), others: others.collect() })
 }
 
@@ -178,6 +183,7 @@ fn why(state: &State, slot: Slot, number: u16) -> Why {
     if state.pin(slot) == owner {
         return Why::Pinned;
     }
+
     let leads = state
         .slots(slot.resource, slot.partition)
         .next()
@@ -189,6 +195,7 @@ fn why(state: &State, slot: Slot, number: u16) -> Why {
         .filter(|other| other.standing == Standing::Present)
         .peekable();
     let is_near = |member: &Member| member.tags & near == near;
+
     if !leads {
         Why::Balance
     } else if present.peek().is_none() {
@@ -206,11 +213,13 @@ fn obstacle(state: &State, slot: Slot, member: u16) -> Obstacle {
     let at = usize::from(member);
     let given = state.given(resource);
     let known = state.members[at];
+
     match known.standing {
         Standing::Away => return Obstacle::Away,
         Standing::Drained => return Obstacle::Drained,
         Standing::Present => {}
     }
+
     let pin = state.pin(slot);
     if given.replicas == 1 && pin != NONE && pin != member && state.owners_at(slot).contains(&pin) {
         return Obstacle::Pin { member: state.members[usize::from(pin)].number };
@@ -231,6 +240,7 @@ fn obstacle(state: &State, slot: Slot, member: u16) -> Obstacle {
             return Obstacle::Spread { member: state.members[usize::from(*other)].number };
         }
     }
+
     match (known.max, given.member_max) {
         (Some(max), _) if state.has_most(member) => {
             return Obstacle::Max { replicas: state.total[at], max };

@@ -31,10 +31,12 @@ impl Planner<'_> {
         if !is_free(state) {
             return false;
         }
+
         let places = state.places(state.resource);
         let empty =
             state.owners[places.clone()].iter().filter(|owner| **owner == NONE).count() as u32;
         let Some(least) = least(state, empty) else { return false };
+
         let members = || state.open.iter().zip(&state.held);
         gets.clear();
         gets.extend(
@@ -50,6 +52,7 @@ impl Planner<'_> {
             totals.extend(may.zip(&state.total).zip(&*gets).map(total));
             give_one_more(gets, totals, left);
         }
+
         takers.clear();
         takers.extend(
             (0..gets.len() as u16)
@@ -60,6 +63,7 @@ impl Planner<'_> {
         for (member, gets) in &*takers {
             state.count_new(*member, *gets);
         }
+
         let mut next = 0;
         for owner in state.owners[places].iter_mut().filter(|owner| **owner == NONE) {
             if next == takers.len() {

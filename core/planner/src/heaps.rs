@@ -124,6 +124,7 @@ impl Heaps {
             {
                 below += 1;
             }
+
             let least = self.members[first + below];
             if self.key(member) <= self.key(least) {
                 break;

@@ -75,6 +75,7 @@ impl Planner<'_> {
         if self.state.parts.iter().all(|part| part.replicas < 2) {
             return;
         }
+
         self.leaders.total.fill(0);
         self.leaders.of.resize(self.state.pins.len(), NONE);
         for (resource, part) in self.state.parts.iter().enumerate() {
@@ -86,6 +87,7 @@ impl Planner<'_> {
                 }
             }
         }
+
         for resource in self.state.planned.clone() {
             self.lead(resource, first);
         }
@@ -98,6 +100,7 @@ impl Planner<'_> {
         if part.replicas < 2 {
             return;
         }
+
         self.leaders.sums = sums(&self.state, &self.leaders.total);
         self.leaders.held.fill(0);
         self.leaders.lists.clear();
@@ -106,6 +109,7 @@ impl Planner<'_> {
                 *held += 1;
             }
         }
+
         let mut found = core::mem::take(&mut self.slots);
         found.clear();
         let places =
@@ -119,9 +123,11 @@ impl Planner<'_> {
             self.leaders.change(offset + slot.partition, leader);
         }
         self.slots = found;
+
         if !self.state.problem.frozen && self.state.may_pass_over(resource) {
             self.balance_leaders(resource);
         }
+
         let first = self.state.parts[resource].first_place;
         let replicas = self.state.parts[resource].replicas;
         for partition in 0..partitions {
@@ -158,9 +164,11 @@ impl Planner<'_> {
         if let Some(pin) = leading_pin(state, slot) {
             return pin;
         }
+
         let counts = self.leaders.counts(state);
         let rank =
             |member: u16| (standing(member), !suits(state, slot, member), !state.had(slot, member));
+
         let mut best = None;
         for owner in owners {
             let rank = rank(owner);
@@ -186,10 +194,12 @@ impl Planner<'_> {
         let present =
             |member: &u16| state.members[usize::from(*member)].standing == Standing::Present;
         let members = || (0..state.members.len() as u16).filter(present);
+
         let tolerance = state.given(resource).tolerance;
         if tolerance > 0 && leaders.counts(state).within(tolerance, members()) {
             return;
         }
+
         let mut listed = false;
         while state.effort.allows(4 * state.members.len()) {
             let counts = leaders.counts(state);
@@ -201,6 +211,7 @@ impl Planner<'_> {
             if !counts.gains(most, least) {
                 return;
             }
+
             if !listed {
                 leaders.lists.fill(range.clone(), &leaders.of);
                 listed = true;
@@ -212,6 +223,7 @@ impl Planner<'_> {
                 let before = |one, other| counts.gives_before(one, other);
                 before(*other, *one).cmp(&before(*one, *other)).then(one.cmp(other))
             });
+
             // Each member gives one away, those that lead most first, so that none gives more than
             // necessary.
             let mut found = false;
@@ -289,6 +301,7 @@ impl Leaders {
         if core::mem::replace(&mut self.seen[usize::from(from)], true) {
             return false;
         }
+
         self.queue.clear();
         self.queue.push(from);
         let mut next = 0;
@@ -296,6 +309,7 @@ impl Leaders {
             if !state.effort.allows(1 + self.held[usize::from(member)] as usize) {
                 return false;
             }
+
             next += 1;
             let mut listed = self.lists.first(member);
             while let Some(partition) = listed {

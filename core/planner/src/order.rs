@@ -108,10 +108,12 @@ impl Planner<'_> {
         let sorted = &mut self.heaps;
         let part = &state.parts[resource];
         let given = state.given(resource);
+
         sequence.quotas.clear();
         sequence.quotas.resize(state.members.len(), 0);
         sequence.zones.clear();
         sequence.zones.resize(state.zone_count(resource), 0);
+
         let partitions = part.partitions as u32;
         let most = partitions.min(given.member_max.unwrap_or(u32::MAX));
         let key = |quota: u32, total: u32, member: u16| {
@@ -121,6 +123,7 @@ impl Planner<'_> {
             };
             heaps::key(per_share(quota), per_share(total), u32::from(member))
         };
+
         let zones = sequence.zones.len();
         sorted.reset(
             zones,
@@ -131,6 +134,7 @@ impl Planner<'_> {
         {
             sorted.set(member, key(0, sequence.total[usize::from(member)], member));
         }
+
         for _ in 0..part.partitions * part.replicas {
             if !state.effort.allows(zones) {
                 return false;
@@ -140,6 +144,7 @@ impl Planner<'_> {
             let Some(member) = firsts.min_by_key(|member| sorted.key(*member)) else {
                 return false;
             };
+
             let at = usize::from(member);
             let zone = usize::from(state.zone(resource, member));
             sequence.quotas[at] += 1;
@@ -159,6 +164,7 @@ impl Planner<'_> {
         if !self.share_out(resource, sequence) {
             return false;
         }
+
         let state = &self.state;
         let part = &state.parts[resource];
         sequence.members.clear();
@@ -171,6 +177,7 @@ impl Planner<'_> {
                 sequence.quotas[usize::from(*member)] as usize,
             ));
         }
+
         sequence.columns.clear();
         sequence.columns.extend(0..part.partitions as u32);
         if state.given(resource).strategy == Strategy::RoundRobin {
@@ -184,6 +191,7 @@ impl Planner<'_> {
                 .columns
                 .sort_unstable_by_key(|column| (sequence.turns[*column as usize], *column));
         }
+
         sequence.target.clear();
         for column in &sequence.columns {
             let places =
@@ -226,6 +234,7 @@ impl Planner<'_> {
                     .filter(|slot| self.is_misplaced(*slot, &sequence.target)),
             );
         }
+
         sequence.owners.clear();
         sequence.owners.extend(slots.iter().map(|slot| self.state.owners[slot.place]));
         let moved = self.state.moved;
@@ -236,6 +245,7 @@ impl Planner<'_> {
             }
             true => Adopted::Yes,
         };
+
         if adopted == Adopted::Yes {
             for slot in &slots {
                 self.state.because(*slot, Reason::Balance);

@@ -81,6 +81,7 @@ impl Planner<'_> {
         let skipped = &mut self.search.skipped;
         let spread =
             state.spreads(slot.resource, soft) && heaps.zones() == state.zone_count(slot.resource);
+
         let mut best: Option<u16> = None;
         for zone in 0..heaps.zones() {
             let Some(first) = heaps.first(zone) else { continue };
@@ -89,6 +90,7 @@ impl Planner<'_> {
             {
                 continue;
             }
+
             while let Some(member) = heaps.first(zone) {
                 // Full members stay full while replicas are placed. Members that lose a replica are
                 // sorted again.
@@ -110,6 +112,7 @@ impl Planner<'_> {
                 }
             }
         }
+
         while let Some(member) = skipped.pop() {
             heaps.set(member, heaps.key(member));
         }
@@ -126,6 +129,7 @@ impl Planner<'_> {
             {
                 break;
             }
+
             let mut member = self.choose(slot, except, soft);
             if member.is_none() {
                 member = self.make_room(slot, except, soft, reason);
@@ -165,16 +169,19 @@ impl Planner<'_> {
         if !self.state.owners_of(resource).contains(&NONE) {
             return;
         }
+
         self.enter_unsorted(resource);
         if self.fill() {
             return;
         }
+
         self.sort();
         self.find(resource, |planner, slot| planner.state.owners[slot.place] == NONE);
         for at in 0..self.slots.len() {
             if !self.state.may_place() {
                 return;
             }
+
             let slot = self.slots[at];
             let pin = self.state.pin(slot);
             let pinned = pin != NONE

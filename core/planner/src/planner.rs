@@ -93,6 +93,7 @@ impl<'a> Planner<'a> {
         let state = State::new(problem);
         let members = state.members.len();
         let leaders = Leaders::new(members, state.pins.len());
+
         Planner {
             state,
             heaps: Heaps::default(),
@@ -207,9 +208,11 @@ impl<'a> Planner<'a> {
             more: state.more || !settled || self.search.has_given_up(),
             ..Plan::default()
         };
+
         state.add_changes(&mut plan);
         // If no replica is moving, planning again would find the same.
         plan.more &= !plan.changes.is_empty() || state.problem.moving > 0;
+
         self.violations.sort_by_key(|(violation, _)| (violation.resource, violation.rule));
         plan.violations = self.violations.into_iter().map(|(violation, _)| violation).collect();
         plan

@@ -16,12 +16,14 @@ impl Planner<'_> {
         if given.pins.is_empty() {
             return;
         }
+
         self.enter(resource);
         let mut known = None;
         for (partition, number) in &given.pins {
             if !self.state.may_place() {
                 return;
             }
+
             let inside = (*partition as usize) < self.state.parts[resource].partitions;
             let partition = if inside { *partition as usize } else { usize::MAX };
             let slot = inside.then(|| self.state.slots(resource, partition).next()).flatten();
@@ -31,6 +33,7 @@ impl Planner<'_> {
                 let counts = pin != NONE && self.state.members[usize::from(pin)].number == *number;
                 counts && (known == Some(partition) || self.keep_pin(slot, pin))
             });
+
             known = Some(partition);
             if !kept {
                 let slot = slot.unwrap_or(Slot { resource, partition, place: 0 });
@@ -48,11 +51,13 @@ impl Planner<'_> {
         if standing != Standing::Present {
             return false;
         }
+
         // It replaces the replica with which it can't share the partition, or the last one.
         let mut slots = self.state.slots(first.resource, first.partition).rev();
         let empty = slots.clone().find(|slot| self.state.owners[slot.place] == NONE);
         let fitting = slots.clone().find(|slot| self.state.fits(*slot, pin, Soft::Keep));
         let Some(slot) = empty.or(fitting).or(slots.next()) else { return false };
+
         let owner = self.state.owners[slot.place];
         if owner != NONE && !self.state.may_move(u32::from(self.state.had(slot, owner))) {
             return true;
@@ -60,6 +65,7 @@ impl Planner<'_> {
         if owner != NONE {
             self.state.take(slot);
         }
+
         let room = self.state.has_room(slot, pin)
             || (self.make_room_at(slot, &[pin], NONE, Soft::Keep).is_some() && self.follow(true));
         if room {
@@ -82,6 +88,7 @@ impl Planner<'_> {
         if rules == [None; RULES.len()] || !self.find(resource, is_broken) {
             return;
         }
+
         self.enter(resource);
         // The leader comes last. If another replica of the partition can go instead, the leader
         // stays.
@@ -89,6 +96,7 @@ impl Planner<'_> {
             if !self.state.may_place() {
                 return;
             }
+
             let slot = self.slots[at];
             let Some(rule) = RULES.into_iter().find(|rule| breaks(&self.state, slot, *rule)) else {
                 continue;
@@ -113,6 +121,7 @@ impl Planner<'_> {
         let replicas = u64::from(given.replicas);
         let owner = state.owners[slot.place];
         let member = state.members[usize::from(owner)];
+
         match rule {
             Rule::Members | Rule::Pin => (replicas, available.members),
             Rule::Tags => (replicas, available.tagged),

@@ -99,10 +99,12 @@ impl Search {
         self.free.fill(false);
         self.zones.clear();
         self.zones.resize(state.zone_count(resource), (0, 0));
+
         let members = (0..state.members.len() as u16).filter(|member| may_get(*member));
         for member in members.clone() {
             self.zones[zone(member)].1 += 1;
         }
+
         let mut first = 0;
         for zone in &mut self.zones {
             (*zone, first) = ((first, 0), first + zone.1);
@@ -112,6 +114,7 @@ impl Search {
             self.unseen[*first + *count] = member;
             *count += 1;
         }
+
         self.left.clear();
         self.left.extend(0..self.zones.len() as u16);
     }
@@ -195,6 +198,7 @@ impl Planner<'_> {
         if state.spreads(slot.resource, soft) && zones.all(|zone| state.is_taken(slot, zone)) {
             return None;
         }
+
         let members = 0..state.members.len() as u16;
         let may = |member: &u16| {
             state.open[usize::from(*member)] && *member != except && state.fits(slot, *member, soft)
@@ -202,6 +206,7 @@ impl Planner<'_> {
         let mut roots = core::mem::take(&mut self.search.roots);
         roots.clear();
         roots.extend(members.filter(|member| !self.search.is_closed(*member, soft) && may(member)));
+
         let root = self.make_room_at(slot, &roots, except, soft);
         self.search.roots = roots;
         let may = root.is_some() && self.follow(reason != Reason::Unassigned);
@@ -223,6 +228,7 @@ impl Planner<'_> {
         if !self.state.lists.has_all() {
             self.state.list(None);
         }
+
         let state = &self.state;
         let search = &mut self.search;
         let present =
@@ -235,6 +241,7 @@ impl Planner<'_> {
             member != except && present(member) && leads_on(member)
         });
         search.closed = closed;
+
         for root in roots {
             search.come_to(state, *root, slot, NO);
         }
@@ -253,6 +260,7 @@ impl Planner<'_> {
             }
             return None;
         }
+
         // The last move takes a replica away from one of the roots.
         search.moves.last().map(|(place, _)| state.owners[*place])
     }
@@ -291,6 +299,7 @@ impl Search {
             {
                 return false;
             }
+
             next += 1;
             let gets = (gets != NO).then(|| state.slot(gets));
             let mut listed = state.lists.first(member);
@@ -326,6 +335,7 @@ impl Search {
         if !state.effort.allows(self.left.len() + self.revisit.len()) {
             return false;
         }
+
         self.work += 1 + self.revisit.len();
         let mut turn = 0;
         while let Some(zone) = self.left.get(turn).copied() {
@@ -351,12 +361,14 @@ impl Search {
                 count -= 1;
                 self.unseen.swap(first + at, first + count);
             }
+
             self.zones[usize::from(zone)].1 = count;
             match count {
                 0 => drop(self.left.swap_remove(turn)),
                 _ => turn += 1,
             }
         }
+
         (all || state.has_capacities()) && self.look_at_seen(state, step, slot, scope, goal)
     }
 
@@ -381,6 +393,7 @@ impl Search {
             let may = (has_room || is_new)
                 && state.admits(slot.resource, member)
                 && state.fits(slot, member, soft);
+
             if may && has_room && self.trace(state, step, slot, member) {
                 return true;
             }
@@ -406,6 +419,7 @@ impl Search {
         let mut step = step;
         let mut slot = last;
         let mut to = goal;
+
         loop {
             let twice = self.moves.iter().any(|(place, _)| {
                 let other = state.slot(*place);
@@ -421,6 +435,7 @@ impl Search {
             if twice || (passes_goal && !self.queue.get(step).is_some_and(may_pass)) {
                 return false;
             }
+
             // The caller fills the empty place for which the search was started.
             if state.owners[slot.place] != NONE {
                 self.moves.push((slot.place, to));

@@ -35,10 +35,12 @@ impl Separation {
         let mut of: Vec<Option<(usize, u16)>> = vec![None; resources];
         let mut sets = 0;
         let mut queue = Vec::new();
+
         for first in 0..resources {
             if of[first].is_some() || apart.from(first).next().is_none() {
                 continue;
             }
+
             of[first] = Some((sets, 0));
             queue.push(first);
             while let Some(resource) = queue.pop() {
@@ -56,6 +58,7 @@ impl Separation {
             }
             sets += 1;
         }
+
         Separation { of, members: vec![vec![NONE; members]; sets], division: Division::default() }
     }
 
@@ -149,6 +152,7 @@ impl Division {
             if self.classes[class].members >= self.classes[class].wanted {
                 continue;
             }
+
             let can = |member: &usize| {
                 let known = self.classes.get(usize::from(self.serves[*member]));
                 present(*member)
@@ -159,6 +163,7 @@ impl Division {
                 NONE => 0,
                 class => self.held[usize::from(class) * members + member],
             };
+
             if let Some(member) =
                 (0..members).filter(can).min_by_key(|member| (held(*member), *member))
             {

@@ -125,12 +125,14 @@ fn settle(group: &mut Problem, outcome: &mut Outcome) {
     // All replicas that were moving have arrived.
     group.moving = 0;
     outcome.unavailable = outcome.unavailable.max(unavailable(group));
+
     for _ in 0..PLANS_MAX {
         let next = plan(group);
         outcome.plans += u32::from(!next.changes.is_empty());
         outcome.moves += next.after.moves;
         outcome.leader_moves += next.after.leader_moves;
         let done = !next.more || next.changes.is_empty();
+
         for change in next.changes {
             // In a valid problem, ids are unique. Otherwise the first resource gets the change.
             let resource =
@@ -143,6 +145,7 @@ fn settle(group: &mut Problem, outcome: &mut Outcome) {
                 places.copy_from_slice(&change.owners);
             }
         }
+
         outcome.after = Cost { moves: 0, leader_moves: 0, ..next.after };
         outcome.violations = next.violations;
         if done {

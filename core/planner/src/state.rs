@@ -228,6 +228,7 @@ impl<'a> State<'a> {
             let replicas = part.replicas;
             let counts_only =
                 part.row.is_none() && self.dimensions == 0 && given.strategy != Strategy::Weighted;
+
             for (place, number) in given.owners[..part.partitions * replicas].iter().enumerate() {
                 let member = find(*number);
                 let partition = if replicas > 1 || !counts_only { place / replicas } else { place };
@@ -242,6 +243,7 @@ impl<'a> State<'a> {
                     self.count(Slot { resource, partition, place: first + place }, member, true);
                 }
             }
+
             for (partition, number) in &given.pins {
                 let partition = *partition as usize;
                 if partition < self.parts[resource].partitions {
@@ -252,6 +254,7 @@ impl<'a> State<'a> {
                 }
             }
         }
+
         self.before = self.owners.clone();
     }
 
@@ -362,6 +365,7 @@ impl<'a> State<'a> {
                 }
             }
         }
+
         if self.given(resource).tags == 0 && self.apart.from(resource).next().is_none() {
             self.open.copy_from_slice(&self.present);
         } else {
@@ -422,6 +426,7 @@ impl<'a> State<'a> {
     fn count(&mut self, slot: Slot, member: u16, more: bool) {
         let member = usize::from(member);
         let add = |count: &mut u32| *count = if more { *count + 1 } else { *count - 1 };
+
         add(&mut self.total[member]);
         if slot.resource == self.resource {
             add(&mut self.held[member]);
@@ -429,12 +434,14 @@ impl<'a> State<'a> {
         if let Some(row) = self.parts[slot.resource].row {
             add(&mut self.rows[row * self.members.len() + member]);
         }
+
         let given = &self.problem.resources[slot.resource];
         if given.strategy == Strategy::Weighted {
             let weight = self.weight(slot);
             let load = &mut self.weighed[member];
             *load = if more { *load + weight } else { *load - weight };
         }
+
         for dimension in 0..self.dimensions {
             let weight = u64::from(given.weight(dimension, slot.partition));
             let load = &mut self.loads[member * self.dimensions + dimension];

@@ -43,12 +43,14 @@ pub fn stoppable(problem: &Problem, member: u16) -> Stoppable {
     if member == NOBODY || !problem.members.iter().any(|known| known.number == member) {
         return result;
     }
+
     let mut running = vec![false; usize::from(u16::MAX) + 1];
     for known in &problem.members {
         running[usize::from(known.number)] =
             known.standing != Standing::Away && known.number != member;
     }
     running[usize::from(NOBODY)] = false;
+
     for resource in problem.resources.iter().filter(|resource| resource.replicas > 0) {
         let mine = (0..resource.partitions()).map(|partition| resource.owners_of(partition));
         let mine = mine.filter(|owners| owners.contains(&member));
@@ -63,6 +65,7 @@ pub fn stoppable(problem: &Problem, member: u16) -> Stoppable {
             }
         }
     }
+
     let mut without = problem.clone();
     without.members.retain(|known| known.number != member);
     let known = plan(problem).violations;

@@ -45,9 +45,11 @@ impl Apart {
         if resources.iter().all(|resource| resource.apart.is_empty()) {
             return Apart(pairs);
         }
+
         let mut ids: Vec<(u16, usize)> =
             resources.iter().enumerate().map(|(at, known)| (known.id, at)).collect();
         ids.sort_unstable();
+
         for (one, resource) in resources.iter().enumerate() {
             for id in &resource.apart {
                 let first = ids.partition_point(|(known, _)| known < id);
@@ -57,6 +59,7 @@ impl Apart {
                 }
             }
         }
+
         pairs.sort_unstable();
         pairs.dedup();
         Apart(pairs)

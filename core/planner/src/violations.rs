@@ -67,6 +67,7 @@ fn reason(state: &State, slot: Slot, available: Available) -> (Rule, u64, u64) {
     {
         return (rule, replicas, available);
     }
+
     // There are enough members, so those that could have the replica are full.
     let open = (0..state.members.len() as u16).filter(|member| state.open[usize::from(*member)]);
     let mut lacking: Option<(usize, u64)> = None;
@@ -86,6 +87,7 @@ fn reason(state: &State, slot: Slot, available: Available) -> (Rule, u64, u64) {
     if let Some((dimension, free)) = lacking {
         return (Rule::Capacity, u64::from(given.weight(dimension, slot.partition)), free);
     }
+
     let most = |member: u16| {
         let max = state.members[usize::from(member)].max.unwrap_or(u32::MAX);
         u64::from(max.min(given.member_max.unwrap_or(u32::MAX)))

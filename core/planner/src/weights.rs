@@ -49,17 +49,20 @@ impl Planner<'_> {
         if shares == 0 || load == 0 {
             return;
         }
+
         let tolerance = u64::from(state.given(resource).tolerance.max(TOLERANCE));
         // Loads are below 2^44 and shares below 2^16.
         let fair = (load << SCALE) / shares;
         let part = (fair / 100).saturating_mul(tolerance);
         let allowed = fair.saturating_sub(part)..=fair.saturating_add(part);
+
         self.ratios.clear();
         self.ratios.extend((0..state.members.len()).map(|member| state.weight_ratio(member)));
         self.settled_members.fill(false);
         if self.furthest(&allowed).is_some() {
             self.state.list(Some(resource));
         }
+
         while let Some(member) = self.furthest(&allowed) {
             if !self.state.may_improve(member) {
                 return;
@@ -91,6 +94,7 @@ impl Planner<'_> {
             {
                 continue;
             }
+
             if ratio < allowed.start() {
                 if below.is_none_or(|(least, _)| *ratio < least) {
                     below = Some((*ratio, member));
@@ -99,6 +103,7 @@ impl Planner<'_> {
                 above = Some((*ratio, member));
             }
         }
+
         above.or(below).map(|(_, member)| member as u16)
     }
 
@@ -121,6 +126,7 @@ impl Planner<'_> {
         if difference == 0 || !state.effort.allows(state.held[usize::from(from)] as usize) {
             return None;
         }
+
         let mut best: Option<(u64, Slot)> = None;
         let mut next = state.lists.first(from);
         while let Some(place) = next {
@@ -174,12 +180,14 @@ impl Planner<'_> {
         };
         let key = |other: &u16| (rank(self.ratios[usize::from(*other)]), *other);
         let others = || (0..state.members.len() as u16).filter(may);
+
         let first = others().min_by_key(key);
         let beside = || others().filter(|other| zone(*other) == zone(member)).min_by_key(key);
         let attempt = |other: u16| Some((nearest(other)?, other));
         if let Some(found) = first.and_then(attempt).or_else(|| beside().and_then(attempt)) {
             return Some(found);
         }
+
         order.clear();
         // Sorting the members takes about this many steps.
         if !state.effort.allows(8 * state.members.len()) {
@@ -204,6 +212,7 @@ impl Planner<'_> {
         if let Some((slot, to)) = found {
             return self.hand(slot, to);
         }
+
         // The members are sorted now.
         for at in 0..self.order.len().min(EXCHANGES) {
             let exchanged = self.exchange(from, self.order[at]);
@@ -231,6 +240,7 @@ impl Planner<'_> {
     fn exchange(&mut self, from: u16, to: u16) -> Handed {
         let state = &self.state;
         let difference = self.difference(from, to);
+
         let mut best: Option<(u64, Slot, Slot)> = None;
         let mut next = state.lists.first(from);
         while let Some(place) = next {
@@ -242,6 +252,7 @@ impl Planner<'_> {
             if state.pin(heavy) == from || !state.fits(heavy, to, Soft::Keep) {
                 continue;
             }
+
             let mut other = state.lists.first(to);
             while let Some(place) = other {
                 other = state.lists.next(place);
@@ -261,11 +272,13 @@ impl Planner<'_> {
                 }
             }
         }
+
         let Some((_, heavy, light)) = best else { return Handed::Nothing };
         let leaving = u32::from(state.had(heavy, from)) + u32::from(state.had(light, to));
         if !self.state.may_move(leaving) {
             return Handed::TooManyMoves;
         }
+
         for (slot, member) in [(heavy, NONE), (light, from), (heavy, to)] {
             if self.state.owners[slot.place] != NONE {
                 self.state.take(slot);

@@ -294,6 +294,7 @@ impl TryFrom<v1::Acl> for Acl {
 pub fn encode_request(xid: Xid, op: Op) -> v1::Request {
     let xid = xid.0;
     let trace = Bytes::new();
+
     match op {
         Op::Write { seq, write } => v1::Request {
             xid,

@@ -77,6 +77,7 @@ impl<In> Frames<In> {
             };
             return Err(refused(what));
         }
+
         let length = u32::from_be_bytes([a, b, c, d]) as usize;
         if length > self.max_bytes {
             return Err(refused(format!(

@@ -93,6 +93,7 @@ impl Resolver {
         if let Ok(address) = host.parse() {
             return Ok(vec![address]);
         }
+
         let (mut running, known) = self.lookup_or_known(host)?;
         let Some(running) = &mut running else { return Ok(known.unwrap_or_default()) };
         let answered = running.wait_for(Option::is_some);
@@ -101,6 +102,7 @@ impl Resolver {
             let _ = timeout(ANSWER_WAIT, answered).await;
             return Ok(self.known(host).unwrap_or(known));
         }
+
         let outcome = match timeout(LOOKUP_MAX, answered).await {
             Ok(outcome) => outcome.ok().and_then(|outcome| outcome.clone()),
             Err(_) => return Err(io::Error::other(format!("no name server answers for {host}"))),
@@ -162,6 +164,7 @@ impl Resolver {
                 names.iter().min_by_key(|(_, name)| name.answered).map(|(host, _)| host.clone());
             oldest.map(|host| names.remove(&host));
         }
+
         let name = names.entry(host.to_owned()).or_insert(Name {
             known: None,
             answered: None,
@@ -173,6 +176,7 @@ impl Resolver {
         if let Some(running) = &name.running {
             return Ok((Some(running.clone()), name.known.clone()));
         }
+
         let (done, running) = watch::channel(None);
         let resolver = self.clone();
         let name_and_port = host.to_owned();
@@ -183,6 +187,7 @@ impl Resolver {
             let outcome = resolver.store_answer(&name_and_port, answer);
             done.send_replace(Some(outcome));
         });
+
         match (started, &name.known) {
             (Ok(_), _) => {
                 name.running = Some(running.clone());
@@ -205,6 +210,7 @@ impl Resolver {
             running: None,
         });
         name.running = None;
+
         match answer {
             Ok(addresses) if !addresses.is_empty() => {
                 name.answered = Some(Instant::now());

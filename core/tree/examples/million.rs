@@ -67,6 +67,7 @@ impl Bench {
         while writes.peek().is_some() {
             let round: Vec<Command> =
                 writes.by_ref().take(10_000).map(|write| self.command(write)).collect();
+
             let start = cpu();
             let mut view = (self.batch > 0).then(|| self.state.view());
             for command in &round {

@@ -184,16 +184,19 @@ impl Generator {
             self.stamp.tick_ms += self.rng.pick(&[1, 10, 25, 50, 50]);
             self.stamp.wall_ms += self.rng.below(60) as u64;
         }
+
         self.stamp.seed = self.rng.bits();
         let mut stamp = self.stamp;
         if self.rng.chance(3) {
             stamp.wall_ms -= self.rng.below(500) as u64;
             stamp.tick_ms -= self.rng.pick(&[10, 25]).min(stamp.tick_ms - 1);
         }
+
         if self.rng.chance(1) {
             // A jump, as after an hour without a leader.
             self.stamp.tick_ms += 3_600_000;
         }
+
         Command { stamp, body: self.body() }
     }
 
@@ -202,6 +205,7 @@ impl Generator {
         if self.sessions.len() < 2 {
             return self.open();
         }
+
         match self.rng.below(100) {
             0..=79 => self.write(),
             80..=82 => self.open(),
@@ -256,8 +260,10 @@ impl Generator {
             };
             self.zxids.push(change.zxid);
         }
+
         self.zxids.drain(..self.zxids.len().saturating_sub(RECENT));
         self.expiring_paths.drain(..self.expiring_paths.len().saturating_sub(RECENT));
+
         for (origin, reply) in &applied.origins {
             match *reply {
                 OriginReply::Opened { session, generation, last_seq, .. } => {
@@ -273,11 +279,13 @@ impl Generator {
                 OriginReply::Done | OriginReply::Refused(_) | OriginReply::Failed(_) => {}
             }
         }
+
         if let Some((session, seq, Verdict::Answered { .. })) = &applied.reply
             && let Some(known) = self.sessions.get_mut(session)
         {
             known.last_seq = known.last_seq.max(*seq);
         }
+
         for news in &applied.sessions {
             if let SessionNews::Ended { session, .. } = news
                 && let Some(known) = self.sessions.remove(session)
@@ -428,6 +436,7 @@ impl Generator {
                         Acl { permissions, identity: identity(self.rng.pick(&some)) }
                     })
                     .collect();
+
                 acl.extend(self.rng.chance(50).then(|| Acl::open().remove(0)));
                 acl
             }
@@ -481,6 +490,7 @@ impl Generator {
             16..=17 => CreateMode::Container,
             _ => CreateMode::Ttl(self.rng.pick(&[1, 50, 100, 200, 0, 1 << 40])),
         };
+
         if matches!(mode, CreateMode::Container | CreateMode::Ttl(_)) {
             self.expiring_paths.push(path.clone());
         }
@@ -503,6 +513,7 @@ impl Generator {
             4 => known.last_seq.saturating_sub(129),
             _ => known.last_seq + 1,
         };
+
         let generation =
             if self.rng.chance(3) { known.generation.wrapping_sub(1) } else { known.generation };
         // Some sessions acknowledge at once, some late, so that their rings fill.
@@ -511,6 +522,7 @@ impl Generator {
         if let Some(known) = self.sessions.get_mut(&session) {
             known.acked = acked;
         }
+
         let caller =
             Caller { session, generation, seq, acked, identities: self.identities().into() };
         Body::Write { caller, write: self.any_write() }
@@ -586,6 +598,7 @@ impl Generator {
             acl: Acl::open(),
             ..Create::default()
         };
+
         let count = self.rng.below(12);
         let text = match self.rng.below(4) {
             0 => format!("count={count},bytes=-1"),
@@ -593,6 +606,7 @@ impl Generator {
             2 => format!("count={count},bytes=9=;byteHardLimit=40;countHardLimit={count}"),
             _ => "nonsense".to_owned(),
         };
+
         let limits = format!("{top}/zookeeper_limits");
         Write::Multi(vec![
             Step::CreateIfAbsent(bare(&top, "")),

@@ -495,6 +495,7 @@ impl Model {
         let aversion = self.nodes.get(path).ok_or(Code::NoNode)?.aversion;
         self.need(path, who, ADMIN)?;
         expect(version, aversion)?;
+
         let node = self.nodes.get_mut(path).unwrap();
         let before = std::mem::replace(&mut node.acl, acl);
         node.aversion = next_version(aversion);
@@ -594,6 +595,7 @@ impl Model {
                 }
                 self.nodes.get(path).ok_or(Code::NoNode)?;
                 self.need(path, who, ADMIN)?;
+
                 let node = self.nodes.get_mut(path).expect("found just now");
                 let more = created.wrapping_sub(node.suffix as u32);
                 let counted = node.suffix as u32;

@@ -112,6 +112,7 @@ mod tests {
         );
         let args = args.expect("an object");
         let refused = |failure: Failure| (failure.subject, failure.detail);
+
         assert_eq!(
             refused(args.text("key").expect_err("a number")),
             ("key".into(), "expected text, not 5".into())
@@ -120,6 +121,7 @@ mod tests {
             refused(args.text("none").expect_err("null")),
             ("none".into(), "is missing".into())
         );
+
         assert_eq!(args.number("token"), Ok(u64::MAX));
         assert!(args.number("max").is_err());
         assert_eq!(
@@ -127,6 +129,7 @@ mod tests {
             "1.10",
             "all digits stay"
         );
+
         assert_eq!(
             Args::read("[]").err().map(|failure| failure.subject).as_deref(),
             Some("arguments")

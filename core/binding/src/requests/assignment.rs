@@ -99,6 +99,7 @@ pub(super) fn joining(client: &CoreClient, args: &Args) -> Result<Joining> {
         "grace_ms" duration grace,
         "meta" payload meta,
     );
+
     if let Some(region) = args.optional_text("region")? {
         joining = joining.region(&region);
     }
@@ -108,6 +109,7 @@ pub(super) fn joining(client: &CoreClient, args: &Args) -> Result<Joining> {
     if let Some(rack) = args.optional_text("rack")? {
         joining = joining.rack(&rack);
     }
+
     if let Some(capacity) = small(args, "capacity")? {
         joining = joining.capacity(capacity);
     }
@@ -276,8 +278,10 @@ fn proposal(group: &str, args: &Args, state: &TableState) -> Result<Proposal> {
         epoch: Number,
         members: Vec<String>,
     }
+
     let expected = "a list of objects with resource, partition, epoch and members";
     let changes: Vec<Change> = required(args, "changes", expected)?;
+
     let ids: BTreeMap<&str, u16> =
         state.snapshot.members.iter().map(|(id, number)| (id.as_str(), *number)).collect();
     let unknown = |what: &str, name: &str| {
@@ -296,6 +300,7 @@ fn proposal(group: &str, args: &Args, state: &TableState) -> Result<Proposal> {
             targets: change.members.iter().map(number).collect::<Result<_>>()?,
         })
     };
+
     Ok(Proposal {
         group: group.into(),
         inputs: args.optional_number("inputs")?.unwrap_or_default(),

@@ -332,6 +332,7 @@ impl Admin {
                 Err(error) if error.retry() == Retry::Never => return Err(error),
                 Err(error) => error,
             };
+
             if since.elapsed() >= self.timeout {
                 return Err(trouble);
             }
@@ -456,6 +457,7 @@ impl Admin {
                 // The refusal of the last host says more than that no other host answers.
                 Err(error) => return Err(refusal.unwrap_or(error)),
             };
+
             let node = self
                 .credentials
                 .iter()
@@ -463,6 +465,7 @@ impl Admin {
             if node.withholds_token() {
                 return Err(hosts::unsafe_token(&host));
             }
+
             let error = match tokio::time::timeout(self.timeout, make_call.clone()(node)).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => error_of(&host, &status),
@@ -471,6 +474,7 @@ impl Admin {
                     Error::unknown(Code::OperationTimeout, host.clone(), detail)
                 }
             };
+
             // The connection may be broken, so the next call looks for a working host.
             lock(&self.inner.current).take();
             if !matches!(error.code(), Code::Behind | Code::Closing) {
@@ -489,10 +493,12 @@ impl Admin {
         {
             return Ok(known);
         }
+
         let mut seed = [0; 8];
         getrandom::fill(&mut seed)
             .map_err(|error| Error::not_done(Code::ConnectionLoss, "", error.to_string()))?;
         let mut hosts = Hosts::new(self.inner.hosts.clone(), u64::from_le_bytes(seed));
+
         let mut troubles = Vec::new();
         for _ in 0..self.inner.hosts.len() {
             let host = hosts.current().to_owned();

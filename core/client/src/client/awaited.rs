@@ -110,6 +110,7 @@ impl Awaited {
         if let Err(what) = checked.and_then(|()| check_size(&request)) {
             return Err(self.too_large(&request, what));
         }
+
         let Options { timeout, handle, session } = options;
         let scope = session.map_or(self.client.scope, Scope::Only);
         self.submit(waker, |key| Command::Submit {

@@ -32,6 +32,7 @@ impl CacheKey {
             hash.update([0]);
             hash.update(if scheme == TOKEN { secret } else { user });
         }
+
         Self {
             hosts: target.hosts.clone(),
             namespace: target.namespace.clone(),

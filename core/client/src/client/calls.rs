@@ -606,6 +606,7 @@ impl Client {
     pub async fn ensure_path(&self, path: &str) -> Result<()> {
         self.check_path(path, false)?;
         let full = self.inner.namespace.full(path);
+
         let ends = full
             .char_indices()
             .skip(1)
@@ -616,11 +617,13 @@ impl Client {
             .filter(|&end| end > 1)
             .map(|end| step::create_if_absent(&full[..end], Bytes::new()))
             .collect();
+
         if steps.len() > MULTI_MAX_STEPS {
             let detail =
                 format!("the path has {} elements, the limit is {MULTI_MAX_STEPS}", steps.len());
             return Err(Error::never(Code::LimitExceeded, path, detail));
         }
+
         if !steps.is_empty() {
             self.write_for(path, Write::Multi(steps)).await?;
         }
@@ -686,6 +689,7 @@ impl Client {
                     count_hard: limit(count_hard_limit),
                     bytes_hard: limit(bytes_hard_limit),
                 };
+
                 Some(Quota { count, bytes, limits })
             }
             _ => None,
@@ -703,6 +707,7 @@ impl Client {
         if full == "/" {
             return Err(Error::argument(path, "the root has no quota"));
         }
+
         let home = format!("/zookeeper/quota{full}");
         let limits_path = format!("{home}/zookeeper_limits");
         let write = if limits == QuotaLimits::default() {
@@ -724,6 +729,7 @@ impl Client {
             steps.push(step::set(limits_path, limits.text()));
             Write::Multi(steps)
         };
+
         self.write_for(path, write).await
     }
 

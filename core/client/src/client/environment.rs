@@ -154,15 +154,18 @@ pub fn without_tls_variables(
     if let Some(name) = context {
         return Ok(Contexts::read(&Contexts::file()?)?.named(name)?.endpoints.clone());
     }
+
     if let Some(endpoints) = variable("QUORATE_ENDPOINTS") {
         return Ok(endpoints);
     }
+
     if let Ok(file) = Contexts::file() {
         let all = Contexts::read(&file)?;
         if let Some(name) = &all.current {
             return Ok(all.named(name)?.endpoints.clone());
         }
     }
+
     Ok(first_listening(&DEV_ENDPOINTS).into())
 }
 

@@ -118,12 +118,14 @@ impl IntoFuture for Watching {
             let path = request.path.clone();
             client.check_path(&path, false)?;
             request.path = client.inner.namespace.full(&path);
+
             let id = client.inner.watches.fetch_add(1, Ordering::Relaxed);
             let queue = Arc::new(Queue::new(request.from));
             let command = Command::Watch { id, request: Box::new(request), queue: queue.clone() };
             client
                 .send(command)
                 .map_err(|_| Error::never(Code::ClientClosed, path.as_str(), ""))?;
+
             let watch = Watch { queue, id, client };
             let armed = std::future::poll_fn(|context| {
                 let mut inner = lock(&watch.queue.0);
@@ -133,6 +135,7 @@ impl IntoFuture for Watching {
                 inner.waker = Some(context.waker().clone());
                 Poll::Pending
             });
+
             match tokio::time::timeout(timeout, armed).await {
                 Err(_) => Err(Error::not_done(
                     Code::OperationTimeout,

@@ -107,6 +107,7 @@ impl Cache {
                 }
             }
         }
+
         match (newest, problem) {
             (Some((_, cached)), _) => Ok(Some(cached)),
             (None, Some(problem)) => Err(problem),
@@ -131,10 +132,12 @@ impl Cache {
             confirmed: unix_time(),
             sha256: hex(&Sha256::digest(document)),
         };
+
         let header = serde_json::to_string(&header).expect("texts and numbers");
         let mut bytes = format!("{FORMAT}\n{header}\n").into_bytes();
         bytes.extend_from_slice(document);
         self.replace(&file, &bytes).map_err(|error| self.failure("write", &file, &error))?;
+
         // These files are of another cluster that had the same addresses and is gone.
         for other in self.files().into_iter().flatten().filter(|other| *other != file) {
             if read_file(&other).is_ok_and(|(header, _)| {
@@ -200,6 +203,7 @@ fn read_file(file: &Path) -> Result<(Header, Cached), Unusable> {
     if fs::metadata(file).map_err(Unusable::Unreadable)?.len() > FILE_MAX_BYTES {
         return Err(Unusable::Damaged("it is too large"));
     }
+
     let bytes = fs::read(file).map_err(Unusable::Unreadable)?;
     let mut lines = bytes.splitn(3, |&byte| byte == b'\n');
     match lines.next() {
@@ -209,14 +213,17 @@ fn read_file(file: &Path) -> Result<(Header, Cached), Unusable> {
         }
         _ => return Err(Unusable::Damaged("its first line is wrong")),
     }
+
     let header: Option<Header> = lines.next().and_then(|line| serde_json::from_slice(line).ok());
     let (Some(header), Some(document)) = (header, lines.next()) else {
         return Err(Unusable::Damaged("its second line is wrong"));
     };
+
     let cluster = (hex(&Sha256::digest(document)) == header.sha256)
         .then(|| from_hex(&header.cluster))
         .flatten();
     let Some(cluster) = cluster else { return Err(Unusable::Damaged("its checksum is wrong")) };
+
     let set = FlagSet::parse(document).map_err(|_| Unusable::Damaged("it holds no flags"))?;
     let age = unix_time().checked_sub(header.confirmed).map(Duration::from_secs);
     let version = Zxid(header.version);

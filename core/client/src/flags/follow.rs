@@ -116,8 +116,10 @@ impl Follower {
         let client = self.shared.client.clone();
         let mut changes = client.watch(&self.shared.path).with_values().await?;
         let mut states = client.reader_states();
+
         self.read().await?;
         self.wait = RETRY_MIN;
+
         loop {
             tokio::select! {
                 biased;
@@ -172,6 +174,7 @@ impl Follower {
         if self.shared.values.borrow().version == version {
             return self.confirm().await;
         }
+
         let document = data.unwrap_or_default();
         let parsed = match document.len() {
             0..=MAX_BYTES => FlagSet::parse(&document).map_err(|problem| problem.to_string()),
@@ -185,6 +188,7 @@ impl Follower {
                 return self.shared.set_problem(problem);
             }
         };
+
         let mut changed = Vec::new();
         lock(&self.shared.reported).clear();
         self.shared.values.send_modify(|values| {
@@ -196,6 +200,7 @@ impl Follower {
         });
         self.shared.set_problem(String::new());
         self.shared.send_changes(changed);
+
         if let Some((cluster, version)) = version {
             self.cached_document =
                 Some(CachedDocument { cluster, version, document, written_at: None });

@@ -139,6 +139,7 @@ impl Snapshot {
         let Values { set, defaults, context: own, source, .. } = &*self.values;
         let merged = context.map(|more| own.with(more));
         let context = merged.as_ref().unwrap_or(own);
+
         let mut result = (Err(EvaluationError::FlagNotFound), Source::Default);
         for (set, source) in [(set, *source), (defaults, Source::Default)] {
             let Some(set) = set else { continue };
@@ -147,6 +148,7 @@ impl Snapshot {
                 break;
             }
         }
+
         match &result.0 {
             Err(EvaluationError::FlagNotFound) | Ok(_) => {}
             Err(error) => self.shared.report(error.to_string()),

@@ -157,6 +157,7 @@ impl Election {
     async fn grant(&self, wait_ms: Option<u64>) -> Result<Grant> {
         check_range("priority", self.priority, 0..=PRIORITY_MAX)?;
         let key = Args::key(&self.key)?;
+
         let holder = match &self.id {
             Some(id) => {
                 check_holder("id", id)?;
@@ -166,6 +167,7 @@ impl Election {
             // all sessions.
             None => format!("{}-{}", self.instance.session().await?, self.instance.new_holder_id()),
         };
+
         let key = key.with("holder", holder.as_str());
         let campaign = key.clone().with("priority", self.priority).with("wait-ms", wait_ms);
         let acquire = ("campaign", campaign.with_meta("data", &self.data)?);
@@ -267,6 +269,7 @@ impl Election {
             self.instance.client.watch(&self.instance.path(&format!("events/{}", self.key)));
         let this = Self { instance: self.instance.for_watch(), ..self.clone() };
         let instance = self.instance.clone();
+
         let read_state = move || {
             let this = this.clone();
             async move {
@@ -276,10 +279,12 @@ impl Election {
             }
             .boxed()
         };
+
         let on_event = move |_, _: &str, payload: Option<Bytes>| {
             let reply: LeaderReply<D> = instance.read("events", &payload.unwrap_or_default())?;
             Ok(EventAction::Report(reply.into()))
         };
+
         observe(watching, Box::new(read_state), Box::new(on_event))
     }
 }

@@ -178,11 +178,13 @@ impl Group {
             self.instance.client.watch(&self.instance.path(&format!("events/{}", self.group)));
         let this = Self { instance: self.instance.for_watch(), ..self.clone() };
         let instance = self.instance.clone();
+
         let read_state = move || {
             let this = this.clone();
             async move { this.list().await.map(|(members, zxid)| (Change::Members(members), zxid)) }
                 .boxed()
         };
+
         #[derive(Deserialize)]
         struct MemberEvent {
             #[serde(default)]
@@ -205,6 +207,7 @@ impl Group {
                 _ => EventAction::ReadState,
             })
         };
+
         observe(watching, Box::new(read_state), Box::new(on_event))
     }
 }

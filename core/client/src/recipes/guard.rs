@@ -113,9 +113,11 @@ impl Grant {
     pub(crate) async fn obtain(self, limit: Option<Duration>) -> Result<(Guard, Granted)> {
         let session = self.instance.session().await?;
         let client = self.instance.client.clone();
+
         // Subscribed before the call, so that a revocation right after the grant isn't missed.
         let notices = client.notices();
         let states = client.states();
+
         let call = self
             .instance
             .call(self.acquire.0, self.acquire.1.clone())
@@ -124,6 +126,7 @@ impl Grant {
         let about = format!("{}.{}", self.instance.name, self.acquire.0);
         let lease_until =
             self.lease.map_or(u64::MAX, |lease| now_ms(&client).saturating_add(millis(lease)));
+
         let mut hold = Hold::new(&self.instance, session, self.release);
         obtain(call, about, limit, move |called| {
             hold.on_drop = DropAction::Release;
@@ -161,6 +164,7 @@ pub(crate) async fn obtain<T: Send + 'static>(
             self.0.iter().for_each(Canceller::cancel);
         }
     }
+
     let mut withdraw = Withdraw(Some(call.canceller()));
     // Sent right here, to keep the order of the calls, and before it can be cancelled.
     if let Poll::Ready(answered) =
@@ -168,6 +172,7 @@ pub(crate) async fn obtain<T: Send + 'static>(
     {
         return answered.and_then(make);
     }
+
     let (sender, mut receiver) = oneshot::channel();
     tokio::spawn(async move {
         let result = call.await.and_then(make);
@@ -178,6 +183,7 @@ pub(crate) async fn obtain<T: Send + 'static>(
             Err(Error::unknown(Code::ConnectionLoss, "", "the client's runtime has ended"))
         })
     };
+
     let in_time = match limit {
         None => Ok((&mut receiver).await),
         Some(limit) => tokio::time::timeout(limit, &mut receiver).await,
@@ -186,6 +192,7 @@ pub(crate) async fn obtain<T: Send + 'static>(
         withdraw.0 = None;
         return flattened(answered);
     }
+
     drop(withdraw);
     match tokio::time::timeout(WITHDRAW_GRACE, receiver).await.map(flattened) {
         Ok(Err(error)) if error.code() == Code::Cancelled => {
@@ -276,6 +283,7 @@ impl Shared {
             if let Some(loss) = self.check_loss() {
                 return loss;
             }
+
             let lease_until = self.lease_until.load(Ordering::Acquire);
             let left_ms = lease_until.saturating_sub(now_ms(&self.client)).min(u32::MAX.into());
             tokio::select! {
@@ -359,6 +367,7 @@ impl Drop for Hold {
         let progress = self.progress.take();
         let Some(inner) = self.client.upgrade() else { return };
         let client = Client { inner, trace: None, scope: Scope::Current };
+
         let mut claims = lock(&client.inner.claims);
         let claim = claims.entry(self.id.clone()).or_default();
         match self.again {
@@ -372,6 +381,7 @@ impl Drop for Hold {
             }
             return report_result(Ok(()), progress);
         }
+
         claim.on_drop = DropAction::Nothing;
         claim.releases += 1;
         // It has no timeout. Otherwise a grant that could not be released during an outage would be
@@ -383,6 +393,7 @@ impl Drop for Hold {
         // release that grant.
         let first_poll = call.poll_unpin(&mut Context::from_waker(Waker::noop()));
         drop(claims);
+
         let pause = self.again.unwrap_or(AGAIN_MIN);
         let mut hold = Hold {
             client: self.client.clone(),
@@ -393,6 +404,7 @@ impl Drop for Hold {
             on_drop: DropAction::Nothing,
             progress: None,
         };
+
         self.runtime.spawn(async move {
             let done = match first_poll {
                 Poll::Ready(done) => done,
@@ -522,6 +534,7 @@ impl Guard {
     pub async fn release(mut self) -> Result<()> {
         let (sender, mut progress) = mpsc::unbounded_channel();
         self.end_hold(Some(sender));
+
         let about = self.shared.instance.name.as_str();
         let mut detail = "it is released as soon as that is possible".to_owned();
         let done = async {
@@ -543,6 +556,7 @@ impl Guard {
                 }
             }
         };
+
         let in_time = tokio::time::timeout(self.shared.client.inner.operation_timeout, done).await;
         in_time.unwrap_or_else(|_| Err(Error::unknown(Code::OperationTimeout, about, detail)))
     }

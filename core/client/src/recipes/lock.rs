@@ -208,10 +208,12 @@ impl Lock {
         let folder = self.instance.path(&layout::key_folder(&key));
         let watching = self.instance.client.watch(&folder).recursive();
         let this = Self { instance: self.instance.for_watch(), ..self.clone() };
+
         let read_state = move || {
             let this = this.clone();
             async move { this.instance.list("holders", this.key()?).await }.boxed()
         };
+
         let on_event = move |_, path: &str, _| {
             Ok(if layout::is_holder(&folder, path) {
                 EventAction::ReadState
@@ -219,6 +221,7 @@ impl Lock {
                 EventAction::Skip
             })
         };
+
         observe(watching, Box::new(read_state), Box::new(on_event))
     }
 }

@@ -158,6 +158,7 @@ impl Instance {
         let mut after = None::<String>;
         let mut first = None;
         let mut limit = limit;
+
         loop {
             let args = args.clone().with("after", after.clone()).with("limit", limit);
             // Kept as text, because a number in it may have more digits than a JSON value can hold.
@@ -169,10 +170,12 @@ impl Instance {
                     }
                     answer => answer?,
                 };
+
             if let Some(list) = page.remove(field) {
                 all.extend(self.read::<Vec<R>>(method, list.get().as_bytes())?);
             }
             let first = *first.get_or_insert(zxid);
+
             after = match page.remove("next") {
                 Some(next) => self.read::<Option<String>>(method, next.get().as_bytes())?,
                 None => None,
@@ -368,6 +371,7 @@ pub(crate) fn observe<T: Send + 'static>(
         On(Watch, Zxid),
         Over,
     }
+
     let begin = (At::Start(Box::new(watching)), read_state, on_event);
     Box::pin(stream::unfold(begin, |(at, read_state, on_event)| async move {
         let step = async {
@@ -380,6 +384,7 @@ pub(crate) fn observe<T: Send + 'static>(
                 }
                 At::On(watch, seen) => (watch, seen),
             };
+
             loop {
                 let item = match watch.next().await {
                     None => return Ok(None),
@@ -406,6 +411,7 @@ pub(crate) fn observe<T: Send + 'static>(
                 }
             }
         };
+
         match step.await {
             Ok(Some((change, at))) => Some((Ok(change), (at, read_state, on_event))),
             Ok(None) => None,

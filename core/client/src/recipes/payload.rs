@@ -67,6 +67,7 @@ impl Payload {
         ) {
             return Self::string(text);
         }
+
         let encoded = encoding::encoded(text);
         match encoded {
             // Only if reading it returns the same text. It doesn't for a string, and for an object

@@ -147,6 +147,7 @@ impl<C: Call> Session<C> {
             )),
             None => None,
         };
+
         match error {
             Some(error) => self.finish(pending.call, Err(error)),
             None => self.calls.add(pending),
@@ -194,6 +195,7 @@ impl<C: Call> Session<C> {
             pending.request.put(self.last_zxid, out);
             count += 1;
         }
+
         while self.calls.resend.is_empty()
             && !full(count, out.len())
             && let Some(next) = self.calls.queue.front()
@@ -205,6 +207,7 @@ impl<C: Call> Session<C> {
             if !self.may_send(next) {
                 break;
             }
+
             let Some(mut next) = self.calls.queue.pop_front() else { break };
             let slot = self.calls.free.pop().unwrap_or_else(|| {
                 self.calls.slots.push(None);
@@ -219,6 +222,7 @@ impl<C: Call> Session<C> {
                 self.parked.noticed_acked = self.parked.noticed;
                 self.parked.acking = false;
             }
+
             let is_write = next.request.is_write();
             self.calls.last_seq += u64::from(is_write);
             let xid = (self.calls.xids << SLOT_BITS) | slot as u64;
@@ -244,6 +248,7 @@ impl<C: Call> Session<C> {
             }
             _ => false,
         };
+
         let count = replies.iter().take_while(is_frequent).count();
         let mut callers = Vec::with_capacity(count);
         // The slot is empty if a frame has the same reply twice.
@@ -286,6 +291,7 @@ impl<C: Call> Session<C> {
         if pending.request.xid() != xid {
             return;
         }
+
         let is_write = pending.request.is_write();
         let result = match reply {
             Ok(Replied { result: Ok(body), .. }) => Ok(Done { zxid: Zxid(zxid), body }),
@@ -336,6 +342,7 @@ impl<C: Call> Session<C> {
                 malformed.to_string(),
             )),
         };
+
         let Some(pending) = self.take_answered(slot, zxid) else { return };
         let may_be_applied = !result.as_ref().is_err_and(|error| error.retry() != Retry::Unknown);
         self.has_ephemerals |= may_be_applied && pending.request.creates_ephemeral();
@@ -345,6 +352,7 @@ impl<C: Call> Session<C> {
         if let Ok(Done { body: Body::Write(Reply::Parked), .. }) = result {
             return self.park(pending);
         }
+
         let closed = pending.request.is_close() && result.is_ok();
         self.finish(pending.call, result);
         if closed {
@@ -393,6 +401,7 @@ impl<C: Call> Session<C> {
             State::Connected => String::new(),
             _ => format!("no connection to the cluster{}", self.trouble_suffix()),
         };
+
         let mut next = u64::MAX;
         let mut overdue = Vec::new();
         let mut waiting = VecDeque::with_capacity(self.calls.queue.len());
@@ -405,6 +414,7 @@ impl<C: Call> Session<C> {
             }
         }
         self.calls.queue = waiting;
+
         let closing = overdue.iter().any(|pending| pending.request.is_close());
         for pending in overdue {
             let error =
@@ -412,6 +422,7 @@ impl<C: Call> Session<C> {
             let result = if pending.request.is_close() { Ok(closed()) } else { Err(error) };
             self.finish(pending.call, result);
         }
+
         let mut closing = closing;
         for slot in 0..self.calls.slots.len() {
             let Some(pending) = &mut self.calls.slots[slot] else { continue };
@@ -447,6 +458,7 @@ impl<C: Call> Session<C> {
                 }
             }
         }
+
         let late: Vec<u64> = self
             .parked
             .calls
@@ -474,6 +486,7 @@ impl<C: Call> Session<C> {
                 );
             }
         }
+
         self.calls.next_deadline = self
             .parked
             .calls
@@ -482,6 +495,7 @@ impl<C: Call> Session<C> {
             .min()
             .unwrap_or(u64::MAX)
             .min(next);
+
         if closing {
             // The cluster ends the session by itself, when its timeout has passed.
             self.end(State::Closed, Error::never(Code::ClientClosed, "", ""));

@@ -137,6 +137,7 @@ impl<C: Call> Session<C> {
                 })
             }
         };
+
         let credential = |(scheme, auth): &(String, Bytes)| v1::Credential {
             scheme: scheme.clone(),
             auth: auth.clone(),
@@ -229,6 +230,7 @@ impl<C: Call> Session<C> {
             let detail = "it answers for another cluster than before; check the connection string";
             return self.handle_wrong_cluster(now, detail.into());
         }
+
         // A copy: the slice would keep the whole receive buffer alive.
         self.identity.cluster = Bytes::copy_from_slice(&welcome.cluster);
         if !self.is_sessionless() {
@@ -254,6 +256,7 @@ impl<C: Call> Session<C> {
                 }
                 Some(_) => {}
             }
+
             if welcome.last_seq < self.calls.acked || welcome.last_seq > self.calls.last_seq {
                 let detail = format!(
                     "the cluster has applied writes up to {}, we sent up to {} and had answers up to {}",
@@ -265,12 +268,14 @@ impl<C: Call> Session<C> {
                 );
             }
         }
+
         self.advance_last_zxid(welcome.zxid);
         self.connection.hosts.learn(welcome.endpoints);
         // An attach does not extend the session, so a ping follows at once: its answer moves the
         // deadline.
         self.connection.link =
             Link::Up(Up { alive_at: hello_at, next_ping: now, pings: VecDeque::new() });
+
         let mut again: Vec<u64> = Vec::new();
         for slot in 0..self.calls.slots.len() {
             let Some(pending) = &mut self.calls.slots[slot] else { continue };
@@ -286,6 +291,7 @@ impl<C: Call> Session<C> {
                 self.calls.free.push(slot);
             }
         }
+
         again.sort_unstable();
         self.calls.resend = again.into();
         self.watches.orders = self.watches.all.keys().copied().collect();
@@ -315,6 +321,7 @@ impl<C: Call> Session<C> {
         let why = code.map_or_else(|| format!("code {}", goodbye.code), |code| code.text().into());
         let why =
             if goodbye.message.is_empty() { why } else { format!("{why}: {}", goodbye.message) };
+
         match code {
             Some(code @ (Code::SessionExpired | Code::UnknownSession)) => {
                 if self.identity.live.is_some() {

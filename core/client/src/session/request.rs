@@ -177,6 +177,7 @@ impl Request {
 /// Returns the path that a request is about; of several, the first.
 fn first_path(request: &v1::Request) -> String {
     use v1::{read::Read as R, write::Write as W};
+
     fn step(step: &v1::Step) -> &str {
         use v1::step::Step as S;
         match &step.step {
@@ -191,6 +192,7 @@ fn first_path(request: &v1::Request) -> String {
             None => "",
         }
     }
+
     fn of_read(read: &v1::Read) -> &str {
         match &read.read {
             Some(
@@ -207,6 +209,7 @@ fn first_path(request: &v1::Request) -> String {
             Some(R::WhoAmI(_) | R::Sync(_)) | None => "",
         }
     }
+
     let path = match &request.op {
         Some(v1::request::Op::Write(write)) => match &write.write {
             Some(W::Create(create)) => &create.path,

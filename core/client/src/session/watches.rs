@@ -99,9 +99,11 @@ impl<C: Call> Session<C> {
         {
             return None;
         }
+
         self.watches.last_wire += 1;
         watching.wire = Some(self.watches.last_wire);
         self.watches.wires.insert(self.watches.last_wire, watch);
+
         let from =
             watching.position.map(|(zxid, index)| (zxid, (index != u32::MAX).then_some(index)));
         let request = watching.request.clone();
@@ -121,6 +123,7 @@ impl<C: Call> Session<C> {
         let wire = message.watch;
         let Some(&watch) = self.watches.wires.get(&wire) else { return };
         let Some(watching) = self.watches.all.get_mut(&watch) else { return };
+
         let decoded = match convert::decode_event(message) {
             Ok((_, decoded)) => decoded,
             Err(malformed) => {
@@ -135,6 +138,7 @@ impl<C: Call> Session<C> {
                 return;
             }
         };
+
         let mut over = false;
         let update = match decoded {
             WatchMessage::Changed { event, value } => {
@@ -178,6 +182,7 @@ impl<C: Call> Session<C> {
                 ))
             }
         };
+
         let one_shot_fired = over && matches!(update, WatchUpdate::Event { .. });
         self.outputs.push_back(Output::WatchUpdate { watch, update });
         if over {

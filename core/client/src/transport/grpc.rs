@@ -104,6 +104,7 @@ pub async fn dial(
         Some(timeout) => endpoint.timeout(timeout),
         None => endpoint,
     };
+
     let reason = Reason::default();
     let noting = reason.clone();
     let once = tower::service_fn(move |_| {
@@ -112,6 +113,7 @@ pub async fn dial(
         let reason = noting.clone();
         async move { connector.connect(&host).await.map(|io| TokioIo::new(RecordingIo { io, reason })) }
     });
+
     let connected = endpoint
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)

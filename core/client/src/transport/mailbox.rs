@@ -133,6 +133,7 @@ impl<C, R> HandleEnd<C, R> {
             drop(old);
             return Poll::Pending;
         }
+
         *key = None;
         match state.remove(index) {
             Slot::Finished(result) => Poll::Ready(result),
@@ -180,6 +181,7 @@ impl<C, R> TaskEnd<C, R> {
         // Callers on other threads must not keep this task from yielding.
         let budget = ready!(coop::poll_proceed(context));
         batch.shrink_to(KEPT_ITEMS);
+
         let mut state = lock(&self.0.state);
         if state.commands.is_empty() && !state.closed {
             if !state.task.as_ref().is_some_and(|task| task.will_wake(context.waker())) {
@@ -189,6 +191,7 @@ impl<C, R> TaskEnd<C, R> {
             }
             return Poll::Pending;
         }
+
         budget.made_progress();
         mem::swap(&mut state.commands, batch);
         Poll::Ready(!batch.is_empty())

@@ -99,6 +99,7 @@ impl Queue {
             }
             WatchUpdate::Resync(zxid) => (Ok(WatchItem::Resync { zxid }), (zxid, u32::MAX)),
         };
+
         let bytes = weight(&item);
         if inner.items.len() >= QUEUE_MAX_ITEMS
             || (!inner.items.is_empty() && inner.bytes + bytes > QUEUE_MAX_BYTES)
@@ -106,6 +107,7 @@ impl Queue {
             inner.halted = true;
             return false;
         }
+
         inner.bytes += bytes;
         inner.position = Some(position);
         inner.items.push_back(item);

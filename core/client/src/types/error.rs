@@ -145,6 +145,7 @@ impl fmt::Display for Error {
         if !about.is_empty() {
             write!(f, "{}: ", shortened(about))?;
         }
+
         let text = match (code, retry) {
             // The code's own text says that it may have happened, and here that is known to be
             // wrong.
@@ -161,6 +162,7 @@ impl fmt::Display for Error {
         // repeat the code's text.
         let says_all = matches!(code, Code::NotFound | Code::Conflict | Code::BadArguments)
             || detail.contains(text);
+
         if detail.is_empty() || !says_all {
             f.write_str(text)?;
         }
@@ -172,6 +174,7 @@ impl fmt::Display for Error {
             detail if says_all => f.write_str(detail)?,
             detail => write!(f, ": {detail}")?,
         }
+
         match next_step(*code, *retry) {
             // The next step has been named.
             _ if matches!(code, Code::NoAuth | Code::NoNode) && !detail.is_empty() => Ok(()),

@@ -94,6 +94,7 @@ impl Target {
             }
             None => (None, text),
         };
+
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         if let Some(path) = rest.strip_prefix(UNIX) {
             if path.is_empty() {
@@ -108,10 +109,12 @@ impl Target {
                 tls: None,
             });
         }
+
         let (hosts, path) = rest.find('/').map_or((rest, ""), |at| rest.split_at(at));
         let namespace = if path.is_empty() { "/" } else { path };
         quorate_model::path::validate(namespace)
             .map_err(|error| wrong(format!("the namespace: {error}")))?;
+
         let mut timeout_ms = None;
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             match pair.split_once('=') {
@@ -137,6 +140,7 @@ impl Target {
                 }
             }
         }
+
         let hosts =
             hosts.split(',').map(|host| with_port(host).ok_or(host)).collect::<Result<Vec<_>, _>>();
         let hosts = hosts.map_err(|host| {

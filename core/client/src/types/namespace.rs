@@ -53,6 +53,7 @@ impl Namespace {
         if self.0.is_empty() {
             return;
         }
+
         match write {
             Write::Create(create) => self.enter_create(&mut create.path, create.sequential),
             Write::Delete { path, .. }

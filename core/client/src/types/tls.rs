@@ -184,6 +184,7 @@ impl Tls {
                 .add(certificate)
                 .map_err(|error| Error::argument(&ca_name, format!("is no CA: {error}")))?;
         }
+
         let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring has every default version")
@@ -474,6 +475,7 @@ pub fn sentence(error: &io::Error) -> Option<String> {
             "it closed the connection during the TLS handshake; does it speak TLS?".to_owned()
         });
     };
+
     let text = match inner {
         rustls::Error::InvalidMessage(_) => {
             "it does not speak TLS; to a plain port, connect with quorate://".into()

@@ -48,6 +48,7 @@ impl FromStr for TraceParent {
             {
                 return None;
             }
+
             let mut bytes = [0; TRACE_ID + SPAN_ID + 1];
             for (byte, digits) in
                 bytes.iter_mut().zip([trace, span, flags].concat().as_bytes().chunks(2))
@@ -59,10 +60,12 @@ impl FromStr for TraceParent {
                 }
                 *byte = u8::from_str_radix(digits, 16).ok()?;
             }
+
             let is_zero = |part: &[u8]| part.iter().all(|byte| *byte == 0);
             let (trace, rest) = bytes.split_at(TRACE_ID);
             (!is_zero(trace) && !is_zero(&rest[..SPAN_ID])).then_some(Self(bytes))
         };
+
         parse().ok_or_else(|| {
             let expected = "expected a traceparent such as 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
             Error::argument("", format!("{text:?}: {expected}"))
@@ -85,6 +88,7 @@ mod tests {
             format!("01{}-later", &GOOD[2..]).parse::<TraceParent>().expect("a later version"),
             parent
         );
+
         for wrong in [
             "",
             "00",

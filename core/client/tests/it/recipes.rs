@@ -270,6 +270,7 @@ async fn who_waits_in_vain_for_a_release_hears_why() {
         .connect(&address)
         .await
         .expect("it answers");
+
     let error = client
         .lock("a")
         .acquire()

@@ -108,6 +108,7 @@ async fn limits_are_those_of_the_full_path() {
     let address = fake.start().await;
     let client = Client::connect(&format!("quorate://{address}/app/x")).await.expect("it answers");
     let before = fake.world().requests;
+
     let long = format!("/{}", "p".repeat(4095));
     let limits = QuotaLimits { count: Some(1), ..QuotaLimits::default() };
     for error in [
@@ -126,6 +127,7 @@ async fn limits_are_those_of_the_full_path() {
             error.detail()
         );
     }
+
     assert_eq!(fake.world().requests, before);
     client.sync().await.expect("it goes on");
 }

@@ -49,6 +49,7 @@ fn all_scenarios_of_flagd_pass() {
     let document =
         fs::read(suite.join("flags/testkit-flags.json")).expect("the flags of the suite");
     let flags = FlagSet::parse(&document).expect("well-formed");
+
     let mut run = 0;
     let mut failures = Vec::new();
     for file in files(&suite.join("gherkin")) {
@@ -63,6 +64,7 @@ fn all_scenarios_of_flagd_pass() {
             }
         }
     }
+
     assert!(
         failures.is_empty(),
         "{} of {run} scenarios fail:\n{}",

@@ -61,6 +61,7 @@ impl Entry {
     pub fn advance(&mut self, presence: &impl Fn(u16) -> Presence, zxid: u64) {
         let is = |member: u16, wanted: Presence| member != NOBODY && presence(member) == wanted;
         let count = usize::from(self.replicas);
+
         // Most partitions need nothing: exactly the members that should have them do, and all are
         // present.
         if self.flags & (REVOKED | VACANT) == 0
@@ -73,12 +74,14 @@ impl Entry {
         {
             return;
         }
+
         let named = (self.targets, self.holders);
         for place in self.targets[..count].iter_mut().chain(&mut self.holders[..=count]) {
             if *place != NOBODY && presence(*place) == Presence::Gone {
                 *place = NOBODY;
             }
         }
+
         if !self.leader().is_some_and(|leader| is(leader, Presence::Present)) {
             self.elect(presence, zxid);
         }
@@ -86,6 +89,7 @@ impl Entry {
         if self.joining().any(|member| self.removed & 1 << (member % 16) != 0) {
             self.begin(zxid);
         }
+
         // An unavailable follower falls behind. It joins again when it is back.
         let targets = self.targets;
         let targets = &targets[..count];
@@ -98,9 +102,11 @@ impl Entry {
                 *place = NOBODY;
             }
         }
+
         let now = (self.targets, self.holders);
         self.note_replaced(&named.0[..count], &now.0);
         self.note_replaced(&named.1[..=count], &now.1);
+
         let next = targets.iter().copied().find(|target| is(*target, Presence::Present));
         if let Some(next) = next.filter(|next| *next != leader) {
             if self.replicas == 1 || self.is_held_by(next) {
@@ -177,6 +183,7 @@ impl Entry {
             self.holders.swap(0, place);
             return self.begin(zxid);
         }
+
         let to_others = self.replicas == 1
             && self.targets().iter().any(|target| is(*target, Presence::Present));
         if let Some(away) =
@@ -187,6 +194,7 @@ impl Entry {
             self.flags = self.flags & !REVOKED | VACANT;
             return;
         }
+
         self.flags &= !(REVOKED | VACANT);
         self.holders = Default::default();
         let mut places = self.holders.iter_mut();

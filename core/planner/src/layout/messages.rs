@@ -85,6 +85,7 @@ impl Proposal {
         if from.byte()? != VERSION {
             return Err(Malformed);
         }
+
         let group = from.text()?;
         let inputs = from.long()?;
         let flags = from.byte()?;
@@ -100,6 +101,7 @@ impl Proposal {
             let targets = (0..count).map(|_| from.short()).collect::<Result<_, _>>()?;
             Ok(Retarget { resource, partition, epoch, targets })
         })?;
+
         from.end()?;
         Ok(Proposal { group, inputs, last: flags & 1 != 0, more: flags & 2 != 0, cause, changes })
     }

@@ -38,6 +38,7 @@ pub fn next_with(member: u16, page: &[u8], replicas: u8, from: usize) -> Option<
     let pattern = u64::from(member) * ONES;
     let length = entry_bytes(replicas);
     let page = page.get(from * length..)?;
+
     let mut rest = page;
     while let Some((block, more)) = rest.split_first_chunk::<32>() {
         // This sets the highest bit of each equal number. Other bits can be wrong only next to an
@@ -52,6 +53,7 @@ pub fn next_with(member: u16, page: &[u8], replicas: u8, from: usize) -> Option<
         }
         rest = more;
     }
+
     let found = rest.chunks_exact(2).position(|two| two == member.to_le_bytes())?;
     Some(from + (page.len() - rest.len() + 2 * found) / length)
 }

@@ -121,6 +121,7 @@ impl Group {
             _ => return Err(Malformed),
         };
         let flags = from.byte()?;
+
         Ok(Group {
             inputs,
             maintenance,
@@ -239,6 +240,7 @@ impl Settings {
         };
         let spread = from.byte()?;
         let flags = from.byte()?;
+
         Ok(Settings {
             partitions,
             replicas,
@@ -303,12 +305,14 @@ impl Seat {
         let Some(bytes) = roster.get(start..start + SEAT_BYTES) else { return Seat::default() };
         let short = |at: usize| u16::from_le_bytes([bytes[at], bytes[at + 1]]);
         let long = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().unwrap_or_default());
+
         let standing = match bytes[0] {
             1 => Some(Standing::Present),
             2 => Some(Standing::Away),
             3 | 4 => Some(Standing::Drained),
             _ => None,
         };
+
         Seat {
             standing,
             away: matches!(bytes[0], 2 | 4),
@@ -327,6 +331,7 @@ impl Seat {
         if roster.len() < start + SEAT_BYTES {
             roster.resize(start + SEAT_BYTES, 0);
         }
+
         let bytes = &mut roster[start..start + SEAT_BYTES];
         bytes[BACKLOG_AT + 1..TOKEN_AT].fill(0);
         bytes[0] = match (self.standing, self.away) {
@@ -336,6 +341,7 @@ impl Seat {
             (Some(_), true) => 2,
             (Some(_), false) => 1,
         };
+
         for (at, zone) in self.zones.iter().enumerate() {
             bytes[2 + 2 * at..4 + 2 * at].copy_from_slice(&zone.to_le_bytes());
         }

@@ -136,6 +136,7 @@ impl Cluster {
             session: self.sessions[usize::from(member)],
             epoch: table.epoch,
         };
+
         if table.leader() == Some(member) && table.is_revoked() {
             self.processes[usize::from(member)].released = table.epoch;
             self.confirmations.push(confirmation);
@@ -186,6 +187,7 @@ fn whoever_leads_has_every_acknowledged_record() {
     for seed in 0..30_000 {
         let mut random = Random(seed);
         let mut cluster = Cluster::new(2 + random.below(2) as u8);
+
         for step in 0..150 {
             let member = 1 + random.below(u64::from(MEMBERS)) as u16;
             match random.below(16) {
@@ -225,5 +227,6 @@ fn whoever_leads_has_every_acknowledged_record() {
         }
         acknowledged += cluster.acknowledged.len();
     }
+
     assert!(acknowledged > 3000, "records are acknowledged all the time: {acknowledged}");
 }

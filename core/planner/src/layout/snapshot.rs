@@ -92,6 +92,7 @@ impl Snapshot {
         let numbers: BTreeMap<&str, u16> =
             self.members.iter().rev().map(|(id, number)| (&**id, *number)).collect();
         let number_of = |id: &str| numbers.get(id).copied();
+
         let resource = |stored: &Stored| {
             let Settings { replicas, partitions, .. } = stored.settings;
             let mut owners = Vec::with_capacity(partitions as usize * usize::from(replicas));
@@ -119,6 +120,7 @@ impl Snapshot {
                 },
             }
         };
+
         Problem {
             members: (1..self.roster.len() / SEAT_BYTES)
                 .filter_map(|number| self.member(number as u16))

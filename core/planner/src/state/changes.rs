@@ -41,6 +41,7 @@ impl State<'_> {
         let partitions = owners.chunks_exact(replicas).zip(before.chunks_exact(replicas));
         let partitions = partitions.zip(given.owners.chunks_exact(replicas));
         let reasons = &self.reasons[self.parts[resource].first_partition..];
+
         for (partition, (((owners, before), given_owners), reason)) in
             partitions.zip(reasons).enumerate()
         {
@@ -54,6 +55,7 @@ impl State<'_> {
             if now.iter().eq(given_owners) {
                 continue;
             }
+
             // `contains` is optimized for long slices, and is slower for so few places.
             #[allow(clippy::manual_contains)]
             let had = |owner: u16| before.iter().any(|before| *before == owner);
@@ -61,6 +63,7 @@ impl State<'_> {
             plan.after.moves += moves as u32;
             plan.after.leader_moves +=
                 u32::from(owners[0] != before[0] && owners[0] != NONE && had(owners[0]));
+
             plan.changes.push(Change {
                 resource: given.id,
                 partition: partition as u32,

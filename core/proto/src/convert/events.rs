@@ -68,6 +68,7 @@ impl TryFrom<v1::WatchOrder> for Order {
                 problem: "needs from_zxid".into(),
             });
         }
+
         Ok(Self {
             id: order.id,
             path: order.path,
@@ -129,5 +130,6 @@ pub fn decode_event(message: v1::WatchEvent) -> Result<(u64, WatchMessage), Malf
         E::Ended(number) => WatchMessage::Ended(code(number, "WatchEvent.ended")?),
         E::Progress(zxid) => WatchMessage::Progress(Zxid(zxid)),
     };
+
     Ok((message.watch, decoded))
 }

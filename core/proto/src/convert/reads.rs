@@ -134,6 +134,7 @@ impl From<Answer> for v1::Answer {
             Answer::Synced => A::Synced(v1::Empty {}),
             Answer::Queried(answer) => A::Queried(to_answer(answer)),
         };
+
         Self { answer: Some(answer) }
     }
 }

@@ -45,6 +45,7 @@ impl TryFrom<v1::Create> for Create {
                 problem: "only a TTL znode has one".into(),
             });
         }
+
         Ok(Self {
             path: create.path,
             data: data(create.data),
@@ -75,6 +76,7 @@ impl From<Step> for v1::Step {
                 S::RaiseCounter(v1::RaiseCounter { path, created })
             }
         };
+
         Self { step: Some(step) }
     }
 }
@@ -160,6 +162,7 @@ impl From<Write> for v1::Write {
             Write::Cancel { seq } => W::Cancel(v1::Cancel { seq }),
             Write::Acknowledge(acks) => W::Acknowledge(acks.into()),
         };
+
         Self { write: Some(write) }
     }
 }
@@ -255,6 +258,7 @@ impl From<Reply> for v1::WriteReply {
             }),
             Reply::Acknowledged => R::Acknowledged(v1::Empty {}),
         };
+
         Self { result: Some(result) }
     }
 }

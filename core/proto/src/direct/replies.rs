@@ -43,6 +43,7 @@ pub fn put_reply(Xid(xid): Xid, Zxid(zxid): Zxid, content: Frequent<'_>, out: &m
         Frequent::Node(data, stat) => (NODE_STAT, stat, data),
         Frequent::Set(stat) => (WRITE_REPLY_SET, stat, None),
     };
+
     let numbers = stat_numbers(stat);
     let stat_size = numbers.into_iter().map(number_size).sum();
     let inner_size = data_size(data) + field_size(stat_size);
@@ -50,6 +51,7 @@ pub fn put_reply(Xid(xid): Xid, Zxid(zxid): Zxid, content: Frequent<'_>, out: &m
         Frequent::Set(_) => (REPLY_WRITE, inner_size),
         Frequent::Node(..) => (REPLY_READ, field_size(inner_size)),
     };
+
     let mut reply = Writer::append(
         FRAME_REPLIES,
         number_size(xid) + number_size(zxid) + field_size(body_size),
@@ -62,6 +64,7 @@ pub fn put_reply(Xid(xid): Xid, Zxid(zxid): Zxid, content: Frequent<'_>, out: &m
         reply.length(ANSWER_NODE, inner_size);
         reply.data(NODE_DATA, data);
     }
+
     reply.length(stat_key, stat_size);
     for (field, number) in (1..).zip(numbers) {
         reply.number(number_key(field), number);
@@ -82,6 +85,7 @@ fn stat_numbers(stat: &Stat) -> [u64; STAT_FIELDS] {
         data_length,
         num_children,
     } = *stat;
+
     let [version, cversion, aversion] = [version, cversion, aversion].map(to_zigzag);
     let owner = ephemeral_owner.0;
     let length = data_length.into();

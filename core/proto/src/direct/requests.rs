@@ -61,6 +61,7 @@ impl FrequentOp {
                     + field_size(read_size)
                     + number_size(local)
                     + number_size(min_zxid.0);
+
                 let mut request = Writer::append(FRAME_REQUESTS, size, out);
                 request.number(REQUEST_XID, xid);
                 request.length(REQUEST_READ, read_size);
@@ -74,6 +75,7 @@ impl FrequentOp {
                 let path_size = if path.is_empty() { 0 } else { field_size(path.len()) };
                 let set_size = path_size + data_size(data) + number_size(version);
                 let size = number_size(xid) + number_size(*seq) + field_size(field_size(set_size));
+
                 let mut request = Writer::append(FRAME_REQUESTS, size, out);
                 request.number(REQUEST_XID, xid);
                 request.number(REQUEST_SEQ, *seq);

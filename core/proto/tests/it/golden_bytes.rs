@@ -182,6 +182,7 @@ fn replies() -> Vec<Reply> {
 fn answers() -> Vec<Answer> {
     let entry = ChildEntry { name: "n".into(), stat: Some(stat()), data: some("") };
     let bare = ChildEntry { name: "m".into(), stat: None, data: None };
+
     vec![
         Answer::Node { data: some("d"), stat: stat() },
         Answer::Node { data: None, stat: stat() },
@@ -545,6 +546,7 @@ fn frozen_bytes_decode_to_the_same_message() {
         let (name, text) = line.split_once(' ').expect("name and hex");
         let text = if text == "-" { "" } else { text };
         let bytes = Bytes::from(unhex(text));
+
         let again = match name.split('/').next().expect("a name") {
             "Request" => hex(&v1::Request::decode(bytes).expect(line)),
             "Reply" => hex(&v1::Reply::decode(bytes).expect(line)),

@@ -226,6 +226,7 @@ impl RecipeState {
         if let Some(migration) = &instance.migration {
             self.digest.sub(Self::migration_term(&name, migration));
         }
+
         self.busy.remove(&name);
         self.migrating.remove(&name);
         self.session_end_listeners.remove(&name);
@@ -272,6 +273,7 @@ impl RecipeState {
                 index.remove(name);
             }
         }
+
         let plugin = instance.core.plugin.and_then(|plugin| self.plugins.get(&plugin));
         if plugin.is_some_and(|plugin| plugin.descriptor.session_closed == Some(Interest::All)) {
             self.session_end_listeners.insert(Arc::clone(name));
@@ -451,16 +453,19 @@ impl RecipeState {
         let Some(instance) = self.instances.get_mut(name).map(Arc::make_mut) else { return };
         let Some(mut shared) = instance.migration.take() else { return };
         let migration = Arc::make_mut(&mut shared);
+
         self.digest.sub(record(b'g', &name, &migration.facts));
         migration.facts.steps += 1;
         migration.facts.cursor = cursor;
         migration.facts.writes += size.0;
         migration.facts.bytes += size.1;
         self.digest.add(record(b'g', &name, &migration.facts));
+
         if !step.effects.is_empty() {
             self.digest.add(Self::step_term(name, migration.facts.steps, &step));
             migration.push(migration.facts.steps, step, instance);
         }
+
         migration.set_draft(draft);
         instance.migration = Some(shared);
     }

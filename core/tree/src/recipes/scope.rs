@@ -95,6 +95,7 @@ impl Scope {
     ) -> Self {
         let random = moment.seed;
         let timer_count = instance.1.timers.len();
+
         Self {
             mode,
             tree,
@@ -295,11 +296,13 @@ impl Scope {
                 self.charge_written(failure.detail.len())?;
             }
         }
+
         let is_over =
             self.earlier.completed.contains(&call) || !self.instance.parked.contains(&call);
         if is_over || !self.completed.insert(call) {
             return Ok(false);
         }
+
         self.budget.completes = self.budget.completes.checked_sub(1).ok_or(OverLimit)?;
         self.effects.push(Effect::Complete { call, answer });
         Ok(true)
@@ -317,6 +320,7 @@ impl Scope {
         let after = after.unwrap_or_default();
         let mut found = Vec::new();
         let mut bytes = 0;
+
         let ids: Box<dyn Iterator<Item = Zxid> + '_> = match tag {
             None => Box::new(
                 self.instance.parked.range((Bound::Excluded(after), Bound::Unbounded)).copied(),
@@ -328,6 +332,7 @@ impl Scope {
                 Box::new(tagged.map(|(_, id)| *id))
             }
         };
+
         for id in ids {
             if found.len() >= limit.min(LIST_MAX) as usize {
                 break;
@@ -348,6 +353,7 @@ impl Scope {
                 return Err(OverLimit);
             }
         }
+
         self.charge_read(bytes)?;
         Ok(found)
     }
@@ -364,6 +370,7 @@ impl Scope {
         self.charge_change()?;
         self.charge_written(payload.len() + name.len())?;
         self.budget.timers = self.budget.timers.checked_sub(1).ok_or(OverLimit)?;
+
         if payload.len() > TIMER_MAX_BYTES
             || name.is_empty()
             || name.len() > limits::RECIPE_NAME_MAX_BYTES
@@ -374,6 +381,7 @@ impl Scope {
         if at_ms < self.moment.tick_ms {
             return Ok(Err(TimerError::TooSoon));
         }
+
         if !self.has_timer(name) {
             let uses_reserve = match self.timer_reserve {
                 TimerReserve::None => false,
@@ -386,6 +394,7 @@ impl Scope {
             }
             self.timer_count += 1;
         }
+
         let name: Arc<str> = name.into();
         self.timers.insert(Arc::clone(&name), true);
         self.effects.push(Effect::SetTimer { name, at_ms, payload });

@@ -47,6 +47,7 @@ impl State {
         self.advance(zxid);
         self.meta.wall_ms = self.meta.wall_ms.max(command.stamp.wall_ms);
         self.meta.tick_ms = self.meta.tick_ms.max(command.stamp.tick_ms);
+
         let mut applied = Applied { zxid, ..Applied::default() };
         let mut turn = ApplyContext::new(recipes, command.stamp.seed);
         match &command.body {
@@ -131,6 +132,7 @@ impl State {
                 answer(&mut applied, *origin, reply);
             }
         }
+
         applied.fuel = turn.used_fuel();
         applied.changes.reserve_exact(turn.changes.len());
         for (change, term) in turn.changes {
@@ -180,6 +182,7 @@ impl State {
             Admission::Answer(verdict) => return verdict,
             Admission::Run => {}
         }
+
         let zxid = self.meta.last_zxid;
         // Checked before anything is looked up, so that a refusal reveals nothing about the tree.
         let rights = match write {
@@ -198,6 +201,8 @@ impl State {
                 return Verdict::Answered { zxid, result };
             }
         };
+
+        // From here on, a token is identified by its name alone.
         let identities = rights.as_ref().map_or(&caller.identities, |rights| &rights.identities);
         let result = match write {
             Write::CloseSession => {
@@ -217,6 +222,7 @@ impl State {
             }
             write => self.edit(caller.session, identities, turn, |edit| edit.write(write)),
         };
+
         self.sessions.record(caller.session, caller.acked, zxid, &result);
         Verdict::Answered { zxid, result }
     }
@@ -241,6 +247,7 @@ impl State {
             tokens: meta.feature_level >= FEATURE_LEVEL_GRANTS,
             dependent_guards: meta.feature_level >= FEATURE_LEVEL_BOUNDED_HOOKS,
         };
+
         let mut edit = Edit::new(&mut self.tree, context);
         let result = change(&mut edit);
         turn.changes = edit.changes;
@@ -299,6 +306,7 @@ impl State {
                 reply
             }
         };
+
         answer(applied, open.origin, reply);
     }
 
@@ -328,6 +336,7 @@ impl State {
                 }
             }
         };
+
         answer(applied, attach.origin, reply);
     }
 
@@ -343,6 +352,7 @@ impl State {
         let mut open = sessions.to_vec();
         open.retain(|session| self.sessions.get(*session).is_some());
         let notified = self.remove_session_calls(&open, why);
+
         for &session in &open {
             if self.sessions.remove(session) {
                 applied
@@ -350,9 +360,11 @@ impl State {
                     .push(SessionNews::Ended { session, expired: why == CloseReason::Expired });
             }
         }
+
         self.edit_as_server(turn, |edit| {
             sessions.iter().for_each(|&session| edit.remove_ephemerals(session))
         });
+
         for instance in notified {
             self.run_pending(&instance, turn, applied);
         }

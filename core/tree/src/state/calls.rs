@@ -121,6 +121,7 @@ impl State {
         applied: &mut Applied,
     ) -> Result<Reply, Code> {
         self.acknowledge(caller.session, &call.acks);
+
         let may_park = self.callable(&call.instance, &call.method, &caller.identities)?;
         let (tickets, bytes) = self.book.held_by(caller.session);
         let full =
@@ -128,12 +129,15 @@ impl State {
         if full && (may_park || self.meta.feature_level < FEATURE_LEVEL_RELEASE_WHEN_FULL) {
             return Err(Code::LimitExceeded);
         }
+
         self.run_pending(&call.instance, turn, applied);
         // A hook that just failed may have suspended the instance.
         self.callable(&call.instance, &call.method, &caller.identities)?;
         let Some((name, instance)) = self.book.instance(&call.instance) else {
             return Err(Code::UnknownInstance);
         };
+
+        // The call is queued if something else has to run first, or if this entry can run no more.
         let name = Arc::clone(name);
         let waits = instance.migrates() || !instance.pending.is_empty();
         let view = CallerView {
@@ -161,6 +165,7 @@ impl State {
                 .push_pending(&name, Pending::Call { session: caller.session, seq: caller.seq });
             return Ok(Reply::Parked);
         }
+
         let export = Export::Call { method: call.method.clone(), args: call.args.clone() };
         match self.run(&name, &export, Some(view), turn, applied) {
             Ok(Done::Park(park)) => {
@@ -235,11 +240,13 @@ fn callable(
         // The old component still answers queries, and calls wait.
         Status::Migrating => {}
     }
+
     let root = tree.get(&instance.core.root).ok_or(Code::UnknownInstance)?;
     if !crate::znodes::acl::allows(&root.acl.entries, identities, quorate_model::Permissions::READ)
     {
         return Err(Code::NoAuth);
     }
+
     let id = instance.core.plugin.ok_or(Code::Inactive)?;
     let plugin = book.plugin(id).ok_or(Code::Inactive)?;
     match plugin.descriptor.method(method) {

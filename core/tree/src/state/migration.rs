@@ -65,6 +65,7 @@ impl State {
                 Ok(())
             }
         });
+
         if let Err(failure) = done {
             self.book.fail_migration(name, failure);
             self.answer_queued(name, Code::Suspended, applied);
@@ -88,6 +89,7 @@ impl State {
                 ),
             ));
         }
+
         let draft = migration.draft().cloned().unwrap_or_else(|| self.tree.without_quotas());
         let moment = turn.next_moment(&self.meta, None);
         let mut scope = Scope::new(
@@ -100,12 +102,14 @@ impl State {
             Changed::new(),
         );
         scope.follow(migration.earlier().clone());
+
         let export = Export::Migrate { from: facts.from, cursor: facts.cursor.clone() };
         let (scope, result) = self.launch(name, facts.to, &export, scope, turn);
         let cursor = match result.map_err(crate::types::recipe::Stop::failure)? {
             Done::More(cursor) => Some(cursor),
             _ => None,
         };
+
         let (draft, _, effects) = scope.into_parts();
         let step = Step {
             zxid: self.meta.last_zxid,
@@ -124,6 +128,7 @@ impl State {
                 ),
             ));
         }
+
         let last = cursor.is_none();
         self.book.put_step(name, step, (writes, bytes), cursor, draft);
         Ok(last)
@@ -148,6 +153,7 @@ impl State {
             .expect("a component in use stays installed")
             .descriptor
             .state_version;
+
         let tick_ms = self.meta.tick_ms;
         for effect in migration.steps.values().flat_map(|step| &step.effects) {
             let repeated = self.edit_as_server(turn, |edit| repeat(edit, &root, tick_ms, effect));
@@ -155,6 +161,7 @@ impl State {
                 .map_err(|code| failed(code, "what the migration writes does not fit there"))?;
             self.perform(name, effect.clone(), turn, applied);
         }
+
         self.switch_component(name, to, version, turn);
         Ok(())
     }

@@ -158,12 +158,14 @@ fn run(component: &[u8], export: &Export, scope: &mut Scope) -> ExportResult {
                 if parked.is_empty() {
                     return Err(Stop::Trap);
                 }
+
                 if cursor.is_none() {
                     assert_eq!(parked.len(), 2);
                     assert_eq!(scope.complete(parked[0].id, Ok(text("moved"))), Ok(true));
                     assert_eq!(scope.set_timer("t", 3_000, Bytes::new()), Ok(Ok(())));
                     return Ok(Done::More(text("on")));
                 }
+
                 assert_eq!(parked.len(), 1, "the other one was answered in a step before");
                 assert_eq!(scope.complete(Zxid(parked[0].id.0 - 1), Ok(Bytes::new())), Ok(false));
                 assert_eq!(scope.cancel_timer("t"), Ok(true), "it was set in a step before");
@@ -738,6 +740,7 @@ fn a_migration_beyond_its_limits_ends() {
         while bench.migrates() {
             bench.apply(Body::Wake);
         }
+
         bench.state.invariants().expect("they hold");
         let failure = bench.failure();
         assert!(

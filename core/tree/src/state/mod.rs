@@ -233,6 +233,7 @@ impl State {
         self.history.invariants(self.meta.last_zxid)?;
         self.book.invariants()?;
         self.access.invariants()?;
+
         if let Some(orphan) = self.book.owners().find(|owner| self.sessions.get(*owner).is_none()) {
             return Err(format!("tickets or notices of session {orphan}, which is not open"));
         }
@@ -246,6 +247,7 @@ impl State {
             return Err(format!("ephemerals of session {orphan}, which is not open"));
         }
         self.draft_invariants()?;
+
         let digest = self.digest();
         let recomputed = self.recompute_digest();
         if digest != recomputed {
@@ -333,6 +335,7 @@ impl State {
         let meta = self.meta;
         let sessions: Vec<SessionId> = self.sessions.iter().map(|(session, _)| session).collect();
         self.remove_session_calls(&sessions, CloseReason::Expired);
+
         let context = Context::of_server(Zxid(base), meta.wall_ms, meta.tick_ms);
         let mut edit = Edit::new(&mut self.tree, context);
         for session in sessions {
@@ -340,6 +343,7 @@ impl State {
         }
         let changes = edit.changes;
         self.restart_affected_migrations(&changes, 0);
+
         self.sessions = Sessions::default();
         self.history = History::new((Zxid(base), u32::MAX));
         self.meta = Meta { last_zxid: Zxid(base), zxid_base: base, cluster: Some(cluster), ..meta };

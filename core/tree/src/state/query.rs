@@ -215,6 +215,7 @@ impl View {
         {
             return Err(Code::NoAuth);
         }
+
         match read {
             Read::Get(path) => {
                 let (data, stat) =
@@ -312,6 +313,7 @@ impl View {
             0 => limits::CHILDREN_PAGE_MAX,
             limit => limit.min(limits::CHILDREN_PAGE_MAX),
         };
+
         let mut entries = Vec::new();
         let mut bytes = 0;
         let mut more = false;
@@ -329,6 +331,7 @@ impl View {
                     entry.data = data.filter(|_| list.with_data);
                 }
             }
+
             bytes += entry.name.len() + entry.data.as_ref().map_or(0, Bytes::len);
             more = entries.len() == limit as usize || bytes > PAGE_BYTES && !entries.is_empty();
             if more {
@@ -336,6 +339,7 @@ impl View {
             }
             entries.push(entry);
         }
+
         Ok(Answer::Children { entries, stat: self.data_and_stat(parent).1, more })
     }
 }

@@ -105,10 +105,12 @@ pub fn write(
         let text = format!("snapshot meta of {} bytes, limit {META_MAX_BYTES}", meta.len());
         return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
     }
+
     let version = content::version_of(state);
     let mut blocks = BlockWriter::begin(version, out, pace)?;
     blocks.sized(meta)?;
     content::write(state, version, &mut blocks)?;
+
     let trailer = Trailer {
         zxid: state.last_zxid(),
         digest: state.digest(),
@@ -127,6 +129,7 @@ pub fn read(input: &mut dyn io::Read) -> Result<(State, Vec<u8>, Info), Snapshot
     let meta = blocks.sized("meta", META_MAX_BYTES)?.to_vec();
     let state = content::read(&mut blocks)?;
     let info = blocks.finish()?;
+
     if info.digest != state.digest() {
         return Err(SnapshotError::Digest { written: info.digest, read: state.digest() });
     }

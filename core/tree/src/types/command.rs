@@ -332,6 +332,7 @@ impl Decoder {
         if bytes[0] != COMMAND_VERSION {
             return Err(DecodeError::Version(bytes[0]));
         }
+
         let u64_at =
             |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
         let stamp = Stamp { wall_ms: u64_at(1), tick_ms: u64_at(9), seed: u64_at(17) };
@@ -339,6 +340,7 @@ impl Decoder {
             [WRITE_TAG, rest @ ..] => self.write(rest)?,
             rest => take(rest)?,
         };
+
         if !rest.is_empty() {
             return Err(DecodeError::Trailing(rest.len()));
         }
@@ -366,6 +368,7 @@ impl Decoder {
             rest = take::<&[u8]>(rest)?.1;
         }
         let encoded = &bytes[..bytes.len() - rest.len()];
+
         if self.cached.is_empty() {
             self.cached = vec![(Box::default(), Arc::default()); DECODER_LISTS].into();
         }
@@ -495,6 +498,7 @@ pub fn check_limits(body: &Body) -> Result<(), String> {
         }
         _ => return Ok(()),
     };
+
     let identities = caller.identities.len();
     if identities > limits::IDENTITIES_MAX {
         return Err(format!("too many identities: {identities}, limit {}", limits::IDENTITIES_MAX));

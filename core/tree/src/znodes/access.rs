@@ -285,6 +285,8 @@ impl Access {
                 _ => found.extend(inner.holders.get(who)),
             }
         }
+
+        // Roles have no roles, so one pass is enough.
         for at in 0..found.len() {
             let holding = found[at];
             let roles = holding.roles.iter().map(|role| Identity::new(ROLE, &**role));

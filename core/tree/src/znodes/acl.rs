@@ -100,12 +100,14 @@ impl Acls {
         if let Some(known) = self.table.get(requested) {
             return Ok(Arc::clone(known));
         }
+
         let mut stored: Vec<Acl> = Vec::with_capacity(requested.len());
         let mut keep = |entry: Acl| {
             if !stored.contains(&entry) {
                 stored.push(entry);
             }
         };
+
         for entry in requested {
             if entry.permissions.0 & !Permissions::ALL.0 != 0 {
                 return Err(Code::InvalidAcl);
@@ -127,6 +129,7 @@ impl Acls {
                 _ => return Err(Code::InvalidAcl),
             }
         }
+
         if stored.is_empty() {
             return Err(Code::InvalidAcl);
         }

@@ -230,6 +230,7 @@ impl<'a> Edit<'a> {
             parent_acl: parent_acl.map(|acl| Arc::clone(&acl.entries)),
             payload: None,
         };
+
         let term = history::term(&change, acl.hash, parent_acl.map(|acl| acl.hash));
         self.changes.push((Arc::new(change), term));
     }
@@ -246,6 +247,7 @@ impl<'a> Edit<'a> {
         {
             return Err(Code::BadArguments);
         }
+
         let parent_path = parent_by_slash(&create.path)?;
         let acl =
             self.tree.acls.admit(&create.acl, self.context.identities, self.context.tokens)?;
@@ -253,6 +255,7 @@ impl<'a> Edit<'a> {
         self.require(parent, Permissions::CREATE)?;
         let parent_acl = Arc::clone(&parent.acl);
         let parent_kind = parent.kind;
+
         let path: Arc<str> = if create.sequential {
             format!("{}{:010}", create.path, parent.created as i32).into()
         } else {
@@ -266,6 +269,7 @@ impl<'a> Edit<'a> {
         if matches!(parent_kind, Kind::Ephemeral(_)) {
             return Err(Code::NoChildrenForEphemerals);
         }
+
         let data = create.data.as_deref();
         let kind = kind_of(create.mode, self.context.session, self.context.tick_ms);
         self.place(path, data, acl, kind, parent_path, parent_acl)
@@ -287,6 +291,7 @@ impl<'a> Edit<'a> {
         let parent = self.tree.get(parent_path).ok_or(Code::NoNode)?;
         let parent_acl = Arc::clone(&parent.acl);
         let parent_kind = parent.kind;
+
         let full: Arc<str> = if sequential {
             format!("{path}{:010}", parent.created as i32).into()
         } else {
@@ -299,6 +304,7 @@ impl<'a> Edit<'a> {
         if matches!(parent_kind, Kind::Ephemeral(_)) {
             return Err(Code::NoChildrenForEphemerals);
         }
+
         let acl = Arc::clone(&self.find(root)?.acl);
         let (_, stat) =
             self.place(Arc::clone(&full), Some(data), acl, kind, parent_path, parent_acl)?;
@@ -341,6 +347,7 @@ impl<'a> Edit<'a> {
         if self.tree.over_quota(&path, 1, data.map_or(0, |data| data.len() as i64)) {
             return Err(Code::QuotaExceeded);
         }
+
         let Context { zxid, wall_ms, .. } = self.context;
         let node = Arc::new(Znode {
             path: Arc::clone(&path),
@@ -359,12 +366,14 @@ impl<'a> Edit<'a> {
             children: None,
             next_same_key: None,
         });
+
         self.replace(&path, Some(Arc::clone(&node)));
         self.update(parent_path, |parent| {
             parent.add_child(Arc::clone(&path));
             parent.created = parent.created.wrapping_add(1);
             parent.pzxid = zxid;
         });
+
         self.record_event(EventKind::Created, &node, Some(&parent_acl));
         Ok((path.as_ref().to_owned(), node.stat()))
     }
@@ -435,6 +444,7 @@ impl<'a> Edit<'a> {
             data_length: payload.len() as u32,
             ..Stat::default()
         };
+
         let change = Change {
             zxid,
             index: self.changes.len() as u32,
@@ -445,6 +455,7 @@ impl<'a> Edit<'a> {
             parent_acl: None,
             payload: Some(payload),
         };
+
         let term = history::term(&change, root.acl.hash, None);
         self.changes.push((Arc::new(change), term));
     }
@@ -473,6 +484,7 @@ impl<'a> Edit<'a> {
             valid(path)?;
             return Err(Code::NoNode);
         };
+
         self.require(node, Permissions::WRITE)?;
         self.check_not_recipe_subtree(path)?;
         if self.tree.over_quota(
@@ -483,6 +495,7 @@ impl<'a> Edit<'a> {
             return Err(Code::QuotaExceeded);
         }
         expect(version, node.version)?;
+
         let Context { zxid, wall_ms, tick_ms, .. } = self.context;
         let next = self.update(path, |node| {
             node.set_data(data);
@@ -502,6 +515,7 @@ impl<'a> Edit<'a> {
     pub(crate) fn configure(&mut self, servers: &[Server]) {
         // It can't be deleted, so it exists.
         let Some(node) = self.tree.get(CONFIG_PATH) else { return };
+
         let Context { zxid, wall_ms, .. } = self.context;
         let before = node.data.as_deref().unwrap_or_default();
         let same =
@@ -509,6 +523,7 @@ impl<'a> Edit<'a> {
         if before == same.as_bytes() {
             return;
         }
+
         let text = Config { servers: servers.to_vec(), version: zxid }.text();
         let next = self.update(CONFIG_PATH, |node| {
             node.set_data(Some(text.as_bytes()));
@@ -546,8 +561,10 @@ impl<'a> Edit<'a> {
         if !(1..=limits::DELETE_TREE_MAX).contains(&limit) {
             return Err(Code::BadArguments);
         }
+
         let top = self.deletable(path)?.ok_or(Code::NoNode)?;
         let going = self.tree.deepest_first(&top.path, limit as usize);
+
         let mut checked: Option<&str> = None;
         for path in &going {
             self.check_not_recipe_subtree(path)?;
@@ -558,6 +575,7 @@ impl<'a> Edit<'a> {
                 self.require(parent, Permissions::DELETE)?;
             }
         }
+
         for path in &going {
             let node = self.find(path)?;
             self.remove(&node);
@@ -581,6 +599,7 @@ impl<'a> Edit<'a> {
         if compare.len() > limits::TXN_MAX_COMPARES {
             return Err(Code::LimitExceeded);
         }
+
         let mut all = true;
         for comparison in compare {
             let node = self.readable(comparison.path())?;

@@ -178,6 +178,7 @@ impl History {
             }
             before = here;
         }
+
         if before.0 > last {
             return Err(format!("history: {before:?} is after the last zxid {last}"));
         }

@@ -242,12 +242,14 @@ impl Sessions {
         if session.generation != generation {
             return refuse(Code::SessionMoved);
         }
+
         #[cfg(feature = "mutants")]
         if crate::types::mutants::is_on(crate::types::mutants::Mutant::DoubleApply)
             && seq <= session.last_seq
         {
             return Admission::Run;
         }
+
         if let Some(recorded) = session.record(seq) {
             return Admission::Answer(recorded.verdict());
         }
@@ -277,6 +279,7 @@ impl Sessions {
         else {
             return;
         };
+
         let acked = acked.min(session.last_seq);
         while session.acked < acked || session.ring.len() >= limits::SESSION_WINDOW {
             let Some(dropped) = session.ring.pop_front() else { break };
@@ -284,6 +287,7 @@ impl Sessions {
             session.ring_bytes -= dropped.len();
             self.digest.sub(dropped.term(id, session.acked));
         }
+
         session.last_seq += 1;
         let mut short = [0; SHORT_REPLY_BYTES];
         let long;
@@ -300,10 +304,12 @@ impl Sessions {
         } else {
             RecordedBody::Hash(xxh3_64(bytes))
         };
+
         let recorded = Recorded { zxid, body };
         session.ring_bytes += recorded.len();
         self.digest.add(recorded.term(id, session.last_seq));
         session.ring.push_back(recorded);
+
         self.digest.sub(*term);
         *term = session.term(id);
         self.digest.add(*term);
@@ -340,6 +346,7 @@ impl Sessions {
                 ));
             }
         }
+
         if self.by_nonce.len() != self.table.len() {
             return Err(format!(
                 "{} nonces for {} sessions",

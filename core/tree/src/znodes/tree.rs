@@ -209,6 +209,7 @@ impl Tree {
         const TOGETHER: usize = 32;
         type Siblings<'a> =
             (imbl::ordset::Iter<'a, Arc<str>, DefaultSharedPtr>, VecDeque<&'a Arc<Znode>>);
+
         let mut first = self.get(top);
         let mut stack: Vec<Siblings<'a>> = Vec::new();
         std::iter::from_fn(move || {
@@ -233,6 +234,7 @@ impl Tree {
                     }
                 },
             };
+
             stack.extend(
                 node.children.as_deref().map(|children| (children.iter(), VecDeque::new())),
             );
@@ -277,6 +279,7 @@ impl Tree {
             Some(new) => self.put(Arc::clone(new)),
             None => self.take(path),
         };
+
         if let Some(old) = &old {
             self.digest.sub(old.term());
             self.count -= 1;
@@ -285,6 +288,7 @@ impl Tree {
             self.digest.add(new.term());
             self.count += 1;
         }
+
         self.index(path, old.as_deref().map(IndexKeys::of), new.as_deref());
         old
     }
@@ -317,6 +321,7 @@ impl Tree {
             self.nodes.insert(key, new);
             return None;
         };
+
         let old = of_path(first, &new.path).cloned();
         let next_same_key = match &old {
             Some(old) => old.next_same_key.clone(),
@@ -325,6 +330,7 @@ impl Tree {
         if next_same_key.is_some() || new.next_same_key.is_some() {
             Arc::make_mut(&mut new).next_same_key = next_same_key;
         }
+
         let place = match &old {
             Some(old) => self.nodes.get_mut(&key).and_then(|first| of_path_mut(first, &old.path)),
             None => self.nodes.get_mut(&key),
@@ -338,6 +344,7 @@ impl Tree {
         let key = key(path);
         let first = self.nodes.get(&key)?;
         let old = Arc::clone(of_path(first, path)?);
+
         if !Arc::ptr_eq(first, &old) {
             let mut at = self.nodes.get_mut(&key)?;
             while at
@@ -418,6 +425,7 @@ impl Tree {
                 self.ephemeral_count += 1;
             }
         }
+
         if old.due != new.due {
             if let Some(after) = old.due {
                 self.due.remove(&(after, Arc::clone(path)));
@@ -445,6 +453,7 @@ impl Tree {
                 |marks: Option<IndexKeys>| marks.map_or((0, 0), |marks| (1, marks.bytes as i64));
             let before = size(old);
             let after = size(new);
+
             for above in quota::with_ancestors(path) {
                 if let Some(quota) = self
                     .quotas
@@ -468,6 +477,7 @@ impl Tree {
             }
             return;
         };
+
         let limits = Limits::parse(node.data.as_deref().unwrap_or_default());
         if let Some(quota) = self.quotas.get_mut(limited) {
             quota.limits = limits;
@@ -498,12 +508,14 @@ impl Tree {
         let mut nodes = 0;
         let mut indexed_children = 0;
         let mut limited = 0;
+
         for node in self.walk("/") {
             let path = &node.path;
             path::validate(path).map_err(|error| error.to_string())?;
             nodes += 1;
             let children = node.children.as_deref().map_or(0, Paths::len);
             indexed_children += children;
+
             if node.children.is_some() && children == 0 {
                 return Err(format!("{path}: an empty list of children"));
             }
@@ -532,9 +544,11 @@ impl Tree {
                     node.czxid, node.mzxid, node.pzxid
                 ));
             }
+
             seen.index_kind(path, IndexKeys::default(), IndexKeys::of(node));
             limited += usize::from(quota::limited_by(path).is_some());
         }
+
         let chain_length = |first: &Arc<Znode>| {
             std::iter::successors(Some(first), |node| node.next_same_key.as_ref()).count()
         };
@@ -546,6 +560,7 @@ impl Tree {
         if seen.ephemerals != self.ephemerals || seen.due != self.due {
             return Err("the index of ephemerals or of due znodes is not that of the znodes".into());
         }
+
         for (limited, quota) in &self.quotas {
             let node = self
                 .get(&quota::limits_node(limited))

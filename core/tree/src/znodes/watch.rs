@@ -336,6 +336,7 @@ impl WatchTable {
         if self.paths.is_empty() {
             return;
         }
+
         let mut own = Vec::new();
         let mut children = Vec::new();
         for (depth, at) in
@@ -353,6 +354,7 @@ impl WatchTable {
                 }
             }
         }
+
         self.deliver(own, change.kind, &change.path, (&change.acl, access), out);
         if let (Some(acl), Some(parent)) = (&change.parent_acl, path::parent_of(&change.path)) {
             self.deliver(children, EventKind::ChildrenChanged, parent, (acl, access), out);
@@ -372,6 +374,7 @@ impl WatchTable {
         if listeners.is_empty() {
             return;
         }
+
         listeners.sort_unstable_by_key(|listener| (listener.id, listener.list));
         let everyone = may_see(acl, access, &[], path);
         let mut last = None;
@@ -401,6 +404,7 @@ impl WatchTable {
         if !listeners.contains(id, list) {
             return false;
         }
+
         let others =
             List::ALL.into_iter().any(|other| other != list && listeners.contains(id, other));
         let key = Arc::clone(key);
@@ -410,6 +414,7 @@ impl WatchTable {
             many.remove(&(id, list));
         }
         *self.counts.of(list) -= 1;
+
         if !others && let Some(connection) = self.connections.get_mut(&id.connection) {
             connection.watches.remove(&(id.watch, key));
             if connection.watches.is_empty() {

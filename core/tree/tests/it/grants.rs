@@ -411,6 +411,7 @@ impl World {
                 assert!(kind != EventKind::ChildrenChanged || parent_of(&change.path) == Some(at));
             }
         }
+
         for (session, seq, _, answer) in &applied.completions {
             let client =
                 self.clients.iter().find(|client| client.session == *session).expect("known");

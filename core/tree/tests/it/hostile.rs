@@ -14,11 +14,13 @@ fn damaged_commands_are_refused_or_keep_the_invariants() {
     let mut generator = Generator::new(5);
     let mut state = State::new();
     let mut applied = 0;
+
     for _ in 0..300 {
         let entry = generator.entry();
         let good = entry.command.as_ref().map(Command::encode);
         generator.learn(&entry.apply(&mut state));
         let Some(good) = good else { continue };
+
         for _ in 0..30 {
             let Ok(command) = Command::decode(&mutated(&good, &random)) else { continue };
             let mut copy = state.clone();
@@ -28,6 +30,7 @@ fn damaged_commands_are_refused_or_keep_the_invariants() {
             applied += 1;
         }
     }
+
     assert!(applied > 500, "enough damage is not seen that it is applied: {applied}");
 }
 

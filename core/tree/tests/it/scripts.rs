@@ -711,6 +711,7 @@ fn write(line: &str) -> Write {
     let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
     let args = Args::parse(rest);
     let version = args.number("version").unwrap_or(-1);
+
     match verb {
         "create" => Write::Create(create(&args)),
         "delete" => Write::Delete { path: args.arg(0), version },
@@ -744,6 +745,7 @@ fn write(line: &str) -> Write {
 fn read(line: &str) -> Read {
     let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
     let args = Args::parse(rest);
+
     match verb {
         "get" => Read::Get(args.arg(0)),
         "exists" => Read::Exists(args.arg(0)),

@@ -166,6 +166,7 @@ impl Admin {
                 "the token would expire at once; choose a time such as 90 days, or no limit",
             ));
         }
+
         let valid_ms =
             valid.map_or(0, |valid| u64::try_from(valid.as_millis()).unwrap_or(u64::MAX).max(1));
         let request = CreateTokenRequest {

@@ -309,10 +309,12 @@ impl Membership {
                 }
                 work.orders.pop_front()
             };
+
             // After a loss, the partitions may have other owners already.
             if order.is_some() && !self.guard.is_lost() {
                 return Ok(order);
             }
+
             tokio::select! { biased;
                 loss = self.guard.lost() => return Err(self.lost(&loss)),
                 changed = table.changed() => if !changed && !self.guard.is_lost() { return Ok(None) },
@@ -351,6 +353,7 @@ impl Membership {
                 }
             }
         }
+
         for (id, mut orders) in waited_for {
             orders.sort_by_key(|order| order.partition);
             let pieces =
@@ -369,6 +372,7 @@ impl Membership {
         struct Confirmed {
             confirmed: usize,
         }
+
         let mark = |from, to| {
             orders.iter().for_each(|order| {
                 self.replace_role((resource, order.partition), order.epoch, from, to)
@@ -376,6 +380,7 @@ impl Membership {
         };
         // Marked before the call: the next owner may be in the table before the answer is here.
         mark(Role::Releasing, Role::Released);
+
         let partitions: Vec<_> =
             orders.iter().map(|order| (order.partition, order.epoch.0)).collect();
         let args = self.assignment.of(&orders[0].resource)?.with("id", self.id.as_str());
@@ -385,6 +390,7 @@ impl Membership {
         let call = instance
             .call("confirm", args.with_json("partitions", &partitions))
             .of(self.guard.session());
+
         match call.await.and_then(|called| instance.read("confirm", &called.reply)) {
             Ok(Confirmed { confirmed }) => Ok(confirmed),
             Err(error) if error.code() == Code::StaleFence => Ok(0),
@@ -493,6 +499,7 @@ fn new_orders(
     let number = own.0;
     let mut orders = Vec::new();
     let mut seen = BTreeMap::new();
+
     for stored in &state.snapshot.resources {
         for (partition, entry) in stored.partitions_of(number) {
             let Some(role) = role_of(&entry, own) else { continue };
@@ -520,6 +527,7 @@ fn new_orders(
                         .map(|leader| state.id_of(leader)),
                 }
             };
+
             match (before, role) {
                 (Some(before), _) if before == now => {}
                 // It has confirmed the release, but the table doesn't show that yet.
@@ -555,6 +563,8 @@ fn new_orders(
             seen.insert(key, now);
         }
     }
+
+    // The member no longer has the partitions that are left over from the last call.
     for ((resource, partition), before) in std::mem::replace(last_orders, seen) {
         if before.role != Role::Released {
             orders.push(Order {

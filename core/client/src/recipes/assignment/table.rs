@@ -173,9 +173,11 @@ impl TableState {
         if payload.first() == Some(&DELTA_MARK) {
             return Delta::decode(payload).is_ok_and(|delta| self.apply(zxid, &delta));
         }
+
         let Ok(GroupEvent { event, number, token }) = serde_json::from_slice(payload) else {
             return false;
         };
+
         let is_old = self.joined.get(&number).is_some_and(|joined| zxid <= *joined);
         match event.as_str() {
             _ if is_old => {}
@@ -214,10 +216,12 @@ impl TableState {
         else {
             return false;
         };
+
         let length = entry_bytes(delta.replicas);
         if stored.settings.replicas != delta.replicas {
             return false;
         }
+
         for (partition, entry) in &delta.entries {
             let start = *partition as usize * length;
             if *partition >= stored.settings.partitions {
@@ -230,6 +234,7 @@ impl TableState {
             {
                 continue;
             }
+
             if stored.entries.len() < start + length {
                 stored.entries.resize(start + length, 0);
             }
@@ -324,6 +329,7 @@ async fn keep_updated(
     // Whether the watch reports every change since the table was read.
     let mut is_followed = true;
     let mut wait = AGAIN_MIN;
+
     while assignment.instance.client.state() != State::Closed {
         if is_followed && waiting.is_empty() {
             tokio::select! {
@@ -332,6 +338,7 @@ async fn keep_updated(
             }
             continue;
         }
+
         waiting.extend(std::iter::from_fn(|| requests.try_recv().ok()));
         let again = async {
             if !is_followed {
@@ -342,10 +349,12 @@ async fn keep_updated(
         };
         let done: Result<()> = again.await;
         is_followed |= done.is_ok();
+
         for request in waiting.drain(..) {
             // The caller may have stopped waiting.
             let _ = request.send(done.clone());
         }
+
         if is_followed {
             wait = AGAIN_MIN;
             continue;

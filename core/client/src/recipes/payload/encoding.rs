@@ -75,6 +75,7 @@ fn write(json: &str, depth: usize, out: &mut String) -> Option<()> {
     if depth > DEPTH_MAX {
         return None;
     }
+
     match json.as_bytes().first()? {
         b'{' => write_object(fields(json)?, depth, out)?,
         b'[' => {

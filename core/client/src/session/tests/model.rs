@@ -455,6 +455,7 @@ impl World {
                 self.client.connected(self.now);
             }
         }
+
         while let Some(index) = self.current
             && self.wires[index].to_client.front().is_some_and(|&(at, _)| at <= self.now)
         {

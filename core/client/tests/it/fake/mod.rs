@@ -188,6 +188,7 @@ impl World {
 
     fn write(&mut self, seq: u64, write: Write) -> Result<Reply, Refused> {
         self.zxid += 1;
+
         match write {
             Write::Call(call) => {
                 let mut recipe = self.recipe.take().expect("the test plays a recipe");
@@ -322,6 +323,7 @@ impl Fake {
         self.world().connections.push(frames.clone());
         let mut session = 0;
         let mut listening = true;
+
         loop {
             tokio::select! {
                 frame = outbound.recv() => {

@@ -108,12 +108,14 @@ impl RecipeState {
         let last =
             self.notes_of(session).last().filter(|(at, ..)| *at == zxid).map(|(_, index, _)| index);
         let index = last.map_or(0, |last| last + 1);
+
         let note = if count >= limits::NOTICES_MAX {
             self.acknowledge_notes(session, (zxid, u32::MAX));
             Note { payload: None, ..note }
         } else {
             note
         };
+
         let key = (session, zxid, index);
         self.digest.add(Self::note_term(&key, &note));
         self.notes.insert(key, Arc::new(note.clone()));

@@ -38,6 +38,7 @@ impl RecipeState {
             book.put_plugin(id, plugin);
         }
         book.set_upload(upload);
+
         let mut migrations = Vec::new();
         for RestoredInstance { name, core, timers, pending, migration } in instances {
             if book.instances.contains_key(&name) {
@@ -57,9 +58,11 @@ impl RecipeState {
             }
             migrations.extend(migration.map(|migration| (name, migration)));
         }
+
         for ticket in tickets {
             book.put_ticket(ticket);
         }
+
         // After the parked calls, because adding those restarts migrations.
         for (name, (facts, steps)) in migrations {
             let Some((_, instance)) = book.instance(&name) else { continue };
@@ -76,6 +79,7 @@ impl RecipeState {
             }
             book.put_migration(&name, migration);
         }
+
         for (key, note) in notes {
             book.digest.add(Self::note_term(&key, &note));
             if book.notes.insert(key, Arc::new(note)).is_some() {
@@ -89,6 +93,7 @@ impl RecipeState {
         let keys = self.keys.clone();
         let upload = self.upload.clone();
         let mut fresh = Self { epoch: self.epoch, keys, upload, ..Self::default() };
+
         let mut sum = Digest::default();
         self.plugins.iter().for_each(|(id, plugin)| sum.add(Self::plugin_term(*id, plugin)));
         for (name, instance) in &self.instances {
@@ -107,6 +112,7 @@ impl RecipeState {
         }
         self.tickets.values().for_each(|ticket| sum.add(Self::ticket_term(ticket)));
         self.notes.iter().for_each(|(key, note)| sum.add(Self::note_term(key, note)));
+
         fresh.digest = sum;
         fresh.digest()
     }
@@ -129,6 +135,7 @@ impl RecipeState {
                 by_instance.entry(Arc::clone(&ticket.instance)).or_default().insert(*id);
             }
         }
+
         for (name, instance) in &self.instances {
             if instance.parked != by_instance.remove(name).unwrap_or_default()
                 || instance.by_tag.len() != instance.parked.len()
@@ -137,6 +144,7 @@ impl RecipeState {
                     "instance {name}: its parked calls are not those of the tickets"
                 ));
             }
+
             if instance.runs() {
                 due.extend(
                     instance
@@ -148,6 +156,7 @@ impl RecipeState {
                     busy.insert(Arc::clone(name));
                 }
             }
+
             let under_way =
                 instance.migration.as_ref().filter(|migration| migration.is_under_way());
             if under_way.is_some() != instance.migrates() {
@@ -158,6 +167,7 @@ impl RecipeState {
                 busy.insert(Arc::clone(name));
                 self.check_migration(name, instance, migration)?;
             }
+
             let queued = instance
                 .pending
                 .values()
@@ -181,6 +191,7 @@ impl RecipeState {
                 return Err(format!("instance {name} runs without a component"));
             }
         }
+
         if let Some((stray, _)) = by_instance.get_min() {
             return Err(format!("parked calls of {stray}, which is no instance"));
         }
@@ -204,6 +215,7 @@ impl RecipeState {
         if !self.plugins.contains_key(&facts.to) {
             return wrong("its component is not installed");
         }
+
         let mut again = Migration::new(facts.clone());
         for (number, step) in &migration.steps {
             again.push(*number, (**step).clone(), instance);
@@ -211,6 +223,7 @@ impl RecipeState {
         if again.earlier() != migration.earlier() || again.owners() != migration.owners() {
             return wrong("what is kept of its steps is not what they did");
         }
+
         let effects: usize = migration.steps.values().map(|step| step.effects.len()).sum();
         if effects as u64 != facts.writes || facts.was == Status::Migrating {
             return wrong("its facts contradict its steps");

@@ -92,12 +92,14 @@ impl Scope {
         if self.mode != Mode::Write {
             return Ok(Err(TreeError::ReadOnly));
         }
+
         // The prefix alone need not be a valid path: it may end in a slash.
         if prefix.starts_with('@')
             || RESERVED.contains(&prefix.split('/').next().unwrap_or_default())
         {
             return Ok(Err(TreeError::OutOfScope));
         }
+
         let full = format!("{}/{prefix}", self.instance.core.root);
         Ok(self.make(full, true, data, life).map(|(path, _)| path::name_of(&path).to_owned()))
     }
@@ -118,6 +120,7 @@ impl Scope {
             }
             life => life.kind(self.moment.tick_ms),
         };
+
         self.one_write(data.len())?;
         let root = Arc::clone(&self.instance.core.root);
         let created =
@@ -175,6 +178,7 @@ impl Scope {
         let Some(top) = self.tree.get(&full).map(|node| Arc::clone(&node.path)) else {
             return Ok(Err(TreeError::NoNode));
         };
+
         let left = self.budget.writes as usize;
         let going = self.tree.deepest_first(&top, left + 1);
         if going.len() > left {
@@ -182,6 +186,7 @@ impl Scope {
         }
         self.budget.writes -= going.len() as u32;
         let count = going.len() as u32;
+
         for path in going {
             if let Err(error) = self.edit(|edit| edit.delete(&path, -1)) {
                 return Ok(Err(error));
@@ -236,6 +241,7 @@ impl Scope {
         if self.tree.get(&full).is_none() {
             return Ok(Err(TreeError::NoNode));
         }
+
         let after = after.map(|name| path::join(&full, name));
         let start = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let mut found = Vec::new();
@@ -253,6 +259,7 @@ impl Scope {
                 found.push(found_item);
             }
         }
+
         self.charge_read(bytes)?;
         Ok(Ok(found))
     }
@@ -277,6 +284,7 @@ impl Scope {
             std::mem::take(&mut self.changes),
             Some(std::mem::take(&mut self.undo)),
         );
+
         let result = change(&mut edit);
         (self.changes, self.undo) = edit.pause();
         result.map_err(tree_error)

@@ -50,6 +50,7 @@ impl State {
         let name = Arc::clone(name);
         let instance = Arc::clone(instance);
         let id = instance.core.plugin.expect("an instance that runs has a component");
+
         turn.called |= matches!(export, Export::Call { .. });
         let is_hook = matches!(
             export,
@@ -77,6 +78,7 @@ impl State {
         if result.is_err() {
             scope.undo_changes(before);
         }
+
         let (tree, changes, effects) = scope.into_parts();
         self.tree = tree;
         turn.changes = changes;
@@ -102,10 +104,12 @@ impl State {
             turn.recipes.epochs().contains(&epoch),
             "this build cannot run engine epoch {epoch}; use the one that can"
         );
+
         let plugin = self.book.plugin(id).expect("a component in use stays installed");
         let (scope, ran) = turn.recipes.run(id, &plugin.component, export, scope);
         let ran = ran.unwrap_or_else(|fault| panic!("{fault}; component {id}, instance {name}"));
         turn.fuel = turn.fuel.saturating_sub(ran.fuel);
+
         let result = ran.result.and_then(|done| self.check_result(name, plugin, export, done));
         let result = result.map_err(|stop| match stop {
             Stop::Failure(Failure { code, mut detail }) => {
@@ -140,6 +144,7 @@ impl State {
                 let is_within_limits = park.tag.len() <= limits::RECIPE_NAME_MAX_BYTES
                     && park.note.len() <= NOTE_MAX_BYTES
                     && parked < limits::PARKED_MAX;
+
                 if !may_park {
                     Err(Stop::Trap)
                 } else if is_within_limits {

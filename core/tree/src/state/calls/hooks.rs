@@ -44,9 +44,11 @@ impl State {
         if self.book.is_empty() {
             return Vec::new();
         }
+
         let mut notified = Vec::new();
         for &session in sessions {
             self.book.restart_migrations_of_session(session);
+
             let mut touched: std::collections::BTreeMap<Arc<str>, (Vec<Child>, Vec<LostCall>)> =
                 Default::default();
             for path in self.tree.ephemerals(session).into_iter().flatten() {
@@ -60,6 +62,7 @@ impl State {
                 let removed = Child { name: rest.to_owned(), node: Scope::node(node) };
                 touched.entry(name.into()).or_default().0.push(removed);
             }
+
             let tickets: Vec<Arc<Ticket>> = self.book.tickets_of(session).cloned().collect();
             for ticket in tickets {
                 self.book.remove_ticket((session, ticket.seq));
@@ -71,9 +74,11 @@ impl State {
                 }
             }
             self.book.acknowledge_notes(session, (quorate_model::Zxid(u64::MAX), u32::MAX));
+
             for name in self.book.session_end_listeners() {
                 touched.entry(Arc::clone(name)).or_default();
             }
+
             for (name, (removed, mut lost)) in touched {
                 let component = if self.meta.feature_level >= FEATURE_LEVEL_RELEASE_WHEN_FULL {
                     Component::CurrentOrLast
@@ -94,6 +99,7 @@ impl State {
                 notified.push(name);
             }
         }
+
         notified.sort_unstable();
         notified.dedup();
         notified
@@ -125,12 +131,14 @@ impl State {
         if !(migrates || instance.runs()) || !turn.may_run() {
             return false;
         }
+
         let name = Arc::clone(name);
         let has_hooks_for_old_component = instance.has_hooks_for_old_component();
         if migrates && !has_hooks_for_old_component {
             self.step(&name, turn, applied);
             return true;
         }
+
         self.book.restart_migration(&name);
         let Some((number, pending)) = self.book.first_pending(&name) else { return false };
         match &*pending {
@@ -144,9 +152,11 @@ impl State {
                     self.book.remove_pending(&name, number);
                     return true;
                 };
+
                 if turn.called {
                     return false;
                 }
+
                 self.book.remove_pending(&name, number);
                 let export = Export::Call { method, args };
                 match self.run(&name, &export, Some(caller), turn, applied) {
@@ -230,6 +240,7 @@ impl State {
         if instance.runs() || instance.migrates() || instance.queued == 0 {
             return;
         }
+
         let calls: Vec<(u64, (SessionId, u64))> = instance
             .pending
             .iter()
@@ -238,6 +249,7 @@ impl State {
                 Pending::Hook(_) | Pending::SetAside { .. } => None,
             })
             .collect();
+
         let name: Arc<str> = name.into();
         for (number, key) in calls {
             self.book.remove_pending(&name, number);
@@ -254,12 +266,14 @@ impl State {
             self.complete(key, Err(Code::DeadlinePassed.into()), applied);
             self.lost(&ticket, LostReason::Deadline);
         }
+
         for (name, timer) in self.book.due_timers(tick_ms, ENTRY_RUNS as usize) {
             if let Some(what) = self.book.cancel_timer(&name, &timer) {
                 let hook = Export::Timer { name: timer.to_string(), payload: what.payload.clone() };
                 self.book.push_pending(&name, Pending::Hook(hook));
             }
         }
+
         // One run for each instance in turn, starting with another instance in each entry, so that
         // none starves the others.
         let mut busy = self.book.busy();

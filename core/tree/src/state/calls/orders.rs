@@ -157,6 +157,7 @@ impl State {
                 "a member of the cluster is of a release without planners",
             ));
         }
+
         self.run_pending(instance, turn, applied);
         let (name, found) =
             self.book.instance(instance).ok_or(Failure::from(Code::UnknownInstance))?;
@@ -173,12 +174,14 @@ impl State {
         {
             return Err(failed(Code::Unsupported, format!("{instance} takes no proposals now")));
         }
+
         if found.migrates() || !found.pending.is_empty() || turn.called || !turn.may_run() {
             return Err(failed(
                 Code::Conflict,
                 format!("{instance} has something else to do first"),
             ));
         }
+
         let export = Export::Call { method: PROPOSE.into(), args: args.clone() };
         self.run(&name, &export, None, turn, applied).map(drop).map_err(Stop::failure)
     }
@@ -201,6 +204,7 @@ impl State {
         let changes = turn.changes.len();
         let completions = applied.completions.len();
         let notices = applied.notices.len();
+
         let result = change(self, turn, applied);
         if result.is_err() {
             self.tree = tree;
@@ -224,6 +228,7 @@ impl State {
         if self.book.plugin(id).is_some() {
             return Ok(());
         }
+
         // Checked for each piece, although the node that proposed it should have checked it
         // already.
         let signed = trust::message(&upload.author, id, &upload.descriptor);
@@ -246,6 +251,7 @@ impl State {
                 format!("{name} {problem}; sign it with one of recipes.trusted_keys"),
             )
         })?;
+
         if upload.total > limits::PLUGIN_MAX_BYTES as u64
             || self.book.plugin_count() >= limits::PLUGINS_MAX
         {
@@ -259,6 +265,7 @@ impl State {
                 ),
             ));
         }
+
         let total = upload.total;
         let end = offset.saturating_add(bytes.len() as u64);
         let have = self
@@ -270,6 +277,7 @@ impl State {
         if have.is_some_and(|have| end <= have && have < total) {
             return Ok(());
         }
+
         if offset == 0 {
             self.book.set_upload(Some(upload));
         } else if self.book.upload().is_none_or(|under_way| {
@@ -280,6 +288,7 @@ impl State {
                 "another component was begun meanwhile; install it again",
             ));
         }
+
         let Some(upload) = self.book.upload_mut() else { return Err(Code::Conflict.into()) };
         upload.bytes.extend_from_slice(bytes);
         let have = upload.bytes.len() as u64;
@@ -287,12 +296,14 @@ impl State {
         if have < total {
             return Ok(());
         }
+
         let Some(Upload { plugin, author, descriptor, bytes, .. }) = self.book.take_upload() else {
             return Err(Code::Conflict.into());
         };
         if have > total || <[u8; 32]>::from(Sha256::digest(&bytes)) != plugin.0 {
             return Err(failed(Code::PluginRefused, "its bytes are not those of its hash"));
         }
+
         let component: Arc<[u8]> = bytes.into();
         turn.recipes.prepare(plugin, &component);
         self.book.put_plugin(plugin, Plugin { author, descriptor, component });
@@ -314,6 +325,7 @@ impl State {
             return self.make_instance(name, plugin, version, config, turn, applied);
         };
         let InstanceFacts { plugin: old, state_version: from, status, .. } = instance.core;
+
         if status == Status::Migrating {
             let to = instance.migration.as_ref().map(|migration| migration.facts.to);
             if to == Some(plugin) {
@@ -329,6 +341,7 @@ impl State {
             self.write_status(name, turn);
             return Ok(());
         }
+
         if old == Some(plugin) && status == Status::Active {
             return Ok(());
         }
@@ -336,6 +349,7 @@ impl State {
             self.switch_component(name, plugin, version, turn);
             return Ok(());
         }
+
         if from < installed.descriptor.min_state_version {
             let oldest = installed.descriptor.min_state_version;
             return Err(failed(
@@ -345,6 +359,7 @@ impl State {
                 ),
             ));
         }
+
         self.begin_migration(name, plugin, from, status, turn);
         self.run_pending(name, turn, applied);
         // A migration that fails in the same entry makes the activation fail.
@@ -370,11 +385,13 @@ impl State {
                     .or(core.previous)
                     .filter(|before| *before != plugin);
             }
+
             core.state_version = version;
             core.status = Status::Active;
             core.faults = 0;
             core.last_fault = None;
         });
+
         self.book.requeue_set_aside(name);
         self.write_status(name, turn);
     }
@@ -397,6 +414,7 @@ impl State {
         if self.book.plugin(id).is_none() {
             self.book.put_plugin(id, plugin);
         }
+
         let before = self.clone();
         let mut turn = ApplyContext::new(recipes, 0);
         let mut applied = Applied::default();
@@ -406,6 +424,7 @@ impl State {
         if status == Status::Inactive || found.core.plugin == Some(id) {
             return Ok(());
         }
+
         // The instance is suspended meanwhile, so that no pending hooks run here. The entries of
         // the recording run them.
         self.book.update(instance, |core| core.status = Status::Suspended);
@@ -470,6 +489,7 @@ impl State {
                 format!("at most {count} instances, {size} bytes of configuration"),
             ));
         }
+
         let root: Arc<str> = path::join(RECIPES_ROOT, name).into();
         let created = self.edit_as_server(turn, |edit| {
             for path in ["/quorate", RECIPES_ROOT] {
@@ -480,6 +500,7 @@ impl State {
             edit.create_for_server(&root, &[])
         });
         created.map_err(|code| failed(code, format!("{root} cannot be made")))?;
+
         let facts = InstanceFacts {
             root,
             config: config.clone(),
@@ -504,6 +525,7 @@ impl State {
     ) {
         self.book.update(name, |core| core.status = Status::Inactive);
         self.answer_queued(name, Code::UnknownInstance, applied);
+
         let Some((_, instance)) = self.book.instance(name) else { return };
         let instance = Arc::clone(instance);
         for id in &instance.parked {
@@ -512,6 +534,7 @@ impl State {
                 self.complete(key, Err(Code::UnknownInstance.into()), applied);
             }
         }
+
         self.book.remove_instance(name);
         self.edit_as_server(turn, |edit| edit.remove_tree(&instance.core.root));
     }
@@ -531,6 +554,7 @@ impl State {
                 .map(|migration| format!(r#","migrating_to":"{}""#, migration.facts.to))
                 .unwrap_or_default(),
         );
+
         let path = format!("{root}/status");
         // Only a quota can refuse this. What `describe` reports doesn't depend on this znode.
         let _ = self.edit_as_server(turn, |edit: &mut Edit<'_>| {

@@ -245,6 +245,7 @@ impl View {
         ) {
             return refuse(Code::NoAuth);
         }
+
         let Some((name, instance)) = self.book.instance(&query.instance) else {
             return refuse(Code::UnknownInstance);
         };
@@ -256,6 +257,7 @@ impl View {
         if !plugin.descriptor.method(&query.method).is_some_and(|method| method.read_only) {
             return refuse(Code::Unsupported);
         }
+
         let caller = subject.session.map(|session| CallerView {
             session,
             principal: principal(&subject.identities),
@@ -273,6 +275,7 @@ impl View {
             moment,
             Changed::new(),
         );
+
         let export = Export::Query { method: query.method.clone(), args: query.args.clone() };
         let (_, ran) = recipes.run(id, &plugin.component, &export, scope);
         let answer = answer_of(ran?.result).and_then(|reply| match reply.len() {
@@ -300,6 +303,7 @@ impl View {
             if instance.core.status != Status::Active || !plugin.is_some_and(plans) {
                 continue;
             }
+
             let folder = path::join(&instance.core.root, PLANNING);
             for child in self.tree.children(&folder).into_iter().flatten() {
                 if let Some(node) = self.tree.get(child) {
@@ -330,6 +334,7 @@ impl View {
         };
         let Some(id) = instance.core.plugin else { return Ok(Err(Code::Inactive.into())) };
         let Some(plugin) = self.book.plugin(id) else { return Ok(Err(Code::Inactive.into())) };
+
         let zxid = self.zxid();
         let moment = RunContext {
             zxid,
@@ -347,6 +352,7 @@ impl View {
             moment,
             Changed::new(),
         );
+
         let export = Export::Plan { method: PLAN.into(), args };
         let (_, ran) = recipes.run(id, &plugin.component, &export, scope);
         Ok(answer_of(ran?.result))

@@ -131,6 +131,7 @@ impl<'a> BlockWriter<'a> {
         if self.raw.is_empty() {
             return Ok(());
         }
+
         let len = self.zstd.compress_to_buffer(&self.raw, self.packed.as_mut_slice())?;
         let packed = &self.packed[..len];
         let mut head = [0; BLOCK_HEADER_BYTES];
@@ -138,8 +139,10 @@ impl<'a> BlockWriter<'a> {
         head[4..8].copy_from_slice(&(len as u32).to_le_bytes());
         let crc = checksum(self.blocks, &[&head[..8], packed]);
         head[8..].copy_from_slice(&crc.to_le_bytes());
+
         self.out.write_all(&head)?;
         self.out.write_all(packed)?;
+
         self.raw.clear();
         self.blocks += 1;
         self.bytes += (BLOCK_HEADER_BYTES + len) as u64;
@@ -149,6 +152,7 @@ impl<'a> BlockWriter<'a> {
 
     pub(super) fn finish(mut self, trailer: Trailer) -> io::Result<Info> {
         self.flush()?;
+
         let mut bytes = Vec::with_capacity(TRAILER_BYTES);
         bytes.extend_from_slice(&0u32.to_le_bytes());
         let Trailer { zxid, digest, znodes, sessions } = trailer;
@@ -157,6 +161,7 @@ impl<'a> BlockWriter<'a> {
         }
         let crc = checksum(self.blocks, &[&bytes]);
         bytes.extend_from_slice(&crc.to_le_bytes());
+
         self.out.write_all(&bytes)?;
         self.out.flush()?;
         self.bytes += bytes.len() as u64;
@@ -193,6 +198,7 @@ impl<'a> BlockReader<'a> {
             info: None,
             version: VERSION,
         };
+
         let mut head = [0; HEADER_BYTES];
         reader.fill(&mut head)?;
         let version = u32_at(&head, 8);
@@ -205,6 +211,7 @@ impl<'a> BlockReader<'a> {
         if !(VERSION_FIRST..=VERSION).contains(&version) {
             return Err(SnapshotError::Version(version));
         }
+
         reader.version = version;
         Ok(reader)
     }
@@ -226,6 +233,7 @@ impl<'a> BlockReader<'a> {
         if self.info.is_some() {
             return Ok(false);
         }
+
         let mut head = [0; BLOCK_HEADER_BYTES];
         self.fill(&mut head)?;
         let raw_len = u32_at(&head, 0) as usize;
@@ -234,9 +242,11 @@ impl<'a> BlockReader<'a> {
             self.trailer(head)?;
             return Ok(false);
         }
+
         if raw_len > BLOCK_BYTES || packed_len > PACKED_MAX_BYTES {
             return Err(self.damaged("it is longer than any block"));
         }
+
         let mut packed = std::mem::take(&mut self.packed);
         let filled = self.fill(&mut packed[..packed_len]);
         self.packed = packed;
@@ -245,11 +255,13 @@ impl<'a> BlockReader<'a> {
         if checksum(self.blocks, &[&head[..8], packed]) != u32_at(&head, 8) {
             return Err(self.damaged("its checksum is wrong"));
         }
+
         self.raw.resize(raw_len, 0);
         match self.zstd.decompress_to_buffer(packed, self.raw.as_mut_slice()) {
             Ok(len) if len == raw_len => {}
             _ => return Err(self.damaged("it does not decompress to its length")),
         }
+
         self.at = 0;
         self.blocks += 1;
         Ok(true)
@@ -259,12 +271,14 @@ impl<'a> BlockReader<'a> {
         let mut bytes = [0; TRAILER_BYTES];
         bytes[..BLOCK_HEADER_BYTES].copy_from_slice(&head);
         self.fill(&mut bytes[BLOCK_HEADER_BYTES..])?;
+
         let end = TRAILER_BYTES - 4;
         if checksum(self.blocks, &[&bytes[..end]]) != u32_at(&bytes, end)
             || u64_at(&bytes, 4) != self.blocks
         {
             return Err(self.damaged("the trailer's checksum or number of blocks is wrong"));
         }
+
         let [zxid, znodes, sessions, first, second] =
             [12, 20, 28, 36, 44].map(|at| u64_at(&bytes, at));
         self.info = Some(Info {

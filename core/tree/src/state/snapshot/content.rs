@@ -89,17 +89,21 @@ pub(super) fn write(state: &State, version: u32, out: &mut BlockWriter<'_>) -> i
             writer.out.bytes(&id.to_le_bytes())?;
         }
     }
+
     writer.out.number(state.sessions.len() as u64)?;
     for (id, session) in state.sessions.iter() {
         writer.session(id, session, version)?;
     }
+
     for node in state.tree.walk("/") {
         writer.znode(node)?;
     }
     writer.out.number(0)?;
+
     let (zxid, index) = state.history.forgotten();
     writer.out.numbers([zxid.0, index.into(), state.history.len() as u64])?;
     state.history.all().try_for_each(|change| writer.change(change))?;
+
     if version >= 2 {
         writer.book(&state.book, version)?;
     }
@@ -115,6 +119,7 @@ impl Writer<'_, '_> {
         }
         self.out.bytes(&session.nonce.to_le_bytes())?;
         self.out.bytes(&session.secret_hash)?;
+
         self.out.number(session.ring.len() as u64)?;
         for Recorded { zxid, body } in &session.ring {
             self.out.number(zxid.0)?;
@@ -140,6 +145,7 @@ impl Writer<'_, '_> {
         };
         self.out.number(depth as u64 + 1)?;
         self.out.sized(name_of(&node.path).as_bytes())?;
+
         match node.kind {
             Kind::Persistent => self.out.bytes(&[0])?,
             Kind::Ephemeral(owner) => {
@@ -155,6 +161,7 @@ impl Writer<'_, '_> {
                 self.out.numbers([ttl.ms(), since])?;
             }
         }
+
         self.acl(&node.acl.entries)?;
         // Zxids and times are written as differences to czxid and ctime: most are 0, which takes
         // one byte.
@@ -180,12 +187,14 @@ impl Writer<'_, '_> {
         {
             return self.out.number(*number);
         }
+
         let next = self.acls.len() as u64 + 1;
         let known = self.acls.get(acl).copied();
         self.last_acl = Some((Arc::clone(acl), known.unwrap_or(next)));
         if let Some(number) = known {
             return self.out.number(number);
         }
+
         self.acls.insert(Arc::clone(acl), next);
         self.out.numbers([0, acl.len() as u64])?;
         for entry in acl.iter() {
@@ -225,6 +234,7 @@ impl Writer<'_, '_> {
             self.record(&plugin.descriptor)?;
             self.out.sized(&plugin.component)?;
         }
+
         match book.upload() {
             None => self.out.bytes(&[0])?,
             Some(upload) => {
@@ -236,6 +246,7 @@ impl Writer<'_, '_> {
                 self.out.sized(&upload.bytes)?;
             }
         }
+
         self.out.number(book.instance_count() as u64)?;
         for (name, instance) in book.instances() {
             self.out.sized(name.as_bytes())?;
@@ -252,10 +263,12 @@ impl Writer<'_, '_> {
                 self.migration(instance.migration.as_deref())?;
             }
         }
+
         self.out.number(contents.tickets().len() as u64)?;
         contents.tickets().try_for_each(|ticket| self.record(&**ticket))?;
         self.out.number(contents.notes().len() as u64)?;
         contents.notes().try_for_each(|(key, note)| self.record(&(key, &**note)))?;
+
         if version >= 3 {
             self.out.number(book.keys().len() as u64)?;
             book.keys().try_for_each(|key| self.out.bytes(key))?;
@@ -304,11 +317,13 @@ pub(super) fn read(input: &mut BlockReader<'_>) -> Result<State, SnapshotError> 
     let sessions = reader.sessions()?;
     reader.znodes()?;
     let history = reader.history()?;
+
     sessions.invariants(meta.last_zxid).map_err(wrong)?;
     history.invariants(meta.last_zxid).map_err(wrong)?;
     let book = if reader.input.version >= 2 { reader.book()? } else { RecipeState::default() };
     let access = if reader.input.version >= 4 { reader.access()? } else { Access::default() };
     let Reader { tree, .. } = reader;
+
     book.invariants().map_err(wrong)?;
     if let Some(orphan) = book.owners().find(|owner| sessions.get(*owner).is_none()) {
         return Err(wrong(format!("tickets of session {orphan}, which is not open")));
@@ -321,6 +336,7 @@ pub(super) fn read(input: &mut BlockReader<'_>) -> Result<State, SnapshotError> 
     if let Some(orphan) = tree.owners().find(|owner| sessions.get(**owner).is_none()) {
         return Err(wrong(format!("ephemerals of session {orphan}, which is not open")));
     }
+
     let mut state =
         State { meta, tree, sessions, history, book, access, callers: Callers::default() };
     state.draft_all().map_err(wrong)?;
@@ -379,10 +395,12 @@ impl Reader<'_, '_> {
         let ticket = if self.input.version >= 2 { self.input.number()? } else { 0 };
         let nonce = u128::from_le_bytes(self.array()?);
         let secret_hash = self.array()?;
+
         let len = self.input.number()?;
         if len > limits::SESSION_WINDOW as u64 || acked > ZXID_MAX {
             return Err(wrong(format!("session {id} has {len} records after {acked}")));
         }
+
         let mut session = Session {
             generation,
             timeout_ms,
@@ -395,6 +413,7 @@ impl Reader<'_, '_> {
             ring: Default::default(),
             ring_bytes: 0,
         };
+
         for _ in 0..len {
             let zxid = Zxid(self.input.number()?);
             let body = match self.input.byte()? {
@@ -421,6 +440,7 @@ impl Reader<'_, '_> {
         let mut limited = Vec::new();
         let mut loaded = Loaded::default();
         let mut first = true;
+
         loop {
             let tag = self.input.number()?;
             // The depth of a znode is the number of its ancestors, all of which are open. The end
@@ -433,6 +453,7 @@ impl Reader<'_, '_> {
                     open.len()
                 )));
             }
+
             while open.len() as u64 > depth
                 && let Some(parent) = open.pop()
             {
@@ -445,6 +466,7 @@ impl Reader<'_, '_> {
                 break;
             }
             first = false;
+
             let name = self.input.sized("name", limits::PATH_MAX_BYTES)?;
             let name = std::str::from_utf8(name).map_err(|_| wrong("a name is not UTF-8"))?;
             path.clear();
@@ -454,6 +476,7 @@ impl Reader<'_, '_> {
             path.push('/');
             path.push_str(name);
             path_is_good(&path, name, depth)?;
+
             let shared: Arc<str> = Arc::from(path.as_str());
             if let Some(parent) = open.last_mut() {
                 if parent.children.last().is_some_and(|before| *before >= shared) {
@@ -461,9 +484,11 @@ impl Reader<'_, '_> {
                 }
                 parent.children.push(Arc::clone(&shared));
             }
+
             let (node, num_children) = self.znode(shared)?;
             open.push(Parent { node, num_children, children: Vec::new() });
         }
+
         self.tree.load_all(loaded);
         limited.iter().for_each(|limits_node| self.tree.load_quota(limits_node));
         Ok(())
@@ -502,6 +527,7 @@ impl Reader<'_, '_> {
             }
             tag => return Err(wrong(format!("kind {tag} of {path:?}"))),
         };
+
         let acl = self.acl()?;
         let input = &mut *self.input;
         let czxid = input.number()?;
@@ -516,6 +542,7 @@ impl Reader<'_, '_> {
         if matches!(kind, Kind::Ephemeral(_)) && num_children > 0 {
             return Err(wrong(format!("{path:?} is ephemeral and has children")));
         }
+
         let data = match input.number()? {
             0 => None,
             more if more - 1 > limits::DATA_MAX_BYTES as u64 => {
@@ -529,6 +556,7 @@ impl Reader<'_, '_> {
         };
         let data_hash = data_hash(data);
         let data = data.map(Arc::from);
+
         let czxid = Zxid(czxid);
         let mzxid = Zxid(mzxid);
         let pzxid = Zxid(pzxid);
@@ -560,10 +588,12 @@ impl Reader<'_, '_> {
                 return known.cloned().ok_or_else(|| wrong(format!("ACL {number} is not known")));
             }
         }
+
         let len = self.input.number()?;
         if !(1..=ACL_STORED_MAX as u64).contains(&len) {
             return Err(wrong(format!("an ACL of {len} entries")));
         }
+
         let mut entries = Vec::new();
         for _ in 0..len {
             let permissions = Permissions(self.input.byte()?);
@@ -585,6 +615,7 @@ impl Reader<'_, '_> {
                 limits::HISTORY_MAX_CHANGES
             )));
         }
+
         for _ in 0..len {
             let zxid = Zxid(self.input.number()?);
             let index = self.input.number32()?;
@@ -596,6 +627,7 @@ impl Reader<'_, '_> {
                 5 if self.input.version >= 2 => EventKind::Emitted,
                 tag => return Err(wrong(format!("change of kind {tag}"))),
             };
+
             let with_parent = self.input.byte()?;
             let path = self.text("path", limits::PATH_MAX_BYTES)?;
             path::validate(&path).map_err(|error| wrong(error.to_string()))?;
@@ -612,6 +644,7 @@ impl Reader<'_, '_> {
                 }
                 _ => None,
             };
+
             let change = Change {
                 zxid,
                 index,
@@ -672,6 +705,7 @@ impl Reader<'_, '_> {
             }
             records.plugins.push((id, Plugin { author, descriptor, component }));
         }
+
         records.upload = match self.input.byte()? {
             0 => None,
             1 => Some(Upload {
@@ -683,6 +717,7 @@ impl Reader<'_, '_> {
             }),
             tag => return Err(wrong(format!("upload tag {tag}"))),
         };
+
         for _ in 0..self.input.number()? {
             let name: Arc<str> = self.text("instance", limits::INSTANCE_NAME_MAX_BYTES)?.into();
             let facts = self.record("instance")?;
@@ -703,12 +738,14 @@ impl Reader<'_, '_> {
                 migration,
             });
         }
+
         for _ in 0..self.input.number()? {
             records.tickets.push(self.record("ticket")?);
         }
         for _ in 0..self.input.number()? {
             records.notes.push(self.record("notice")?);
         }
+
         if self.input.version >= 3 {
             for _ in 0..self.input.number()? {
                 if records.keys.len() >= KEYS_MAX || records.keys.insert(self.array()?).is_some() {
@@ -718,6 +755,7 @@ impl Reader<'_, '_> {
                 }
             }
         }
+
         RecipeState::restore(records).map_err(wrong)
     }
 
@@ -728,6 +766,7 @@ impl Reader<'_, '_> {
             1 => access.require(true),
             tag => return Err(wrong(format!("grants tag {tag}"))),
         }
+
         for _ in 0..self.input.number()? {
             let (identity, holding): (Identity, Holding) = self.record("grants")?;
             if access.holding(&identity).is_some() {
@@ -735,6 +774,7 @@ impl Reader<'_, '_> {
             }
             access.set_holding(&identity, Some(holding));
         }
+
         for _ in 0..self.input.number()? {
             let (name, token): (String, Token) = self.record("token")?;
             if access.token(&name).is_some() {

@@ -65,6 +65,7 @@ impl Access {
             }
             identities = named.into();
         }
+
         let unbound = !self.is_required() || identities.iter().any(|who| who.scheme == "super");
         let holdings =
             (!unbound).then(|| self.holdings(&identities).into_iter().cloned().collect());
@@ -96,6 +97,7 @@ impl Callers {
         if self.0.is_empty() {
             self.0.resize(PLACES, None);
         }
+
         // Lists are at least 64 bytes apart, so the lowest 6 bits of an address don't distinguish
         // them.
         let address = Arc::as_ptr(logged).cast::<u8>().addr();

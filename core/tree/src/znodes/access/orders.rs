@@ -64,6 +64,7 @@ impl Access {
                 "the permission access is needed, and was taken away meanwhile",
             ));
         }
+
         let before = self.clone();
         let vouched = by.iter().any(|who| who.scheme == "super");
         let result = self.change(order, zxid, wall_ms).and_then(|()| {
@@ -76,6 +77,7 @@ impl Access {
             }
             self.within_limits(&before)
         });
+
         if result.is_err() {
             *self = before;
         }
@@ -285,6 +287,7 @@ fn canonical(who: &Identity) -> Result<Identity, Failure> {
     if id.len() > limits::ACL_ID_MAX_BYTES {
         return wrong(&format!("at most {} bytes behind the scheme", limits::ACL_ID_MAX_BYTES));
     }
+
     match scheme.as_str() {
         "ip" => match acl::canonical_block(id) {
             Some(block) => Ok(Identity::new("ip", block)),

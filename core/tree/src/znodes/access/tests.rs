@@ -304,6 +304,7 @@ fn callers_are_judged_by_the_grants_of_the_moment() {
     bench.code(session, create("/a")).expect("open");
     bench.order(AccessOrder::Require(true)).expect("new");
     let identities: Arc<[Identity]> = [who("x509:CN=app")].into();
+
     for round in 0..3 {
         let write = |bench: &mut Bench| {
             let caller =
@@ -314,6 +315,7 @@ fn callers_are_judged_by_the_grants_of_the_moment() {
                 other => panic!("{other:?}"),
             }
         };
+
         assert!(!write(&mut bench), "round {round}");
         bench.order(grant("x509:CN=app", &["write:/a"])).expect("new");
         assert!(write(&mut bench), "round {round}");
