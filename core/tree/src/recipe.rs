@@ -14,9 +14,9 @@
 
 pub use crate::{
     recipes::{
-        book::{InstanceFacts, Plugin, Status},
         migration::MigrationFacts,
         port::{NoRecipes, Recipes},
+        recipe_state::{InstanceFacts, Plugin, Status},
         scope::Scope,
     },
     state::calls::{InstanceInfo, InstanceProblem},

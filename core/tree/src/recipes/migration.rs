@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     recipes::{
-        book::{Instance, Status},
+        recipe_state::{Instance, Status},
         scope::Earlier,
     },
     types::effects::{Effect, Lifetime},

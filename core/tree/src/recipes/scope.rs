@@ -24,7 +24,7 @@ use bytes::Bytes;
 use quorate_model::{CallAnswer, SessionId, Zxid, limits, path};
 
 use crate::{
-    recipes::book::{Instance, RecipeState},
+    recipes::recipe_state::{Instance, RecipeState},
     types::{
         effects::{
             CallerView, Effect, NODE_BYTES, OverLimit, ParkedCall, Remaining, TimerError, TreeError,

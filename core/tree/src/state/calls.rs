@@ -14,12 +14,12 @@
 //! [`FAULTS_MAX`] failures in a row such a hook is set aside, and any other one suspends the
 //! instance. A call that fails affects only its caller.
 //!
-//! Not here: the execution itself (the port [`Recipes`]), and the records (`recipes/book.rs`).
+//! Not here: the execution itself (the port [`Recipes`]), and the records (`recipes/recipe_state.rs`).
 
+mod commands;
 mod execution;
 mod hooks;
 mod large_hooks;
-mod orders;
 mod queries;
 
 use std::sync::Arc;
@@ -28,8 +28,8 @@ use quorate_model::{Acks, Call, Code, Identity, PluginId, Reply, SessionId, limi
 
 use crate::{
     recipes::{
-        book::{Instance, Pending, Plugin, Status, Ticket, TicketState},
         port::Recipes,
+        recipe_state::{Instance, Pending, Plugin, Status, Ticket, TicketState},
         scope::RunContext,
     },
     state::{FEATURE_LEVEL_RELEASE_WHEN_FULL, Meta, State},
@@ -228,7 +228,7 @@ impl State {
 /// these identities.
 fn callable(
     tree: &crate::znodes::tree::Tree,
-    book: &crate::recipes::book::RecipeState,
+    book: &crate::recipes::recipe_state::RecipeState,
     instance: &Instance,
     method: &str,
     identities: &[Identity],

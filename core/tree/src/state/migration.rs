@@ -8,8 +8,8 @@ use quorate_model::{Code, Failure, PluginId};
 
 use crate::{
     recipes::{
-        book::Status,
         migration::{MigrationFacts, Step, repeat},
+        recipe_state::Status,
         scope::{Mode, Scope},
     },
     state::{State, calls::ApplyContext},

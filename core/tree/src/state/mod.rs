@@ -18,7 +18,7 @@ pub mod snapshot;
 use quorate_model::{Identity, Permissions, SessionId, Zxid, access::Permission, limits};
 
 use crate::{
-    recipes::book::RecipeState,
+    recipes::recipe_state::RecipeState,
     state::query::View,
     types::{
         applied::Verdict,

@@ -18,7 +18,7 @@ use quorate_model::{
 };
 
 use crate::{
-    recipes::book::RecipeState,
+    recipes::recipe_state::RecipeState,
     state::{State, StateStats},
     types::applied::{Subject, Value},
     znodes::{

@@ -1,6 +1,6 @@
 //! [`AccessOrder`]: the changes that can be made to grants, roles and tokens, as the log has them.
 //!
-//! Not here: when they are refused, and what they do (`znodes/access/orders.rs`).
+//! Not here: when they are refused, and what they do (`znodes/access/changes.rs`).
 
 use quorate_model::{Identity, access::Grant};
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@
 //! trusted as long as it is listed; installed components stay when it is removed.
 //!
 //! Not here: private keys and files (the server has them), and the list of trusted keys
-//! (`recipes/book.rs`).
+//! (`recipes/recipe_state.rs`).
 
 use quorate_model::PluginId;
 use ring::signature::{ED25519, UnparsedPublicKey};

@@ -11,7 +11,7 @@
 //! also names the entry that created the token ([`Token::identity`]), so a revoked token stays
 //! revoked when a new one gets its name.
 //!
-//! A clone is O(1). Not here: changes (`access/orders.rs`), and the cache of callers' permissions
+//! A clone is O(1). Not here: changes (`access/changes.rs`), and the cache of callers' permissions
 //! (`access/callers.rs`).
 
 // `core::net` only parses addresses. `std::net` is banned in this crate because it can also open
@@ -41,13 +41,13 @@ use crate::{
 };
 
 mod callers;
-mod orders;
+mod changes;
 #[cfg(test)]
 mod tests;
 
 pub use crate::types::access::{AccessOrder, NAME_MAX_BYTES};
 pub(crate) use callers::{Callers, Rights};
-pub use orders::{GRANTS_MAX, NOTE_MAX_BYTES, TOKENS_MAX};
+pub use changes::{GRANTS_MAX, NOTE_MAX_BYTES, TOKENS_MAX};
 
 /// The scheme under which roles hold grants.
 pub const ROLE: &str = "role";

@@ -6,7 +6,7 @@ use imbl::{OrdMap, OrdSet};
 use quorate_model::Zxid;
 
 use crate::{
-    recipes::book::Timer,
+    recipes::recipe_state::Timer,
     types::effects::{CallerView, Effect, Lifetime},
     znodes::znode::{Kind, TtlMs},
 };

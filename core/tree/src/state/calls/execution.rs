@@ -8,7 +8,7 @@ use quorate_model::{CallAnswer, Failure, Identity, Notice, PluginId, SessionId, 
 use super::ApplyContext;
 use crate::{
     recipes::{
-        book::{Note, Plugin, Ticket, TicketState, Timer},
+        recipe_state::{Note, Plugin, Ticket, TicketState, Timer},
         scope::{Mode, NOTE_MAX_BYTES, Scope, TimerReserve},
     },
     state::{FEATURE_LEVEL_BOUNDED_HOOKS, State},

@@ -10,7 +10,7 @@ use super::execution::answer_of;
 use super::large_hooks::portions;
 use crate::{
     recipes::{
-        book::{Component, Pending, Status, Ticket, TicketState},
+        recipe_state::{Component, Pending, Status, Ticket, TicketState},
         scope::Scope,
     },
     state::{FEATURE_LEVEL_RELEASE_WHEN_FULL, State},

@@ -14,7 +14,7 @@ use quorate_model::Code;
 
 use super::ApplyContext;
 use crate::{
-    recipes::book::{InstanceFacts, Pending, Status},
+    recipes::recipe_state::{InstanceFacts, Pending, Status},
     state::{FEATURE_LEVEL_BOUNDED_HOOKS, State},
     types::{
         effects::Child,

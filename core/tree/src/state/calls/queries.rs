@@ -12,9 +12,9 @@ use super::execution::{answer_of, principal};
 use super::{PLAN, PLANNING, PROPOSE, callable};
 use crate::{
     recipes::{
-        book::{Instance, InstanceFacts, Pending, Plugin, Status, TicketState},
         migration::MigrationFacts,
         port::Recipes,
+        recipe_state::{Instance, InstanceFacts, Pending, Plugin, Status, TicketState},
         scope::{Mode, RunContext, Scope},
     },
     state::{State, query::View},

@@ -25,8 +25,10 @@ use super::{
 };
 use crate::{
     recipes::{
-        book::{Plugin, RecipeState, Restored, RestoredInstance, RestoredMigration, Upload},
         migration::Migration,
+        recipe_state::{
+            Plugin, RecipeState, Restored, RestoredInstance, RestoredMigration, Upload,
+        },
         scope::EVENT_MAX_BYTES,
     },
     state::{Meta, State},

@@ -9,8 +9,8 @@ use sha2::{Digest as _, Sha256};
 use super::{ApplyContext, PROPOSE, queries::status_name};
 use crate::{
     recipes::{
-        book::{InstanceFacts, Plugin, Status, Upload},
         port::Recipes,
+        recipe_state::{InstanceFacts, Plugin, Status, Upload},
     },
     state::{FEATURE_LEVEL_PLANNING, FEATURE_LEVEL_SIGNED_RECIPES, State},
     types::{
