@@ -210,6 +210,21 @@ enum Wire {
 }
 
 impl Wire {
+    /// Encodes the frames that the session has to send. Returns whether the output buffer became
+    /// full before all of them were encoded.
+    fn fill_output(&mut self, session: &mut Session<Waiter<'_>>, now: u64) -> bool {
+        let Self::Up(line) = self else { return false };
+        while session.wants_to_send(now) {
+            if line.write_buffer().len() >= OUTPUT_HIGH_BYTES {
+                return true;
+            }
+            if !frame::put_with(line.write_buffer_mut(), |out| session.encode_frame(now, out)) {
+                break;
+            }
+        }
+        false
+    }
+
     /// Continues the I/O that is under way. `full`: there is more to send than the output buffer
     /// had room for.
     fn poll(&mut self, cx: &mut Context<'_>, full: bool) -> Poll<Wake> {
@@ -262,6 +277,35 @@ enum Wake {
     Time,
 }
 
+/// Counts the attempts to connect since a node last answered.
+#[derive(Default)]
+struct Failures {
+    /// Attempts since the last connection.
+    attempts: usize,
+    /// Connections on which the node didn't answer.
+    silent: usize,
+}
+
+impl Failures {
+    /// Counts an action of the session, before it changes the wire.
+    fn count(&mut self, action: &Action, wire: &Wire) {
+        match (action, wire) {
+            (Action::Connect(_), _) => self.attempts += 1,
+            // The cluster may be electing a leader, so this counts less than no connection.
+            (Action::Disconnect, Wire::Up(_)) => {
+                self.attempts = 0;
+                self.silent += 1;
+            }
+            (Action::Disconnect, _) => {}
+        }
+    }
+
+    /// Whether all hosts count as unreachable.
+    fn include_all(&self, host_count: usize) -> bool {
+        self.attempts >= host_count || self.silent >= SILENT_MAX * host_count
+    }
+}
+
 impl Driver {
     pub(crate) async fn run(self) {
         let Self { config, entropy, shared, mailbox, connector, namespace, hosts, host_count } =
@@ -272,34 +316,25 @@ impl Driver {
         let mut batch = Vec::new();
         let mut handles_left = true;
         let mut armed = u64::MAX;
-        // Attempts since a node last answered, and how many connected to a silent one.
-        let mut attempts = 0;
-        let mut silent = 0;
+        let mut failures = Failures::default();
         let timer = sleep_until(Instant::now());
         tokio::pin!(timer);
+
         loop {
             while let Some(action) = session.action() {
+                failures.count(&action, &wire);
                 wire = match action {
                     Action::Connect(host) => {
                         tracing::debug!(%host, "connecting");
-                        attempts += 1;
                         let connector = connector.clone();
                         Wire::Dialing(Box::pin(async move { connector.connect(&host).await }))
                     }
-                    Action::Disconnect => {
-                        if let Wire::Up(_) = wire {
-                            // The cluster may be electing a leader, so this counts less than no
-                            // connection.
-                            (attempts, silent) = (0, silent + 1);
-                        }
-                        Wire::None
-                    }
+                    Action::Disconnect => Wire::None,
                 };
             }
+
             publish(&mut session, &shared, &namespace, &mut watches);
-            if (attempts >= host_count || silent >= SILENT_MAX * host_count)
-                && matches!(wire, Wire::None)
-            {
+            if failures.include_all(host_count) && matches!(wire, Wire::None) {
                 shared
                     .unreachable
                     .send_if_modified(|unreachable| !std::mem::replace(unreachable, true));
@@ -307,21 +342,10 @@ impl Driver {
             if !handles_left && session.state() == State::Closed {
                 return;
             }
+
             let now = shared.clock.now_ms();
-            let mut full = false;
-            if let Wire::Up(line) = &mut wire {
-                while session.wants_to_send(now) {
-                    full = line.write_buffer().len() >= OUTPUT_HIGH_BYTES;
-                    if full {
-                        break;
-                    }
-                    if !frame::put_with(line.write_buffer_mut(), |out| {
-                        session.encode_frame(now, out)
-                    }) {
-                        break;
-                    }
-                }
-            }
+            let full = wire.fill_output(&mut session, now);
+
             let wake_at = session.wake_at(now);
             if wake_at < armed {
                 armed = wake_at;
@@ -336,6 +360,7 @@ impl Driver {
                 wake = poll_fn(|cx| wire.poll(cx, full)) => wake,
                 () = &mut timer, if armed != u64::MAX => Wake::Time,
             };
+
             let now = shared.clock.now_ms();
             match wake {
                 Wake::NoHandles => {
@@ -352,7 +377,7 @@ impl Driver {
                     session.connected(now);
                 }
                 Wake::Frame(Some(Ok(frame))) => {
-                    (attempts, silent) = (0, 0);
+                    failures = Failures::default();
                     let results = session.receive_frame(now, frame);
                     update_shared(&session, &shared);
                     mailbox.deliver(results.map(|(call, done)| (call, Ok(done))));
@@ -368,6 +393,7 @@ impl Driver {
                 Wake::Writable => {}
                 Wake::Time => armed = u64::MAX,
             }
+
             if now >= session.wake_at(now) {
                 session.tick(now);
             }

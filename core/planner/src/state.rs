@@ -106,30 +106,10 @@ pub(crate) struct State<'a> {
 
 impl<'a> State<'a> {
     pub(crate) fn new(problem: &'a Problem) -> State<'a> {
-        let mut index = vec![
-            NONE;
-            problem
-                .members
-                .iter()
-                .map(|member| usize::from(member.number) + 1)
-                .max()
-                .unwrap_or(0)
-        ];
-        let mut members: Vec<&Member> = Vec::with_capacity(problem.members.len());
-        for member in &problem.members {
-            let known = &mut index[usize::from(member.number)];
-            if member.number != NOBODY && *known == NONE {
-                *known = members.len() as u16;
-                members.push(member);
-            }
-        }
-        let largest = members.iter().map(|member| member.share).max().unwrap_or(0);
-        let scale = (u32::BITS - largest.leading_zeros()).saturating_sub(16);
-        let shares: Vec<u64> = members
-            .iter()
-            .map(|m| u64::from((m.share >> scale).max(u32::from(m.share > 0))))
-            .collect();
+        let (members, index) = index_members(problem);
+        let shares = scaled_shares(&members);
         let apart = Apart::new(&problem.resources);
+
         let mut zones = Vec::new();
         let mut parts = Vec::with_capacity(problem.resources.len());
         let mut places = 0;
@@ -151,30 +131,13 @@ impl<'a> State<'a> {
             partitions += count;
             rows += usize::from(tracked);
         }
-        let weighted =
-            problem.resources.iter().filter(|resource| resource.strategy == Strategy::Weighted);
-        let sum = weighted.fold(places as u64, |sum, resource| {
-            let weights = resource
-                .weights
-                .first()
-                .into_iter()
-                .flatten()
-                .map(|weight| u64::from(*weight))
-                .sum::<u64>();
-            sum.saturating_add(weights.saturating_mul(u64::from(resource.replicas)))
-        });
+
+        let sum = total_weight(problem, places);
         let limited = |member: &&Member| {
             member.capacity.iter().rposition(Option::is_some).map_or(0, |last| last + 1)
         };
         let dimensions = members.iter().map(limited).max().unwrap_or(0);
-        let least = |dimension: usize| {
-            let weights = |resource: &'a Resource| {
-                let given = resource.weights.get(dimension).map_or(&[][..], |weights| weights);
-                let rest = given.len() < resource.partitions();
-                given.iter().copied().chain(rest.then_some(u32::from(dimension == 0)))
-            };
-            problem.resources.iter().flat_map(weights).min().unwrap_or(0)
-        };
+
         let mut state = State {
             problem,
             planned: 0..problem.resources.len(),
@@ -207,7 +170,7 @@ impl<'a> State<'a> {
                 .resources
                 .iter()
                 .any(|resource| resource.spread_soft && resource.spread > 0),
-            least: (0..dimensions).map(least).collect(),
+            least: (0..dimensions).map(|dimension| least_weight(problem, dimension)).collect(),
             dimensions,
             loads: vec![0; dimensions * members.len()],
             shift: (u64::BITS - sum.leading_zeros()).saturating_sub(44),
@@ -470,4 +433,54 @@ impl<'a> State<'a> {
         self.more |= too_many;
         too_many
     }
+}
+
+/// Returns the valid members, and the index of each by its number. If a number is listed twice,
+/// the first one counts.
+fn index_members(problem: &Problem) -> (Vec<&Member>, Vec<u16>) {
+    let numbers = problem.members.iter().map(|member| usize::from(member.number) + 1);
+    let mut index = vec![NONE; numbers.max().unwrap_or(0)];
+
+    let mut members: Vec<&Member> = Vec::with_capacity(problem.members.len());
+    for member in &problem.members {
+        let known = &mut index[usize::from(member.number)];
+        if member.number != NOBODY && *known == NONE {
+            *known = members.len() as u16;
+            members.push(member);
+        }
+    }
+    (members, index)
+}
+
+/// Returns the members' shares in 16 bits. A share above zero stays above zero.
+fn scaled_shares(members: &[&Member]) -> Vec<u64> {
+    let largest = members.iter().map(|member| member.share).max().unwrap_or(0);
+    let scale = (u32::BITS - largest.leading_zeros()).saturating_sub(16);
+    members.iter().map(|m| u64::from((m.share >> scale).max(u32::from(m.share > 0)))).collect()
+}
+
+/// Returns the weights of all replicas of weighted resources, plus one for each place.
+fn total_weight(problem: &Problem, places: usize) -> u64 {
+    let weighted =
+        problem.resources.iter().filter(|resource| resource.strategy == Strategy::Weighted);
+    weighted.fold(places as u64, |sum, resource| {
+        let weights = resource
+            .weights
+            .first()
+            .into_iter()
+            .flatten()
+            .map(|weight| u64::from(*weight))
+            .sum::<u64>();
+        sum.saturating_add(weights.saturating_mul(u64::from(resource.replicas)))
+    })
+}
+
+/// Returns the minimum that a replica needs of a dimension.
+fn least_weight<'a>(problem: &'a Problem, dimension: usize) -> u32 {
+    let weights = |resource: &'a Resource| {
+        let given = resource.weights.get(dimension).map_or(&[][..], |weights| weights);
+        let rest = given.len() < resource.partitions();
+        given.iter().copied().chain(rest.then_some(u32::from(dimension == 0)))
+    };
+    problem.resources.iter().flat_map(weights).min().unwrap_or(0)
 }

@@ -34,9 +34,12 @@ use crate::{
 impl State {
     /// Applies one entry.
     ///
-    /// Before:  `zxid` is greater than the last one (asserted); `term` is that of the entry.
-    /// After:   `last_zxid` is `zxid`; `wall_ms` and `tick_ms` are at least the stamp's;
-    /// `invariants()` hold. Errors:  none; refusals are in the result.
+    /// Before: `zxid` is greater than the last one (asserted); `term` is that of the entry.
+    ///
+    /// After: `last_zxid` is `zxid`; `wall_ms` and `tick_ms` are at least the stamp's;
+    /// `invariants()` hold.
+    ///
+    /// Errors: none; refusals are in the result.
     pub fn apply(
         &mut self,
         zxid: Zxid,
@@ -57,19 +60,9 @@ impl State {
             }
             Body::Open(open) => self.open(open, &mut applied),
             Body::Attach(list) => list.iter().for_each(|attach| self.attach(attach, &mut applied)),
-            Body::Expire { term: decided, sessions } => {
-                // Void if the expiry was decided in another term (rules.md 15).
-                if *decided == term {
-                    let same = |(id, generation): &&(SessionId, u32)| {
-                        self.sessions
-                            .get(*id)
-                            .is_some_and(|session| session.generation == *generation)
-                    };
-                    let ending: Vec<SessionId> =
-                        sessions.iter().filter(same).map(|(id, _)| *id).collect();
-                    self.end(&ending, CloseReason::Expired, &mut turn, &mut applied);
-                }
-            }
+            // Void if the expiry was decided in another term (rules.md 15).
+            Body::Expire { term: decided, .. } if *decided != term => {}
+            Body::Expire { sessions, .. } => self.expire(sessions, &mut turn, &mut applied),
             Body::Kill { session, origin } => {
                 let reply = match self.sessions.get(*session) {
                     Some(_) => OriginReply::Done,
@@ -83,18 +76,7 @@ impl State {
             }),
             Body::Tick => {}
             Body::SetFeature { level, origin } => {
-                let raised = *level > self.meta.feature_level;
-                let bounds_hooks = self.meta.feature_level < FEATURE_LEVEL_BOUNDED_HOOKS
-                    && *level >= FEATURE_LEVEL_BOUNDED_HOOKS;
-                self.meta.feature_level = self.meta.feature_level.max(*level);
-                if bounds_hooks {
-                    self.resume_instances_with_large_hooks(&mut turn);
-                }
-                let reply = if raised {
-                    OriginReply::Done
-                } else {
-                    OriginReply::Refused(Code::BadArguments)
-                };
+                let reply = self.raise_feature_level(*level, &mut turn);
                 answer(&mut applied, *origin, reply);
             }
             Body::Init { cluster, zxid_base } => {
@@ -140,6 +122,35 @@ impl State {
             applied.changes.push(change);
         }
         applied
+    }
+
+    /// Ends those of these sessions that still have the generation in which they timed out.
+    fn expire(
+        &mut self,
+        sessions: &[(SessionId, u32)],
+        turn: &mut ApplyContext<'_>,
+        applied: &mut Applied,
+    ) {
+        let is_current = |(id, generation): &&(SessionId, u32)| {
+            self.sessions.get(*id).is_some_and(|session| session.generation == *generation)
+        };
+        let ending: Vec<SessionId> =
+            sessions.iter().filter(is_current).map(|(id, _)| *id).collect();
+        self.end(&ending, CloseReason::Expired, turn, applied);
+    }
+
+    /// Raises the feature level. Refuses a level that isn't above the current one.
+    fn raise_feature_level(&mut self, level: u32, turn: &mut ApplyContext<'_>) -> OriginReply {
+        let before = self.meta.feature_level;
+        if level <= before {
+            return OriginReply::Refused(Code::BadArguments);
+        }
+
+        self.meta.feature_level = level;
+        if before < FEATURE_LEVEL_BOUNDED_HOOKS && level >= FEATURE_LEVEL_BOUNDED_HOOKS {
+            self.resume_instances_with_large_hooks(turn);
+        }
+        OriginReply::Done
     }
 
     fn order_access(&mut self, order: &AccessOrder, by: &Arc<[Identity]>) -> Result<(), Failure> {
@@ -237,7 +248,7 @@ impl State {
         change: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> T {
         let meta = &self.meta;
-        let context = Context {
+        let edit_context = Context {
             zxid: meta.last_zxid,
             wall_ms: meta.wall_ms,
             tick_ms: meta.tick_ms,
@@ -248,7 +259,7 @@ impl State {
             dependent_guards: meta.feature_level >= FEATURE_LEVEL_BOUNDED_HOOKS,
         };
 
-        let mut edit = Edit::new(&mut self.tree, context);
+        let mut edit = Edit::new(&mut self.tree, edit_context);
         let result = change(&mut edit);
         turn.changes = edit.changes;
         self.restart_affected_migrations(&turn.changes, 0);
@@ -261,10 +272,11 @@ impl State {
         turn: &mut ApplyContext<'_>,
         change: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> T {
-        let context = Context::of_server(self.meta.last_zxid, self.meta.wall_ms, self.meta.tick_ms);
+        let edit_context =
+            Context::of_server(self.meta.last_zxid, self.meta.wall_ms, self.meta.tick_ms);
         let before = turn.changes.len();
         let mut edit =
-            Edit::resume(&mut self.tree, context, std::mem::take(&mut turn.changes), None);
+            Edit::resume(&mut self.tree, edit_context, std::mem::take(&mut turn.changes), None);
         let result = change(&mut edit);
         turn.changes = edit.changes;
         self.restart_affected_migrations(&turn.changes, before);

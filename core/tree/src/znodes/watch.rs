@@ -572,12 +572,26 @@ mod tests {
         out.iter().map(line).collect::<Vec<_>>().join(", ")
     }
 
-    /// One row per rule: watches, change, expected events, number of watches left.
+    /// A rule, the watches, the kind and path of a change, the expected events, and the number of
+    /// watches left.
+    type Row =
+        (&'static str, &'static [&'static str], EventKind, &'static str, &'static str, usize);
+
+    fn check_rules(rows: &[Row]) {
+        for (rule, watches, kind, path, expected, left) in rows {
+            let mut table = table(watches);
+            assert_eq!(
+                delivered(&mut table, &change(*kind, path, OPEN, OPEN)),
+                *expected,
+                "{rule}"
+            );
+            assert_eq!(table.counts().total(), *left, "{rule}");
+        }
+    }
+
     #[test]
-    fn watch_rules() {
-        type Row =
-            (&'static str, &'static [&'static str], EventKind, &'static str, &'static str, usize);
-        let rows: &[Row] = &[
+    fn watch_rules_for_created_znodes() {
+        check_rules(&[
             ("nobody", &[], Created, "/a/b", "", 0),
             (
                 "created: data watches of the path",
@@ -635,6 +649,12 @@ mod tests {
                 "1.0 Created /a/b, 1.0 ChildrenChanged /a",
                 0,
             ),
+        ]);
+    }
+
+    #[test]
+    fn watch_rules_for_deleted_and_changed_znodes() {
+        check_rules(&[
             (
                 "deleted: child watches of the path too",
                 &["1.0 c/a/b"],
@@ -699,6 +719,12 @@ mod tests {
                 "1.1 AclChanged /a, 1.2 AclChanged /a, 1.3 AclChanged /a",
                 4,
             ),
+        ]);
+    }
+
+    #[test]
+    fn watch_rules_for_persistent_and_recursive_watches() {
+        check_rules(&[
             (
                 "persistent: data, and stays",
                 &["1.1 p/a"],
@@ -751,6 +777,12 @@ mod tests {
                 "1.0 Created /a/b, 1.0 ChildrenChanged /a",
                 2,
             ),
+        ]);
+    }
+
+    #[test]
+    fn watch_rules_for_order_and_duplicates() {
+        check_rules(&[
             (
                 "native streams of one connection are told each",
                 &["1.2 p/a", "1.1 p/a"],
@@ -775,17 +807,7 @@ mod tests {
                 "1.0 DataChanged /a",
                 0,
             ),
-        ];
-
-        for (rule, watches, kind, path, expected, left) in rows {
-            let mut table = table(watches);
-            assert_eq!(
-                delivered(&mut table, &change(*kind, path, OPEN, OPEN)),
-                *expected,
-                "{rule}"
-            );
-            assert_eq!(table.counts().total(), *left, "{rule}");
-        }
+        ]);
     }
 
     #[test]

@@ -4,7 +4,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use quorate_model::{Answer, ChildEntry, Code, Identity, Read, Refusal, SessionId, Stat};
-use quorate_tree::{Applied, Body, Command, OriginReply, State, Subject, Verdict, generate::Entry};
+use quorate_tree::{
+    Applied, Body, Command, OriginReply, State, Subject, Verdict,
+    command::{Attach, OpenSession},
+    generate::Entry,
+};
 
 use super::{ADMIN, Client, Lifetime, Model, READ, attached, below, may};
 
@@ -15,75 +19,19 @@ impl Model {
         let Some(Command { stamp, body }) = &entry.command else { return applied };
         self.wall = self.wall.max(stamp.wall_ms);
         self.tick = self.tick.max(stamp.tick_ms);
+
         match body {
             Body::Write { caller, write } => {
                 let verdict = self.numbered(caller, write, &mut applied);
                 applied.reply = Some((caller.session, caller.seq, verdict));
             }
             Body::Open(open) => {
-                let known = self
-                    .clients
-                    .iter()
-                    .find(|(_, client)| client.nonce == open.nonce)
-                    .map(|(id, _)| *id);
-                let reply = match known {
-                    Some(id) if self.clients[&id].secret_hash != open.secret_hash => {
-                        OriginReply::Refused(Code::AuthFailed)
-                    }
-                    None if !(1_000..=300_000).contains(&open.timeout_ms) => {
-                        OriginReply::Refused(Code::BadArguments)
-                    }
-                    _ => {
-                        let id = known.unwrap_or(SessionId(entry.zxid.0));
-                        if known.is_none() {
-                            let client = Client {
-                                generation: 1,
-                                timeout_ms: open.timeout_ms,
-                                node: open.origin.node,
-                                ticket: 0,
-                                nonce: open.nonce,
-                                secret_hash: open.secret_hash,
-                                last_seq: 0,
-                                answers: BTreeMap::new(),
-                            };
-                            applied.sessions.push(attached(id, &client));
-                            self.clients.insert(id, client);
-                        }
-
-                        let Client { generation, timeout_ms, last_seq, .. } = self.clients[&id];
-                        OriginReply::Opened { session: id, generation, timeout_ms, last_seq }
-                    }
-                };
-
+                let reply = self.open(open, &mut applied);
                 applied.origins.push((open.origin, reply));
             }
             Body::Attach(list) => {
                 for attach in list {
-                    let reply = match self.clients.get_mut(&attach.session) {
-                        None => OriginReply::Refused(Code::SessionExpired),
-                        Some(client) if client.secret_hash != attach.secret_hash => {
-                            OriginReply::Refused(Code::AuthFailed)
-                        }
-                        Some(client) => {
-                            let repeated = client.ticket != 0
-                                && (client.node, client.ticket)
-                                    == (attach.origin.node, attach.origin.ticket);
-                            if !repeated {
-                                client.generation += 1;
-                                (client.node, client.ticket) =
-                                    (attach.origin.node, attach.origin.ticket);
-                                applied.sessions.push(attached(attach.session, client));
-                            }
-
-                            let Client { generation, timeout_ms, last_seq, .. } = *client;
-                            OriginReply::Attached {
-                                session: attach.session,
-                                generation,
-                                timeout_ms,
-                                last_seq,
-                            }
-                        }
-                    };
+                    let reply = self.attach(attach, &mut applied);
                     applied.origins.push((attach.origin, reply));
                 }
             }
@@ -149,6 +97,61 @@ impl Model {
 
         applied.changes = std::mem::take(&mut self.changes).into_iter().map(Arc::new).collect();
         applied
+    }
+
+    fn open(&mut self, open: &OpenSession, applied: &mut Applied) -> OriginReply {
+        let known =
+            self.clients.iter().find(|(_, client)| client.nonce == open.nonce).map(|(id, _)| *id);
+
+        match known {
+            Some(id) if self.clients[&id].secret_hash != open.secret_hash => {
+                OriginReply::Refused(Code::AuthFailed)
+            }
+            None if !(1_000..=300_000).contains(&open.timeout_ms) => {
+                OriginReply::Refused(Code::BadArguments)
+            }
+            _ => {
+                let id = known.unwrap_or(SessionId(self.zxid.0));
+                if known.is_none() {
+                    let client = Client {
+                        generation: 1,
+                        timeout_ms: open.timeout_ms,
+                        node: open.origin.node,
+                        ticket: 0,
+                        nonce: open.nonce,
+                        secret_hash: open.secret_hash,
+                        last_seq: 0,
+                        answers: BTreeMap::new(),
+                    };
+                    applied.sessions.push(attached(id, &client));
+                    self.clients.insert(id, client);
+                }
+
+                let Client { generation, timeout_ms, last_seq, .. } = self.clients[&id];
+                OriginReply::Opened { session: id, generation, timeout_ms, last_seq }
+            }
+        }
+    }
+
+    fn attach(&mut self, attach: &Attach, applied: &mut Applied) -> OriginReply {
+        match self.clients.get_mut(&attach.session) {
+            None => OriginReply::Refused(Code::SessionExpired),
+            Some(client) if client.secret_hash != attach.secret_hash => {
+                OriginReply::Refused(Code::AuthFailed)
+            }
+            Some(client) => {
+                let repeated = client.ticket != 0
+                    && (client.node, client.ticket) == (attach.origin.node, attach.origin.ticket);
+                if !repeated {
+                    client.generation += 1;
+                    (client.node, client.ticket) = (attach.origin.node, attach.origin.ticket);
+                    applied.sessions.push(attached(attach.session, client));
+                }
+
+                let Client { generation, timeout_ms, last_seq, .. } = *client;
+                OriginReply::Attached { session: attach.session, generation, timeout_ms, last_seq }
+            }
+        }
     }
 
     // Reads.

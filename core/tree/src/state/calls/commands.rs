@@ -31,19 +31,19 @@ fn valid_name(name: &str) -> bool {
 }
 
 impl State {
-    // ---- orders of operators
-
+    /// Applies a command of an operator, or refuses it.
     pub(crate) fn recipe_order(
         &mut self,
-        order: &RecipeCommand,
+        command: &RecipeCommand,
         turn: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
         // What an older build cannot do is refused until all members can, the same on all nodes
         // (rules.md 5).
-        let second = self.meta.feature_level >= FEATURE_LEVEL_SIGNED_RECIPES;
-        match order {
-            RecipeCommand::PutSigned { .. } | RecipeCommand::Trust { .. } if !second => Err(failed(
+        let has_signed_recipes = self.meta.feature_level >= FEATURE_LEVEL_SIGNED_RECIPES;
+
+        match command {
+            RecipeCommand::PutSigned { .. } | RecipeCommand::Trust { .. } if !has_signed_recipes => Err(failed(
                 Code::Unimplemented,
                 "a member of the cluster is of a release without replicated trust; upgrade it first",
             )),
@@ -78,7 +78,7 @@ impl State {
                         return Err(Code::InstanceExists.into());
                     }
                     state.activate(instance, *plugin, config, turn, applied)?;
-                    if !second && state.book.instance(instance).is_some_and(|(_, found)| found.migrates()) {
+                    if !has_signed_recipes && state.book.instance(instance).is_some_and(|(_, found)| found.migrates()) {
                         return Err(failed(
                             Code::OutOfFuel,
                             "the migration takes more than one entry, and a member of the cluster is of a release that \
@@ -88,44 +88,9 @@ impl State {
                     Ok(())
                 })
             }
-            RecipeCommand::Suspend { instance } => {
-                self.status_of(instance)?;
-                if self.book.instance(instance).is_some_and(|(_, found)| found.core.plugin.is_none()) {
-                    return Err(Code::Inactive.into());
-                }
-                self.stop_migration(instance, applied);
-                self.book.update(instance, |core| core.status = Status::Suspended);
-                self.answer_queued(instance, Code::Suspended, applied);
-                self.write_status(instance, turn);
-                Ok(())
-            }
-            RecipeCommand::Resume { instance } => {
-                match self.status_of(instance)? {
-                    Status::Inactive => return Err(Code::Inactive.into()),
-                    Status::Migrating => {
-                        return Err(failed(Code::Conflict, "it is migrating, and takes calls when that has ended"));
-                    }
-                    Status::Active | Status::Suspended => {}
-                }
-                self.book.update(instance, |core| {
-                    core.status = Status::Active;
-                    core.faults = 0;
-                });
-                self.book.requeue_set_aside(instance);
-                self.write_status(instance, turn);
-                Ok(())
-            }
-            RecipeCommand::Deactivate { instance } => {
-                self.status_of(instance)?;
-                self.stop_migration(instance, applied);
-                self.book.update(instance, |core| {
-                    core.previous = core.plugin.take().or(core.previous);
-                    core.status = Status::Inactive;
-                });
-                self.answer_queued(instance, Code::Inactive, applied);
-                self.write_status(instance, turn);
-                Ok(())
-            }
+            RecipeCommand::Suspend { instance } => self.suspend(instance, turn, applied),
+            RecipeCommand::Resume { instance } => self.resume(instance, turn),
+            RecipeCommand::Deactivate { instance } => self.deactivate(instance, turn, applied),
             RecipeCommand::Remove { instance } => {
                 self.status_of(instance)?;
                 self.remove_instance(instance, turn, applied);
@@ -140,6 +105,66 @@ impl State {
                 Ok(())
             }
         }
+    }
+
+    /// Makes an instance refuse calls. It keeps its component.
+    fn suspend(
+        &mut self,
+        instance: &str,
+        turn: &mut ApplyContext<'_>,
+        applied: &mut Applied,
+    ) -> Result<(), Failure> {
+        self.status_of(instance)?;
+        if self.book.instance(instance).is_some_and(|(_, found)| found.core.plugin.is_none()) {
+            return Err(Code::Inactive.into());
+        }
+
+        self.stop_migration(instance, applied);
+        self.book.update(instance, |core| core.status = Status::Suspended);
+        self.answer_queued(instance, Code::Suspended, applied);
+        self.write_status(instance, turn);
+        Ok(())
+    }
+
+    /// Lets an instance accept calls again, and retries the hooks that were set aside.
+    fn resume(&mut self, instance: &str, turn: &mut ApplyContext<'_>) -> Result<(), Failure> {
+        match self.status_of(instance)? {
+            Status::Inactive => return Err(Code::Inactive.into()),
+            Status::Migrating => {
+                return Err(failed(
+                    Code::Conflict,
+                    "it is migrating, and takes calls when that has ended",
+                ));
+            }
+            Status::Active | Status::Suspended => {}
+        }
+
+        self.book.update(instance, |core| {
+            core.status = Status::Active;
+            core.faults = 0;
+        });
+        self.book.requeue_set_aside(instance);
+        self.write_status(instance, turn);
+        Ok(())
+    }
+
+    /// Removes the component from an instance, and remembers it for a rollback.
+    fn deactivate(
+        &mut self,
+        instance: &str,
+        turn: &mut ApplyContext<'_>,
+        applied: &mut Applied,
+    ) -> Result<(), Failure> {
+        self.status_of(instance)?;
+
+        self.stop_migration(instance, applied);
+        self.book.update(instance, |core| {
+            core.previous = core.plugin.take().or(core.previous);
+            core.status = Status::Inactive;
+        });
+        self.answer_queued(instance, Code::Inactive, applied);
+        self.write_status(instance, turn);
+        Ok(())
     }
 
     /// Calls `propose` without a caller. The call is never queued, because the leader proposes
@@ -428,14 +453,14 @@ impl State {
         // The instance is suspended meanwhile, so that no pending hooks run here. The entries of
         // the recording run them.
         self.book.update(instance, |core| core.status = Status::Suspended);
-        let switch_component = self
+        let result = self
             .activate(instance, id, &Bytes::new(), &mut turn, &mut applied)
             .and_then(|()| self.finish_migration(instance, recipes));
-        match switch_component {
+        match result {
             Ok(()) => self.book.update(instance, |core| core.status = status),
             Err(_) => *self = before,
         }
-        switch_component
+        result
     }
 
     /// Runs an instance's migration to its end, outside of the log, as [`State::try_component`]

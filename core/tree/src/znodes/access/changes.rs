@@ -108,102 +108,19 @@ impl Access {
                 let to = self.holder(to)?;
                 self.add(&to, grants)?;
             }
-            AccessOrder::Revoke { from, grants } => {
-                // An identity that can't get grants any more may still have some.
-                let from = canonical(from).unwrap_or_else(|_| from.clone());
-                let mut holding = self.holding(&from).cloned().unwrap_or_default();
-                for grant in checked(grants)? {
-                    let found = holding
-                        .grants
-                        .get_mut(&*grant.path)
-                        .filter(|found| found.0 & Permissions::bit(grant.permission) != 0);
-                    let Some(found) = found else {
-                        let text = format!(
-                            "{from} has no grant {grant}; `quorate access ls` shows what it has"
-                        );
-                        return Err(failed(Code::NotFound, text));
-                    };
-                    found.0 &= !Permissions::bit(grant.permission);
-                }
-                holding.grants.retain(|_, found| found.0 != 0);
-                self.put(&from, holding);
-            }
-            AccessOrder::CreateRole { role: name, grants } => {
-                named("role", name)?;
-                if self.holding(&role(name)).is_some() {
-                    return Err(failed(
-                        Code::Conflict,
-                        format!("the role {name} exists; add to it with access grant role:{name}"),
-                    ));
-                }
-                self.set_holding(&role(name), Some(Holding::default()));
-                self.add(&role(name), grants)?;
-            }
-            AccessOrder::RemoveRole { role: name } => {
-                self.known_role(name)?;
-                self.set_holding(&role(name), None);
-                let having = self.holders().filter(|(_, holding)| holding.roles.contains(&**name));
-                let having: Vec<_> =
-                    having.map(|(who, holding)| (who.clone(), holding.clone())).collect();
-                for (who, mut holding) in having {
-                    holding.roles.remove(&**name);
-                    self.put(&who, holding);
-                }
-            }
-            AccessOrder::Give { role: name, to } => {
-                self.known_role(name)?;
-                let to = self.holder(to)?;
-                if to.scheme == ROLE {
-                    return Err(failed(
-                        Code::BadArguments,
-                        "a role can't have roles; give it to identities",
-                    ));
-                }
-                let mut holding = self.holding(&to).cloned().unwrap_or_default();
-                holding.roles.insert(name.as_str().into());
-                self.put(&to, holding);
-            }
-            AccessOrder::Take { role: name, from } => {
-                let from = canonical(from).unwrap_or_else(|_| from.clone());
-                let mut holding = self.holding(&from).cloned().unwrap_or_default();
-                if !holding.roles.remove(&**name) {
-                    let text = format!(
-                        "{from} doesn't have the role {name}; `quorate role ls` shows who has it"
-                    );
-                    return Err(failed(Code::NotFound, text));
-                }
-                self.put(&from, holding);
-            }
+            AccessOrder::Revoke { from, grants } => self.revoke(from, grants)?,
+            AccessOrder::CreateRole { role: name, grants } => self.create_role(name, grants)?,
+            AccessOrder::RemoveRole { role: name } => self.remove_role(name)?,
+            AccessOrder::Give { role: name, to } => self.give_role(name, to)?,
+            AccessOrder::Take { role: name, from } => self.take_role(name, from)?,
             AccessOrder::CreateToken { token: name, hash, grants, expires_ms, note } => {
-                named("token", name)?;
-                if note.len() > NOTE_MAX_BYTES {
-                    let text = format!("a note of {} bytes, limit {NOTE_MAX_BYTES}", note.len());
-                    return Err(failed(Code::BadArguments, text));
-                }
-                if expires_ms.is_some_and(|expires_ms| expires_ms <= wall_ms) {
-                    return Err(failed(
-                        Code::BadArguments,
-                        "the token would have expired already; choose a later time",
-                    ));
-                }
-                let expired = self.token(name).is_some_and(|token| token.is_over(wall_ms));
-                if self.token(name).is_some() && !expired {
-                    return Err(failed(
-                        Code::Conflict,
-                        format!("the token {name} exists; revoke it first"),
-                    ));
-                }
-                self.revoke_token(name);
-                let created = Token {
+                let token = Token {
                     hash: *hash,
                     created: zxid,
                     expires_ms: *expires_ms,
                     note: note.clone(),
                 };
-                self.set_token(name, Some(created));
-                if !grants.is_empty() {
-                    self.add(&Identity::new(TOKEN, name), grants)?;
-                }
+                self.create_token(name, token, grants, wall_ms)?;
             }
             AccessOrder::RevokeToken { token: name } => {
                 if self.token(name).is_none() {
@@ -212,6 +129,121 @@ impl Access {
                 }
                 self.revoke_token(name);
             }
+        }
+        Ok(())
+    }
+
+    fn revoke(&mut self, from: &Identity, grants: &[Grant]) -> Result<(), Failure> {
+        // An identity that can't get grants any more may still have some.
+        let from = canonical(from).unwrap_or_else(|_| from.clone());
+        let mut holding = self.holding(&from).cloned().unwrap_or_default();
+
+        for grant in checked(grants)? {
+            let found = holding
+                .grants
+                .get_mut(&*grant.path)
+                .filter(|found| found.0 & Permissions::bit(grant.permission) != 0);
+            let Some(found) = found else {
+                let text =
+                    format!("{from} has no grant {grant}; `quorate access ls` shows what it has");
+                return Err(failed(Code::NotFound, text));
+            };
+            found.0 &= !Permissions::bit(grant.permission);
+        }
+
+        holding.grants.retain(|_, found| found.0 != 0);
+        self.put(&from, holding);
+        Ok(())
+    }
+
+    fn create_role(&mut self, name: &str, grants: &[Grant]) -> Result<(), Failure> {
+        named("role", name)?;
+        if self.holding(&role(name)).is_some() {
+            return Err(failed(
+                Code::Conflict,
+                format!("the role {name} exists; add to it with access grant role:{name}"),
+            ));
+        }
+
+        self.set_holding(&role(name), Some(Holding::default()));
+        self.add(&role(name), grants)
+    }
+
+    /// Removes a role, also from the identities that have it.
+    fn remove_role(&mut self, name: &str) -> Result<(), Failure> {
+        self.known_role(name)?;
+        self.set_holding(&role(name), None);
+
+        let having = self.holders().filter(|(_, holding)| holding.roles.contains(name));
+        let having: Vec<_> = having.map(|(who, holding)| (who.clone(), holding.clone())).collect();
+        for (who, mut holding) in having {
+            holding.roles.remove(name);
+            self.put(&who, holding);
+        }
+        Ok(())
+    }
+
+    fn give_role(&mut self, name: &str, to: &Identity) -> Result<(), Failure> {
+        self.known_role(name)?;
+        let to = self.holder(to)?;
+        if to.scheme == ROLE {
+            return Err(failed(
+                Code::BadArguments,
+                "a role can't have roles; give it to identities",
+            ));
+        }
+
+        let mut holding = self.holding(&to).cloned().unwrap_or_default();
+        holding.roles.insert(name.into());
+        self.put(&to, holding);
+        Ok(())
+    }
+
+    fn take_role(&mut self, name: &str, from: &Identity) -> Result<(), Failure> {
+        let from = canonical(from).unwrap_or_else(|_| from.clone());
+        let mut holding = self.holding(&from).cloned().unwrap_or_default();
+        if !holding.roles.remove(name) {
+            let text =
+                format!("{from} doesn't have the role {name}; `quorate role ls` shows who has it");
+            return Err(failed(Code::NotFound, text));
+        }
+
+        self.put(&from, holding);
+        Ok(())
+    }
+
+    /// Creates a token. It replaces an expired one with the same name.
+    fn create_token(
+        &mut self,
+        name: &str,
+        token: Token,
+        grants: &[Grant],
+        wall_ms: u64,
+    ) -> Result<(), Failure> {
+        named("token", name)?;
+        if token.note.len() > NOTE_MAX_BYTES {
+            let text = format!("a note of {} bytes, limit {NOTE_MAX_BYTES}", token.note.len());
+            return Err(failed(Code::BadArguments, text));
+        }
+        if token.is_over(wall_ms) {
+            return Err(failed(
+                Code::BadArguments,
+                "the token would have expired already; choose a later time",
+            ));
+        }
+
+        let expired = self.token(name).is_some_and(|old| old.is_over(wall_ms));
+        if self.token(name).is_some() && !expired {
+            return Err(failed(
+                Code::Conflict,
+                format!("the token {name} exists; revoke it first"),
+            ));
+        }
+
+        self.revoke_token(name);
+        self.set_token(name, Some(token));
+        if !grants.is_empty() {
+            self.add(&Identity::new(TOKEN, name), grants)?;
         }
         Ok(())
     }
