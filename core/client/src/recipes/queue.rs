@@ -7,7 +7,7 @@
 //! If a client fails after its work and before its acknowledgement, another client gets the item
 //! again; [`Job::token`] distinguishes the two attempts.
 
-mod flight;
+mod delivery;
 mod job;
 
 use std::{sync::Arc, time::Duration};

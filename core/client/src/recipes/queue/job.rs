@@ -1,7 +1,7 @@
 //! [`Job`]: an item that this session works on, and the ways in which an attempt ends.
 //!
 //! Each job has a task that waits for its loss, and another one while it is kept alive. Not here:
-//! what these do (`flight.rs`).
+//! what these do (`delivery.rs`).
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +16,7 @@ use quorate_model::{Code, SessionId, Zxid};
 use serde::Deserialize;
 use tokio::{runtime::Handle, task::AbortHandle};
 
-use super::{ITEM_MAX_BYTES, Queue, delay_ms, flight::Flight, split};
+use super::{ITEM_MAX_BYTES, Queue, delay_ms, delivery::Flight, split};
 use crate::{
     client::recipe::Notices,
     recipes::{Args, Loss, META_MAX_BYTES, Payload, Value},
