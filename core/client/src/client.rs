@@ -242,9 +242,9 @@ impl Builder {
         if tokio::time::timeout(timeout, settled).await == Ok(State::Connected) {
             return Ok(client);
         }
-        let (trouble, end_reason) = lock(&shared.trouble).clone();
+        let (last_failure, end_reason) = lock(&shared.last_failure).clone();
         Err(end_reason.unwrap_or_else(|| {
-            Error::not_done(Code::ConnectionLoss, hosts::without_token(target), trouble)
+            Error::not_done(Code::ConnectionLoss, hosts::without_token(target), last_failure)
         }))
     }
 
@@ -300,7 +300,7 @@ impl Builder {
             timeout_ms: AtomicU64::new(config.timeout_ms.into()),
             deadline: AtomicU64::new(u64::MAX),
             notices: broadcast::Sender::new(NOTICES_MAX),
-            trouble: Mutex::default(),
+            last_failure: Mutex::default(),
             clock: self.clock,
             unreachable: watch::Sender::new(false),
         });
@@ -432,7 +432,7 @@ impl Client {
     /// Returns the error that all calls get because the client is closed or stays lost, if that is
     /// so.
     pub(crate) fn end_reason(&self) -> Option<Error> {
-        lock(&self.inner.shared.trouble).1.clone()
+        lock(&self.inner.shared.last_failure).1.clone()
     }
 
     /// The id of the session, once there is one.
@@ -478,7 +478,7 @@ impl Client {
 
     /// Why the last connection, or attempt at one, failed; for users. Empty if none did.
     pub fn last_trouble(&self) -> String {
-        lock(&self.inner.shared.trouble).0.clone()
+        lock(&self.inner.shared.last_failure).0.clone()
     }
 
     /// Opens a new session after [`State::Lost`], unless the client does that by itself, and waits

@@ -91,7 +91,7 @@ impl<C: Call> Session<C> {
         let connection = Connection {
             hosts,
             link: Link::Waiting { until: now },
-            trouble: String::new(),
+            last_failure: String::new(),
             last_ping: 0,
         };
         let mut session = Self {
@@ -151,8 +151,8 @@ impl<C: Call> Session<C> {
     }
 
     /// Why the last connection, or attempt, failed; empty if none did.
-    pub(crate) fn trouble(&self) -> &str {
-        &self.connection.trouble
+    pub(crate) fn last_failure(&self) -> &str {
+        &self.connection.last_failure
     }
 
     /// Ends the session, after all earlier calls; `call` gets its result when it has ended, or at
@@ -371,7 +371,7 @@ impl<C: Call> Session<C> {
             let detail = format!(
                 "no ping was acknowledged for {} ms{}",
                 self.timeout_ms(),
-                self.trouble_suffix()
+                self.last_failure_suffix()
             );
             self.handle_loss(now, Error::never(Code::SessionExpired, "", detail));
         }

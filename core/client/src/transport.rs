@@ -180,7 +180,7 @@ pub(crate) struct Shared {
     /// Notices from recipes to this session.
     pub(crate) notices: broadcast::Sender<Notice>,
     /// Why the last connection failed, and the error that all calls get now, if there is one.
-    pub(crate) trouble: Mutex<(String, Option<Error>)>,
+    pub(crate) last_failure: Mutex<(String, Option<Error>)>,
     pub(crate) clock: Arc<dyn Clock>,
     /// Whether every host was tried and none answered: not reachable, or the connection was closed
     /// at once.
@@ -213,12 +213,12 @@ impl Wire {
     /// Encodes the frames that the session has to send. Returns whether the output buffer became
     /// full before all of them were encoded.
     fn fill_output(&mut self, session: &mut Session<Waiter<'_>>, now: u64) -> bool {
-        let Self::Up(line) = self else { return false };
+        let Self::Up(framed) = self else { return false };
         while session.wants_to_send(now) {
-            if line.write_buffer().len() >= OUTPUT_HIGH_BYTES {
+            if framed.write_buffer().len() >= OUTPUT_HIGH_BYTES {
                 return true;
             }
-            if !frame::put_with(line.write_buffer_mut(), |out| session.encode_frame(now, out)) {
+            if !frame::put_with(framed.write_buffer_mut(), |out| session.encode_frame(now, out)) {
                 break;
             }
         }
@@ -231,15 +231,15 @@ impl Wire {
         match self {
             Self::None => Poll::Pending,
             Self::Dialing(dialing) => dialing.as_mut().poll(cx).map(Wake::Dialed),
-            Self::Up(line) => {
-                let mut output = std::mem::take(line.write_buffer_mut());
-                let flushed = poll_send(line.get_mut(), &mut output, cx);
-                *line.write_buffer_mut() = output;
+            Self::Up(framed) => {
+                let mut output = std::mem::take(framed.write_buffer_mut());
+                let flushed = poll_send(framed.get_mut(), &mut output, cx);
+                *framed.write_buffer_mut() = output;
                 if full && matches!(flushed, Poll::Ready(Ok(()))) {
                     return Poll::Ready(Wake::Writable);
                 }
 
-                match (line.poll_next_unpin(cx), flushed) {
+                match (framed.poll_next_unpin(cx), flushed) {
                     // The last frame of the node is more useful than the error that it receives
                     // nothing any more.
                     (Poll::Pending, Poll::Ready(Err(error))) => {
@@ -267,7 +267,8 @@ fn poll_send(
     Pin::new(io).poll_flush(cx)
 }
 
-#[allow(clippy::large_enum_variant)] // one at a time, on the stack, for as long as it takes to look at it
+// There is only one at a time, briefly and on the stack.
+#[allow(clippy::large_enum_variant)]
 enum Wake {
     Commands,
     NoHandles,
@@ -474,10 +475,11 @@ fn publish(
                 tracing::debug!(
                     ?state,
                     session = session.id().map_or(0, |id| id.0),
-                    trouble = session.trouble(),
+                    trouble = session.last_failure(),
                     "state"
                 );
-                *lock(&shared.trouble) = (session.trouble().into(), session.end_reason().cloned());
+                *lock(&shared.last_failure) =
+                    (session.last_failure().into(), session.end_reason().cloned());
                 if let Ok(cluster) = session.cluster().try_into() {
                     *lock(&shared.cluster) = cluster;
                 }
@@ -505,13 +507,13 @@ fn publish(
 
     let reader_state = session.reader_state();
     if shared.reader_status.borrow().state != reader_state {
-        lock(&shared.trouble).1 = session.end_reason().cloned();
+        lock(&shared.last_failure).1 = session.end_reason().cloned();
         shared.reader_status.send_modify(|status| status.state = reader_state);
     }
 
     // It never becomes empty again.
-    if !session.trouble().is_empty() {
-        session.trouble().clone_into(&mut lock(&shared.trouble).0);
+    if !session.last_failure().is_empty() {
+        session.last_failure().clone_into(&mut lock(&shared.last_failure).0);
     }
 }
 

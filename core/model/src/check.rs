@@ -9,7 +9,7 @@ use crate::{Acks, Acl, Compare, Create, Permissions, Query, Step, Write, limits}
 impl Write {
     /// Checks each part of the write against its limit.
     ///
-    /// Errors: a sentence that names the thing, its size and the limit.
+    /// Errors: a message that names the thing, its size and the limit.
     pub fn check_limits(&self) -> Result<(), String> {
         match self {
             Write::Create(create) => check_create(create),
@@ -54,7 +54,7 @@ impl Write {
 impl Query {
     /// Checks each part of the query against its limit.
     ///
-    /// Errors: a sentence that names the thing, its size and the limit.
+    /// Errors: a message that names the thing, its size and the limit.
     pub fn check_limits(&self) -> Result<(), String> {
         at_most("instance name bytes", self.instance.len(), limits::INSTANCE_NAME_MAX_BYTES)?;
         at_most("method name bytes", self.method.len(), limits::RECIPE_NAME_MAX_BYTES)?;

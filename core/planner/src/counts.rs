@@ -383,7 +383,7 @@ impl Planner<'_> {
         if may {
             state.take(slot);
             state.put(slot, to);
-            state.because(slot, Reason::Balance);
+            state.record_reason(slot, Reason::Balance);
         }
         may
     }

@@ -6,7 +6,7 @@ use core::{cell::Cell, ops::Range};
 
 /// Number of steps after which the caller is asked again. A step is one look at a member or a
 /// replica.
-const STEPS_BETWEEN_QUESTIONS: usize = 100_000;
+const STEPS_BETWEEN_CHECKS: usize = 100_000;
 
 /// What a plan is limited to.
 pub struct Bounds<'a> {
@@ -40,7 +40,7 @@ impl<'a> Effort<'a> {
     /// Counts steps that are about to be made. Returns `false` if the planner must stop instead.
     pub(crate) fn allows(&self, steps: usize) -> bool {
         self.steps.set(self.steps.get().saturating_add(steps));
-        if self.steps.get() >= STEPS_BETWEEN_QUESTIONS && !self.stopped.get() {
+        if self.steps.get() >= STEPS_BETWEEN_CHECKS && !self.stopped.get() {
             self.steps.set(0);
             self.stopped.set((self.must_stop)());
         }

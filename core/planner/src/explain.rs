@@ -242,10 +242,10 @@ fn obstacle(state: &State, slot: Slot, member: u16) -> Obstacle {
     }
 
     match (known.max, given.member_max) {
-        (Some(max), _) if state.has_most(member) => {
+        (Some(max), _) if state.is_at_max(member) => {
             return Obstacle::Max { replicas: state.total[at], max };
         }
-        (_, Some(max)) if state.has_enough(resource, member) => {
+        (_, Some(max)) if state.is_at_resource_max(resource, member) => {
             return Obstacle::MemberMax { replicas: state.held[at], max };
         }
         _ => {}

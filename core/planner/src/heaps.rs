@@ -69,7 +69,7 @@ impl Heaps {
             let zone = &mut self.zones[usize::from(self.zone[usize::from(member)])];
             let (first, at) = *zone;
             zone.1 += 1;
-            self.stand(first, at, member);
+            self.put(first, at, member);
         }
         let (first, length) = self.zones[usize::from(self.zone[usize::from(member)])];
         let at = self.rise(first, self.at[usize::from(member)] as usize, member);
@@ -95,7 +95,7 @@ impl Heaps {
         }
     }
 
-    fn stand(&mut self, first: usize, at: usize, member: u16) {
+    fn put(&mut self, first: usize, at: usize, member: u16) {
         self.members[first + at] = member;
         self.at[usize::from(member)] = at as u32;
     }
@@ -106,10 +106,10 @@ impl Heaps {
             if self.key(above) <= self.key(member) {
                 break;
             }
-            self.stand(first, at, above);
+            self.put(first, at, above);
             at = (at - 1) / 2;
         }
-        self.stand(first, at, member);
+        self.put(first, at, member);
         at
     }
 
@@ -129,9 +129,9 @@ impl Heaps {
             if self.key(member) <= self.key(least) {
                 break;
             }
-            self.stand(first, at, least);
+            self.put(first, at, least);
             at = below;
         }
-        self.stand(first, at, member);
+        self.put(first, at, member);
     }
 }

@@ -153,7 +153,7 @@ impl Planner<'_> {
         }
         let pin = leading_pin(state, slot);
         let away = state.members[usize::from(leader)].standing == Standing::Away;
-        let unsuitable = pin.map_or(!away && !suits(state, slot, leader), |pin| pin != leader);
+        let unsuitable = pin.map_or(!away && !can_lead(state, slot, leader), |pin| pin != leader);
         is_new || (unsuitable && !state.problem.frozen)
     }
 
@@ -166,8 +166,9 @@ impl Planner<'_> {
         }
 
         let counts = self.leaders.counts(state);
-        let rank =
-            |member: u16| (standing(member), !suits(state, slot, member), !state.had(slot, member));
+        let rank = |member: u16| {
+            (standing(member), !can_lead(state, slot, member), !state.had(slot, member))
+        };
 
         let mut best = None;
         for owner in owners {
@@ -233,7 +234,7 @@ impl Planner<'_> {
             if !found {
                 leaders.seen.fill(false);
                 for from in &self.order {
-                    found |= leaders.hand_on(state, resource, *from);
+                    found |= leaders.hand_over_in_chain(state, resource, *from);
                 }
             }
             if !found {
@@ -250,7 +251,7 @@ impl Planner<'_> {
         if self.state.owners[first.place] != leader {
             if let Some(other) = slots.find(|slot| self.state.owners[slot.place] == leader) {
                 self.state.owners.swap(first.place, other.place);
-                self.state.because(first, Reason::Leaders);
+                self.state.record_reason(first, Reason::Leaders);
             }
         }
     }
@@ -282,7 +283,7 @@ impl Leaders {
                     && counts.gains(from, *owner)
                     && best.is_none_or(|(_, best)| counts.gets_before(*owner, best))
                     && state.pin(slot) != from
-                    && suits(state, slot, *owner)
+                    && can_lead(state, slot, *owner)
                 {
                     best = Some((partition, *owner));
                 }
@@ -297,7 +298,7 @@ impl Leaders {
     /// Changes leaders in a chain that begins at a member, if that makes leaderships more even.
     /// Members that were reached without a result are left out, because they are no goal for
     /// members that lead less.
-    fn hand_on(&mut self, state: &State, resource: usize, from: u16) -> bool {
+    fn hand_over_in_chain(&mut self, state: &State, resource: usize, from: u16) -> bool {
         if core::mem::replace(&mut self.seen[usize::from(from)], true) {
             return false;
         }
@@ -321,7 +322,7 @@ impl Leaders {
                 for owner in state.owners_at(slot) {
                     if *owner == NONE
                         || self.seen[usize::from(*owner)]
-                        || !suits(state, slot, *owner)
+                        || !can_lead(state, slot, *owner)
                     {
                         continue;
                     }
@@ -361,15 +362,15 @@ fn leading_pin(state: &State, slot: Slot) -> Option<u16> {
 
 /// Returns whether a member can lead: it must be available, and near if another member of the
 /// partition is near.
-fn suits(state: &State, slot: Slot, member: u16) -> bool {
+fn can_lead(state: &State, slot: Slot, member: u16) -> bool {
     let near = state.given(slot.resource).near;
-    let suits = |member: u16, near: u64| {
+    let can_lead = |member: u16, near: u64| {
         let member = state.members[usize::from(member)];
         member.standing == Standing::Present && member.tags & near == near
     };
-    if suits(member, near) {
+    if can_lead(member, near) {
         return true;
     }
-    let is_near = |owner: &u16| *owner != NONE && suits(*owner, near);
-    near != 0 && suits(member, 0) && !state.owners_at(slot).iter().any(is_near)
+    let is_near = |owner: &u16| *owner != NONE && can_lead(*owner, near);
+    near != 0 && can_lead(member, 0) && !state.owners_at(slot).iter().any(is_near)
 }

@@ -73,7 +73,7 @@ impl Planner<'_> {
         let partitions = self.state.parts[resource].partitions;
         // All partitions change at once, because a member may be full until others have taken
         // something from it.
-        let adopted = match self.intend(resource, &mut sequence) {
+        let adopted = match self.compute_targets(resource, &mut sequence) {
             true => self.adopt(resource, 0..partitions, &mut sequence),
             false => Adopted::NoRoom,
         };
@@ -103,7 +103,7 @@ impl Planner<'_> {
 
     /// Calculates how many replicas each member should have. Returns whether there is a member for
     /// each replica.
-    fn share_out(&mut self, resource: usize, sequence: &mut Sequence) -> bool {
+    fn compute_quotas(&mut self, resource: usize, sequence: &mut Sequence) -> bool {
         let state = &self.state;
         let sorted = &mut self.heaps;
         let part = &state.parts[resource];
@@ -160,8 +160,8 @@ impl Planner<'_> {
     }
 
     /// Finds the members of all places of a resource. Returns `false` if some would have none.
-    fn intend(&mut self, resource: usize, sequence: &mut Sequence) -> bool {
-        if !self.share_out(resource, sequence) {
+    fn compute_targets(&mut self, resource: usize, sequence: &mut Sequence) -> bool {
+        if !self.compute_quotas(resource, sequence) {
             return false;
         }
 
@@ -248,7 +248,7 @@ impl Planner<'_> {
 
         if adopted == Adopted::Yes {
             for slot in &slots {
-                self.state.because(*slot, Reason::Balance);
+                self.state.record_reason(*slot, Reason::Balance);
             }
         } else {
             self.put_all(&slots, &sequence.owners);

@@ -155,7 +155,7 @@ impl Planner<'_> {
         self.state.take(slot);
         let found = self.assign(slot, member, reason).is_some();
         if found {
-            self.state.because(slot, reason);
+            self.state.record_reason(slot, reason);
             self.search.open_all();
         } else {
             self.state.put(slot, member);
@@ -195,7 +195,7 @@ impl Planner<'_> {
                 self.report_cause(slot);
                 continue;
             }
-            self.state.because(slot, Reason::Unassigned);
+            self.state.record_reason(slot, Reason::Unassigned);
         }
     }
 

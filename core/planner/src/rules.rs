@@ -66,16 +66,16 @@ impl Planner<'_> {
             self.state.take(slot);
         }
 
-        let room = self.state.has_room(slot, pin)
+        let has_room = self.state.has_room(slot, pin)
             || (self.make_room_at(slot, &[pin], NONE, Soft::Keep).is_some() && self.follow(true));
-        if room {
+        if has_room {
             self.state.put(slot, pin);
-            self.state.because(slot, Reason::Rule(Rule::Pin));
+            self.state.record_reason(slot, Reason::Rule(Rule::Pin));
             self.search.open_all();
         } else if owner != NONE {
             self.state.put(slot, owner);
         }
-        room
+        has_room
     }
 
     /// Moves the replicas of a resource that break a rule.
@@ -104,8 +104,9 @@ impl Planner<'_> {
             if self.relocate(slot, Reason::Rule(rule)) == Some(false) {
                 for rule in RULES {
                     // Replicas may share a zone if the spread is a soft rule.
-                    let wish = rule == Rule::Spread && !self.state.spreads(resource, Soft::Ignore);
-                    if !wish && breaks(&self.state, slot, rule) {
+                    let is_soft =
+                        rule == Rule::Spread && !self.state.spreads(resource, Soft::Ignore);
+                    if !is_soft && breaks(&self.state, slot, rule) {
                         let (wanted, available) = self.numbers(slot, rule);
                         self.report(slot, rule, wanted, available);
                     }

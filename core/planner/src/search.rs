@@ -16,15 +16,15 @@ use crate::{Reason, Standing};
 const WORK_MAX: usize = 5_000_000;
 
 /// No place, or no step.
-const NO: usize = usize::MAX;
+const NO_INDEX: usize = usize::MAX;
 
 /// A member that the search has reached.
 #[derive(Clone, Copy)]
 struct Step {
     member: u16,
-    /// The place of the replica that it would get, or [`NO`].
+    /// The place of the replica that it would get, or [`NO_INDEX`].
     gets: usize,
-    /// The previous step, or [`NO`] at the start.
+    /// The previous step, or [`NO_INDEX`] at the start.
     before: usize,
 }
 
@@ -122,14 +122,14 @@ impl Search {
     /// Starts at a member.
     pub(crate) fn begin(&mut self, member: u16) {
         self.seen[usize::from(member)] = true;
-        self.queue.push(Step { member, gets: NO, before: NO });
+        self.queue.push(Step { member, gets: NO_INDEX, before: NO_INDEX });
     }
 
     /// Reaches a member, which would get a replica.
-    fn come_to(&mut self, state: &State, member: u16, gets: Slot, before: usize) {
+    fn reach(&mut self, state: &State, member: u16, gets: Slot, before: usize) {
         let at = usize::from(member);
-        self.free[at] |= !state.has_enough(gets.resource, member);
-        let is_done = (self.free[at] && state.has_most(member)) || state.is_exhausted(member);
+        self.free[at] |= !state.is_at_resource_max(gets.resource, member);
+        let is_done = (self.free[at] && state.is_at_max(member)) || state.is_exhausted(member);
         if !self.seen[at] && !is_done {
             self.revisit.push(member);
         }
@@ -243,7 +243,7 @@ impl Planner<'_> {
         search.closed = closed;
 
         for root in roots {
-            search.come_to(state, *root, slot, NO);
+            search.reach(state, *root, slot, NO_INDEX);
         }
         let found = search.run(state, Scope::All(soft), |_| true);
         if !found {
@@ -280,7 +280,7 @@ impl Planner<'_> {
                 let slot = state.slot(*place);
                 state.take(slot);
                 state.put(slot, *member);
-                state.because(slot, Reason::Balance);
+                state.record_reason(slot, Reason::Balance);
             }
         }
         self.search.moves = moves;
@@ -301,7 +301,7 @@ impl Search {
             }
 
             next += 1;
-            let gets = (gets != NO).then(|| state.slot(gets));
+            let gets = (gets != NO_INDEX).then(|| state.slot(gets));
             let mut listed = state.lists.first(member);
             while let Some(place) = listed {
                 listed = state.lists.next(place);
@@ -312,7 +312,7 @@ impl Search {
                 {
                     continue;
                 }
-                if self.look(state, next - 1, slot, scope, &goal) {
+                if self.examine(state, next - 1, slot, scope, &goal) {
                     return true;
                 }
             }
@@ -321,7 +321,7 @@ impl Search {
     }
 
     /// Examines where one replica can go: to a goal, or to members for the next step.
-    fn look(
+    fn examine(
         &mut self,
         state: &State,
         step: usize,
@@ -356,7 +356,7 @@ impl Search {
                     {
                         return true;
                     }
-                    self.come_to(state, member, slot, step);
+                    self.reach(state, member, slot, step);
                 }
                 count -= 1;
                 self.unseen.swap(first + at, first + count);
@@ -369,12 +369,12 @@ impl Search {
             }
         }
 
-        (all || state.has_capacities()) && self.look_at_seen(state, step, slot, scope, goal)
+        (all || state.has_capacities()) && self.examine_seen(state, step, slot, scope, goal)
     }
 
     /// Examines members that were reached already, but may have other possibilities with this
     /// replica.
-    fn look_at_seen(
+    fn examine_seen(
         &mut self,
         state: &State,
         step: usize,
@@ -388,8 +388,8 @@ impl Search {
             let has_room = state.has_room(slot, member) && goal(member);
             let is_new = all
                 && !self.free[usize::from(member)]
-                && (!state.has_enough(slot.resource, member)
-                    || !self.has_come_for(state, member, slot.resource));
+                && (!state.is_at_resource_max(slot.resource, member)
+                    || !self.has_reached_with(state, member, slot.resource));
             let may = (has_room || is_new)
                 && state.admits(slot.resource, member)
                 && state.fits(slot, member, soft);
@@ -398,14 +398,14 @@ impl Search {
                 return true;
             }
             if may && is_new {
-                self.come_to(state, member, slot, step);
+                self.reach(state, member, slot, step);
             }
         }
         false
     }
 
     /// Returns whether the search has reached a member with a replica of this resource.
-    fn has_come_for(&mut self, state: &State, member: u16, resource: usize) -> bool {
+    fn has_reached_with(&mut self, state: &State, member: u16, resource: usize) -> bool {
         self.work += self.queue.len();
         self.queue
             .iter()
@@ -428,8 +428,8 @@ impl Search {
             });
             let passes_goal = state.owners[slot.place] == goal;
             let may_pass = |step: &Step| {
-                let gets =
-                    (step.gets != NO && !self.moves.is_empty()).then(|| state.slot(step.gets));
+                let gets = (step.gets != NO_INDEX && !self.moves.is_empty())
+                    .then(|| state.slot(step.gets));
                 gets.is_some_and(|gets| takes_more(state, goal, last, gets, slot))
             };
             if twice || (passes_goal && !self.queue.get(step).is_some_and(may_pass)) {
@@ -443,7 +443,7 @@ impl Search {
             let Some(Step { member, gets, before }) = self.queue.get(step).copied() else {
                 return true;
             };
-            if gets == NO {
+            if gets == NO_INDEX {
                 return true;
             }
             (step, slot, to) = (before, state.slot(gets), member);
@@ -455,7 +455,7 @@ impl Search {
 fn exchanges(state: &State, member: u16, gets: Slot, gives: Slot) -> bool {
     let at = usize::from(member);
     state.members[at].max.is_none_or(|max| state.total[at] <= max)
-        && (gets.resource == gives.resource || !state.has_enough(gets.resource, member))
+        && (gets.resource == gives.resource || !state.is_at_resource_max(gets.resource, member))
         && state.lacks(gets, member, Some(gives)).is_none()
 }
 
@@ -464,7 +464,7 @@ fn exchanges(state: &State, member: u16, gets: Slot, gives: Slot) -> bool {
 fn takes_more(state: &State, member: u16, more: Slot, gets: Slot, gives: Slot) -> bool {
     let same = |other: Slot| u32::from(other.resource == more.resource);
     let held = state.tracked(more.resource, member);
-    !state.has_most(member)
+    !state.is_at_max(member)
         && !state.has_capacities()
         && state
             .given(more.resource)

@@ -71,14 +71,14 @@ pub fn simulate(problem: &Problem, events: &[Event]) -> Simulation {
     settle(group, &mut simulation.start);
     for event in events {
         let mut outcome = Outcome::default();
-        happen(group, event, &mut outcome);
+        apply_event(group, event, &mut outcome);
         settle(group, &mut outcome);
         simulation.outcomes.push(outcome);
     }
     simulation
 }
 
-fn happen(group: &mut Problem, event: &Event, outcome: &mut Outcome) {
+fn apply_event(group: &mut Problem, event: &Event, outcome: &mut Outcome) {
     match event {
         Event::Restart(number) => {
             let Some(at) = find(group, *number) else { return };

@@ -308,7 +308,7 @@ impl<'a> State<'a> {
     }
 
     /// Records why a partition changes, unless a more urgent reason was recorded already.
-    pub(crate) fn because(&mut self, slot: Slot, reason: Reason) {
+    pub(crate) fn record_reason(&mut self, slot: Slot, reason: Reason) {
         let known = &mut self.reasons[self.parts[slot.resource].first_partition + slot.partition];
         *known = Some(known.map_or(reason, |known| known.min(reason)));
     }

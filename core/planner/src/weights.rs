@@ -24,9 +24,9 @@ const SCALE: u32 = 16;
 
 /// The result of an attempt.
 #[derive(PartialEq)]
-enum Handed {
+enum MoveResult {
     /// A replica has moved from one member to another.
-    Over(u16, u16),
+    Moved(u16, u16),
     Nothing,
     TooManyMoves,
 }
@@ -68,14 +68,14 @@ impl Planner<'_> {
                 return;
             }
             let over = self.ratios[usize::from(member)] > *allowed.end();
-            match if over { self.relieve(member) } else { self.load_up(member) } {
-                Handed::Over(one, other) => {
+            match if over { self.reduce_load(member) } else { self.increase_load(member) } {
+                MoveResult::Moved(one, other) => {
                     for member in [one, other].map(usize::from) {
                         self.ratios[member] = self.state.weight_ratio(member);
                     }
                 }
-                Handed::Nothing => self.settled_members[usize::from(member)] = true,
-                Handed::TooManyMoves => return,
+                MoveResult::Nothing => self.settled_members[usize::from(member)] = true,
+                MoveResult::TooManyMoves => return,
             }
         }
     }
@@ -148,15 +148,15 @@ impl Planner<'_> {
         best.map(|(_, slot)| slot)
     }
 
-    fn hand(&mut self, slot: Slot, to: u16) -> Handed {
+    fn move_replica(&mut self, slot: Slot, to: u16) -> MoveResult {
         let from = self.state.owners[slot.place];
         if !self.state.may_move(u32::from(self.state.had(slot, from))) {
-            return Handed::TooManyMoves;
+            return MoveResult::TooManyMoves;
         }
         self.state.take(slot);
         self.state.put(slot, to);
-        self.state.because(slot, Reason::Balance);
-        Handed::Over(from, to)
+        self.state.record_reason(slot, Reason::Balance);
+        MoveResult::Moved(from, to)
     }
 
     /// Finds a replica that can go between a member and another one, and returns it with the other
@@ -199,7 +199,7 @@ impl Planner<'_> {
     }
 
     /// Takes a replica away from a member with too much load.
-    fn relieve(&mut self, from: u16) -> Handed {
+    fn reduce_load(&mut self, from: u16) -> MoveResult {
         let mut order = core::mem::take(&mut self.order);
         let found = self.find_replica(
             &mut order,
@@ -210,34 +210,34 @@ impl Planner<'_> {
         );
         self.order = order;
         if let Some((slot, to)) = found {
-            return self.hand(slot, to);
+            return self.move_replica(slot, to);
         }
 
         // The members are sorted now.
         for at in 0..self.order.len().min(EXCHANGES) {
             let exchanged = self.exchange(from, self.order[at]);
-            if exchanged != Handed::Nothing {
+            if exchanged != MoveResult::Nothing {
                 return exchanged;
             }
         }
-        Handed::Nothing
+        MoveResult::Nothing
     }
 
     /// Gives a replica to a member with too little load.
-    fn load_up(&mut self, to: u16) -> Handed {
+    fn increase_load(&mut self, to: u16) -> MoveResult {
         let holds = |state: &State, member: usize| state.held[member] > 0;
         let mut order = core::mem::take(&mut self.order);
         let most = |ratio: u64| u64::MAX - ratio;
         let found = self.find_replica(&mut order, to, holds, most, |from| self.nearest(from, to));
         self.order = order;
         match found {
-            Some((slot, _)) => self.hand(slot, to),
-            None => Handed::Nothing,
+            Some((slot, _)) => self.move_replica(slot, to),
+            None => MoveResult::Nothing,
         }
     }
 
     /// Exchanges two replicas so that the loads of both members become more similar.
-    fn exchange(&mut self, from: u16, to: u16) -> Handed {
+    fn exchange(&mut self, from: u16, to: u16) -> MoveResult {
         let state = &self.state;
         let difference = self.difference(from, to);
 
@@ -273,10 +273,10 @@ impl Planner<'_> {
             }
         }
 
-        let Some((_, heavy, light)) = best else { return Handed::Nothing };
+        let Some((_, heavy, light)) = best else { return MoveResult::Nothing };
         let leaving = u32::from(state.had(heavy, from)) + u32::from(state.had(light, to));
         if !self.state.may_move(leaving) {
-            return Handed::TooManyMoves;
+            return MoveResult::TooManyMoves;
         }
 
         for (slot, member) in [(heavy, NONE), (light, from), (heavy, to)] {
@@ -285,9 +285,9 @@ impl Planner<'_> {
             }
             if member != NONE {
                 self.state.put(slot, member);
-                self.state.because(slot, Reason::Balance);
+                self.state.record_reason(slot, Reason::Balance);
             }
         }
-        Handed::Over(from, to)
+        MoveResult::Moved(from, to)
     }
 }

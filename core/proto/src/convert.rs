@@ -142,7 +142,8 @@ pub struct Order {
 
 /// A message to a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(clippy::large_enum_variant)] // nearly all of them are changes: a box would cost an allocation for each
+// Nearly all of them are changes, so a box would cost an allocation for each.
+#[allow(clippy::large_enum_variant)]
 pub enum WatchMessage {
     /// A change.
     Changed {

@@ -286,8 +286,8 @@ impl Generator {
             known.last_seq = known.last_seq.max(*seq);
         }
 
-        for news in &applied.sessions {
-            if let SessionNews::Ended { session, .. } = news
+        for change in &applied.sessions {
+            if let SessionNews::Ended { session, .. } = change
                 && let Some(known) = self.sessions.remove(session)
             {
                 self.ended.push((*session, known));

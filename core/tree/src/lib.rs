@@ -34,13 +34,14 @@
 //! use quorate_tree::{Body, Command, Stamp, State, Subject, command::zxid_of, recipe::NoRecipes};
 //!
 //! let mut state = State::new();
-//! let birth = Command { stamp: Stamp::default(), body: Body::Init { cluster: 7, zxid_base: 0 } };
-//! state.apply(zxid_of(state.zxid_base(), 1), 1, &birth, &NoRecipes);
+//! let init = Command { stamp: Stamp::default(), body: Body::Init { cluster: 7, zxid_base: 0 } };
+//! state.apply(zxid_of(state.zxid_base(), 1), 1, &init, &NoRecipes);
 //!
 //! let view = state.view();
 //! let missing = view.query(&Subject::default(), &Read::Get("/config".into()));
 //! assert_eq!(missing.unwrap_err().code, Code::NoNode);
-//! assert_eq!(view.query(&Subject::default(), &Read::Exists("/config".into())), Ok(Answer::Exists(None)));
+//! let exists = view.query(&Subject::default(), &Read::Exists("/config".into()));
+//! assert_eq!(exists, Ok(Answer::Exists(None)));
 //! ```
 //!
 //! Invariants, checked by [`State::invariants`] after every apply in tests:

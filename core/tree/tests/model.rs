@@ -90,7 +90,7 @@ struct Model {
 }
 
 /// The caller of one write.
-struct Who<'a> {
+struct WriteContext<'a> {
     session: SessionId,
     identities: &'a [Identity],
 }
@@ -121,7 +121,7 @@ fn valid(path: &str) -> bool {
 
 // ACLs.
 
-fn in_block(who: &str, block: &str) -> bool {
+fn in_block(writer: &str, block: &str) -> bool {
     let bits = |text: &str| -> Option<Vec<bool>> {
         let octets = match text.parse::<core::net::IpAddr>().ok()? {
             core::net::IpAddr::V4(v4) => v4.octets().to_vec(),
@@ -135,13 +135,13 @@ fn in_block(who: &str, block: &str) -> bool {
         )
     };
     let (host, length) = block.split_once('/').unwrap_or((block, "128"));
-    let (Some(who), Some(host)) = (bits(who), bits(host)) else { return false };
+    let (Some(writer), Some(host)) = (bits(writer), bits(host)) else { return false };
     let length = length.parse::<usize>().unwrap().min(host.len());
-    who.len() == host.len() && who[..length] == host[..length]
+    writer.len() == host.len() && writer[..length] == host[..length]
 }
 
 fn may(acl: &[Acl], identities: &[Identity], wanted: u8) -> bool {
-    if identities.iter().any(|who| who.scheme == "super") {
+    if identities.iter().any(|writer| writer.scheme == "super") {
         return true;
     }
     acl.iter().filter(|entry| entry.permissions.0 & wanted != 0).any(|entry| {
@@ -149,7 +149,7 @@ fn may(acl: &[Acl], identities: &[Identity], wanted: u8) -> bool {
             "world" => entry.identity.id == "anyone",
             "ip" => identities
                 .iter()
-                .any(|who| who.scheme == "ip" && in_block(&who.id, &entry.identity.id)),
+                .any(|writer| writer.scheme == "ip" && in_block(&writer.id, &entry.identity.id)),
             _ => identities.contains(&entry.identity),
         }
     })
@@ -174,9 +174,9 @@ fn stored_acl(requested: &[Acl], identities: &[Identity]) -> Result<Vec<Acl>, Co
             "auth" => {
                 let me = identities
                     .iter()
-                    .filter(|who| matches!(who.scheme.as_str(), "digest" | "x509"));
+                    .filter(|writer| matches!(writer.scheme.as_str(), "digest" | "x509"));
                 let mine: Vec<Acl> = me
-                    .map(|who| Acl { permissions: entry.permissions, identity: who.clone() })
+                    .map(|writer| Acl { permissions: entry.permissions, identity: writer.clone() })
                     .collect();
                 let any = !mine.is_empty();
                 stored.extend(mine);
@@ -308,8 +308,12 @@ impl Model {
         });
     }
 
-    fn need(&self, path: &str, who: &Who<'_>, wanted: u8) -> Result<(), Code> {
-        if may(&self.nodes[path].acl, who.identities, wanted) { Ok(()) } else { Err(Code::NoAuth) }
+    fn need(&self, path: &str, writer: &WriteContext<'_>, wanted: u8) -> Result<(), Code> {
+        if may(&self.nodes[path].acl, writer.identities, wanted) {
+            Ok(())
+        } else {
+            Err(Code::NoAuth)
+        }
     }
 
     // Quotas.
@@ -355,7 +359,11 @@ impl Model {
 
     // The operations, in the order of checks.
 
-    fn create(&mut self, create: &Create, who: &Who<'_>) -> Result<(String, Stat), Code> {
+    fn create(
+        &mut self,
+        create: &Create,
+        writer: &WriteContext<'_>,
+    ) -> Result<(String, Stat), Code> {
         if let CreateMode::Ttl(ms) = create.mode
             && (ms == 0 || ms >= 1 << 40)
         {
@@ -365,10 +373,10 @@ impl Model {
         if !create.path.contains('/') || create.path.contains('\0') {
             return Err(Code::BadArguments);
         }
-        let acl = stored_acl(&create.acl, who.identities)?;
+        let acl = stored_acl(&create.acl, writer.identities)?;
         let above = parent(&create.path);
         let suffix = self.nodes.get(&above).ok_or(Code::NoNode)?.suffix;
-        self.need(&above, who, CREATE)?;
+        self.need(&above, writer, CREATE)?;
         let path = if create.sequential {
             format!("{}{suffix:010}", create.path)
         } else {
@@ -401,7 +409,7 @@ impl Model {
             suffix: 0,
             lifetime: match create.mode {
                 CreateMode::Persistent => Lifetime::Forever,
-                CreateMode::Ephemeral => Lifetime::Session(who.session),
+                CreateMode::Ephemeral => Lifetime::Session(writer.session),
                 CreateMode::Container => Lifetime::Container,
                 CreateMode::Ttl(ms) => Lifetime::Ttl(ms),
             },
@@ -419,7 +427,7 @@ impl Model {
     }
 
     /// The checks that a delete does before it looks for the znode itself.
-    fn may_delete(&self, path: &str, who: &Who<'_>) -> Result<(), Code> {
+    fn may_delete(&self, path: &str, writer: &WriteContext<'_>) -> Result<(), Code> {
         let special = matches!(path, "/" | "/zookeeper" | "/zookeeper/quota" | "/zookeeper/config");
         if special || !path.contains('/') || path.contains('\0') {
             return Err(Code::BadArguments);
@@ -427,11 +435,11 @@ impl Model {
         if !self.nodes.contains_key(&parent(path)) {
             return Err(Code::NoNode);
         }
-        self.need(&parent(path), who, DELETE)
+        self.need(&parent(path), writer, DELETE)
     }
 
-    fn delete(&mut self, path: &str, version: i32, who: &Who<'_>) -> Result<(), Code> {
-        self.may_delete(path, who)?;
+    fn delete(&mut self, path: &str, version: i32, writer: &WriteContext<'_>) -> Result<(), Code> {
+        self.may_delete(path, writer)?;
         let node = self.nodes.get(path).ok_or(Code::NoNode)?;
         expect(version, node.version)?;
         if !self.children(path).is_empty() {
@@ -455,13 +463,13 @@ impl Model {
         path: &str,
         data: &Option<Bytes>,
         version: i32,
-        who: &Who<'_>,
+        writer: &WriteContext<'_>,
     ) -> Result<Stat, Code> {
         if !valid(path) {
             return Err(Code::BadArguments);
         }
         let node = self.nodes.get(path).ok_or(Code::NoNode)?.clone();
-        self.need(path, who, WRITE)?;
+        self.need(path, writer, WRITE)?;
         let length = |data: &Option<Bytes>| data.as_ref().map_or(0, |data| data.len() as i64);
         self.quota(path, 0, length(data) - length(&node.data))?;
         expect(version, node.version)?;
@@ -486,14 +494,14 @@ impl Model {
         path: &str,
         acl: &[Acl],
         version: i32,
-        who: &Who<'_>,
+        writer: &WriteContext<'_>,
     ) -> Result<Stat, Code> {
         if !valid(path) {
             return Err(Code::BadArguments);
         }
-        let acl = stored_acl(acl, who.identities)?;
+        let acl = stored_acl(acl, writer.identities)?;
         let aversion = self.nodes.get(path).ok_or(Code::NoNode)?.aversion;
-        self.need(path, who, ADMIN)?;
+        self.need(path, writer, ADMIN)?;
         expect(version, aversion)?;
 
         let node = self.nodes.get_mut(path).unwrap();
@@ -510,80 +518,85 @@ impl Model {
         found.push(path.into());
     }
 
-    fn delete_tree(&mut self, path: &str, limit: u32, who: &Who<'_>) -> Result<Reply, Code> {
+    fn delete_tree(
+        &mut self,
+        path: &str,
+        limit: u32,
+        writer: &WriteContext<'_>,
+    ) -> Result<Reply, Code> {
         if limit == 0 || limit > 10_000 {
             return Err(Code::BadArguments);
         }
-        self.may_delete(path, who)?;
+        self.may_delete(path, writer)?;
         if !self.nodes.contains_key(path) {
             return Err(Code::NoNode);
         }
         let mut going = Vec::new();
         self.deepest_first(path, &mut going);
         going.truncate(limit as usize);
-        going.iter().try_for_each(|path| self.need(&parent(path), who, DELETE))?;
+        going.iter().try_for_each(|path| self.need(&parent(path), writer, DELETE))?;
         going.iter().for_each(|path| self.remove(path));
         Ok(Reply::DeletedTree { deleted: going.len() as u32, more: self.nodes.contains_key(path) })
     }
 
     /// Whether a znode exists. Refuses if the caller may not read it.
-    fn sees(&self, path: &str, who: &Who<'_>) -> Result<bool, Code> {
+    fn sees(&self, path: &str, writer: &WriteContext<'_>) -> Result<bool, Code> {
         if !self.nodes.contains_key(path) {
             return Ok(false);
         }
-        self.need(path, who, READ).map(|()| true)
+        self.need(path, writer, READ).map(|()| true)
     }
 
-    fn step(&mut self, step: &Step, who: &Who<'_>) -> Result<StepReply, Code> {
+    fn step(&mut self, step: &Step, writer: &WriteContext<'_>) -> Result<StepReply, Code> {
         match step {
             Step::Create(create) => {
-                self.create(create, who).map(|(path, stat)| StepReply::Created { path, stat })
+                self.create(create, writer).map(|(path, stat)| StepReply::Created { path, stat })
             }
             Step::CreateIfAbsent(create) if create.sequential => Err(Code::BadArguments),
-            Step::CreateIfAbsent(create) => match self.create(create, who) {
+            Step::CreateIfAbsent(create) => match self.create(create, writer) {
                 Ok((path, stat)) => Ok(StepReply::Created { path, stat }),
                 Err(Code::NodeExists) => {
-                    self.need(&create.path, who, READ)?;
+                    self.need(&create.path, writer, READ)?;
                     Ok(StepReply::Existed { stat: self.stat(&create.path) })
                 }
                 Err(code) => Err(code),
             },
             Step::Delete { path, version } => {
-                self.delete(path, *version, who).map(|()| StepReply::Deleted)
+                self.delete(path, *version, writer).map(|()| StepReply::Deleted)
             }
             Step::DeleteIfUnchanged { path, mzxid } => {
-                match self.may_delete(path, who) {
+                match self.may_delete(path, writer) {
                     Err(Code::NoNode) => return Ok(StepReply::Kept),
                     other => other?,
                 }
                 match self.nodes.get(path) {
                     Some(node) if node.mzxid == *mzxid => {
-                        self.delete(path, -1, who).map(|()| StepReply::Deleted)
+                        self.delete(path, -1, writer).map(|()| StepReply::Deleted)
                     }
                     _ => Ok(StepReply::Kept),
                 }
             }
             Step::Set { path, data, version } => {
-                self.set(path, data, *version, who).map(|stat| StepReply::Set { stat })
+                self.set(path, data, *version, writer).map(|stat| StepReply::Set { stat })
             }
             Step::Check { path, version } => {
                 if !valid(path) {
                     return Err(Code::BadArguments);
                 }
-                if !self.sees(path, who)? {
+                if !self.sees(path, writer)? {
                     return Err(Code::NoNode);
                 }
                 expect(*version, self.nodes[path].version).map(|()| StepReply::Checked)
             }
             Step::CheckAbsent { path } => {
-                if self.sees(path, who)? {
+                if self.sees(path, writer)? {
                     Err(Code::NodeExists)
                 } else {
                     Ok(StepReply::Checked)
                 }
             }
             Step::Guard { path, token } => {
-                if self.sees(path, who)? && self.nodes[path].czxid == *token {
+                if self.sees(path, writer)? && self.nodes[path].czxid == *token {
                     Ok(StepReply::Checked)
                 } else {
                     Err(Code::GuardFailed)
@@ -594,7 +607,7 @@ impl Model {
                     return Err(Code::BadArguments);
                 }
                 self.nodes.get(path).ok_or(Code::NoNode)?;
-                self.need(path, who, ADMIN)?;
+                self.need(path, writer, ADMIN)?;
 
                 let node = self.nodes.get_mut(path).expect("found just now");
                 let more = created.wrapping_sub(node.suffix as u32);
@@ -608,14 +621,18 @@ impl Model {
         }
     }
 
-    fn steps(&mut self, steps: &[Step], who: &Who<'_>) -> Result<Vec<StepReply>, Refusal> {
+    fn steps(
+        &mut self,
+        steps: &[Step],
+        writer: &WriteContext<'_>,
+    ) -> Result<Vec<StepReply>, Refusal> {
         if steps.len() > 65_536 {
             return Err(Code::LimitExceeded.into());
         }
         let before = self.nodes.clone();
         let mut replies = Vec::new();
         for (at, step) in steps.iter().enumerate() {
-            match self.step(step, who) {
+            match self.step(step, writer) {
                 Ok(reply) => replies.push(reply),
                 Err(code) => {
                     self.nodes = before;
@@ -627,14 +644,14 @@ impl Model {
         Ok(replies)
     }
 
-    fn holds(&self, compare: &[Compare], who: &Who<'_>) -> Result<bool, Code> {
+    fn holds(&self, compare: &[Compare], writer: &WriteContext<'_>) -> Result<bool, Code> {
         if compare.len() > 128 {
             return Err(Code::LimitExceeded);
         }
         let mut all = true;
         for comparison in compare {
             let path = comparison.path();
-            let exists = self.sees(path, who)?;
+            let exists = self.sees(path, writer)?;
             let is = |test: &dyn Fn(&Node) -> bool| exists && test(&self.nodes[path]);
             all &= match comparison {
                 Compare::Exists(_) => exists,
@@ -652,29 +669,29 @@ impl Model {
         Ok(all)
     }
 
-    fn write(&mut self, write: &Write, who: &Who<'_>) -> Result<Reply, Refusal> {
+    fn write(&mut self, write: &Write, writer: &WriteContext<'_>) -> Result<Reply, Refusal> {
         Ok(match write {
             Write::Create(create) => {
-                self.create(create, who).map(|(path, stat)| Reply::Created { path, stat })?
+                self.create(create, writer).map(|(path, stat)| Reply::Created { path, stat })?
             }
             Write::Delete { path, version } => {
-                self.delete(path, *version, who).map(|()| Reply::Deleted)?
+                self.delete(path, *version, writer).map(|()| Reply::Deleted)?
             }
             Write::Set { path, data, version } => {
-                self.set(path, data, *version, who).map(|stat| Reply::Set { stat })?
+                self.set(path, data, *version, writer).map(|stat| Reply::Set { stat })?
             }
             Write::SetAcl { path, acl, version } => {
-                self.set_acl(path, acl, *version, who).map(|stat| Reply::Set { stat })?
+                self.set_acl(path, acl, *version, writer).map(|stat| Reply::Set { stat })?
             }
-            Write::Multi(steps) => Reply::Multi(self.steps(steps, who)?),
+            Write::Multi(steps) => Reply::Multi(self.steps(steps, writer)?),
             Write::Txn { compare, then, or_else } => {
-                let succeeded = self.holds(compare, who)?;
+                let succeeded = self.holds(compare, writer)?;
                 Reply::Txn {
                     succeeded,
-                    steps: self.steps(if succeeded { then } else { or_else }, who)?,
+                    steps: self.steps(if succeeded { then } else { or_else }, writer)?,
                 }
             }
-            Write::DeleteTree { path, limit } => self.delete_tree(path, *limit, who)?,
+            Write::DeleteTree { path, limit } => self.delete_tree(path, *limit, writer)?,
             Write::CloseSession => Reply::Closed,
             Write::Call(_) | Write::Cancel { .. } | Write::Acknowledge(_) => {
                 panic!("the model has no recipes")
@@ -713,7 +730,7 @@ impl Model {
             self.remove_ephemerals(id);
             Ok(Reply::Closed)
         } else {
-            self.write(write, &Who { session: id, identities: &caller.identities })
+            self.write(write, &WriteContext { session: id, identities: &caller.identities })
         };
         let zxid = self.zxid;
 
@@ -845,7 +862,7 @@ fn state_equals_the_naive_model() {
 fn model_counts_as_the_page_says() {
     let mut model = Model::new();
     model.zxid = Zxid(1);
-    let who = Who { session: SessionId(1), identities: &[] };
+    let writer = WriteContext { session: SessionId(1), identities: &[] };
     let make = |path: &str| Create {
         path: path.into(),
         acl: Acl::open(),
@@ -853,17 +870,18 @@ fn model_counts_as_the_page_says() {
         ..Create::default()
     };
 
-    model.create(&Create { sequential: false, ..make("/q") }, &who).unwrap();
-    let names: Vec<String> = (0..3).map(|_| model.create(&make("/q/"), &who).unwrap().0).collect();
+    model.create(&Create { sequential: false, ..make("/q") }, &writer).unwrap();
+    let names: Vec<String> =
+        (0..3).map(|_| model.create(&make("/q/"), &writer).unwrap().0).collect();
     assert_eq!(names, ["/q/0000000000", "/q/0000000001", "/q/0000000002"]);
-    model.delete("/q/0000000001", -1, &who).unwrap();
+    model.delete("/q/0000000001", -1, &writer).unwrap();
     let stat = model.stat("/q");
     assert_eq!(
         (stat.cversion, stat.num_children),
         (4, 2),
         "3 creates + 1 delete, as observed on ZooKeeper"
     );
-    assert_eq!(model.create(&make("/q/n-"), &who).unwrap().0, "/q/n-0000000003");
+    assert_eq!(model.create(&make("/q/n-"), &writer).unwrap().0, "/q/n-0000000003");
     assert!(valid("/a/…") && !valid("/😀") && !valid("/a/") && !valid("a"));
     assert!(may(&Acl::read_only(), &[], READ) && !may(&Acl::read_only(), &[], WRITE));
     assert!(in_block("10.9.9.9", "10.0.0.0/8") && !in_block("11.0.0.1", "10.0.0.0/8"));

@@ -52,7 +52,7 @@ requests! { NAMES, TABLE,
     "admin.who_am_i" => request!(|client, args| {
         let result = admin(client, args)?.who_am_i().await?;
         json!({
-            "identities": result.identities.iter().map(|who| identity_text(Some(who))).collect::<Vec<_>>(),
+            "identities": result.identities.iter().map(|identity| identity_text(Some(identity))).collect::<Vec<_>>(),
             "grants": result.grants.iter().map(grant_text).collect::<Vec<_>>(),
             "roles": result.roles,
             "administrator": result.administrator,

@@ -58,13 +58,13 @@ pub const ADMIN_TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often to check whether the standard recipes are installed.
-const STANDARD_EVERY: Duration = Duration::from_millis(50);
+const STANDARD_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Status of an instance whose state is being migrated to another layout.
 pub const MIGRATING: &str = "migrating";
 
 /// How often to check the progress of a migration.
-const MIGRATION_EVERY: Duration = Duration::from_millis(100);
+const MIGRATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A handle to the cluster's administration.
 #[derive(Clone)]
@@ -311,7 +311,7 @@ impl Admin {
     ) -> Result<Instance> {
         let since = tokio::time::Instant::now();
         loop {
-            let trouble = match self.list_recipes(Some(instance)).await {
+            let last_error = match self.list_recipes(Some(instance)).await {
                 Ok(listed) => {
                     let found = listed.instances.into_iter().next().ok_or_else(mismatch)?;
                     match &found.migration {
@@ -326,7 +326,7 @@ impl Admin {
                     Error::not_done(
                         Code::OperationTimeout,
                         instance,
-                        "it is still migrating, and goes on",
+                        "it is still migrating; the migration continues",
                     )
                 }
                 Err(error) if error.retry() == Retry::Never => return Err(error),
@@ -334,9 +334,9 @@ impl Admin {
             };
 
             if since.elapsed() >= self.timeout {
-                return Err(trouble);
+                return Err(last_error);
             }
-            tokio::time::sleep(MIGRATION_EVERY).await;
+            tokio::time::sleep(MIGRATION_POLL_INTERVAL).await;
         }
     }
 
@@ -388,19 +388,19 @@ impl Admin {
     /// Errors: `OperationTimeout`, or the last error, when the time limit for a call is over.
     pub async fn standard_recipes(&self) -> Result<()> {
         let since = tokio::time::Instant::now();
-        let mut trouble =
+        let mut last_error =
             Error::not_done(Code::OperationTimeout, "", "the standard recipes are not there yet");
         loop {
             match self.list_recipes(None).await {
                 Ok(listed) if !listed.standard_pending => return Ok(()),
                 Ok(_) => {}
                 Err(error) if error.retry() == Retry::Never => return Err(error),
-                Err(error) => trouble = error,
+                Err(error) => last_error = error,
             }
             if since.elapsed() >= self.timeout {
-                return Err(trouble);
+                return Err(last_error);
             }
-            tokio::time::sleep(STANDARD_EVERY).await;
+            tokio::time::sleep(STANDARD_POLL_INTERVAL).await;
         }
     }
 
@@ -499,7 +499,7 @@ impl Admin {
             .map_err(|error| Error::not_done(Code::ConnectionLoss, "", error.to_string()))?;
         let mut hosts = Hosts::new(self.inner.hosts.clone(), u64::from_le_bytes(seed));
 
-        let mut troubles = Vec::new();
+        let mut failures = Vec::new();
         for _ in 0..self.inner.hosts.len() {
             let host = hosts.current().to_owned();
             if tried.contains(&host) {
@@ -512,21 +512,21 @@ impl Admin {
                     *lock(&self.inner.current) = Some((host.clone(), node.clone()));
                     return Ok((host, node));
                 }
-                Err(why) => troubles.push(format!("{host}: {why}")),
+                Err(why) => failures.push(format!("{host}: {why}")),
             }
             hosts.failed();
         }
-        Err(Error::not_done(Code::ConnectionLoss, self.inner.hosts.join(","), troubles.join("; ")))
+        Err(Error::not_done(Code::ConnectionLoss, self.inner.hosts.join(","), failures.join("; ")))
     }
 }
 
 /// Converts a gRPC status. A node puts Quorate's own code in front of the message, as
-/// `Name (number): sentence`. Without it, the nearest code is used.
+/// `Name (number): detail`. Without it, the nearest code is used.
 fn error_of(host: &str, status: &Status) -> Error {
-    let own = status.message().split_once("): ").and_then(|(head, sentence)| {
+    let own = status.message().split_once("): ").and_then(|(head, detail)| {
         let (name, number) = head.split_once(" (")?;
         let code = Code::from_number(number.parse().ok()?).filter(|code| code.name() == name)?;
-        Some((code, sentence.to_owned()))
+        Some((code, detail.to_owned()))
     });
     let (code, detail) = own.unwrap_or_else(|| {
         let code = match status.code() {
@@ -560,12 +560,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_there_is_said_of_every_host() {
+    async fn a_failure_to_connect_names_every_host() {
         let closed = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = closed.local_addr().expect("bound").to_string();
         drop(closed);
         let error =
-            Admin::new(&address).expect("well formed").status().await.expect_err("nobody is there");
+            Admin::new(&address).expect("well formed").status().await.expect_err("no node listens");
         assert_eq!(
             (error.code(), error.retry(), error.about()),
             (Code::ConnectionLoss, Retry::Safe, address.as_str())

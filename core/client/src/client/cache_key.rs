@@ -1,4 +1,4 @@
-//! [`CacheKey`]: tells which cached values belong to a client.
+//! [`CacheKey`]: identifies which cached values belong to a client.
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};

@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_does_not_listen_is_passed_over() {
+    fn a_node_that_does_not_listen_is_skipped() {
         let listening = || std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a port");
         let first = listening();
         let second = listening();

@@ -129,7 +129,7 @@ impl IntoFuture for Watching {
             let watch = Watch { queue, id, client };
             let armed = std::future::poll_fn(|context| {
                 let mut inner = lock(&watch.queue.0);
-                if inner.established.is_some() || inner.over || !inner.items.is_empty() {
+                if inner.established.is_some() || inner.ended || !inner.items.is_empty() {
                     return Poll::Ready(());
                 }
                 inner.waker = Some(context.waker().clone());
@@ -186,7 +186,7 @@ impl Watch {
     fn poll(&self, context: &mut Context<'_>) -> Poll<Option<Result<WatchItem>>> {
         let mut inner = lock(&self.queue.0);
         let Some(item) = inner.items.pop_front() else {
-            if inner.over {
+            if inner.ended {
                 return Poll::Ready(None);
             }
             inner.waker = Some(context.waker().clone());

@@ -72,7 +72,7 @@ impl Cache {
 
     /// The newest document of the cluster that the client wants.
     ///
-    /// Errors: a sentence for people, where a file is damaged or can't be read.
+    /// Errors: a message for users, where a file is damaged or can't be read.
     pub(super) fn read(&self) -> Result<Option<Cached>, String> {
         let mut newest: Option<(u64, Cached)> = None;
         let mut problem = None;
@@ -117,7 +117,7 @@ impl Cache {
 
     /// Replaces the cached document.
     ///
-    /// Errors: a sentence for people; the file is as before.
+    /// Errors: a message for users; the file is as before.
     pub(super) fn write(
         &self,
         cluster: [u8; 16],

@@ -18,7 +18,7 @@ pub enum Source {
     Default,
     /// The cache on disk.
     Cache,
-    /// The cluster, in this run of the app. [`Snapshot::age`] tells how long ago.
+    /// The cluster, in this run of the app. [`Snapshot::age`] returns how long ago.
     Live,
 }
 

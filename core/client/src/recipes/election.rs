@@ -1,6 +1,6 @@
 //! [`Election`]: candidates with data and priority, one leader, hand-over, and a stream of leaders.
 //!
-//! A leader leads as long as its session lives and it does not resign. Its guard has the fencing
+//! A leader leads as long as its session is open and it does not resign. Its guard has the fencing
 //! token. Not here: time limits for leaders.
 
 use std::time::Duration;

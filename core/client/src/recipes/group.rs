@@ -1,6 +1,6 @@
 //! [`Group`]: members with metadata and tags, and a stream of members that join and leave.
 //!
-//! A member is present as long as its session lives. With a grace period it may be absent for a
+//! A member is present as long as its session is open. With a grace period it may be absent for a
 //! while, as in a rolling restart, without any event. Not here: which member does what.
 
 use std::time::Duration;

@@ -52,11 +52,11 @@ use crate::{
 const WITHDRAW_GRACE: Duration = Duration::from_secs(5);
 
 /// First and longest pause before a release that was refused for now is tried again.
-const AGAIN_MIN: Duration = Duration::from_millis(50);
-const AGAIN_MAX: Duration = Duration::from_secs(1);
+const RETRY_MIN: Duration = Duration::from_millis(50);
+const RETRY_MAX: Duration = Duration::from_secs(1);
 
 /// The pause while the instance is suspended: that may last, and each try is an entry of the log.
-const AGAIN_SUSPENDED: Duration = Duration::from_secs(5);
+const RETRY_SUSPENDED: Duration = Duration::from_secs(5);
 
 /// Why a guard is lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,7 +142,8 @@ impl Grant {
                 lease_until: AtomicU64::new(lease_until),
                 lost: watch::Sender::new(None),
             });
-            let watching = tokio::spawn(watch_over(shared.clone(), notices, states)).abort_handle();
+            let watching =
+                tokio::spawn(watch_for_loss(shared.clone(), notices, states)).abort_handle();
             Ok((Guard { shared, hold: Some(hold), watching }, granted))
         })
         .await
@@ -306,7 +307,7 @@ impl Shared {
     }
 }
 
-async fn watch_over(shared: Arc<Shared>, mut notices: Notices, mut states: States) {
+async fn watch_for_loss(shared: Arc<Shared>, mut notices: Notices, mut states: States) {
     let loss = shared.wait_for_loss(&mut notices, &mut states).await;
     shared.record_loss(loss);
 }
@@ -336,7 +337,7 @@ struct Hold {
     release: &'static str,
     runtime: Handle,
     /// For a release: the pause before the next try.
-    again: Option<Duration>,
+    retry_pause: Option<Duration>,
     on_drop: DropAction,
     /// Gets the result of the release.
     progress: Option<ProgressSender>,
@@ -355,7 +356,7 @@ impl Hold {
             id,
             release,
             runtime,
-            again: None,
+            retry_pause: None,
             on_drop: DropAction::Nothing,
             progress: None,
         }
@@ -370,7 +371,7 @@ impl Drop for Hold {
 
         let mut claims = lock(&client.inner.claims);
         let claim = claims.entry(self.id.clone()).or_default();
-        match self.again {
+        match self.retry_pause {
             None => claim.users -= 1,
             Some(_) => claim.releases -= 1,
         }
@@ -394,13 +395,13 @@ impl Drop for Hold {
         let first_poll = call.poll_unpin(&mut Context::from_waker(Waker::noop()));
         drop(claims);
 
-        let pause = self.again.unwrap_or(AGAIN_MIN);
+        let pause = self.retry_pause.unwrap_or(RETRY_MIN);
         let mut hold = Hold {
             client: self.client.clone(),
             id: self.id.clone(),
             release: self.release,
             runtime: self.runtime.clone(),
-            again: Some(AGAIN_MAX.min(2 * pause)),
+            retry_pause: Some(RETRY_MAX.min(2 * pause)),
             on_drop: DropAction::Nothing,
             progress: None,
         };
@@ -423,7 +424,7 @@ impl Drop for Hold {
                 // the grant would be held until the session ends.
                 Err(error) if matches!(error.code(), Code::Suspended | Code::Inactive) => {
                     report_result(Err(error), progress);
-                    tokio::time::sleep(AGAIN_SUSPENDED).await;
+                    tokio::time::sleep(RETRY_SUSPENDED).await;
                     hold.on_drop = DropAction::Release;
                 }
                 done => report_result(done.map(drop), progress),

@@ -86,7 +86,7 @@ pub const META_MAX_BYTES: usize = 4096;
 const PAGE: u32 = 1_000;
 
 /// The pause before an observer repeats a read that has failed in an outage.
-const READ_AGAIN_AFTER: Duration = Duration::from_millis(500);
+const READ_RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// One instance of a recipe, with helpers for its calls.
 #[derive(Clone, Debug)]
@@ -366,23 +366,23 @@ pub(crate) fn observe<T: Send + 'static>(
     read_state: ReadState<T>,
     on_event: EventHandler<T>,
 ) -> impl Stream<Item = Result<T>> + Send + Unpin + 'static {
-    enum At {
+    enum ObserverState {
         Start(Box<Watching>),
-        On(Watch, Zxid),
-        Over,
+        Watching(Watch, Zxid),
+        Ended,
     }
 
-    let begin = (At::Start(Box::new(watching)), read_state, on_event);
-    Box::pin(stream::unfold(begin, |(at, read_state, on_event)| async move {
+    let begin = (ObserverState::Start(Box::new(watching)), read_state, on_event);
+    Box::pin(stream::unfold(begin, |(state, read_state, on_event)| async move {
         let step = async {
-            let (mut watch, seen) = match at {
-                At::Over => return Ok(None),
-                At::Start(watching) => {
+            let (mut watch, seen) = match state {
+                ObserverState::Ended => return Ok(None),
+                ObserverState::Start(watching) => {
                     let watch = watching.into_future().await?;
                     let (now, zxid) = read_state().await?;
-                    return Ok(Some((now, At::On(watch, zxid))));
+                    return Ok(Some((now, ObserverState::Watching(watch, zxid))));
                 }
-                At::On(watch, seen) => (watch, seen),
+                ObserverState::Watching(watch, seen) => (watch, seen),
             };
 
             loop {
@@ -403,19 +403,21 @@ pub(crate) fn observe<T: Send + 'static>(
                 };
                 match action {
                     EventAction::Skip => {}
-                    EventAction::Report(change) => return Ok(Some((change, At::On(watch, seen)))),
+                    EventAction::Report(change) => {
+                        return Ok(Some((change, ObserverState::Watching(watch, seen))));
+                    }
                     EventAction::ReadState => {
                         let (now, zxid) = read_despite_outage(&read_state).await?;
-                        return Ok(Some((now, At::On(watch, zxid))));
+                        return Ok(Some((now, ObserverState::Watching(watch, zxid))));
                     }
                 }
             }
         };
 
         match step.await {
-            Ok(Some((change, at))) => Some((Ok(change), (at, read_state, on_event))),
+            Ok(Some((change, state))) => Some((Ok(change), (state, read_state, on_event))),
             Ok(None) => None,
-            Err(error) => Some((Err(error), (At::Over, read_state, on_event))),
+            Err(error) => Some((Err(error), (ObserverState::Ended, read_state, on_event))),
         }
     }))
 }
@@ -425,7 +427,7 @@ async fn read_despite_outage<T>(read_state: &ReadState<T>) -> Result<(T, Zxid)> 
     loop {
         match read_state().await {
             Err(error) if error.retry() == Retry::Safe => {
-                tokio::time::sleep(READ_AGAIN_AFTER).await
+                tokio::time::sleep(READ_RETRY_PAUSE).await
             }
             read => return read,
         }
@@ -462,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_leave_out_what_is_not_said() {
+    fn arguments_omit_options_that_are_not_set() {
         let args = Args::key("a")
             .expect("good")
             .with("mode", Value::Null)

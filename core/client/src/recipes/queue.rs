@@ -43,7 +43,7 @@ pub const DELAY_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 const WAITING_MAX_BYTES: usize = 16 * 1024;
 
 /// Number of dead letters in one page.
-const LETTERS: u32 = 100;
+const DEAD_LETTERS_PAGE: u32 = 100;
 
 /// A queue: set options, then put and take.
 #[derive(Clone, Debug)]
@@ -529,7 +529,11 @@ impl Queue {
 
     /// As [`Queue::dead_letters`], with data and reasons as another type, such as [`Payload`].
     pub async fn dead_letters_as<D: FromPayload>(&self) -> Result<Vec<DeadLetter<D>>> {
-        Ok(self.instance.pages("dead-letters", "items", LETTERS, Args::key(&self.key)?).await?.0)
+        Ok(self
+            .instance
+            .pages("dead-letters", "items", DEAD_LETTERS_PAGE, Args::key(&self.key)?)
+            .await?
+            .0)
     }
 
     /// Puts a dead letter back into the queue, with all its attempts again.

@@ -108,7 +108,7 @@ pub(super) struct Pending<C> {
     pub(super) refused: Option<Code>,
     /// The Welcome showed that this number is used: the write was applied, whatever a node answers
     /// since.
-    pub(super) took_place: bool,
+    pub(super) is_applied: bool,
     /// An empty multi that replaces a write that was given up.
     pub(super) filler: bool,
     /// For a call of a recipe: the handle with which its caller cancels it; 0 for everything else.
@@ -308,7 +308,7 @@ impl<C: Call> Session<C> {
                 // These conditions may last long, so the caller gets the error at once. But a
                 // cancellation waits, because otherwise a later grant would have no owner.
                 Code::DiskLow | Code::DigestSplit | Code::NotReadOnly
-                    if is_write && !pending.took_place && pending.request.withdraws().is_none() =>
+                    if is_write && !pending.is_applied && pending.request.withdraws().is_none() =>
                 {
                     return self.give_up(now, slot, Error::not_done(refusal.code, "", detail));
                 }
@@ -317,7 +317,7 @@ impl<C: Call> Session<C> {
                 code @ (Code::Stale | Code::ResultTooOld) => {
                     Err(Error::refused(code.into(), pending.request.about(), detail))
                 }
-                code if is_write && pending.took_place && zxid == 0 => {
+                code if is_write && pending.is_applied && zxid == 0 => {
                     Err(Error::unknown(code, pending.request.about(), detail))
                 }
                 code if pending.filler && zxid == 0 => return self.retry_later(now, slot, code),
@@ -399,7 +399,7 @@ impl<C: Call> Session<C> {
     pub(super) fn expire(&mut self, now: u64) {
         let detail = match self.state {
             State::Connected => String::new(),
-            _ => format!("no connection to the cluster{}", self.trouble_suffix()),
+            _ => format!("no connection to the cluster{}", self.last_failure_suffix()),
         };
 
         let mut next = u64::MAX;
@@ -437,7 +437,7 @@ impl<C: Call> Session<C> {
                     closing = true;
                     self.finish(call, Ok(closed()));
                 }
-                (true, Some(code)) if !pending.took_place => {
+                (true, Some(code)) if !pending.is_applied => {
                     let refused = Error::not_done(code, about, "not done before its deadline");
                     self.give_up(now, slot, refused);
                 }
@@ -513,7 +513,7 @@ pub(super) fn pending<C>(
         call,
         deadline,
         refused: None,
-        took_place: false,
+        is_applied: false,
         filler: false,
         handle: 0,
         withdrawn: false,

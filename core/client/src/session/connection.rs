@@ -27,7 +27,7 @@ pub(super) struct Connection {
     pub(super) hosts: Hosts,
     pub(super) link: Link,
     /// Why the last connection, or attempt, failed.
-    pub(super) trouble: String,
+    pub(super) last_failure: String,
     /// Number of the last ping.
     pub(super) last_ping: u64,
 }
@@ -181,16 +181,16 @@ impl<C: Call> Session<C> {
         up.alive_at.saturating_add(2 * self.timeout_ms() / 3)
     }
 
-    pub(super) fn trouble_suffix(&self) -> String {
-        if self.connection.trouble.is_empty() {
+    pub(super) fn last_failure_suffix(&self) -> String {
+        if self.connection.last_failure.is_empty() {
             String::new()
         } else {
-            format!("; last trouble: {}", self.connection.trouble)
+            format!("; last failure: {}", self.connection.last_failure)
         }
     }
 
     pub(super) fn hosts_failed(&mut self, why: &str) -> u64 {
-        self.connection.trouble = format!("{}: {why}", self.connection.hosts.current());
+        self.connection.last_failure = format!("{}: {why}", self.connection.hosts.current());
         self.connection.hosts.failed()
     }
 
@@ -280,7 +280,7 @@ impl<C: Call> Session<C> {
         for slot in 0..self.calls.slots.len() {
             let Some(pending) = &mut self.calls.slots[slot] else { continue };
             pending.refused = None;
-            pending.took_place =
+            pending.is_applied =
                 pending.request.is_write() && pending.request.seq() <= welcome.last_seq;
             if pending.request.is_write()
                 || pending.call.as_ref().is_some_and(|call| !call.is_abandoned())

@@ -167,7 +167,7 @@ fn seqs(frame: &v1::ClientFrame) -> Vec<u64> {
 }
 
 #[test]
-fn a_session_is_opened_with_what_was_drawn_and_attached_with_the_same() {
+fn a_session_is_opened_and_attached_with_the_same_secret() {
     let mut session = machine(config(), 0);
     let first = greet(&mut session, 0);
     let Some(v1::hello::Kind::Open(open)) = &first.kind else { panic!("{first:?}") };
@@ -271,7 +271,7 @@ fn dropped_calls_leave_no_gap() {
     }
     tickets[1].abandoned.set(true);
     let frame = session.frame(0).expect("frame");
-    assert_eq!(seqs(&frame), [1, 2], "what nobody waits for is not sent");
+    assert_eq!(seqs(&frame), [1, 2], "an abandoned call is not sent");
     // Dropped after sending: still sent again, still acknowledged.
     tickets[0].abandoned.set(true);
     session.disconnected(1, "reset");
@@ -309,11 +309,11 @@ fn a_late_write_is_unknown_and_its_number_stays() {
     session.submit(write("next"), ticket(4), u64::MAX);
     let frame = session.frame(102).expect("frame");
     assert_eq!((seqs(&frame), frame.acked), (vec![2], 1));
-    assert_eq!(outputs(&mut session), ["Connected"], "nobody is told twice");
+    assert_eq!(outputs(&mut session), ["Connected"], "no result is reported twice");
 }
 
 #[test]
-fn a_write_that_was_put_off_is_sent_again_under_its_number() {
+fn a_write_that_was_refused_for_now_is_sent_again_under_its_number() {
     let mut session = up(0);
     for id in 1..=3 {
         session.submit(write("x"), ticket(id), 1_000);
@@ -387,7 +387,7 @@ fn a_refusal_of_an_entry_uses_the_number() {
 }
 
 #[test]
-fn a_full_disk_is_told_at_once() {
+fn a_full_disk_is_reported_at_once() {
     let mut session = up(0);
     session.submit(write("x"), ticket(1), u64::MAX);
     let xid = session.frame(0).expect("frame").requests[0].xid;
@@ -480,7 +480,10 @@ fn goodbyes_are_understood() {
         );
 
         if state == Suspended {
-            assert!(session.trouble().contains(&host) && session.trouble().contains("so it is"));
+            assert!(
+                session.last_failure().contains(&host)
+                    && session.last_failure().contains("so it is")
+            );
             session.tick(1_000);
             match actions(&mut session).last() {
                 Some(Action::Connect(next)) => assert_ne!(*next, host, "{code:?}"),
@@ -491,7 +494,7 @@ fn goodbyes_are_understood() {
 }
 
 #[test]
-fn a_session_that_expired_before_we_knew_it_is_opened_anew() {
+fn a_session_that_expired_before_its_welcome_is_replaced() {
     let mut session = machine(config(), 0);
     let first = greet(&mut session, 0);
     session.receive(1, goodbye(Code::SessionExpired));
@@ -542,7 +545,7 @@ fn a_client_of_one_cluster_alone_ends_at_another() {
 }
 
 #[test]
-fn a_watch_goes_on_from_the_last_change_it_told() {
+fn a_watch_resumes_after_its_last_event() {
     let mut session = up(0);
     let request = WatchRequest {
         path: "/w".into(),
@@ -610,7 +613,7 @@ fn a_watch_goes_on_from_the_last_change_it_told() {
 }
 
 #[test]
-fn a_halted_watch_goes_on_where_its_reader_is() {
+fn a_halted_watch_resumes_at_the_position_of_its_reader() {
     let mut session = up(0);
     let request = WatchRequest {
         path: "/w".into(),
@@ -637,14 +640,14 @@ fn a_halted_watch_goes_on_where_its_reader_is() {
     session.resume_watch(5, Some((Zxid(101), 0)));
     let again = session.frame(2).expect("frame").watches[0].clone();
     assert_eq!((again.from_zxid, again.from_index), (Some(101), Some(0)));
-    assert_ne!(again.id, order.id, "events of the first order may still come: they are nobody's");
+    assert_ne!(again.id, order.id, "events of the first order may still come, and are ignored");
 
     session.end_watch(5);
     assert_eq!(session.frame(2).expect("frame").unwatch, [again.id]);
 }
 
 #[test]
-fn events_are_told_before_replies_of_the_same_frame() {
+fn events_are_delivered_before_replies_of_the_same_frame() {
     let mut session = up(0);
     let request = WatchRequest {
         path: "/w".into(),
@@ -766,7 +769,7 @@ fn reopen_begins_a_new_session() {
     assert_eq!(outputs(&mut session), ["Lost", "1 Unknown Unknown", "Connecting"]);
     session.submit(write("y"), ticket(2), u64::MAX);
     let frame = attach(&mut session, 2, 0);
-    assert_eq!(seqs(&frame), [1], "the numbers begin anew");
+    assert_eq!(seqs(&frame), [1], "the numbers start at 1 again");
 }
 
 #[test]
@@ -804,7 +807,7 @@ fn large_calls_are_spread_over_frames() {
 }
 
 #[test]
-fn a_reply_that_nobody_understands_ends_its_call_only() {
+fn a_malformed_reply_fails_only_its_call() {
     let mut session = up(0);
     session.submit(write("x"), ticket(1), u64::MAX);
     session.submit(read(false), ticket(2), u64::MAX);

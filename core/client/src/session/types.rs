@@ -111,7 +111,8 @@ pub(crate) fn mismatch() -> Error {
 
 /// An item for a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(clippy::large_enum_variant)] // nearly all of them are events: a box would cost an allocation for each
+// Nearly all of them are events, so a box would cost an allocation for each.
+#[allow(clippy::large_enum_variant)]
 pub(crate) enum WatchUpdate {
     Established(Zxid),
     Event { event: Event, value: Option<(Option<Bytes>, Stat)> },

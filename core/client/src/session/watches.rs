@@ -25,7 +25,7 @@ pub(super) struct Watches {
     /// Which watch an order on the wire belongs to.
     pub(super) wires: HashMap<u64, u64>,
     pub(super) last_wire: u64,
-    /// Watches to be ordered.
+    /// Watches that are still to be requested from the node.
     pub(super) orders: VecDeque<u64>,
     /// Orders to be taken back.
     pub(super) unwatch: Vec<u64>,
@@ -139,7 +139,7 @@ impl<C: Call> Session<C> {
             }
         };
 
-        let mut over = false;
+        let mut ended = false;
         let update = match decoded {
             WatchMessage::Changed { event, value } => {
                 let at = (event.zxid, event.index);
@@ -148,7 +148,7 @@ impl<C: Call> Session<C> {
                     return;
                 }
                 watching.position = Some(at);
-                over = watching.request.mode == WatchMode::OneShot;
+                ended = watching.request.mode == WatchMode::OneShot;
                 WatchUpdate::Event { event, value }
             }
             WatchMessage::Established(zxid) => {
@@ -174,7 +174,7 @@ impl<C: Call> Session<C> {
                 return;
             }
             WatchMessage::Ended(code) => {
-                over = true;
+                ended = true;
                 WatchUpdate::Failed(Error::refused(
                     Refusal::from(code),
                     watching.request.path.clone(),
@@ -183,9 +183,9 @@ impl<C: Call> Session<C> {
             }
         };
 
-        let one_shot_fired = over && matches!(update, WatchUpdate::Event { .. });
+        let one_shot_fired = ended && matches!(update, WatchUpdate::Event { .. });
         self.outputs.push_back(Output::WatchUpdate { watch, update });
-        if over {
+        if ended {
             self.watches.wires.remove(&wire);
             self.watches.all.remove(&watch);
         }

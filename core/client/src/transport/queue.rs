@@ -18,7 +18,8 @@ pub const QUEUE_MAX_BYTES: usize = 4 * 1024 * 1024;
 
 /// An item of a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(clippy::large_enum_variant)] // nearly all of them are events: a box would cost an allocation for each
+// Nearly all of them are events, so a box would cost an allocation for each.
+#[allow(clippy::large_enum_variant)]
 pub enum WatchItem {
     /// Something changed.
     Event {
@@ -52,7 +53,7 @@ pub(crate) struct Inner {
     pub(crate) halted: bool,
     /// The reader has asked for that order.
     pub(crate) resuming: bool,
-    pub(crate) over: bool,
+    pub(crate) ended: bool,
 }
 
 pub(crate) fn weight(item: &Result<WatchItem>) -> usize {
@@ -74,7 +75,7 @@ impl Queue {
     pub(crate) fn push(&self, update: WatchUpdate, namespace: &Namespace) -> bool {
         let mut inner = lock(&self.0);
         let (item, position) = match update {
-            _ if inner.halted || inner.over => return true,
+            _ if inner.halted || inner.ended => return true,
             WatchUpdate::Established(zxid) => {
                 inner.established.get_or_insert(zxid);
                 inner.position.get_or_insert((zxid, u32::MAX));
@@ -82,12 +83,12 @@ impl Queue {
                 return true;
             }
             WatchUpdate::Ended => {
-                inner.over = true;
+                inner.ended = true;
                 inner.wake();
                 return true;
             }
             WatchUpdate::Failed(error) => {
-                inner.over = true;
+                inner.ended = true;
                 inner.items.push_back(Err(error.map_about(|about| namespace.short(about))));
                 inner.wake();
                 return true;

@@ -160,10 +160,10 @@ impl fmt::Display for Error {
             .unwrap_or(detail);
         // Some details say in full what is wrong: those of recipes and of arguments, and those that
         // repeat the code's text.
-        let says_all = matches!(code, Code::NotFound | Code::Conflict | Code::BadArguments)
+        let is_complete = matches!(code, Code::NotFound | Code::Conflict | Code::BadArguments)
             || detail.contains(text);
 
-        if detail.is_empty() || !says_all {
+        if detail.is_empty() || !is_complete {
             f.write_str(text)?;
         }
         if let Some(step) = step {
@@ -171,7 +171,7 @@ impl fmt::Display for Error {
         }
         match detail {
             "" => {}
-            detail if says_all => f.write_str(detail)?,
+            detail if is_complete => f.write_str(detail)?,
             detail => write!(f, ": {detail}")?,
         }
 

@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_host_is_not_the_same_for_everybody() {
+    fn the_first_host_differs_between_clients() {
         let hosts: Vec<String> = ["a:1", "b:1", "c:1"].map(String::from).into();
         let firsts: std::collections::BTreeSet<_> =
             (0..50).map(|seed| Hosts::new(hosts.clone(), seed).current().to_owned()).collect();

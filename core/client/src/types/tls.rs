@@ -6,7 +6,7 @@
 //! its subject, as `x509:CN=...` in ACLs. Certificates given as files are read again at each
 //! connect, so that a renewed one is used without a restart.
 //!
-//! [`sentence`] explains a failure to users, because the messages of the TLS library are written
+//! [`explanation`] explains a failure to users, because the messages of the TLS library are written
 //! for its authors.
 //!
 //! Not here: TLS of other programs' sockets, revocation lists, the system's list of CAs.
@@ -422,8 +422,8 @@ impl AsyncRead for PlainStream {
         {
             this.is_first_byte_read = true;
             if matches!(*first, TLS_ALERT | TLS_HANDSHAKE) {
-                let sentence = "it speaks TLS; connect with quorates:// and ?ca=FILE";
-                return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, sentence)));
+                let text = "it speaks TLS; connect with quorates:// and ?ca=FILE";
+                return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, text)));
             }
         }
         polled
@@ -458,14 +458,20 @@ impl AsyncWrite for PlainStream {
 
 /// Replaces the library's message by an explanation, if there is one.
 pub fn explained(error: io::Error) -> io::Error {
-    match sentence(&error) {
-        Some(sentence) => io::Error::new(error.kind(), sentence),
+    match explanation(&error) {
+        Some(text) => io::Error::new(error.kind(), text),
         None => error,
     }
 }
 
-/// Explains a failure of a TLS connection; `None` if it has nothing to do with TLS.
+/// The name of [`explanation`] in 0.1.0.
+#[deprecated(since = "0.2.0", note = "renamed to `explanation`")]
 pub fn sentence(error: &io::Error) -> Option<String> {
+    explanation(error)
+}
+
+/// Explains a failure of a TLS connection; `None` if it has nothing to do with TLS.
+pub fn explanation(error: &io::Error) -> Option<String> {
     let Some(inner) = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>())
     else {
         // This is how tokio-rustls reports it.
@@ -586,9 +592,9 @@ mod tests {
     }
 
     #[test]
-    fn failures_have_sentences() {
+    fn failures_have_explanations() {
         let message = |error: rustls::Error| {
-            sentence(&io::Error::new(io::ErrorKind::InvalidData, error)).expect("TLS")
+            explanation(&io::Error::new(io::ErrorKind::InvalidData, error)).expect("TLS")
         };
         let issuer = rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer);
         assert!(message(issuer).contains("no CA that is trusted here"));
@@ -609,6 +615,6 @@ mod tests {
 
         let required = rustls::Error::AlertReceived(AlertDescription::CertificateRequired);
         assert!(message(required).contains("client certificate"));
-        assert_eq!(sentence(&io::ErrorKind::ConnectionReset.into()), None);
+        assert_eq!(explanation(&io::ErrorKind::ConnectionReset.into()), None);
     }
 }

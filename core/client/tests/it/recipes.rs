@@ -43,7 +43,7 @@ fn answer(reply: Value) -> Option<CallAnswer> {
 }
 
 fn refusal(code: Code) -> Option<CallAnswer> {
-    Some(Err(Failure { code, detail: "as told".into() }))
+    Some(Err(Failure { code, detail: "set by the test".into() }))
 }
 
 /// Records each call before the recipe answers it.
@@ -111,7 +111,7 @@ async fn parked(fake: &Fake) -> u64 {
 }
 
 #[tokio::test]
-async fn a_guard_has_its_token_and_is_given_back_once() {
+async fn a_guard_has_its_token_and_is_released_once() {
     let (_fake, client, calls) = start(lock(true)).await;
     let guard = client.lock("a").meta(json!({"host": "h1"})).acquire().await.expect("granted");
     assert_eq!((guard.token(), guard.path()), (Zxid(7), "/quorate/recipes/lock/k/a/h1.x"));
@@ -139,7 +139,7 @@ async fn a_guard_has_its_token_and_is_given_back_once() {
 /// After a release there is no guard with which the program could try again, and the session may
 /// live for days.
 #[tokio::test]
-async fn what_could_not_be_given_back_in_time_is_given_back_later() {
+async fn a_release_that_times_out_is_completed_later() {
     let fake = Fake::default();
     let calls = Calls::default();
     fake.world().recipe =
@@ -151,7 +151,7 @@ async fn what_could_not_be_given_back_in_time_is_given_back_later() {
         .await
         .expect("it answers");
     let guard = client.lock("a").acquire().await.expect("granted");
-    let error = guard.release().await.expect_err("nobody answers");
+    let error = guard.release().await.expect_err("the node does not answer");
     assert_eq!((error.code(), error.retry()), (Code::OperationTimeout, Retry::Unknown));
     // A cancellation would have arrived before this request.
     client.exists("/").await.expect("answered");
@@ -162,7 +162,7 @@ async fn what_could_not_be_given_back_in_time_is_given_back_later() {
 /// A late `resign` with the same id would revoke the grant of the next campaign, and its guard
 /// would get no notice.
 #[tokio::test]
-async fn what_is_dropped_is_given_back_before_what_is_asked_next() {
+async fn a_dropped_guard_is_released_before_the_next_request() {
     let (_fake, client, calls) = start(|method, _| match method {
         "campaign" => answer(json!({"token": 7, "ordinal": 1, "path": "k/a/leader"})),
         _ => answer(json!({})),
@@ -189,7 +189,7 @@ fn group(method: &str) -> Option<CallAnswer> {
 /// Both get the grant that exists. Releasing it for the first one would take it from the second,
 /// without a notice.
 #[tokio::test]
-async fn what_several_have_under_one_id_is_given_back_by_the_last() {
+async fn a_grant_shared_under_one_id_is_released_by_its_last_holder() {
     let (_fake, client, calls) = start(|method, _| group(method)).await;
     let member = client.group("workers").member("w1");
     let given_up = tokio::spawn({
@@ -217,7 +217,7 @@ async fn what_several_have_under_one_id_is_given_back_by_the_last() {
 
 /// A full disk, or nodes that differ, may last long, and the session may live for days.
 #[tokio::test]
-async fn what_is_refused_for_now_is_given_back_later() {
+async fn a_release_that_is_refused_for_now_is_retried() {
     let mut refusals = 2;
     let (_fake, client, calls) = start(move |method, _| match method {
         "release" if refusals > 0 => {
@@ -242,7 +242,7 @@ async fn what_is_refused_for_now_is_given_back_later() {
 
 /// An operator suspends the recipe for a while; a service keeps its session for days.
 #[tokio::test]
-async fn what_a_suspended_recipe_refuses_is_given_back_when_it_goes_on() {
+async fn a_release_that_a_suspended_recipe_refuses_is_retried_until_it_resumes() {
     let mut suspended = true;
     let (_fake, client, calls) = start(move |method, _| match method {
         "release" if std::mem::take(&mut suspended) => refusal(Code::Suspended),
@@ -258,7 +258,7 @@ async fn what_a_suspended_recipe_refuses_is_given_back_when_it_goes_on() {
 }
 
 #[tokio::test]
-async fn who_waits_in_vain_for_a_release_hears_why() {
+async fn a_release_that_times_out_reports_why() {
     let fake = Fake::default();
     fake.world().recipe =
         Some(Box::new(
@@ -315,7 +315,7 @@ async fn what_is_refused_for_now_does_not_keep_the_session() {
 }
 
 #[tokio::test]
-async fn what_is_had_again_is_not_given_back_late() {
+async fn a_late_release_does_not_release_a_new_grant() {
     let mut refused = Vec::new();
     let (_fake, client, calls) = start(move |method, args| match method {
         "leave" if !refused.contains(&args["id"]) => {
@@ -375,7 +375,7 @@ async fn a_wait_that_is_given_up_is_withdrawn() {
 }
 
 #[tokio::test]
-async fn a_grant_that_was_faster_is_given_back() {
+async fn a_grant_that_overtakes_its_withdrawal_is_released() {
     let (fake, client, calls) = start(lock(false)).await;
     let waiting = tokio::spawn({
         let lock = client.lock("a");
@@ -444,7 +444,7 @@ async fn an_observer_continues_while_its_client_stays_lost() {
     let (fake, client, _) = start(|_, _| answer(json!({"holders": []}))).await;
     let folder = "/quorate/recipes/lock/k/a";
     let mut holders = client.lock("a").observe();
-    soon(holders.next()).await.expect("goes on").expect("the first state");
+    soon(holders.next()).await.expect("the stream continues").expect("the first state");
 
     client.create("/mine", "").ephemeral().await.expect("created");
     let mut states = client.states();
@@ -455,7 +455,7 @@ async fn an_observer_continues_while_its_client_stays_lost() {
 
     fake.world().nodes.insert(format!("{folder}/h1"), Default::default());
     fake.change(&format!("{folder}/h1"), "granted");
-    soon(holders.next()).await.expect("goes on").expect("the state is read again");
+    soon(holders.next()).await.expect("the stream continues").expect("the state is read again");
     assert_eq!(client.get("/mine").await.expect_err("it stays lost").code(), Code::SessionExpired);
 }
 
@@ -475,12 +475,12 @@ async fn a_lost_guard_holds_up_nothing_of_a_later_session() {
 }
 
 /// A clock that stands still for one thread until the client has another session.
-struct Sleeper {
+struct BlockingClock {
     now: AtomicU64,
     asleep: Mutex<Option<(ThreadId, Fake, Client)>>,
 }
 
-impl Clock for Sleeper {
+impl Clock for BlockingClock {
     fn now_ms(&self) -> u64 {
         let asleep = self
             .asleep
@@ -508,7 +508,7 @@ async fn nothing_is_acquired_by_another_session_than_the_guards() {
     let calls = Calls::default();
     fake.world().recipe = Some(recorded(&calls, lock(true)));
     let address = fake.start().await.to_string();
-    let clock = Arc::new(Sleeper { now: AtomicU64::new(1), asleep: Mutex::default() });
+    let clock = Arc::new(BlockingClock { now: AtomicU64::new(1), asleep: Mutex::default() });
     let client = Client::builder()
         .clock(clock.clone())
         .reopen()
@@ -529,7 +529,7 @@ async fn nothing_is_acquired_by_another_session_than_the_guards() {
 }
 
 #[tokio::test]
-async fn what_is_taken_away_is_told_with_its_reason() {
+async fn a_revoked_grant_is_reported_with_its_reason() {
     let (fake, client, calls) = start(lock(true)).await;
     let guard: Guard = client.lock("a").acquire().await.expect("granted");
     let other = client.lock("a").shared().acquire().await.expect("granted");
@@ -549,7 +549,7 @@ async fn what_is_taken_away_is_told_with_its_reason() {
 
 /// The guard is lost as a whole, but the cluster has revoked only one of its keys.
 #[tokio::test]
-async fn what_is_left_of_a_lock_of_several_keys_is_given_back() {
+async fn the_remaining_keys_of_a_broken_lock_are_released() {
     let (fake, client, calls) = start(|method, _| match method {
         "acquire" => {
             answer(json!({"token": 7, "mode": "exclusive", "paths": ["k/a/h1.x", "k/b/h1.x"]}))
@@ -567,7 +567,7 @@ async fn what_is_left_of_a_lock_of_several_keys_is_given_back() {
 }
 
 #[tokio::test]
-async fn observers_see_how_things_are_and_then_each_change() {
+async fn observers_get_the_current_state_and_then_each_change() {
     let leader = json!({"token": 5, "ordinal": 1, "session": 9, "holder": "one"});
     let reported = leader.clone();
     let (fake, client, _) = start(move |method, _| match method {
@@ -576,7 +576,7 @@ async fn observers_see_how_things_are_and_then_each_change() {
     })
     .await;
     let mut states = client.election("web").observe();
-    let state = soon(states.next()).await.expect("goes on").expect("good");
+    let state = soon(states.next()).await.expect("the stream continues").expect("good");
     assert_eq!(
         state.leader.map(|leader| (leader.holder, leader.token)),
         Some(("one".into(), Zxid(5)))
@@ -587,19 +587,19 @@ async fn observers_see_how_things_are_and_then_each_change() {
         "/quorate/recipes/election/events/web",
         &json!({"event": "elected", "leader": leader}).to_string(),
     );
-    let vacant = soon(states.next()).await.expect("goes on").expect("good");
+    let vacant = soon(states.next()).await.expect("the stream continues").expect("good");
     assert_eq!((vacant.leader, vacant.reason), (None, Some(json!("resigned"))));
-    let elected = soon(states.next()).await.expect("goes on").expect("good");
+    let elected = soon(states.next()).await.expect("the stream continues").expect("good");
     assert_eq!(elected.leader.map(|leader| leader.ordinal), Some(1));
 
     let mut changes = client.group("workers").observe();
-    match soon(changes.next()).await.expect("goes on").expect("good") {
+    match soon(changes.next()).await.expect("the stream continues").expect("good") {
         Change::Members(members) => assert_eq!((members.len(), members[0].id.as_str()), (1, "w1")),
         other => panic!("{other:?}"),
     }
     let left = r#"{"event":"left","id":"w1","token":4,"reason":"its session has ended"}"#;
     fake.world().emit("/quorate/recipes/group/events/workers", left);
-    match soon(changes.next()).await.expect("goes on").expect("good") {
+    match soon(changes.next()).await.expect("the stream continues").expect("good") {
         Change::Left(member, reason) => {
             assert_eq!(
                 (member.id.as_str(), member.present, reason),
@@ -612,7 +612,7 @@ async fn observers_see_how_things_are_and_then_each_change() {
 
 /// The new member's name sorts into a page that was read before it joined.
 #[tokio::test]
-async fn who_joins_while_a_long_list_is_read_is_told() {
+async fn a_member_that_joins_while_a_long_list_is_read_is_reported() {
     let (fake, client, calls) = start(|_, args| match &args["after"] {
         Value::Null => answer(json!({"members": [{"id": "b", "token": 1}], "next": "mb"})),
         _ => answer(json!({"members": [{"id": "c", "token": 2}]})),
@@ -625,7 +625,7 @@ async fn who_joins_while_a_long_list_is_read_is_told() {
         .emit("/quorate/recipes/group/events/workers", r#"{"event":"joined","id":"a","token":3}"#);
 
     let (first, mut changes) = soon(reading).await.expect("no panic");
-    match first.expect("goes on").expect("good") {
+    match first.expect("the stream continues").expect("good") {
         Change::Members(members) => {
             assert_eq!(
                 members.iter().map(|member| member.id.as_str()).collect::<Vec<_>>(),
@@ -635,7 +635,7 @@ async fn who_joins_while_a_long_list_is_read_is_told() {
         other => panic!("{other:?}"),
     }
 
-    match soon(changes.next()).await.expect("goes on").expect("good") {
+    match soon(changes.next()).await.expect("the stream continues").expect("good") {
         Change::Joined(member) => assert_eq!(member.id, "a"),
         other => panic!("{other:?}"),
     }
@@ -689,7 +689,7 @@ async fn jobs_that_are_dropped_go_back() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_is_refused_before_it_is_sent() {
+async fn invalid_requests_are_refused_before_they_are_sent() {
     let (fake, client, calls) = start(lock(true)).await;
     let before = fake.world().requests;
     let bad = |error: quorate_client::Error| {
@@ -702,7 +702,7 @@ async fn what_cannot_be_is_refused_before_it_is_sent() {
     bad(client.semaphore("a").permits(0).acquire().await.expect_err("none"));
     bad(client.election("a").id("a b").campaign().await.expect_err("no id"));
     bad(client.election("a").priority(1000).campaign().await.expect_err("too high"));
-    bad(client.barrier("a").wait(0).await.expect_err("nobody"));
+    bad(client.barrier("a").wait(0).await.expect_err("zero parties"));
     bad(client.queue("a").put(Item::new(Value::Null)).await.expect_err("nothing"));
     bad(client.queue("a").put_all([]).await.expect_err("nothing"));
     bad(client.queue("a").take_batch(25).await.expect_err("too many"));
@@ -717,6 +717,6 @@ async fn what_cannot_be_is_refused_before_it_is_sent() {
     let error = counter.add(1).await.expect_err("refused");
     assert_eq!(
         (error.code(), error.about(), error.detail()),
-        (Code::LimitExceeded, "counter.add", "as told")
+        (Code::LimitExceeded, "counter.add", "set by the test")
     );
 }

@@ -41,7 +41,7 @@ fn data_of(item: Option<quorate_client::Result<WatchItem>>) -> (EventKind, Strin
 }
 
 #[tokio::test]
-async fn calls_come_to_their_results() {
+async fn calls_return_their_results() {
     let (_fake, client) = start().await;
     assert_eq!(client.state(), State::Connected);
     assert_eq!(client.session_timeout(), Duration::from_secs(10));
@@ -70,7 +70,7 @@ async fn calls_come_to_their_results() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_is_refused_before_it_is_sent() {
+async fn invalid_requests_are_refused_before_they_are_sent() {
     let (fake, client) = start().await;
     let before = fake.world().requests;
     let error = client.create("relative", "").await.expect_err("no path");
@@ -129,7 +129,7 @@ async fn limits_are_those_of_the_full_path() {
     }
 
     assert_eq!(fake.world().requests, before);
-    client.sync().await.expect("it goes on");
+    client.sync().await.expect("the client still works");
 }
 
 #[tokio::test]
@@ -208,12 +208,12 @@ async fn another_host_takes_over() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_said_with_the_reason() {
+async fn a_failure_to_connect_names_its_reason() {
     let closed = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let closed_port = closed.local_addr().expect("bound").to_string();
     drop(closed);
     let builder = Client::builder().operation_timeout(Duration::from_millis(200));
-    let error = soon(builder.connect(&closed_port)).await.expect_err("nobody is there");
+    let error = soon(builder.connect(&closed_port)).await.expect_err("no node listens");
     assert_eq!(
         (error.code(), error.retry(), error.about()),
         (Code::ConnectionLoss, Retry::Safe, closed_port.as_str())
@@ -225,7 +225,7 @@ async fn nobody_there_is_said_with_the_reason() {
     let lazy = Client::builder().connect_lazy(&closed_port).expect("well formed");
     let error = soon(lazy.set("/a", "x").timeout(Duration::from_millis(200)))
         .await
-        .expect_err("nobody is there");
+        .expect_err("no node listens");
     assert_eq!(
         (error.code(), error.retry(), error.about()),
         (Code::OperationTimeout, Retry::Safe, "/a")
@@ -235,7 +235,7 @@ async fn nobody_there_is_said_with_the_reason() {
 }
 
 #[tokio::test]
-async fn a_refused_client_is_told_why() {
+async fn a_refused_client_gets_the_reason() {
     let fake = Fake::default();
     let address = fake.start().await.to_string();
     for (code, state) in [(Code::AuthFailed, State::Lost), (Code::NotInitialized, State::Closed)] {
@@ -245,7 +245,7 @@ async fn a_refused_client_is_told_why() {
             (error.code(), error.retry(), error.about()),
             (code, Retry::Never, address.as_str())
         );
-        assert!(error.to_string().contains("as told"), "{error}");
+        assert!(error.to_string().contains("set by the test"), "{error}");
         let lazy = Client::builder().digest("u", "p").connect_lazy(&address).expect("well formed");
         assert_eq!(soon(lazy.get("/a")).await.expect_err("refused").code(), code);
         assert_eq!(lazy.state(), state);
@@ -388,7 +388,7 @@ async fn after_a_pause_the_state_is_lost_before_anything_runs() {
 }
 
 #[tokio::test]
-async fn a_loss_that_is_soon_mended_is_not_left_out() {
+async fn a_loss_is_reported_even_if_a_new_session_follows_at_once() {
     let fake = Fake::default();
     let address = fake.start().await.to_string();
     let hand = Arc::new(ManualClock(AtomicU64::new(1)));
@@ -401,7 +401,7 @@ async fn a_loss_that_is_soon_mended_is_not_left_out() {
 
     hand.0.store(20_000, Ordering::SeqCst);
     fake.change("/w", "while lost");
-    soon(client.set("/w", "anew")).await.ok();
+    soon(client.set("/w", "again")).await.ok();
     while client.state() != State::Connected {
         tokio::task::yield_now().await;
     }

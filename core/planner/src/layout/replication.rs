@@ -38,7 +38,7 @@ struct Process {
 struct Cluster {
     entry: Entry,
     zxid: u64,
-    where_is: [Presence; MEMBERS as usize + 1],
+    presences: [Presence; MEMBERS as usize + 1],
     sessions: [u64; MEMBERS as usize + 1],
     processes: Vec<Process>,
     acknowledged: Vec<u64>,
@@ -54,7 +54,7 @@ impl Cluster {
         Self {
             entry: Entry::new(replicas),
             zxid: 1,
-            where_is: [Presence::Present; MEMBERS as usize + 1],
+            presences: [Presence::Present; MEMBERS as usize + 1],
             sessions: [0; MEMBERS as usize + 1],
             processes: vec![Process::default(); MEMBERS as usize + 1],
             acknowledged: Vec::new(),
@@ -65,8 +65,8 @@ impl Cluster {
     /// Applies one entry of Quorate's log.
     fn change(&mut self, what: impl FnOnce(&mut Entry, &dyn Fn(u16) -> Presence, u64)) {
         self.zxid += 1;
-        let where_is = self.where_is;
-        let presence = |member: u16| where_is[usize::from(member)];
+        let presences = self.presences;
+        let presence = |member: u16| presences[usize::from(member)];
         let before = self.entry;
         what(&mut self.entry, &presence, self.zxid);
         self.entry.advance(&presence, self.zxid);
@@ -83,7 +83,7 @@ impl Cluster {
 
     /// Updates what a process knows about the partition.
     fn update_table(&mut self, member: u16) {
-        let is_present = |member: &u16| self.where_is[usize::from(*member)] == Presence::Present;
+        let is_present = |member: &u16| self.presences[usize::from(*member)] == Presence::Present;
         let process = &mut self.processes[usize::from(member)];
         (process.table, process.present) = (self.entry, (1..=MEMBERS).filter(is_present).collect());
         if process.epoch < self.entry.epoch {
@@ -97,7 +97,7 @@ impl Cluster {
     fn copy(&mut self, leader: u16, to: u16) -> bool {
         let Process { table, log, .. } = self.processes[usize::from(leader)].clone();
         let follower = &mut self.processes[usize::from(to)];
-        if follower.epoch > table.epoch || self.where_is[usize::from(to)] != Presence::Present {
+        if follower.epoch > table.epoch || self.presences[usize::from(to)] != Presence::Present {
             return false;
         }
         if follower.epoch < table.epoch {
@@ -129,7 +129,7 @@ impl Cluster {
     }
 
     /// A member does what the table requires. Its confirmation arrives later.
-    fn obey(&mut self, member: u16) {
+    fn follow_table(&mut self, member: u16) {
         let Process { table, epoch, .. } = self.processes[usize::from(member)];
         let confirmation = Confirmation {
             member,
@@ -151,7 +151,7 @@ impl Cluster {
                 && table.epoch == epoch;
             if leads
                 && is_named(&known.table, member)
-                && self.where_is[usize::from(leader)] == Presence::Present
+                && self.presences[usize::from(leader)] == Presence::Present
             {
                 known.copying.push(member);
                 if self.copy(leader, member) {
@@ -182,7 +182,7 @@ impl Cluster {
 }
 
 #[test]
-fn whoever_leads_has_every_acknowledged_record() {
+fn every_leader_has_every_acknowledged_record() {
     let mut acknowledged = 0;
     for seed in 0..30_000 {
         let mut random = Random(seed);
@@ -200,8 +200,8 @@ fn whoever_leads_has_every_acknowledged_record() {
                     cluster.change(|entry, _, _| entry.retarget(&targets));
                 }
                 1 => {
-                    let now = cluster.where_is[usize::from(member)];
-                    cluster.where_is[usize::from(member)] = match (now, random.below(4)) {
+                    let now = cluster.presences[usize::from(member)];
+                    cluster.presences[usize::from(member)] = match (now, random.below(4)) {
                         (Presence::Present, 0) => Presence::Gone,
                         (Presence::Present, _) => Presence::Away,
                         _ => Presence::Present,
@@ -215,7 +215,7 @@ fn whoever_leads_has_every_acknowledged_record() {
                     entry.released(&presence, zxid);
                 }),
                 3..=5 => cluster.update_table(member),
-                6..=8 => cluster.obey(member),
+                6..=8 => cluster.follow_table(member),
                 9..=11 if !cluster.confirmations.is_empty() => {
                     let next = random.below(cluster.confirmations.len() as u64) as usize;
                     let confirmation = cluster.confirmations.remove(next);

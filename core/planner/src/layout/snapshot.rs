@@ -134,7 +134,7 @@ impl Snapshot {
 
     fn member(&self, number: u16) -> Option<Member> {
         let seat = Seat::read(&self.roster, number);
-        let limit = |room: &u64| Some(*room).filter(|room| *room != u64::MAX);
+        let limit = |capacity: &u64| Some(*capacity).filter(|capacity| *capacity != u64::MAX);
         Some(Member {
             number,
             standing: seat.standing?,

@@ -25,7 +25,7 @@ fn no_order_of_events_gives_an_epoch_two_leaders_or_leaves_a_partition_without_o
         let mut random = Random(seed);
         let replicas = 1 + random.below(3) as u8;
         let mut entry = Entry::new(replicas);
-        let mut where_is = [Presence::Present; MEMBERS as usize + 1];
+        let mut presences = [Presence::Present; MEMBERS as usize + 1];
         let mut zxid = 1;
         for _ in 0..60 {
             zxid += 1;
@@ -34,7 +34,7 @@ fn no_order_of_events_gives_an_epoch_two_leaders_or_leaves_a_partition_without_o
             let mut asked_to_release = false;
             match random.below(6) {
                 0 => {
-                    where_is[usize::from(member)] =
+                    presences[usize::from(member)] =
                         [Presence::Present, Presence::Away, Presence::Gone]
                             [random.below(3) as usize];
                 }
@@ -49,12 +49,12 @@ fn no_order_of_events_gives_an_epoch_two_leaders_or_leaves_a_partition_without_o
                     entry.joined(member);
                 }
                 _ => {
-                    let presence = |number: u16| where_is[usize::from(number)];
+                    let presence = |number: u16| presences[usize::from(number)];
                     asked_to_release = entry.released(&presence, zxid);
                 }
             }
 
-            let presence = |number: u16| where_is[usize::from(number)];
+            let presence = |number: u16| presences[usize::from(number)];
             entry.advance(&presence, zxid);
             check(&before, &entry, &presence, asked_to_release, zxid, seed);
             let again = entry;
@@ -63,8 +63,8 @@ fn no_order_of_events_gives_an_epoch_two_leaders_or_leaves_a_partition_without_o
         }
 
         // All members are present, confirm and release. The partition must settle as planned.
-        where_is = [Presence::Present; MEMBERS as usize + 1];
-        let presence = |number: u16| where_is[usize::from(number)];
+        presences = [Presence::Present; MEMBERS as usize + 1];
+        let presence = |number: u16| presences[usize::from(number)];
         let targets: Vec<u16> = (1..=u16::from(replicas)).collect();
         entry.retarget(&targets);
         for _ in 0..20 {
@@ -154,7 +154,7 @@ fn a_follower_is_added_before_one_is_removed_and_the_leader_goes_last() {
 }
 
 #[test]
-fn who_is_away_is_waited_for_and_who_is_gone_is_not() {
+fn an_unavailable_member_is_waited_for_and_a_removed_one_is_not() {
     let mut entry = Entry::new(1);
     entry.retarget(&[1]);
     entry.advance(&|_| Presence::Present, 10);
@@ -175,7 +175,7 @@ fn who_is_away_is_waited_for_and_who_is_gone_is_not() {
 }
 
 #[test]
-fn a_member_is_found_in_a_page_wherever_it_stands() {
+fn a_member_is_found_at_any_position_of_a_page() {
     let mut random = Random(7);
     for replicas in 1..=REPLICAS_MAX {
         let mut page = Vec::new();

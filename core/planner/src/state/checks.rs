@@ -101,18 +101,18 @@ impl State<'_> {
 
     /// Returns whether a member has its maximum number of replicas, regardless of their weight.
     pub(crate) fn is_full(&self, resource: usize, member: u16) -> bool {
-        self.has_most(member) || self.has_enough(resource, member)
+        self.is_at_max(member) || self.is_at_resource_max(resource, member)
     }
 
     /// Returns whether a member has its maximum number of replicas of all resources.
-    pub(crate) fn has_most(&self, member: u16) -> bool {
+    pub(crate) fn is_at_max(&self, member: u16) -> bool {
         self.members[usize::from(member)]
             .max
             .is_some_and(|max| self.total[usize::from(member)] >= max)
     }
 
     /// Returns whether a member has its maximum number of replicas of a resource.
-    pub(crate) fn has_enough(&self, resource: usize, member: u16) -> bool {
+    pub(crate) fn is_at_resource_max(&self, resource: usize, member: u16) -> bool {
         let most = self.problem.resources[resource].member_max;
         most.is_some_and(|most| self.tracked(resource, member) >= most)
     }

@@ -155,7 +155,7 @@ fn a_pinned_partition_is_led_by_its_member_whatever_else_happens() {
 }
 
 #[test]
-fn replicas_share_a_zone_only_if_the_spread_is_a_wish() {
+fn replicas_share_a_zone_only_if_the_spread_is_soft() {
     let mut problem = settled(6, 2, Strategy::Sticky, 10, 3);
     let hard = plan(&problem);
     assert_eq!(hard.after.unassigned, 10);

@@ -528,7 +528,7 @@ fn cluster() -> Vec<(&'static str, String)> {
 }
 
 #[test]
-fn bytes_are_as_ever() {
+fn message_bytes_are_frozen() {
     let now: String = golden()
         .into_iter()
         .map(|(name, hex)| format!("{name} {}\n", if hex.is_empty() { "-" } else { &hex }))

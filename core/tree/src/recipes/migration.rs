@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     recipes::{
         recipe_state::{Instance, Status},
-        scope::Earlier,
+        scope::EarlierEffects,
     },
     types::effects::{Effect, Lifetime},
     znodes::{
@@ -97,7 +97,7 @@ pub(crate) struct Migration {
     pub(crate) steps: OrdMap<u64, Arc<Step>>,
     // Derived from the steps.
     draft: Option<Tree>,
-    earlier: Earlier,
+    earlier: EarlierEffects,
     /// Sessions that own znodes which a step created.
     owners: OrdSet<SessionId>,
 }
@@ -108,7 +108,7 @@ impl Migration {
             facts,
             steps: OrdMap::new(),
             draft: None,
-            earlier: Earlier::default(),
+            earlier: EarlierEffects::default(),
             owners: OrdSet::new(),
         }
     }
@@ -142,7 +142,7 @@ impl Migration {
     /// Rebuilds the draft from its records: the current tree with the effects of the steps.
     ///
     /// Errors: a step cannot be repeated, so the records contradict the tree.
-    pub(crate) fn drafted(&self, tree: &Tree, root: &str) -> Result<Tree, Code> {
+    pub(crate) fn rebuild_draft(&self, tree: &Tree, root: &str) -> Result<Tree, Code> {
         let mut draft = tree.without_quotas();
         for step in self.steps.values() {
             let context = Context::of_server(step.zxid, step.wall_ms, step.tick_ms);
@@ -176,7 +176,7 @@ impl Migration {
     /// Discards what the steps did.
     pub(crate) fn clear(&mut self) {
         (self.steps, self.draft) = (OrdMap::new(), None);
-        (self.earlier, self.owners) = (Earlier::default(), OrdSet::new());
+        (self.earlier, self.owners) = (EarlierEffects::default(), OrdSet::new());
         (self.facts.cursor, self.facts.writes, self.facts.bytes) = (None, 0, 0);
     }
 
@@ -189,7 +189,7 @@ impl Migration {
         self.draft.as_ref()
     }
 
-    pub(crate) fn earlier(&self) -> &Earlier {
+    pub(crate) fn earlier(&self) -> &EarlierEffects {
         &self.earlier
     }
 

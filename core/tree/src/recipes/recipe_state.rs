@@ -34,15 +34,15 @@ use crate::{
     },
     znodes::tree::Tree,
 };
-use records::{NoteKey, TicketKey, pending_record};
+use records::{NoticeKey, TicketKey, pending_record};
 
 pub(crate) use contents::{Restored, RestoredInstance, RestoredMigration};
-pub(crate) use records::{Instance, Note, Pending, Ticket, TicketState, Timer, Upload};
+pub(crate) use records::{Instance, Pending, StoredNotice, Ticket, TicketState, Timer, Upload};
 pub use records::{InstanceFacts, Plugin, Status};
 
 /// By how much the numbers of pending runs are raised to make room before the first one. This is so
 /// much that it happens only once until all of them have run.
-const PENDING_ROOM: u64 = 1 << 32;
+const PENDING_GAP: u64 = 1 << 32;
 
 /// The records of recipes, with their indexes; see the module documentation.
 #[derive(Clone, Default)]
@@ -55,7 +55,7 @@ pub(crate) struct RecipeState {
     upload: Option<Arc<Upload>>,
     instances: OrdMap<Arc<str>, Arc<Instance>>,
     tickets: OrdMap<TicketKey, Arc<Ticket>>,
-    notes: OrdMap<NoteKey, Arc<Note>>,
+    notices: OrdMap<NoticeKey, Arc<StoredNotice>>,
     digest: Digest,
     // Indexes.
     parked: OrdMap<Zxid, TicketKey>,
@@ -86,7 +86,7 @@ impl RecipeState {
             && self.upload.is_none()
             && self.instances.is_empty()
             && self.tickets.is_empty()
-            && self.notes.is_empty()
+            && self.notices.is_empty()
     }
 
     pub(crate) fn digest(&self) -> Digest {
@@ -160,8 +160,8 @@ impl RecipeState {
             let migration =
                 instance.migration.as_ref().filter(|migration| migration.is_under_way());
             [
-                instance.core.plugin,
-                instance.core.previous,
+                instance.facts.plugin,
+                instance.facts.previous,
                 migration.map(|migration| migration.facts.to),
             ]
             .contains(&Some(id))
@@ -201,13 +201,13 @@ impl RecipeState {
         self.instances.len()
     }
 
-    fn core_term(name: &str, core: &InstanceFacts) -> Digest {
-        record(b'i', &name, core)
+    fn facts_term(name: &str, facts: &InstanceFacts) -> Digest {
+        record(b'i', &name, facts)
     }
 
-    pub(crate) fn add_instance(&mut self, name: Arc<str>, core: InstanceFacts) {
-        self.digest.add(Self::core_term(&name, &core));
-        self.instances.insert(Arc::clone(&name), Arc::new(Instance::new(core)));
+    pub(crate) fn add_instance(&mut self, name: Arc<str>, facts: InstanceFacts) {
+        self.digest.add(Self::facts_term(&name, &facts));
+        self.instances.insert(Arc::clone(&name), Arc::new(Instance::new(facts)));
         self.index_instance(&name);
     }
 
@@ -215,7 +215,7 @@ impl RecipeState {
     /// still to run. The caller handles its tickets.
     pub(crate) fn remove_instance(&mut self, name: &str) {
         let Some((name, instance)) = self.instances.remove_with_key(name) else { return };
-        self.digest.sub(Self::core_term(&name, &instance.core));
+        self.digest.sub(Self::facts_term(&name, &instance.facts));
         for (timer, what) in &instance.timers {
             self.digest.sub(record(b'w', &(&*name, timer), &**what));
             self.due.remove(&(what.at_ms, Arc::clone(&name), Arc::clone(timer)));
@@ -236,9 +236,9 @@ impl RecipeState {
     pub(crate) fn update(&mut self, name: &str, change: impl FnOnce(&mut InstanceFacts)) {
         let Some(instance) = self.instances.get_mut(name).map(Arc::make_mut) else { return };
         let was_running = instance.runs();
-        self.digest.sub(Self::core_term(name, &instance.core));
-        change(&mut instance.core);
-        self.digest.add(Self::core_term(name, &instance.core));
+        self.digest.sub(Self::facts_term(name, &instance.facts));
+        change(&mut instance.facts);
+        self.digest.add(Self::facts_term(name, &instance.facts));
 
         let name: Arc<str> = name.into();
         if instance.runs() != was_running {
@@ -274,7 +274,7 @@ impl RecipeState {
             }
         }
 
-        let plugin = instance.core.plugin.and_then(|plugin| self.plugins.get(&plugin));
+        let plugin = instance.facts.plugin.and_then(|plugin| self.plugins.get(&plugin));
         if plugin.is_some_and(|plugin| plugin.descriptor.session_closed == Some(Interest::All)) {
             self.session_end_listeners.insert(Arc::clone(name));
         } else {
@@ -285,10 +285,10 @@ impl RecipeState {
     /// Whether a component of an instance wants to be notified when a session ends that the
     /// instance knows.
     pub(crate) fn wants_session_ends(&self, name: &str, component: Component) -> bool {
-        let core = self.instances.get(name).map(|instance| &instance.core);
-        let plugin = core.and_then(|core| match component {
-            Component::Current => core.plugin,
-            Component::CurrentOrLast => core.plugin.or(core.previous),
+        let facts = self.instances.get(name).map(|instance| &instance.facts);
+        let plugin = facts.and_then(|facts| match component {
+            Component::Current => facts.plugin,
+            Component::CurrentOrLast => facts.plugin.or(facts.previous),
         });
         plugin
             .and_then(|plugin| self.plugins.get(&plugin))
@@ -312,16 +312,16 @@ impl RecipeState {
     /// Adds a run before all others of an instance.
     pub(crate) fn push_pending_front(&mut self, name: &Arc<str>, pending: Pending) {
         let Some(instance) = self.instances.get(name) else { return };
-        let mut first = instance.pending.get_min().map_or(PENDING_ROOM, |(first, _)| *first);
+        let mut first = instance.pending.get_min().map_or(PENDING_GAP, |(first, _)| *first);
 
         if first == 0 {
             // The last run moves first, so that no number is used twice.
             let waiting = instance.pending.clone();
             for (number, run) in waiting.iter().rev() {
                 self.remove_pending(name, *number);
-                self.insert_pending(name, number + PENDING_ROOM, Pending::clone(run));
+                self.insert_pending(name, number + PENDING_GAP, Pending::clone(run));
             }
-            first = PENDING_ROOM;
+            first = PENDING_GAP;
         }
         self.insert_pending(name, first - 1, pending);
     }
@@ -407,7 +407,7 @@ impl RecipeState {
 
     pub(crate) fn begin_migration(&mut self, name: &str, facts: MigrationFacts) {
         self.put_migration(name, Migration::new(facts));
-        self.update(name, |core| core.status = Status::Migrating);
+        self.update(name, |facts| facts.status = Status::Migrating);
     }
 
     fn put_migration(&mut self, name: &str, migration: Migration) {
@@ -435,9 +435,9 @@ impl RecipeState {
             .instances
             .get(name)
             .and_then(|instance| Some(instance.migration.as_ref()?.facts.was));
-        self.update(name, |core| {
-            core.status = was.unwrap_or(core.status);
-            core.last_fault = Some(code);
+        self.update(name, |facts| {
+            facts.status = was.unwrap_or(facts.status);
+            facts.last_fault = Some(code);
         });
     }
 

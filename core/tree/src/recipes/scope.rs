@@ -39,7 +39,7 @@ use crate::{
 };
 
 pub(crate) use types::{
-    CHANGES_FACTOR_MAX, COMPLETES_MAX, EVENT_MAX_BYTES, EVENTS_MAX, Earlier, HOST_CALLS_MAX,
+    CHANGES_FACTOR_MAX, COMPLETES_MAX, EVENT_MAX_BYTES, EVENTS_MAX, EarlierEffects, HOST_CALLS_MAX,
     LIST_MAX, Mode, NOTE_MAX_BYTES, READ_MAX_BYTES, RunContext, TIMER_MAX_BYTES, TIMER_SETS_MAX,
     TIMERS_RESERVED, TimerReserve, WRITE_MAX_BYTES, WRITES_MAX,
 };
@@ -61,10 +61,10 @@ pub struct Scope {
     mode: Mode,
     pub(crate) tree: Tree,
     sessions: Sessions,
-    book: RecipeState,
+    recipe_state: RecipeState,
     name: Arc<str>,
     instance: Arc<Instance>,
-    moment: RunContext,
+    run_context: RunContext,
     pub(crate) changes: Changed,
     undo: Vec<Replaced>,
     pub(crate) effects: Vec<Effect>,
@@ -76,7 +76,7 @@ pub struct Scope {
     timer_reserve: TimerReserve,
     /// The budget of this run as a multiple of the usual one.
     budget_factor: u32,
-    earlier: Earlier,
+    earlier: EarlierEffects,
     random: u64,
     budget: Budget,
 }
@@ -88,22 +88,22 @@ impl Scope {
         mode: Mode,
         tree: Tree,
         sessions: Sessions,
-        book: RecipeState,
+        recipe_state: RecipeState,
         instance: (Arc<str>, Arc<Instance>),
-        moment: RunContext,
+        run_context: RunContext,
         changes: Changed,
     ) -> Self {
-        let random = moment.seed;
+        let random = run_context.seed;
         let timer_count = instance.1.timers.len();
 
         Self {
             mode,
             tree,
             sessions,
-            book,
+            recipe_state,
             name: instance.0,
             instance: instance.1,
-            moment,
+            run_context,
             changes,
             undo: Vec::new(),
             effects: Vec::new(),
@@ -112,7 +112,7 @@ impl Scope {
             timer_count,
             timer_reserve: TimerReserve::None,
             budget_factor: 1,
-            earlier: Earlier::default(),
+            earlier: EarlierEffects::default(),
             random,
             budget: Budget {
                 calls: HOST_CALLS_MAX,
@@ -128,8 +128,9 @@ impl Scope {
 
     /// Takes into account what earlier steps of a migration did to calls and timers. The tree has
     /// their other changes already.
-    pub(crate) fn follow(&mut self, earlier: Earlier) {
-        self.timer_count = self.timer_count.saturating_add_signed(earlier.timers_more as isize);
+    pub(crate) fn follow(&mut self, earlier: EarlierEffects) {
+        self.timer_count =
+            self.timer_count.saturating_add_signed(earlier.timer_count_change as isize);
         self.earlier = earlier;
     }
 
@@ -161,12 +162,21 @@ impl Scope {
 
     /// Returns the scope for `describe`, which may access nothing: every host call ends the run.
     pub fn describe() -> Self {
-        let moment = RunContext { zxid: Zxid(0), wall_ms: 0, tick_ms: 0, seed: 0, caller: None };
+        let run_context =
+            RunContext { zxid: Zxid(0), wall_ms: 0, tick_ms: 0, seed: 0, caller: None };
         let instance = (Arc::from(""), Arc::new(Instance::placeholder()));
         let tree = Tree::empty();
         let sessions = Sessions::default();
-        let book = RecipeState::default();
-        Self::new(Mode::Describe, tree, sessions, book, instance, moment, Changed::new())
+        let recipe_state = RecipeState::default();
+        Self::new(
+            Mode::Describe,
+            tree,
+            sessions,
+            recipe_state,
+            instance,
+            run_context,
+            Changed::new(),
+        )
     }
 
     /// The run's write set so far, in order.
@@ -219,17 +229,17 @@ impl Scope {
 
     /// The replicated time of the entry, in ms.
     pub fn now_ms(&mut self) -> Result<u64, OverLimit> {
-        self.charge_call().map(|()| self.moment.tick_ms)
+        self.charge_call().map(|()| self.run_context.tick_ms)
     }
 
     /// The zxid of the entry; in a query, that of the last entry that it sees.
     pub fn zxid(&mut self) -> Result<Zxid, OverLimit> {
-        self.charge_call().map(|()| self.moment.zxid)
+        self.charge_call().map(|()| self.run_context.zxid)
     }
 
     /// The caller; `None` in hooks and timers.
     pub fn caller(&mut self) -> Result<Option<CallerView>, OverLimit> {
-        self.charge_call().map(|()| self.moment.caller.clone())
+        self.charge_call().map(|()| self.run_context.caller.clone())
     }
 
     /// The instance's name.
@@ -245,7 +255,7 @@ impl Scope {
     /// The configuration that the instance was created with.
     pub fn config(&mut self) -> Result<Bytes, OverLimit> {
         self.charge_call()?;
-        let config = self.instance.core.config.clone();
+        let config = self.instance.facts.config.clone();
         self.charge_read(config.len())?;
         Ok(config)
     }
@@ -297,9 +307,9 @@ impl Scope {
             }
         }
 
-        let is_over =
+        let is_answered =
             self.earlier.completed.contains(&call) || !self.instance.parked.contains(&call);
-        if is_over || !self.completed.insert(call) {
+        if is_answered || !self.completed.insert(call) {
             return Ok(false);
         }
 
@@ -340,7 +350,7 @@ impl Scope {
             if self.completed.contains(&id) || self.earlier.completed.contains(&id) {
                 continue;
             }
-            let Some((ticket, park)) = self.book.parked(id) else { continue };
+            let Some((ticket, park)) = self.recipe_state.parked(id) else { continue };
             bytes += NODE_BYTES + park.tag.len() + park.note.len();
             found.push(ParkedCall {
                 id,
@@ -378,14 +388,14 @@ impl Scope {
             return Ok(Err(TimerError::TooLarge));
         }
         // A timer for the current tick is allowed, and fires in an entry of its own.
-        if at_ms < self.moment.tick_ms {
+        if at_ms < self.run_context.tick_ms {
             return Ok(Err(TimerError::TooSoon));
         }
 
         if !self.has_timer(name) {
             let uses_reserve = match self.timer_reserve {
                 TimerReserve::None => false,
-                TimerReserve::DueNow => at_ms == self.moment.tick_ms,
+                TimerReserve::DueNow => at_ms == self.run_context.tick_ms,
                 TimerReserve::Any => true,
             };
             let limit = limits::TIMERS_MAX + if uses_reserve { TIMERS_RESERVED } else { 0 };
@@ -425,8 +435,8 @@ impl Scope {
     /// Emits an event to all clients that watch the instance.
     pub fn emit(&mut self, topic: &str, payload: Bytes) -> Result<(), OverLimit> {
         self.charge_change()?;
-        self.event(payload.len())?;
-        let full = format!("{}/events/{topic}", self.instance.core.root);
+        self.charge_event(payload.len())?;
+        let full = format!("{}/events/{topic}", self.instance.facts.root);
         if topic.contains('/')
             || topic.len() > limits::RECIPE_NAME_MAX_BYTES
             || path::validate(&full).is_err()
@@ -440,14 +450,14 @@ impl Scope {
     /// Sends a notice to one session; does nothing if the session is not open.
     pub fn notify(&mut self, session: SessionId, payload: Bytes) -> Result<(), OverLimit> {
         self.charge_change()?;
-        self.event(payload.len())?;
+        self.charge_event(payload.len())?;
         if self.sessions.get(session).is_some() {
             self.effects.push(Effect::Notify { session, payload });
         }
         Ok(())
     }
 
-    fn event(&mut self, bytes: usize) -> Result<(), OverLimit> {
+    fn charge_event(&mut self, bytes: usize) -> Result<(), OverLimit> {
         if bytes > EVENT_MAX_BYTES {
             return Err(OverLimit);
         }

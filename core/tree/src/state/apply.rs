@@ -52,31 +52,31 @@ impl State {
         self.meta.tick_ms = self.meta.tick_ms.max(command.stamp.tick_ms);
 
         let mut applied = Applied { zxid, ..Applied::default() };
-        let mut turn = ApplyContext::new(recipes, command.stamp.seed);
+        let mut context = ApplyContext::new(recipes, command.stamp.seed);
         match &command.body {
             Body::Write { caller, write } => {
-                let verdict = self.write(caller, write, &mut turn, &mut applied);
+                let verdict = self.write(caller, write, &mut context, &mut applied);
                 applied.reply = Some((caller.session, caller.seq, verdict));
             }
             Body::Open(open) => self.open(open, &mut applied),
             Body::Attach(list) => list.iter().for_each(|attach| self.attach(attach, &mut applied)),
             // Void if the expiry was decided in another term (rules.md 15).
             Body::Expire { term: decided, .. } if *decided != term => {}
-            Body::Expire { sessions, .. } => self.expire(sessions, &mut turn, &mut applied),
+            Body::Expire { sessions, .. } => self.expire(sessions, &mut context, &mut applied),
             Body::Kill { session, origin } => {
                 let reply = match self.sessions.get(*session) {
                     Some(_) => OriginReply::Done,
                     None => OriginReply::Refused(Code::SessionExpired),
                 };
-                self.end(&[*session], CloseReason::Expired, &mut turn, &mut applied);
+                self.end(&[*session], CloseReason::Expired, &mut context, &mut applied);
                 answer(&mut applied, *origin, reply);
             }
-            Body::Reap(paths) => self.edit_as_server(&mut turn, |edit| {
+            Body::Reap(paths) => self.edit_as_server(&mut context, |edit| {
                 paths.iter().for_each(|path| edit.reap(path));
             }),
             Body::Tick => {}
             Body::SetFeature { level, origin } => {
-                let reply = self.raise_feature_level(*level, &mut turn);
+                let reply = self.raise_feature_level(*level, &mut context);
                 answer(&mut applied, *origin, reply);
             }
             Body::Init { cluster, zxid_base } => {
@@ -86,9 +86,9 @@ impl State {
                     self.meta.zxid_base = self.meta.zxid_base.max(*zxid_base);
                 }
             }
-            Body::Wake => self.wake(&mut turn, &mut applied),
+            Body::Wake => self.wake(&mut context, &mut applied),
             Body::Recipe { order, origin } => {
-                let reply = match self.recipe_order(order, &mut turn, &mut applied) {
+                let reply = match self.apply_recipe_command(order, &mut context, &mut applied) {
                     Ok(()) => OriginReply::Done,
                     Err(failure) => OriginReply::Failed(failure),
                 };
@@ -98,7 +98,7 @@ impl State {
                 // Refused below the feature level that introduced it, the same on all nodes
                 // (rules.md 5). No older log contains it.
                 let reply = if self.meta.feature_level >= FEATURE_LEVEL_SIGNED_RECIPES {
-                    self.edit_as_server(&mut turn, |edit| edit.configure(servers));
+                    self.edit_as_server(&mut context, |edit| edit.configure(servers));
                     OriginReply::Done
                 } else {
                     OriginReply::Refused(Code::Unimplemented)
@@ -106,7 +106,7 @@ impl State {
                 answer(&mut applied, *origin, reply);
             }
             Body::Access { order, by, origin } => {
-                let reply = match self.order_access(order, by) {
+                let reply = match self.change_access(order, by) {
                     Ok(()) => OriginReply::Done,
                     Err(failure) => OriginReply::Failed(failure),
                 };
@@ -115,9 +115,9 @@ impl State {
             }
         }
 
-        applied.fuel = turn.used_fuel();
-        applied.changes.reserve_exact(turn.changes.len());
-        for (change, term) in turn.changes {
+        applied.fuel = context.used_fuel();
+        applied.changes.reserve_exact(context.changes.len());
+        for (change, term) in context.changes {
             self.history.push(change.clone(), term);
             applied.changes.push(change);
         }
@@ -128,7 +128,7 @@ impl State {
     fn expire(
         &mut self,
         sessions: &[(SessionId, u32)],
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) {
         let is_current = |(id, generation): &&(SessionId, u32)| {
@@ -136,11 +136,11 @@ impl State {
         };
         let ending: Vec<SessionId> =
             sessions.iter().filter(is_current).map(|(id, _)| *id).collect();
-        self.end(&ending, CloseReason::Expired, turn, applied);
+        self.end(&ending, CloseReason::Expired, context, applied);
     }
 
     /// Raises the feature level. Refuses a level that isn't above the current one.
-    fn raise_feature_level(&mut self, level: u32, turn: &mut ApplyContext<'_>) -> OriginReply {
+    fn raise_feature_level(&mut self, level: u32, context: &mut ApplyContext<'_>) -> OriginReply {
         let before = self.meta.feature_level;
         if level <= before {
             return OriginReply::Refused(Code::BadArguments);
@@ -148,12 +148,12 @@ impl State {
 
         self.meta.feature_level = level;
         if before < FEATURE_LEVEL_BOUNDED_HOOKS && level >= FEATURE_LEVEL_BOUNDED_HOOKS {
-            self.resume_instances_with_large_hooks(turn);
+            self.resume_instances_with_large_hooks(context);
         }
         OriginReply::Done
     }
 
-    fn order_access(&mut self, order: &AccessOrder, by: &Arc<[Identity]>) -> Result<(), Failure> {
+    fn change_access(&mut self, order: &AccessOrder, by: &Arc<[Identity]>) -> Result<(), Failure> {
         let rights = self.rights(by)?.ok_or(Failure {
             code: Code::Unimplemented,
             detail: "the cluster has no grants yet: a new one has them after some seconds, an older one when all its members are \
@@ -180,13 +180,13 @@ impl State {
         &mut self,
         caller: &Caller,
         write: &Write,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Verdict {
         match self.sessions.admit(caller.session, caller.generation, caller.seq) {
             // The answer of a deferred call is not among the recorded answers (rules.md 18).
             Admission::Answer(Verdict::Ignored(Code::Stale))
-                if self.book.ticket_of(caller.session, caller.seq).is_some() =>
+                if self.recipe_state.ticket_of(caller.session, caller.seq).is_some() =>
             {
                 return Verdict::Answered { zxid: self.meta.last_zxid, result: Ok(Reply::Parked) };
             }
@@ -217,21 +217,21 @@ impl State {
         let identities = rights.as_ref().map_or(&caller.identities, |rights| &rights.identities);
         let result = match write {
             Write::CloseSession => {
-                self.end(&[caller.session], CloseReason::Closed, turn, applied);
+                self.end(&[caller.session], CloseReason::Closed, context, applied);
                 return Verdict::Answered { zxid, result: Ok(Reply::Closed) };
             }
             Write::Call(call) => {
                 let caller = Caller { identities: Arc::clone(identities), ..caller.clone() };
-                self.call(&caller, call, turn, applied).map_err(Refusal::from)
+                self.call(&caller, call, context, applied).map_err(Refusal::from)
             }
             Write::Cancel { seq } => {
-                self.cancel(caller.session, *seq, turn, applied).map_err(Refusal::from)
+                self.cancel(caller.session, *seq, context, applied).map_err(Refusal::from)
             }
             Write::Acknowledge(acks) => {
                 self.acknowledge(caller.session, acks);
                 Ok(Reply::Acknowledged)
             }
-            write => self.edit(caller.session, identities, turn, |edit| edit.write(write)),
+            write => self.edit(caller.session, identities, context, |edit| edit.write(write)),
         };
 
         self.sessions.record(caller.session, caller.acked, zxid, &result);
@@ -244,7 +244,7 @@ impl State {
         &mut self,
         session: SessionId,
         identities: &[Identity],
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         change: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> T {
         let meta = &self.meta;
@@ -261,25 +261,25 @@ impl State {
 
         let mut edit = Edit::new(&mut self.tree, edit_context);
         let result = change(&mut edit);
-        turn.changes = edit.changes;
-        self.restart_affected_migrations(&turn.changes, 0);
+        context.changes = edit.changes;
+        self.restart_affected_migrations(&context.changes, 0);
         result
     }
 
     /// Changes the tree on behalf of the server, after the entry's earlier changes.
     pub(crate) fn edit_as_server<T>(
         &mut self,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         change: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> T {
         let edit_context =
             Context::of_server(self.meta.last_zxid, self.meta.wall_ms, self.meta.tick_ms);
-        let before = turn.changes.len();
+        let before = context.changes.len();
         let mut edit =
-            Edit::resume(&mut self.tree, edit_context, std::mem::take(&mut turn.changes), None);
+            Edit::resume(&mut self.tree, edit_context, std::mem::take(&mut context.changes), None);
         let result = change(&mut edit);
-        turn.changes = edit.changes;
-        self.restart_affected_migrations(&turn.changes, before);
+        context.changes = edit.changes;
+        self.restart_affected_migrations(&context.changes, before);
         result
     }
 
@@ -358,7 +358,7 @@ impl State {
         &mut self,
         sessions: &[SessionId],
         why: CloseReason,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) {
         let mut open = sessions.to_vec();
@@ -373,12 +373,12 @@ impl State {
             }
         }
 
-        self.edit_as_server(turn, |edit| {
+        self.edit_as_server(context, |edit| {
             sessions.iter().for_each(|&session| edit.remove_ephemerals(session))
         });
 
         for instance in notified {
-            self.run_pending(&instance, turn, applied);
+            self.run_pending(&instance, context, applied);
         }
     }
 }

@@ -468,7 +468,7 @@ fn rules_12_open_and_attach() {
 }
 
 #[test]
-fn rules_05_the_members_are_told_from_level_2_on() {
+fn rules_05_the_members_are_published_from_level_2_on() {
     let mut bench = Bench::new();
     let server =
         |id, voter| Server { id: NodeId(id), peer: format!("n{id}:2381"), voter, client: None };
@@ -649,11 +649,11 @@ fn rules_29_quota_is_counted_and_hard_limits_refuse() {
 fn containers_and_ttl_are_due_by_the_replicated_tick() {
     let mut bench = Bench::new();
     let session = bench.open(1);
-    let living = |path: &str, mode| Write::Create(Create { mode, ..create(path) });
+    let create_with_mode = |path: &str, mode| Write::Create(Create { mode, ..create(path) });
     bench.stamp.tick_ms = 1_000;
-    bench.write(session, living("/t", CreateMode::Ttl(100))).unwrap();
-    bench.write(session, living("/used", CreateMode::Container)).unwrap();
-    bench.write(session, living("/unused", CreateMode::Container)).unwrap();
+    bench.write(session, create_with_mode("/t", CreateMode::Ttl(100))).unwrap();
+    bench.write(session, create_with_mode("/used", CreateMode::Container)).unwrap();
+    bench.write(session, create_with_mode("/unused", CreateMode::Container)).unwrap();
     bench.make(session, "/used/x");
     assert_eq!(bench.state.due(9), [""; 0]);
 
@@ -681,7 +681,7 @@ fn containers_and_ttl_are_due_by_the_replicated_tick() {
 }
 
 #[test]
-fn rules_16_history_tells_all_above_its_horizon() {
+fn rules_16_history_is_complete_above_its_horizon() {
     let mut bench = Bench::new();
     let session = bench.open(1);
     bench.make(session, "/a");
@@ -710,7 +710,7 @@ fn rules_16_history_tells_all_above_its_horizon() {
     assert_eq!(
         small.after(small.horizon()).count(),
         0,
-        "an entry partly forgotten is not told in part"
+        "an entry that was partly dropped is not reported in part"
     );
     assert!(small.from_cursor(zxid.next(), 8).is_none(), "what follows the cursor is forgotten");
     assert_eq!(small.from_cursor(zxid.next(), 9).unwrap().count(), small.len());
@@ -732,10 +732,7 @@ fn rules_07_rebase_never_runs_backwards() {
     let base = bench.state.zxid_base();
     assert_eq!((base, bench.state.last_zxid().0), (seen + limits::ZXID_BASE_STEP, base));
     assert_eq!((bench.state.cluster(), bench.state.history().horizon()), (Some(9), Zxid(base)));
-    assert!(
-        bench.state.history().from_cursor(Zxid(seen), 0).is_none(),
-        "old watches are told Resync"
-    );
+    assert!(bench.state.history().from_cursor(Zxid(seen), 0).is_none(), "old watches get Resync");
     assert_eq!((bench.state.stats().sessions, bench.state.stats().ephemerals), (0, 0));
     assert_eq!(bench.stat("/a").pzxid, Zxid(base));
     assert_eq!(bench.open(1).0, base + 1, "a log that starts at index 1");

@@ -83,7 +83,11 @@ impl<'a> ApplyContext<'a> {
     }
 
     /// Counts one run, and returns its time, seed and caller.
-    pub(crate) fn next_moment(&mut self, meta: &Meta, caller: Option<CallerView>) -> RunContext {
+    pub(crate) fn next_run_context(
+        &mut self,
+        meta: &Meta,
+        caller: Option<CallerView>,
+    ) -> RunContext {
         self.runs += 1;
         // Each run of each entry gets its own sequence of random numbers.
         let seed = self.seed
@@ -117,23 +121,23 @@ impl State {
         &mut self,
         caller: &Caller,
         call: &Call,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<Reply, Code> {
         self.acknowledge(caller.session, &call.acks);
 
         let may_park = self.callable(&call.instance, &call.method, &caller.identities)?;
-        let (tickets, bytes) = self.book.held_by(caller.session);
+        let (tickets, bytes) = self.recipe_state.held_by(caller.session);
         let full =
             tickets >= limits::SESSION_CALLS_MAX || bytes >= limits::SESSION_ANSWERS_MAX_BYTES;
         if full && (may_park || self.meta.feature_level < FEATURE_LEVEL_RELEASE_WHEN_FULL) {
             return Err(Code::LimitExceeded);
         }
 
-        self.run_pending(&call.instance, turn, applied);
+        self.run_pending(&call.instance, context, applied);
         // A hook that just failed may have suspended the instance.
         self.callable(&call.instance, &call.method, &caller.identities)?;
-        let Some((name, instance)) = self.book.instance(&call.instance) else {
+        let Some((name, instance)) = self.recipe_state.instance(&call.instance) else {
             return Err(Code::UnknownInstance);
         };
 
@@ -145,7 +149,7 @@ impl State {
             principal: principal(&caller.identities),
             cxid: caller.seq,
         };
-        if waits || turn.called || !turn.may_run() {
+        if waits || context.called || !context.may_run() {
             if instance.queued >= limits::QUEUED_CALLS_MAX {
                 return Err(Code::LimitExceeded);
             }
@@ -160,17 +164,17 @@ impl State {
                 instance: Arc::clone(&name),
                 state,
             };
-            self.book.put_ticket(ticket);
-            self.book
+            self.recipe_state.put_ticket(ticket);
+            self.recipe_state
                 .push_pending(&name, Pending::Call { session: caller.session, seq: caller.seq });
             return Ok(Reply::Parked);
         }
 
         let export = Export::Call { method: call.method.clone(), args: call.args.clone() };
-        match self.run(&name, &export, Some(view), turn, applied) {
+        match self.run(&name, &export, Some(view), context, applied) {
             Ok(Done::Park(park)) => {
                 let state = TicketState::Parked { id: self.meta.last_zxid, park };
-                self.book.put_ticket(Ticket {
+                self.recipe_state.put_ticket(Ticket {
                     session: caller.session,
                     seq: caller.seq,
                     instance: name,
@@ -185,8 +189,8 @@ impl State {
     /// Returns whether the method may park its calls. Refuses a call that the instance doesn't
     /// accept from these identities.
     fn callable(&self, name: &str, method: &str, identities: &[Identity]) -> Result<bool, Code> {
-        let (_, instance) = self.book.instance(name).ok_or(Code::UnknownInstance)?;
-        let (_, plugin) = callable(&self.tree, &self.book, instance, method, identities)?;
+        let (_, instance) = self.recipe_state.instance(name).ok_or(Code::UnknownInstance)?;
+        let (_, plugin) = callable(&self.tree, &self.recipe_state, instance, method, identities)?;
         Ok(plugin.descriptor.method(method).is_some_and(|method| method.may_park))
     }
 
@@ -195,16 +199,16 @@ impl State {
         &mut self,
         session: SessionId,
         seq: u64,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<Reply, Code> {
-        let ticket = self.book.remove_ticket((session, seq)).ok_or(Code::UnknownCall)?;
+        let ticket = self.recipe_state.remove_ticket((session, seq)).ok_or(Code::UnknownCall)?;
         let answer = match &ticket.state {
             TicketState::Answered { zxid, answer } => Some((*zxid, answer.clone())),
             TicketState::Queued { .. } => None,
             TicketState::Parked { .. } => {
                 self.lost(&ticket, LostReason::Cancelled);
-                self.run_pending(&ticket.instance, turn, applied);
+                self.run_pending(&ticket.instance, context, applied);
                 None
             }
         };
@@ -216,11 +220,11 @@ impl State {
         for &seq in &acks.calls {
             let answered =
                 |ticket: &Arc<Ticket>| matches!(ticket.state, TicketState::Answered { .. });
-            if self.book.ticket_of(session, seq).is_some_and(answered) {
-                self.book.remove_ticket((session, seq));
+            if self.recipe_state.ticket_of(session, seq).is_some_and(answered) {
+                self.recipe_state.remove_ticket((session, seq));
             }
         }
-        self.book.acknowledge_notes(session, acks.notices);
+        self.recipe_state.acknowledge_notices(session, acks.notices);
     }
 }
 
@@ -228,12 +232,12 @@ impl State {
 /// these identities.
 fn callable(
     tree: &crate::znodes::tree::Tree,
-    book: &crate::recipes::recipe_state::RecipeState,
+    recipe_state: &crate::recipes::recipe_state::RecipeState,
     instance: &Instance,
     method: &str,
     identities: &[Identity],
 ) -> Result<(PluginId, Arc<Plugin>), Code> {
-    match instance.core.status {
+    match instance.facts.status {
         Status::Active => {}
         Status::Suspended => return Err(Code::Suspended),
         Status::Inactive => return Err(Code::Inactive),
@@ -241,14 +245,14 @@ fn callable(
         Status::Migrating => {}
     }
 
-    let root = tree.get(&instance.core.root).ok_or(Code::UnknownInstance)?;
+    let root = tree.get(&instance.facts.root).ok_or(Code::UnknownInstance)?;
     if !crate::znodes::acl::allows(&root.acl.entries, identities, quorate_model::Permissions::READ)
     {
         return Err(Code::NoAuth);
     }
 
-    let id = instance.core.plugin.ok_or(Code::Inactive)?;
-    let plugin = book.plugin(id).ok_or(Code::Inactive)?;
+    let id = instance.facts.plugin.ok_or(Code::Inactive)?;
+    let plugin = recipe_state.plugin(id).ok_or(Code::Inactive)?;
     match plugin.descriptor.method(method) {
         Some(_) => Ok((id, Arc::clone(plugin))),
         None => Err(Code::UnknownMethod),

@@ -37,9 +37,9 @@ impl Body {
             | Body::SetFeature { level: _, origin: _ }
             | Body::Init { cluster: _, zxid_base: _ }
             | Body::Wake => FEATURE_LEVEL_INITIAL,
-            Body::Recipe { order, origin: _ } => of_recipe_order(order),
+            Body::Recipe { order, origin: _ } => of_recipe_command(order),
             Body::Config { servers: _, origin: _ } => FEATURE_LEVEL_SIGNED_RECIPES,
-            Body::Access { order, by: _, origin: _ } => of_access_order(order),
+            Body::Access { order, by: _, origin: _ } => of_access_change(order),
         }
     }
 }
@@ -92,7 +92,7 @@ fn of_compare(compare: &Compare) -> u32 {
     }
 }
 
-fn of_recipe_order(order: &RecipeCommand) -> u32 {
+fn of_recipe_command(order: &RecipeCommand) -> u32 {
     match order {
         RecipeCommand::PutPlugin {
             plugin: _,
@@ -123,7 +123,7 @@ fn of_recipe_order(order: &RecipeCommand) -> u32 {
     }
 }
 
-fn of_access_order(order: &AccessOrder) -> u32 {
+fn of_access_change(order: &AccessOrder) -> u32 {
     match order {
         AccessOrder::Require(_)
         | AccessOrder::Grant { to: _, grants: _ }

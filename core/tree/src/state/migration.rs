@@ -30,18 +30,18 @@ impl State {
         to: PluginId,
         from: u32,
         was: Status,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
     ) {
-        self.book.begin_migration(name, MigrationFacts::new(to, from, was));
-        self.write_status(name, turn);
+        self.recipe_state.begin_migration(name, MigrationFacts::new(to, from, was));
+        self.write_status(name, context);
     }
 
     /// Abandons a migration that is under way. The instance gets its earlier status back.
     pub(crate) fn stop_migration(&mut self, name: &str, applied: &mut Applied) {
-        if let Some(migration) = self.book.end_migration(name)
+        if let Some(migration) = self.recipe_state.end_migration(name)
             && migration.is_under_way()
         {
-            self.book.update(name, |core| core.status = migration.facts.was);
+            self.recipe_state.update(name, |facts| facts.status = migration.facts.was);
             self.answer_queued(name, Code::Suspended, applied);
         }
     }
@@ -53,13 +53,13 @@ impl State {
     pub(crate) fn step(
         &mut self,
         name: &Arc<str>,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) {
-        let done = self.run_step(name, turn).and_then(|last| {
+        let done = self.run_step(name, context).and_then(|last| {
             if last {
-                self.atomically(turn, applied, |state, turn, applied| {
-                    state.switch(name, turn, applied)
+                self.atomically(context, applied, |state, context, applied| {
+                    state.switch(name, context, applied)
                 })
             } else {
                 Ok(())
@@ -67,18 +67,26 @@ impl State {
         });
 
         if let Err(failure) = done {
-            self.book.fail_migration(name, failure);
+            self.recipe_state.fail_migration(name, failure);
             self.answer_queued(name, Code::Suspended, applied);
-            self.write_status(name, turn);
+            self.write_status(name, context);
         }
     }
 
     /// Runs one step on the draft; returns true if it was the last one.
-    fn run_step(&mut self, name: &Arc<str>, turn: &mut ApplyContext<'_>) -> Result<bool, Failure> {
-        let (_, instance) = self.book.instance(name).expect("its caller has looked");
+    fn run_step(
+        &mut self,
+        name: &Arc<str>,
+        context: &mut ApplyContext<'_>,
+    ) -> Result<bool, Failure> {
+        let (_, instance) =
+            self.recipe_state.instance(name).expect("the caller has checked that it exists");
         let instance = Arc::clone(instance);
-        let migration = Arc::clone(instance.migration.as_ref().expect("its caller has looked"));
+        let migration =
+            Arc::clone(instance.migration.as_ref().expect("the caller has checked that it exists"));
         let facts = &migration.facts;
+        // The text of a failure is kept in `MigrationFacts`, so it is part of the digest. Changing
+        // one needs a new feature level.
         if facts.steps >= MIGRATION_STEPS_MAX {
             return Err(failed(
                 Code::LimitExceeded,
@@ -91,20 +99,20 @@ impl State {
         }
 
         let draft = migration.draft().cloned().unwrap_or_else(|| self.tree.without_quotas());
-        let moment = turn.next_moment(&self.meta, None);
+        let run_context = context.next_run_context(&self.meta, None);
         let mut scope = Scope::new(
             Mode::Write,
             draft,
             self.sessions.clone(),
-            self.book.clone(),
+            self.recipe_state.clone(),
             (Arc::clone(name), Arc::clone(&instance)),
-            moment,
+            run_context,
             Changed::new(),
         );
         scope.follow(migration.earlier().clone());
 
         let export = Export::Migrate { from: facts.from, cursor: facts.cursor.clone() };
-        let (scope, result) = self.launch(name, facts.to, &export, scope, turn);
+        let (scope, result) = self.launch(name, facts.to, &export, scope, context);
         let cursor = match result.map_err(crate::types::recipe::Stop::failure)? {
             Done::More(cursor) => Some(cursor),
             _ => None,
@@ -130,7 +138,7 @@ impl State {
         }
 
         let last = cursor.is_none();
-        self.book.put_step(name, step, (writes, bytes), cursor, draft);
+        self.recipe_state.put_step(name, step, (writes, bytes), cursor, draft);
         Ok(last)
     }
 
@@ -140,15 +148,17 @@ impl State {
     fn switch(
         &mut self,
         name: &Arc<str>,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
-        let migration = self.book.end_migration(name).expect("its caller has looked");
-        let (_, instance) = self.book.instance(name).expect("its caller has looked");
-        let root = Arc::clone(&instance.core.root);
+        let migration =
+            self.recipe_state.end_migration(name).expect("the caller has checked that it exists");
+        let (_, instance) =
+            self.recipe_state.instance(name).expect("the caller has checked that it exists");
+        let root = Arc::clone(&instance.facts.root);
         let to = migration.facts.to;
         let version = self
-            .book
+            .recipe_state
             .plugin(to)
             .expect("a component in use stays installed")
             .descriptor
@@ -156,55 +166,56 @@ impl State {
 
         let tick_ms = self.meta.tick_ms;
         for effect in migration.steps.values().flat_map(|step| &step.effects) {
-            let repeated = self.edit_as_server(turn, |edit| repeat(edit, &root, tick_ms, effect));
+            let repeated =
+                self.edit_as_server(context, |edit| repeat(edit, &root, tick_ms, effect));
             repeated
                 .map_err(|code| failed(code, "what the migration writes does not fit there"))?;
-            self.perform(name, effect.clone(), turn, applied);
+            self.perform(name, effect.clone(), context, applied);
         }
 
-        self.switch_component(name, to, version, turn);
+        self.switch_component(name, to, version, context);
         Ok(())
     }
 
     /// Restarts the migrations of instances whose znodes were changed; the first `before` changes
     /// are skipped.
     pub(crate) fn restart_affected_migrations(&mut self, changes: &Changed, before: usize) {
-        if self.book.has_migrations() {
+        if self.recipe_state.has_migrations() {
             for (change, _) in changes.iter().skip(before) {
-                self.book.restart_migration_at(change.kind, &change.path);
+                self.recipe_state.restart_migration_at(change.kind, &change.path);
             }
         }
     }
 
     /// Rebuilds the drafts after a snapshot was read.
     ///
-    /// Errors: a sentence about the first one whose records contradict the tree.
-    pub(crate) fn draft_all(&mut self) -> Result<(), String> {
-        for name in self.book.migrating() {
-            let draft = self.drafted(&name)?;
-            self.book.set_draft(&name, draft);
+    /// Errors: a message about the first one whose records contradict the tree.
+    pub(crate) fn rebuild_drafts(&mut self) -> Result<(), String> {
+        for name in self.recipe_state.migrating() {
+            let draft = self.rebuild_draft(&name)?;
+            self.recipe_state.set_draft(&name, draft);
         }
         Ok(())
     }
 
-    fn drafted(&self, name: &str) -> Result<Tree, String> {
+    fn rebuild_draft(&self, name: &str) -> Result<Tree, String> {
         let known = self
-            .book
+            .recipe_state
             .instance(name)
             .and_then(|(_, instance)| Some((instance, instance.migration.as_ref()?)));
         let (instance, migration) =
             known.ok_or_else(|| format!("instance {name} has no migration"))?;
-        let draft = migration.drafted(&self.tree, &instance.core.root);
+        let draft = migration.rebuild_draft(&self.tree, &instance.facts.root);
         draft.map_err(|code| format!("the migration of instance {name} cannot be repeated: {code}"))
     }
 
     /// Checks each draft against its records.
     pub(crate) fn draft_invariants(&self) -> Result<(), String> {
-        for name in self.book.migrating() {
-            let recomputed = self.drafted(&name)?;
-            let stored = self.book.instance(&name).and_then(|(_, instance)| {
+        for name in self.recipe_state.migrating() {
+            let recomputed = self.rebuild_draft(&name)?;
+            let stored = self.recipe_state.instance(&name).and_then(|(_, instance)| {
                 let draft = instance.migration.as_ref()?.draft()?;
-                Some((draft, &instance.core.root))
+                Some((draft, &instance.facts.root))
             });
             if let Some((draft, root)) = stored
                 && draft.sum_under(root) != recomputed.sum_under(root)

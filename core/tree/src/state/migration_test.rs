@@ -44,7 +44,7 @@ const TRAP_AT: usize = 40;
 /// | `endless` | its steps do nothing, and there is always another one |
 /// | `greedy` | each of its steps sets the root 200 times |
 /// | `calls` | answers the first of two parked calls and sets a timer in its first step; traps without calls |
-struct Doubles;
+struct FakeRecipes;
 
 fn failed_here(code: Code) -> Stop {
     Stop::Failure(code.into())
@@ -177,7 +177,7 @@ fn run(component: &[u8], export: &Export, scope: &mut Scope) -> ExportResult {
     }
 }
 
-impl Recipes for Doubles {
+impl Recipes for FakeRecipes {
     fn epochs(&self) -> RangeInclusive<u32> {
         EPOCH_FIRST..=EPOCH_FIRST
     }
@@ -276,11 +276,11 @@ impl Bench {
             body,
         };
         if !self.checks {
-            return self.state.apply(zxid, 1, &command, &Doubles);
+            return self.state.apply(zxid, 1, &command, &FakeRecipes);
         }
         self.restored = reread(&self.state);
-        let applied = self.state.apply(zxid, 1, &command, &Doubles);
-        assert_eq!(self.restored.apply(zxid, 1, &command, &Doubles), applied, "entry {zxid}");
+        let applied = self.state.apply(zxid, 1, &command, &FakeRecipes);
+        assert_eq!(self.restored.apply(zxid, 1, &command, &FakeRecipes), applied, "entry {zxid}");
         assert_eq!(self.restored.digest(), self.state.digest(), "entry {zxid}");
         self.state.invariants().expect("they hold after every entry");
         applied
@@ -345,8 +345,8 @@ impl Bench {
 
     fn query(&self) -> CallAnswer {
         let query = Query { instance: "it".into(), method: "count".into(), args: Bytes::new() };
-        let answer = self.state.view().run_query(&Doubles, &Subject::default(), &query);
-        answer.expect("this node is well").expect("it may be asked")
+        let answer = self.state.view().run_query(&FakeRecipes, &Subject::default(), &query);
+        answer.expect("this node has no fault").expect("the query is allowed")
     }
 
     fn facts(&self) -> crate::state::calls::InstanceInfo {
@@ -399,7 +399,7 @@ fn answered(answer: &str) -> CallAnswer {
 }
 
 #[test]
-fn one_entry_is_enough_for_little() {
+fn a_small_migration_takes_one_entry() {
     let mut bench = Bench::new(7);
     bench.activate("two");
     assert_eq!((bench.status(), bench.facts().facts.state_version), ("active", 2));
@@ -426,7 +426,7 @@ fn rules_05_one_entry_has_to_do_below_the_second_level() {
 }
 
 #[test]
-fn who_waits_for_too_much_can_still_let_go() {
+fn a_session_at_its_limit_of_calls_can_still_release() {
     for (level, refused) in
         [(FEATURE_LEVEL_SIGNED_RECIPES, true), (FEATURE_LEVEL_RELEASE_WHEN_FULL, false)]
     {
@@ -441,7 +441,7 @@ fn who_waits_for_too_much_can_still_let_go() {
 }
 
 #[test]
-fn an_inactive_instance_hears_later_who_has_gone() {
+fn an_inactive_instance_is_notified_of_ended_sessions_later() {
     for (level, notifications) in
         [(FEATURE_LEVEL_SIGNED_RECIPES, 0), (FEATURE_LEVEL_RELEASE_WHEN_FULL, 1)]
     {
@@ -488,7 +488,7 @@ fn many_steps_take_many_entries_and_calls_wait() {
     assert_eq!(bench.call(ann, "count", ""), parked());
     assert_eq!(bench.call(ann, "nothing", ""), Err(Code::UnknownMethod));
     assert!(bench.migrates());
-    assert_eq!(bench.query(), answered("old 90"), "questions go on as before");
+    assert_eq!(bench.query(), answered("old 90"), "queries work as before");
     assert_eq!(bench.under_root(), before);
     assert_eq!(bench.state.stat("/quorate/recipes/it/new"), None);
     assert_eq!(bench.state.next_wake(), Some(0));
@@ -500,7 +500,7 @@ fn many_steps_take_many_entries_and_calls_wait() {
     }
 
     let zxid = bench.state.last_zxid();
-    assert!(last.changes.len() > 180, "all of it is told in one entry");
+    assert!(last.changes.len() > 180, "all changes are reported in one entry");
     assert_eq!(
         bench.state.stat("/quorate/recipes/it/new/n000").map(|stat| (stat.czxid, stat.mzxid)),
         Some((zxid, zxid))
@@ -525,7 +525,7 @@ fn many_steps_take_many_entries_and_calls_wait() {
 }
 
 #[test]
-fn a_step_that_traps_leaves_what_was() {
+fn a_step_that_traps_leaves_the_state_unchanged() {
     let mut bench = Bench::new(90);
     let ann = bench.open();
     let before = bench.under_root();
@@ -551,14 +551,14 @@ fn a_step_that_traps_leaves_what_was() {
 #[test]
 fn what_fails_in_the_entry_that_asks_for_it_was_never_begun() {
     let mut bench = Bench::new(1);
-    let before = (bench.state.tree.digest(), bench.state.book.digest());
+    let before = (bench.state.tree.digest(), bench.state.recipe_state.digest());
     assert_eq!(bench.refused(Bench::activation("calls")).code, Code::Trapped);
-    assert_eq!((bench.state.tree.digest(), bench.state.book.digest()), before);
+    assert_eq!((bench.state.tree.digest(), bench.state.recipe_state.digest()), before);
     assert_eq!((bench.status(), bench.facts().migration), ("active", None));
 }
 
 #[test]
-fn what_is_taken_away_meanwhile_is_told_to_the_old_one_and_begins_it_anew() {
+fn a_removal_meanwhile_runs_the_old_hooks_and_restarts_the_migration() {
     let mut bench = Bench::new(60);
     let ann = bench.open();
     let bob = bench.open();
@@ -573,7 +573,7 @@ fn what_is_taken_away_meanwhile_is_told_to_the_old_one_and_begins_it_anew() {
     assert_eq!(
         bench.root_data(),
         "old: old/n001-of-ann gone, 1 lost",
-        "told at once, by the component whose layout it is"
+        "the hook runs at once, in the component that has this layout"
     );
     assert!(bench.migrates());
     assert_eq!(bench.facts().migration.map(|migration| migration.restarts), Some(1));
@@ -591,7 +591,7 @@ fn what_is_taken_away_meanwhile_is_told_to_the_old_one_and_begins_it_anew() {
 }
 
 #[test]
-fn a_ttl_that_ends_meanwhile_begins_it_anew() {
+fn a_ttl_that_ends_meanwhile_restarts_the_migration() {
     let mut bench = Bench::new(60);
     let ann = bench.open();
     bench.call(ann, "short", "n000-short").expect("made");
@@ -608,7 +608,7 @@ fn a_ttl_that_ends_meanwhile_begins_it_anew() {
 }
 
 #[test]
-fn a_restored_state_goes_on_without_its_sessions() {
+fn a_restored_state_continues_without_its_sessions() {
     let mut bench = Bench::new(60);
     let ann = bench.open();
     bench.call(ann, "own", "n000-of-ann").expect("made");
@@ -628,10 +628,10 @@ fn steps_see_what_earlier_steps_did_to_calls_and_timers() {
     bench.call(ann, "later", "").expect("set");
 
     // The first step is run by hand, because otherwise both steps would fit into one entry.
-    let mut turn = ApplyContext::new(&Doubles, 7);
+    let mut context = ApplyContext::new(&FakeRecipes, 7);
     let mut applied = Applied::default();
-    bench.state.begin_migration("it", id("calls"), 1, Status::Active, &mut turn);
-    bench.state.step(&Arc::from("it"), &mut turn, &mut applied);
+    bench.state.begin_migration("it", id("calls"), 1, Status::Active, &mut context);
+    bench.state.step(&Arc::from("it"), &mut context, &mut applied);
     assert!(bench.migrates() && applied.completions.is_empty());
 
     bench.state.invariants().expect("they hold");
@@ -653,7 +653,7 @@ fn a_migration_is_stopped_by_going_back_and_by_taking_the_component() {
     assert_eq!(bench.call(ann, "count", ""), parked());
 
     bench.activate("two");
-    assert!(bench.migrates(), "asked again, it goes on");
+    assert!(bench.migrates(), "a repeated activation does not stop it");
     let other = bench.refused(Bench::activation("trap"));
     assert_eq!(other.code, Code::Conflict);
     assert_eq!(bench.refused(RecipeCommand::Resume { instance: "it".into() }).code, Code::Conflict);
@@ -764,7 +764,7 @@ fn a_trial_goes_to_the_end_at_once() {
     let zxid = bench.state.last_zxid();
     let mut trial = bench.state.clone();
     assert_eq!(
-        trial.try_component("it", id("trap"), trap, &Doubles).expect_err("it traps").code,
+        trial.try_component("it", id("trap"), trap, &FakeRecipes).expect_err("it traps").code,
         Code::Trapped
     );
     assert_eq!(trial.digest(), bench.state.digest(), "it has what it had");
@@ -772,7 +772,9 @@ fn a_trial_goes_to_the_end_at_once() {
     bench.activate("trap");
     assert!(bench.migrates());
     for mut trial in [trial, bench.state.clone()] {
-        trial.try_component("it", id("two"), two.clone(), &Doubles).expect("it is brought over");
+        trial
+            .try_component("it", id("two"), two.clone(), &FakeRecipes)
+            .expect("it is brought over");
         trial.invariants().expect("they hold");
         let found = trial.view().instances().next().expect("there");
         assert_eq!((found.facts.status, found.facts.plugin), (Status::Active, Some(id("two"))));

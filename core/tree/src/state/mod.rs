@@ -113,7 +113,7 @@ pub struct State {
     pub(crate) tree: Tree,
     pub(crate) sessions: Sessions,
     pub(crate) history: History,
-    pub(crate) book: RecipeState,
+    pub(crate) recipe_state: RecipeState,
     pub(crate) access: Access,
     /// A cache; not replicated.
     pub(crate) callers: Callers,
@@ -142,7 +142,7 @@ impl State {
             tree: Tree::fresh(),
             sessions: Sessions::default(),
             history: History::new((Zxid(0), 0)),
-            book: RecipeState::default(),
+            recipe_state: RecipeState::default(),
             access: Access::default(),
             callers: Callers::default(),
         }
@@ -201,7 +201,7 @@ impl State {
             self.tree.digest(),
             self.sessions.digest(),
             self.history.digest(),
-            self.book.digest(),
+            self.recipe_state.digest(),
             self.access.digest(),
         ])
     }
@@ -212,7 +212,7 @@ impl State {
             self.tree.recompute_digest(),
             self.sessions.recompute_digest(),
             self.history.recompute_digest(),
-            self.book.recompute_digest(),
+            self.recipe_state.recompute_digest(),
             self.access.recompute_digest(),
         ])
     }
@@ -226,19 +226,23 @@ impl State {
     /// Checks everything that must always hold, in time proportional to the state; for tests, after
     /// every apply.
     ///
-    /// Errors: a sentence about the first thing that is wrong.
+    /// Errors: a message about the first thing that is wrong.
     pub fn invariants(&self) -> Result<(), String> {
         self.tree.invariants()?;
         self.sessions.invariants(self.meta.last_zxid)?;
         self.history.invariants(self.meta.last_zxid)?;
-        self.book.invariants()?;
+        self.recipe_state.invariants()?;
         self.access.invariants()?;
 
-        if let Some(orphan) = self.book.owners().find(|owner| self.sessions.get(*owner).is_none()) {
+        if let Some(orphan) =
+            self.recipe_state.owners().find(|owner| self.sessions.get(*owner).is_none())
+        {
             return Err(format!("tickets or notices of session {orphan}, which is not open"));
         }
-        if let Some((lost, _)) =
-            self.book.instances().find(|(_, instance)| self.tree.get(&instance.core.root).is_none())
+        if let Some((lost, _)) = self
+            .recipe_state
+            .instances()
+            .find(|(_, instance)| self.tree.get(&instance.facts.root).is_none())
         {
             return Err(format!("instance {lost} has no root"));
         }

@@ -45,7 +45,7 @@ pub struct View {
     stats: StateStats,
     no_children: Paths,
     pub(crate) sessions: Sessions,
-    pub(crate) book: RecipeState,
+    pub(crate) recipe_state: RecipeState,
     pub(crate) access: Access,
     pub(crate) tick_ms: u64,
     pub(crate) wall_ms: u64,
@@ -76,7 +76,7 @@ impl View {
             stats: state.stats(),
             no_children: Paths::new(),
             sessions: state.sessions.clone(),
-            book: state.book.clone(),
+            recipe_state: state.recipe_state.clone(),
             access: state.access.clone(),
             tick_ms: state.tick_ms(),
             wall_ms: state.wall_ms(),
@@ -271,7 +271,7 @@ impl View {
             }
             Read::WhoAmI => Ok(Answer::WhoAmI(subject.identities.to_vec())),
             Read::Sync => Ok(Answer::Synced),
-            // This needs an engine; see `View::ask`.
+            // This needs an engine; see `View::run_query`.
             Read::Query(_) => Err(Code::Unimplemented),
             Read::Multi(_) => Err(Code::BadArguments),
         }

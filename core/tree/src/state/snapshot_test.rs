@@ -53,7 +53,7 @@ fn content_of(mut bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn snapshot_there_and_back_is_the_same_state() {
+fn snapshot_round_trip_gives_the_same_state() {
     let state = sample();
     let (bytes, info) = bytes_of(&state);
     let (back, meta, read_info) = read(&mut bytes.as_slice()).unwrap();

@@ -289,7 +289,7 @@ pub enum DecodeError {
     #[error("command body does not decode")]
     Body,
     /// Bytes are left after the body.
-    #[error("{0} bytes are left behind the command")]
+    #[error("the command has {0} trailing bytes")]
     Trailing(usize),
 }
 
@@ -453,7 +453,7 @@ pub fn stamp(bytes: &mut BytesMut, stamp: Stamp) {
 /// Checks the limits that keep one command small; semantics are checked at apply, in their exact
 /// order.
 ///
-/// Errors: a sentence that names the thing, its size and the limit.
+/// Errors: a message that names the thing, its size and the limit.
 pub fn check_limits(body: &Body) -> Result<(), String> {
     let (caller, write) = match body {
         Body::Write { caller, write } => (caller, write),

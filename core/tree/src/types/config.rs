@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn config_of_others_is_passed_over() {
+    fn unknown_lines_of_the_config_are_skipped() {
         let foreign =
             b"\xff\nserver.x=a:1:1:participant\nserver.1=a\nserver.2=a:1:1:king\nversion=z\nserver.7=a:1:1:observer;";
         let config = Config::read(foreign);

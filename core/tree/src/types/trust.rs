@@ -89,10 +89,10 @@ mod tests {
         (pair, key)
     }
 
-    fn order(state: &mut State, order: RecipeCommand) -> Result<(), Code> {
+    fn command(state: &mut State, command: RecipeCommand) -> Result<(), Code> {
         let command = Command {
             stamp: Stamp::default(),
-            body: Body::Recipe { order, origin: Origin::default() },
+            body: Body::Recipe { order: command, origin: Origin::default() },
         };
         check_limits(&command.body).expect("a node admits it");
         let command = Command::decode(&command.encode()).expect("what was encoded decodes");
@@ -145,7 +145,7 @@ mod tests {
         let trust = |keys: &[Key]| RecipeCommand::Trust { keys: keys.to_vec() };
         for early in [trust(&[key]), piece(signed(&good, plugin))] {
             assert_eq!(
-                order(&mut state, early),
+                command(&mut state, early),
                 Err(Code::Unimplemented),
                 "an older level does not know it"
             );
@@ -162,36 +162,36 @@ mod tests {
         );
 
         let before = state.digest();
-        assert_eq!(order(&mut state, RecipeCommand::Trust { keys: vec![key, key] }), Ok(()));
+        assert_eq!(command(&mut state, RecipeCommand::Trust { keys: vec![key, key] }), Ok(()));
         assert_eq!(state.trusted_keys(), [key]);
         assert_ne!(state.digest(), before);
 
         // As a node would log them if it skipped its own check.
         let elsewhere = signed(&good, PluginId([9; 32]));
         for forged in [Bytes::new(), signed(&stranger, plugin), elsewhere] {
-            assert_eq!(order(&mut state, piece(forged)), Err(Code::PluginRefused));
+            assert_eq!(command(&mut state, piece(forged)), Err(Code::PluginRefused));
             assert!(!state.has_plugin(plugin));
         }
-        assert_eq!(order(&mut state, piece(signed(&good, plugin))), Ok(()));
+        assert_eq!(command(&mut state, piece(signed(&good, plugin))), Ok(()));
         assert!(state.has_plugin(plugin));
 
         // Without trusted keys no signature is required, but an invalid one is still refused.
-        assert_eq!(order(&mut state, RecipeCommand::RemovePlugin { plugin }), Ok(()));
-        assert_eq!(order(&mut state, RecipeCommand::Trust { keys: Vec::new() }), Ok(()));
+        assert_eq!(command(&mut state, RecipeCommand::RemovePlugin { plugin }), Ok(()));
+        assert_eq!(command(&mut state, RecipeCommand::Trust { keys: Vec::new() }), Ok(()));
         assert_eq!(
-            order(&mut state, piece(signed(&good, PluginId([9; 32])))),
+            command(&mut state, piece(signed(&good, PluginId([9; 32])))),
             Err(Code::PluginRefused)
         );
-        assert_eq!(order(&mut state, piece(Bytes::new())), Ok(()));
+        assert_eq!(command(&mut state, piece(Bytes::new())), Ok(()));
     }
 
     #[test]
-    fn orders_about_signatures_keep_their_limits() {
-        let body = |order| Body::Recipe { order, origin: Origin::default() };
+    fn commands_about_signatures_keep_their_limits() {
+        let body = |command| Body::Recipe { order: command, origin: Origin::default() };
         let keys = |count: usize| RecipeCommand::Trust { keys: vec![[1; 32]; count] };
         assert_eq!(check_limits(&body(keys(KEYS_MAX))), Ok(()));
         assert!(check_limits(&body(keys(KEYS_MAX + 1))).unwrap_err().contains("limit 64"));
-        let order = RecipeCommand::PutSigned {
+        let command = RecipeCommand::PutSigned {
             signature: Bytes::from_static(b"short"),
             plugin: PluginId([0; 32]),
             author: [0; 32],
@@ -200,7 +200,7 @@ mod tests {
             total: 0,
             bytes: Bytes::new(),
         };
-        assert!(check_limits(&body(order)).unwrap_err().contains("5 bytes, expected 96"));
+        assert!(check_limits(&body(command)).unwrap_err().contains("5 bytes, expected 96"));
     }
 
     /// Source: RFC 8032, 7.1, test 2.

@@ -258,7 +258,7 @@ impl Access {
 
     /// Whether these identities have a grant for this, even where none is required.
     pub fn grants(&self, identities: &[Identity], permission: Permission, path: &str) -> bool {
-        identities.iter().any(|who| who.scheme == "super")
+        identities.iter().any(|identity| identity.scheme == "super")
             || self.holdings(identities).iter().any(|holding| holding.allows(permission, path))
     }
 
@@ -267,10 +267,10 @@ impl Access {
         let inner = &*self.0;
         let mut found: SmallVec<[&Arc<Holding>; 4]> =
             inner.holders.get(&inner.anyone).into_iter().collect();
-        for who in identities {
-            match who.scheme.as_str() {
+        for identity in identities {
+            match identity.scheme.as_str() {
                 "ip" => {
-                    let Ok(address) = who.id.parse::<IpAddr>() else { continue };
+                    let Ok(address) = identity.id.parse::<IpAddr>() else { continue };
                     let blocks = inner
                         .blocks
                         .keys()
@@ -282,7 +282,7 @@ impl Access {
                 // The grants of `world:anyone` are in the list already, and no client can be a
                 // role.
                 "world" | ROLE => {}
-                _ => found.extend(inner.holders.get(who)),
+                _ => found.extend(inner.holders.get(identity)),
             }
         }
 
@@ -412,12 +412,12 @@ impl Access {
 
 /// Returns identities from the log in their public form, where a token has only its name.
 pub fn named(logged: &Arc<[Identity]>) -> Arc<[Identity]> {
-    if logged.iter().all(|who| who.scheme != TOKEN) {
+    if logged.iter().all(|identity| identity.scheme != TOKEN) {
         return Arc::clone(logged);
     }
-    let named = |who: &Identity| match who.id.rsplit_once('@') {
-        Some((name, _)) if who.scheme == TOKEN => Identity::new(TOKEN, name),
-        _ => who.clone(),
+    let named = |identity: &Identity| match identity.id.rsplit_once('@') {
+        Some((name, _)) if identity.scheme == TOKEN => Identity::new(TOKEN, name),
+        _ => identity.clone(),
     };
     logged.iter().map(named).collect()
 }

@@ -30,13 +30,13 @@ pub fn allows(acl: &[Acl], identities: &[Identity], wanted: Permissions) -> bool
         entry.permissions.intersects(wanted)
             && match (entry.identity.scheme.as_str(), entry.identity.id.as_str()) {
                 ("world", "anyone") => true,
-                ("ip", block) => {
-                    identities.iter().any(|who| who.scheme == "ip" && in_block(&who.id, block))
-                }
+                ("ip", block) => identities
+                    .iter()
+                    .any(|client| client.scheme == "ip" && in_block(&client.id, block)),
                 _ => identities.contains(&entry.identity),
             }
     };
-    acl.iter().any(granted) || identities.iter().any(|who| who.scheme == "super")
+    acl.iter().any(granted) || identities.iter().any(|client| client.scheme == "super")
 }
 
 /// A stored ACL with its hash, shared by all znodes that have it.
@@ -114,10 +114,10 @@ impl Acls {
             }
             match entry.identity.scheme.as_str() {
                 "auth" => {
-                    let before = caller.iter().filter(|who| authenticated(who));
+                    let before = caller.iter().filter(|client| authenticated(client));
                     let mut expanded = 0;
-                    for who in before {
-                        keep(Acl { permissions: entry.permissions, identity: who.clone() });
+                    for client in before {
+                        keep(Acl { permissions: entry.permissions, identity: client.clone() });
                         expanded += 1;
                     }
                     if expanded == 0 {
@@ -154,8 +154,8 @@ impl Acls {
 
 /// Whether `auth` expands to this identity. Addresses and the super user don't count, because they
 /// don't say who the caller is.
-fn authenticated(who: &Identity) -> bool {
-    !matches!(who.scheme.as_str(), "world" | "ip" | "auth" | "super")
+fn authenticated(client: &Identity) -> bool {
+    !matches!(client.scheme.as_str(), "world" | "ip" | "auth" | "super")
 }
 
 fn well_formed(scheme: &str, id: &str) -> bool {
@@ -191,9 +191,9 @@ fn block(text: &str) -> Option<(IpAddr, u32)> {
 
 /// Returns the block of this prefix length that contains the address, as [`canonical_block`] writes
 /// it; `None` if the address is of the other IP version.
-pub(crate) fn block_of(who: IpAddr, v4: bool, bits: u32) -> Option<String> {
-    let who = who.to_canonical();
-    (who.is_ipv4() == v4).then(|| written(who, bits))
+pub(crate) fn block_of(client: IpAddr, v4: bool, bits: u32) -> Option<String> {
+    let client = client.to_canonical();
+    (client.is_ipv4() == v4).then(|| written(client, bits))
 }
 
 /// Returns a block without its host bits; `None` if the text is not a block.
@@ -222,14 +222,14 @@ fn written(host: IpAddr, bits: u32) -> String {
     if bits == width { host.to_string() } else { format!("{host}/{bits}") }
 }
 
-fn in_block(who: &str, entry: &str) -> bool {
-    let (Some(who), Some((host, bits))) = (address(who), block(entry)) else { return false };
-    match (who, host) {
-        (IpAddr::V4(who), IpAddr::V4(host)) => {
-            (who.to_bits() ^ host.to_bits()).checked_shr(32 - bits).unwrap_or(0) == 0
+fn in_block(client: &str, entry: &str) -> bool {
+    let (Some(client), Some((host, bits))) = (address(client), block(entry)) else { return false };
+    match (client, host) {
+        (IpAddr::V4(client), IpAddr::V4(host)) => {
+            (client.to_bits() ^ host.to_bits()).checked_shr(32 - bits).unwrap_or(0) == 0
         }
-        (IpAddr::V6(who), IpAddr::V6(host)) => {
-            (who.to_bits() ^ host.to_bits()).checked_shr(128 - bits).unwrap_or(0) == 0
+        (IpAddr::V6(client), IpAddr::V6(host)) => {
+            (client.to_bits() ^ host.to_bits()).checked_shr(128 - bits).unwrap_or(0) == 0
         }
         _ => false,
     }
@@ -315,7 +315,7 @@ mod tests {
         assert_eq!(
             acls.admit(&Acl::creator(), &caller[..1], true),
             Err(Code::InvalidAcl),
-            "an address is nobody"
+            "an address authenticates no client"
         );
 
         let list = acls

@@ -237,10 +237,11 @@ impl<'a> Edit<'a> {
 
     /// Creates one znode and returns its path and stat.
     ///
-    /// After:   the parent's count of children and its pzxid moved on.
-    /// Errors:  in this order: BadArguments (mode, then slash or NUL), InvalidAcl, NoNode (parent),
-    /// NoAuth (CREATE on the
-    ///          parent), BadArguments (whole path), NodeExists, NoChildrenForEphemerals, QuotaExceeded.
+    /// After: the parent's count of children and its pzxid have advanced.
+    ///
+    /// Errors: in this order: BadArguments (mode, then slash or NUL), InvalidAcl, NoNode (parent),
+    /// NoAuth (CREATE on the parent), BadArguments (whole path), NodeExists,
+    /// NoChildrenForEphemerals, QuotaExceeded.
     fn create(&mut self, create: &Create) -> Result<(String, Stat), Code> {
         if let CreateMode::Ttl(ms) = create.mode
             && !(1..=limits::TTL_MAX_MS).contains(&ms)
@@ -381,8 +382,7 @@ impl<'a> Edit<'a> {
     /// Deletes one childless znode.
     ///
     /// Errors: in this order: BadArguments (special path), NoNode (parent), NoAuth (DELETE on the
-    /// parent), NoNode,
-    ///         BadVersion, NotEmpty.
+    /// parent), NoNode, BadVersion, NotEmpty.
     pub(crate) fn delete(&mut self, path: &str, version: i32) -> Result<(), Code> {
         let node = self.deletable(path)?.ok_or(Code::NoNode)?;
         expect(version, node.version)?;
@@ -563,10 +563,10 @@ impl<'a> Edit<'a> {
         }
 
         let top = self.deletable(path)?.ok_or(Code::NoNode)?;
-        let going = self.tree.deepest_first(&top.path, limit as usize);
+        let to_delete = self.tree.deepest_first(&top.path, limit as usize);
 
         let mut checked: Option<&str> = None;
-        for path in &going {
+        for path in &to_delete {
             self.check_not_recipe_subtree(path)?;
             let parent = path::parent_of(path);
             if parent != checked {
@@ -576,11 +576,14 @@ impl<'a> Edit<'a> {
             }
         }
 
-        for path in &going {
+        for path in &to_delete {
             let node = self.find(path)?;
             self.remove(&node);
         }
-        Ok(Reply::DeletedTree { deleted: going.len() as u32, more: self.tree.get(path).is_some() })
+        Ok(Reply::DeletedTree {
+            deleted: to_delete.len() as u32,
+            more: self.tree.get(path).is_some(),
+        })
     }
 
     /// Removes a whole subtree, without any checks and without a limit.

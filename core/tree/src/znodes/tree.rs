@@ -65,7 +65,7 @@ fn of_path<'a>(first: &'a Arc<Znode>, path: &str) -> Option<&'a Arc<Znode>> {
         .find(|node| &*node.path == path)
 }
 
-/// Does the same for a change. Znodes on the way to a twin are copied if other trees share them.
+/// Does the same for a change. Znodes before it in the chain are copied if other trees share them.
 fn of_path_mut<'a>(first: &'a mut Arc<Znode>, path: &str) -> Option<&'a mut Arc<Znode>> {
     let mut at = first;
     while *at.path != *path {
@@ -303,14 +303,14 @@ impl Tree {
         change: impl FnOnce(&mut Znode),
     ) -> Option<Arc<Znode>> {
         let shared = of_path_mut(self.nodes.get_mut(&key(path))?, path)?;
-        let marks = IndexKeys::of(shared);
+        let keys = IndexKeys::of(shared);
         let term = shared.term();
         let node = Arc::make_mut(shared);
         change(node);
         let new = Arc::clone(shared);
         self.digest.sub(term);
         self.digest.add(new.term());
-        self.index(&new.path, Some(marks), Some(&new));
+        self.index(&new.path, Some(keys), Some(&new));
         Some(new)
     }
 
@@ -365,9 +365,9 @@ impl Tree {
 
     /// Updates the indexes after a znode was added, changed or removed.
     fn index(&mut self, path: &Arc<str>, old: Option<IndexKeys>, new: Option<&Znode>) {
-        let marks = new.map(IndexKeys::of);
-        self.index_kind(path, old.unwrap_or_default(), marks.unwrap_or_default());
-        self.index_quota(path, old, marks, new);
+        let keys = new.map(IndexKeys::of);
+        self.index_kind(path, old.unwrap_or_default(), keys.unwrap_or_default());
+        self.index_quota(path, old, keys, new);
     }
 
     /// Counts a znode of a snapshot and adds it to `loaded`. Returns true if it is a limits node,
@@ -449,8 +449,7 @@ impl Tree {
         } else if !self.quotas.is_empty()
             || self.removed_quotas.as_ref().is_some_and(|removed| !removed.is_empty())
         {
-            let size =
-                |marks: Option<IndexKeys>| marks.map_or((0, 0), |marks| (1, marks.bytes as i64));
+            let size = |keys: Option<IndexKeys>| keys.map_or((0, 0), |keys| (1, keys.bytes as i64));
             let before = size(old);
             let after = size(new);
 

@@ -129,11 +129,11 @@ impl List {
 struct Listener {
     id: WatcherId,
     list: List,
-    terms: Terms,
+    options: Options,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Terms {
+struct Options {
     since: Zxid,
     acl_events: bool,
 }
@@ -147,8 +147,8 @@ impl Listener {
                 EventKind::Created | EventKind::Deleted | EventKind::DataChanged,
             ) => depth == 0,
             (List::Children, EventKind::Deleted) => depth == 0,
-            (List::Persistent, EventKind::AclChanged) => depth == 0 && self.terms.acl_events,
-            (List::Recursive, EventKind::AclChanged) => self.terms.acl_events,
+            (List::Persistent, EventKind::AclChanged) => depth == 0 && self.options.acl_events,
+            (List::Recursive, EventKind::AclChanged) => self.options.acl_events,
             (List::Recursive, EventKind::Created | EventKind::Deleted | EventKind::DataChanged) => {
                 true
             }
@@ -175,7 +175,7 @@ impl Listener {
 /// The registrations on one path. Most paths have one, and that one needs no allocation.
 enum Listeners {
     One(Listener),
-    Many(BTreeMap<(WatcherId, List), Terms>),
+    Many(BTreeMap<(WatcherId, List), Options>),
 }
 
 impl Listeners {
@@ -184,8 +184,11 @@ impl Listeners {
             Self::One(listener) => (Some(*listener), None),
             Self::Many(many) => (None, Some(many)),
         };
-        let many =
-            many.into_iter().flatten().map(|(&(id, list), &terms)| Listener { id, list, terms });
+        let many = many.into_iter().flatten().map(|(&(id, list), &options)| Listener {
+            id,
+            list,
+            options,
+        });
         single.into_iter().chain(many)
     }
 
@@ -201,16 +204,16 @@ impl Listeners {
     fn insert(&mut self, new: Listener) -> bool {
         if let Self::One(old) = self {
             let old = *old;
-            *self = Self::Many(BTreeMap::from([((old.id, old.list), old.terms)]));
+            *self = Self::Many(BTreeMap::from([((old.id, old.list), old.options)]));
         }
         let Self::Many(many) = self else { return false };
         match many.get_mut(&(new.id, new.list)) {
-            Some(terms) => {
-                terms.since = terms.since.min(new.terms.since);
-                terms.acl_events |= new.terms.acl_events;
+            Some(options) => {
+                options.since = options.since.min(new.options.since);
+                options.acl_events |= new.options.acl_events;
                 false
             }
-            None => many.insert((new.id, new.list), new.terms).is_none(),
+            None => many.insert((new.id, new.list), new.options).is_none(),
         }
     }
 
@@ -251,7 +254,7 @@ impl WatchTable {
     pub fn add(&mut self, watcher: WatcherId, request: WatchRequest, subject: &Subject) {
         let WatchRequest { path, mode, kind, acl_events, since } = request;
         let list = List::of(mode, kind);
-        let listener = Listener { id: watcher, list, terms: Terms { since, acl_events } };
+        let listener = Listener { id: watcher, list, options: Options { since, acl_events } };
         let path = self.paths.get_key_value(&path).map_or(path, |(known, _)| Arc::clone(known));
         let added = match self.paths.get_mut(&path) {
             Some(listeners) => listeners.insert(listener),
@@ -346,7 +349,8 @@ impl WatchTable {
                 break;
             }
             let Some(listeners) = self.paths.get(at) else { continue };
-            for listener in listeners.iter().filter(|listener| change.zxid > listener.terms.since) {
+            for listener in listeners.iter().filter(|listener| change.zxid > listener.options.since)
+            {
                 if listener.matches_own_change(depth, change.kind) {
                     own.push(listener);
                 } else if listener.matches_child_change(depth, change.kind) {

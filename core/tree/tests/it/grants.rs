@@ -38,9 +38,9 @@ const INSTANCE: &str = "/quorate/recipes/it";
 const PATHS: &[&str] = &["/", "/a", "/a/b", "/a/b/c", "/ab", INSTANCE, "/quorate"];
 
 /// A recipe that stores one value, returns it to its callers, and emits it as an event.
-struct Keeper;
+struct ValueRecipe;
 
-impl Recipes for Keeper {
+impl Recipes for ValueRecipe {
     fn epochs(&self) -> RangeInclusive<u32> {
         EPOCH_FIRST..=EPOCH_FIRST
     }
@@ -225,7 +225,7 @@ impl World {
 
     fn apply(&mut self, body: Body) -> Applied {
         let zxid = self.state.last_zxid().next();
-        self.state.apply(zxid, 1, &Command { stamp: Stamp::default(), body }, &Keeper)
+        self.state.apply(zxid, 1, &Command { stamp: Stamp::default(), body }, &ValueRecipe)
     }
 
     fn order(&mut self, order: &AccessOrder) -> bool {
@@ -236,11 +236,11 @@ impl World {
 
     // ---- who may do what, by the test's own record
 
-    fn has(&self, who: &Identity, permission: Permission, path: &str) -> bool {
+    fn has(&self, identity: &Identity, permission: Permission, path: &str) -> bool {
         if !self.required {
             return true;
         }
-        let own = [who.clone(), Identity::new("world", "anyone")];
+        let own = [identity.clone(), Identity::new("world", "anyone")];
         let roles = self
             .roles
             .iter()
@@ -254,21 +254,21 @@ impl World {
         })
     }
 
-    fn acl_allows(acl: Option<&Vec<Acl>>, who: &Identity) -> bool {
+    fn acl_allows(acl: Option<&Vec<Acl>>, identity: &Identity) -> bool {
         acl.is_some_and(|acl| {
             acl.iter().any(|entry| {
                 entry.permissions.0 & 1 != 0
-                    && (entry.identity == *who || entry.identity.scheme == "world")
+                    && (entry.identity == *identity || entry.identity.scheme == "world")
             })
         })
     }
 
     /// Whether a client may know the data at a path: by reading it, or by calling the recipe that
     /// stores it.
-    fn may_know(&self, who: &Identity, path: &str) -> bool {
-        let reads =
-            self.has(who, Permission::Read, path) && Self::acl_allows(self.acls.get(path), who);
-        reads || path == INSTANCE && self.has(who, Permission::Call, path)
+    fn may_know(&self, identity: &Identity, path: &str) -> bool {
+        let reads = self.has(identity, Permission::Read, path)
+            && Self::acl_allows(self.acls.get(path), identity);
+        reads || path == INSTANCE && self.has(identity, Permission::Call, path)
     }
 
     // ---- steps
@@ -398,15 +398,15 @@ impl World {
             let mut hits = Vec::new();
             self.watches.matches(change, self.state.access(), &mut hits);
             for (watcher, kind) in hits {
-                let who = &self.clients[watcher.connection as usize].name;
+                let identity = &self.clients[watcher.connection as usize].name;
                 let at = event_path(change, kind);
                 // An emitted event has a path below its instance, and the instance's ACL.
                 let node = if kind == EventKind::Emitted { INSTANCE } else { at };
-                let by_acl = Self::acl_allows(self.acls.get(node), who)
-                    || Self::acl_allows(before.get(node), who);
+                let by_acl = Self::acl_allows(self.acls.get(node), identity)
+                    || Self::acl_allows(before.get(node), identity);
                 assert!(
-                    by_acl && self.has(who, Permission::Read, at),
-                    "seed {seed}: {who} hears of {at}"
+                    by_acl && self.has(identity, Permission::Read, at),
+                    "seed {seed}: {identity} gets an event of {at}"
                 );
                 assert!(kind != EventKind::ChildrenChanged || parent_of(&change.path) == Some(at));
             }
@@ -418,7 +418,7 @@ impl World {
             let receives =
                 self.state.may_receive_answer(std::slice::from_ref(&client.name), *session, *seq);
             let may = self.has(&client.name, Permission::Call, INSTANCE);
-            assert_eq!(receives, may, "seed {seed}: {} hears {answer:?}", client.name);
+            assert_eq!(receives, may, "seed {seed}: {} gets {answer:?}", client.name);
         }
     }
 
@@ -426,7 +426,7 @@ impl World {
         let by = self.rng.below(self.clients.len());
         let path = self.path();
         let subject = self.subject(by);
-        let who = self.clients[by].name.clone();
+        let identity = self.clients[by].name.clone();
         let random_read = |rng: &mut Rng, path: String| match rng.below(7) {
             0 | 1 => Read::Get(path),
             2 => Read::Exists(path),
@@ -454,25 +454,29 @@ impl World {
         let view = self.state.view();
         let answer = view.query(&subject, &read);
         for source in sources(&answer) {
-            assert!(self.may_know(&who, &source), "seed {seed}: {who} sees {source} by {read:?}");
+            assert!(
+                self.may_know(&identity, &source),
+                "seed {seed}: {identity} sees {source} by {read:?}"
+            );
         }
 
         // A client must also get what it may read.
         if let Read::Get(path) = &read {
             let code = answer.map(drop).map_err(|refusal| refusal.code);
             let expected = match self.acls.get(path) {
-                _ if !self.has(&who, Permission::Read, path) => Err(Code::NoAuth),
+                _ if !self.has(&identity, Permission::Read, path) => Err(Code::NoAuth),
                 None => Err(Code::NoNode),
-                acl if Self::acl_allows(acl, &who) => Ok(()),
+                acl if Self::acl_allows(acl, &identity) => Ok(()),
                 Some(_) => Err(Code::NoAuth),
             };
-            assert_eq!(code, expected, "seed {seed}: {who} reads {path}");
+            assert_eq!(code, expected, "seed {seed}: {identity} reads {path}");
         }
 
         let query = Query { instance: "it".into(), method: "ask".into(), args: Bytes::new() };
-        let answer = view.run_query(&Keeper, &subject, &query).expect("this node is well");
-        let may = self.has(&who, Permission::Call, INSTANCE);
-        assert_eq!(answer.is_ok(), may, "seed {seed}: {who} asks the recipe");
+        let answer =
+            view.run_query(&ValueRecipe, &subject, &query).expect("this node has no fault");
+        let may = self.has(&identity, Permission::Call, INSTANCE);
+        assert_eq!(answer.is_ok(), may, "seed {seed}: {identity} queries the recipe");
     }
 }
 

@@ -34,7 +34,7 @@ use quorate_tree::{
 use parse::{Args, expand, identity, number, read, step, watcher, write};
 use show::{show, show_answer, show_change, show_refusal, show_result};
 
-const FEWEST_SCRIPTS: usize = 60;
+const SCRIPTS_MIN: usize = 60;
 
 /// Changes of the history that are shown one by one.
 const SHOWN_CHANGES: usize = 12;
@@ -481,7 +481,7 @@ fn scripts_give_what_they_say() {
     let only = std::env::var("SCRIPT").unwrap_or_default();
     let mut all = Vec::new();
     files(&root, &mut all);
-    assert!(all.len() >= FEWEST_SCRIPTS, "only {} scripts found", all.len());
+    assert!(all.len() >= SCRIPTS_MIN, "only {} scripts found", all.len());
 
     let mut wrong = Vec::new();
     for path in all.iter().filter(|path| path.to_string_lossy().contains(&only)) {

@@ -30,9 +30,9 @@ use crate::{
 };
 
 /// The first pause before a table whose reading has failed is read again; it doubles up to
-/// [`AGAIN_MAX`].
-const AGAIN_MIN: Duration = Duration::from_millis(100);
-const AGAIN_MAX: Duration = Duration::from_secs(5);
+/// [`RETRY_MAX`].
+const RETRY_MIN: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(5);
 
 /// A table that follows the group. Clones share it.
 #[derive(Clone, Debug)]
@@ -328,7 +328,7 @@ async fn keep_updated(
     let mut waiting: Vec<Refreshed> = Vec::new();
     // Whether the watch reports every change since the table was read.
     let mut is_followed = true;
-    let mut wait = AGAIN_MIN;
+    let mut wait = RETRY_MIN;
 
     while assignment.instance.client.state() != State::Closed {
         if is_followed && waiting.is_empty() {
@@ -340,14 +340,14 @@ async fn keep_updated(
         }
 
         waiting.extend(std::iter::from_fn(|| requests.try_recv().ok()));
-        let again = async {
+        let reload = async {
             if !is_followed {
                 watch = events(&assignment).await?;
             }
             state.send_replace(read(&assignment).await?);
             Ok(())
         };
-        let done: Result<()> = again.await;
+        let done: Result<()> = reload.await;
         is_followed |= done.is_ok();
 
         for request in waiting.drain(..) {
@@ -356,12 +356,12 @@ async fn keep_updated(
         }
 
         if is_followed {
-            wait = AGAIN_MIN;
+            wait = RETRY_MIN;
             continue;
         }
         tokio::select! {
             Some(request) = requests.recv() => waiting.push(request),
-            () = tokio::time::sleep(wait) => wait = (2 * wait).min(AGAIN_MAX),
+            () = tokio::time::sleep(wait) => wait = (2 * wait).min(RETRY_MAX),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! [`Flight`]: the time for which a taken item belongs to this session. It reports the loss, and extends the time.
+//! [`Delivery`]: the time for which a taken item belongs to this session. It reports the loss, and extends the time.
 //!
 //! The cluster counts the visibility timeout from a moment a little before the item arrives here,
 //! so the first deadline is an estimate, which the recipe's notice corrects. Later ones count from
@@ -23,16 +23,16 @@ use crate::{
 
 /// If the taker has named no visibility timeout, the queue is asked for its own after so many ms.
 /// Jobs that are done sooner cost no further request.
-const ASK_AFTER_MS: u64 = 100;
+const QUERY_VISIBILITY_AFTER_MS: u64 = 100;
 
 /// The pause before a request that has failed is repeated.
-const AGAIN_AFTER: Duration = Duration::from_millis(250);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The deadline while it isn't known.
 const UNKNOWN: u64 = u64::MAX;
 
 /// One attempt at an item.
-pub(super) struct Flight {
+pub(super) struct Delivery {
     pub(super) queue: Arc<Queue>,
     pub(super) session: SessionId,
     pub(super) id: String,
@@ -44,7 +44,7 @@ pub(super) struct Flight {
     pub(super) lost: watch::Sender<Option<Loss>>,
 }
 
-impl Flight {
+impl Delivery {
     pub(super) fn new(queue: Arc<Queue>, session: SessionId, id: String, token: Zxid) -> Self {
         let arrived_at = queue.instance.client.inner.shared.clock.now_ms();
         let deadline = watch::Sender::new(deadline_after(arrived_at, queue.visibility));
@@ -183,7 +183,7 @@ impl Flight {
 
             if let Err(error) = self.extend(Some(visibility)).await {
                 tracing::debug!(%error, "a job was not extended");
-                sleep(AGAIN_AFTER).await;
+                sleep(RETRY_PAUSE).await;
             }
         }
     }
@@ -195,7 +195,7 @@ impl Flight {
             return self.queue.visibility;
         }
 
-        sleep(self.time_until(self.arrived_at.saturating_add(ASK_AFTER_MS))).await;
+        sleep(self.time_until(self.arrived_at.saturating_add(QUERY_VISIBILITY_AFTER_MS))).await;
         while self.check_loss().is_none() {
             match self.queue.stats().await {
                 Ok(stats) => return Some(Duration::from_millis(stats.settings.visibility_ms)),
@@ -203,7 +203,7 @@ impl Flight {
                     tracing::debug!(%error, "the visibility timeout of a job is not known yet")
                 }
             }
-            sleep(AGAIN_AFTER).await;
+            sleep(RETRY_PAUSE).await;
         }
         None
     }

@@ -16,7 +16,7 @@ use quorate_model::{Code, SessionId, Zxid};
 use serde::Deserialize;
 use tokio::{runtime::Handle, task::AbortHandle};
 
-use super::{ITEM_MAX_BYTES, Queue, delay_ms, delivery::Flight, split};
+use super::{ITEM_MAX_BYTES, Queue, delay_ms, delivery::Delivery, split};
 use crate::{
     client::recipe::Notices,
     recipes::{Args, Loss, META_MAX_BYTES, Payload, Value},
@@ -65,7 +65,7 @@ enum OnDrop {
 /// failed.
 #[must_use = "it is returned to the queue when it is dropped"]
 pub struct Job {
-    flight: Arc<Flight>,
+    delivery: Arc<Delivery>,
     item: TakenItem,
     /// Its data as JSON, converted when it is first asked for.
     value: OnceLock<Value>,
@@ -82,14 +82,14 @@ impl Job {
         item: TakenItem,
         notices: Notices,
     ) -> Self {
-        let flight = Arc::new(Flight::new(queue, session, item.id.clone(), item.token));
+        let delivery = Arc::new(Delivery::new(queue, session, item.id.clone(), item.token));
         let runtime = Handle::current();
-        let watching = runtime.spawn(flight.clone().watch_for_loss(notices)).abort_handle();
+        let watching = runtime.spawn(delivery.clone().watch_for_loss(notices)).abort_handle();
 
         // It counts as an attempt only when the caller has it.
         let on_drop = OnDrop::GiveBack;
         Self {
-            flight,
+            delivery,
             item,
             value: OnceLock::new(),
             on_drop,
@@ -142,34 +142,34 @@ impl Job {
 
     /// Why it is lost; `None` if it isn't.
     pub fn loss(&self) -> Option<Loss> {
-        self.flight.check_loss()
+        self.delivery.check_loss()
     }
 
     /// Waits until it is lost, and returns why. Returns `None` if the job is settled or dropped
     /// first.
     pub fn ended(&self) -> impl Future<Output = Option<Loss>> + Send + 'static + use<> {
-        let mut lost = self.flight.lost.subscribe();
+        let mut lost = self.delivery.lost.subscribe();
         async move { lost.wait_for(Option::is_some).await.ok().and_then(|loss| loss.clone()) }
     }
 
     /// How long it is certainly in flight without any further contact to the cluster; zero once it
     /// is lost.
     pub fn time_left(&self) -> Duration {
-        self.flight.time_left()
+        self.delivery.time_left()
     }
 
     /// Restarts its visibility timeout.
     ///
     /// Errors: `StaleFence`, as [`Job::ack`].
     pub async fn extend(&self) -> Result<()> {
-        self.flight.extend(self.flight.queue.visibility).await
+        self.delivery.extend(self.delivery.queue.visibility).await
     }
 
     /// Extends it in the background from now on, until it is settled, dropped or lost. After
     /// [`Queue::time_limit`] it is lost.
     pub fn keep_alive(&self) {
         self.keeping_alive
-            .get_or_init(|| self.runtime.spawn(self.flight.clone().keep_alive()).abort_handle());
+            .get_or_init(|| self.runtime.spawn(self.delivery.clone().keep_alive()).abort_handle());
     }
 
     /// Runs `work` while the job is kept alive, and returns its result. `Ok` acknowledges the item,
@@ -250,8 +250,8 @@ impl Job {
     ///
     /// Errors: `StaleFence`: its time was over; another client has it, or had. `SessionExpired`.
     pub async fn ack(self) -> Result<()> {
-        let flight = self.into_flight();
-        flight.call("ack", flight.args()).await.map(drop)
+        let delivery = self.into_delivery();
+        delivery.call("ack", delivery.args()).await.map(drop)
     }
 
     /// Acknowledges any number of jobs with few calls, which together are not atomic. Returns the
@@ -263,13 +263,17 @@ impl Job {
         let mut by_queue = BTreeMap::<_, Vec<_>>::new();
         for job in jobs {
             let bytes = job.item.data.stored_len();
-            let flight = job.into_flight();
-            let queue =
-                (flight.session, flight.queue.instance.name.clone(), flight.queue.key.clone());
-            by_queue.entry(queue).or_default().push((flight, bytes));
+            let delivery = job.into_delivery();
+            let queue = (
+                delivery.session,
+                delivery.queue.instance.name.clone(),
+                delivery.queue.key.clone(),
+            );
+            by_queue.entry(queue).or_default().push((delivery, bytes));
         }
 
-        let pieces = by_queue.into_values().flat_map(|flights| split(flights, ITEM_MAX_BYTES));
+        let pieces =
+            by_queue.into_values().flat_map(|deliveries| split(deliveries, ITEM_MAX_BYTES));
         let calls: Vec<_> = pieces.map(ack_piece).collect();
         let stale: Vec<Vec<String>> = join_all(calls).await.into_iter().collect::<Result<_>>()?;
         Ok(stale.concat())
@@ -296,45 +300,45 @@ impl Job {
             dead: bool,
         }
 
-        let args = self.flight.args().with_meta("reason", &Some(reason))?;
+        let args = self.delivery.args().with_meta("reason", &Some(reason))?;
         let args = args.with("delay-ms", delay_ms("delay in ms", delay)?);
 
-        let flight = self.into_flight();
-        let called = flight.call("nack", args).await?;
-        Ok(flight.queue.instance.read::<Nacked>("nack", &called.reply)?.dead)
+        let delivery = self.into_delivery();
+        let called = delivery.call("nack", args).await?;
+        Ok(delivery.queue.instance.read::<Nacked>("nack", &called.reply)?.dead)
     }
 
     /// Returns it to the queue without counting the attempt, and without a delay.
     ///
     /// Errors: `StaleFence`, as [`Job::ack`].
     pub async fn give_back(self) -> Result<()> {
-        let flight = self.into_flight();
-        flight.call("nack", flight.args().with("unused", true)).await.map(drop)
+        let delivery = self.into_delivery();
+        delivery.call("nack", delivery.args().with("unused", true)).await.map(drop)
     }
 
     /// Ends its tasks, and leaves the last call to the caller.
-    fn into_flight(mut self) -> Arc<Flight> {
+    fn into_delivery(mut self) -> Arc<Delivery> {
         self.on_drop = OnDrop::Nothing;
-        self.flight.clone()
+        self.delivery.clone()
     }
 }
 
 /// Acknowledges items of one queue in one call. Returns the ids of those whose time was over.
-async fn ack_piece(flights: Vec<Arc<Flight>>) -> Result<Vec<String>> {
+async fn ack_piece(deliveries: Vec<Arc<Delivery>>) -> Result<Vec<String>> {
     #[derive(Deserialize)]
     struct Acked {
         stale: Option<Vec<String>>,
     }
 
-    let Some(first) = flights.first() else { return Ok(Vec::new()) };
-    let items: Vec<Args> = flights.iter().map(|flight| flight.args()).collect();
+    let Some(first) = deliveries.first() else { return Ok(Vec::new()) };
+    let items: Vec<Args> = deliveries.iter().map(|delivery| delivery.args()).collect();
 
     match first.call("ack", Args::default().with_json("items", &items)).await {
         Ok(called) => {
             Ok(first.queue.instance.read::<Acked>("ack", &called.reply)?.stale.unwrap_or_default())
         }
         Err(error) if error.code() == Code::StaleFence => {
-            Ok(flights.iter().map(|flight| flight.id.clone()).collect())
+            Ok(deliveries.iter().map(|delivery| delivery.id.clone()).collect())
         }
         Err(error) => Err(error),
     }
@@ -349,15 +353,15 @@ impl Drop for Job {
             OnDrop::Nothing => return,
             // Otherwise an item that makes its worker panic would be tried for ever.
             OnDrop::GiveBack if std::thread::panicking() => {
-                self.flight.args().with("reason", "its worker panicked")
+                self.delivery.args().with("reason", "its worker panicked")
             }
-            OnDrop::GiveBack => self.flight.args().with("unused", true),
-            OnDrop::Fail(reason) => self.flight.args().with("reason", reason.as_str()),
+            OnDrop::GiveBack => self.delivery.args().with("unused", true),
+            OnDrop::Fail(reason) => self.delivery.args().with("reason", reason.as_str()),
         };
 
         // Sent right here, because the end of the session, which often follows, would count as an
         // attempt.
-        let mut call = self.flight.call("nack", args);
+        let mut call = self.delivery.call("nack", args);
         let first_poll = call.poll_unpin(&mut Context::from_waker(Waker::noop()));
         self.runtime.spawn(async move {
             let done = match first_poll {
@@ -374,7 +378,7 @@ impl Drop for Job {
 impl fmt::Debug for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Job")
-            .field("queue", &self.flight.queue.key)
+            .field("queue", &self.delivery.queue.key)
             .field("taken", &self.item)
             .finish_non_exhaustive()
     }

@@ -100,15 +100,15 @@ struct Wire {
     /// Watches by wire number: the last change that was reported.
     watches: BTreeMap<u64, u64>,
     /// Frames to the client are dropped.
-    mute: bool,
+    drops_frames: bool,
     /// Pings are not acknowledged, as by a leader that was deposed.
-    deaf: bool,
+    ignores_pings: bool,
     /// The client has left; what it sent may still arrive.
     left: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum Outcome {
     Pending,
     Done(u64),
     Safe,
@@ -127,7 +127,7 @@ struct World {
     client: Session<Ticket>,
     paused_until: u64,
     faults: bool,
-    writes: BTreeMap<u64, (Bytes, Fate)>,
+    writes: BTreeMap<u64, (Bytes, Outcome)>,
     abandoned: BTreeSet<u64>,
     /// Reads: the zxid that the answer must reach.
     reads: BTreeMap<u64, u64>,
@@ -187,7 +187,7 @@ impl World {
     fn step(&mut self) {
         self.now += 1 + self.rng.below(20);
         self.calls();
-        self.break_things();
+        self.inject_faults();
         for index in 0..self.wires.len() {
             self.serve(index);
         }
@@ -210,8 +210,8 @@ impl World {
             self.next += 1;
             let deadline = self.now + 200 + self.rng.below(6_000);
             if self.rng.below(3) == 0 {
-                let must = self.writes.values().filter_map(|(_, fate)| match fate {
-                    Fate::Done(zxid) => Some(*zxid),
+                let must = self.writes.values().filter_map(|(_, outcome)| match outcome {
+                    Outcome::Done(zxid) => Some(*zxid),
                     _ => None,
                 });
                 self.reads.insert(id, must.max().unwrap_or(0));
@@ -221,7 +221,7 @@ impl World {
 
             let kind = if self.rng.below(20) == 0 { "refused" } else { "write" };
             let data = Bytes::from(format!("{kind} {id}"));
-            self.writes.insert(id, (data.clone(), Fate::Pending));
+            self.writes.insert(id, (data.clone(), Outcome::Pending));
             let write = Write::Set { path: "/w".into(), data: Some(data), version: -1 };
             let call = ticket(id);
             if self.rng.below(10) == 0 {
@@ -234,16 +234,16 @@ impl World {
         }
     }
 
-    fn break_things(&mut self) {
+    fn inject_faults(&mut self) {
         if let Some(index) = self.current {
             if self.fault(150) {
                 // The connection is cut. What the client sent may still arrive.
                 self.leave(index);
                 self.client.disconnected(self.now, "cut");
             } else if self.fault(300) {
-                self.wires[index].mute = true;
+                self.wires[index].drops_frames = true;
             } else if self.fault(300) {
-                self.wires[index].deaf = true;
+                self.wires[index].ignores_pings = true;
             } else if self.fault(300) {
                 let codes = [Code::Closing, Code::NoLeader, Code::Overloaded, Code::Behind];
                 let code = codes[self.rng.below(4) as usize];
@@ -332,7 +332,7 @@ impl World {
                 answer.events.push(encode_event(order.id, WatchMessage::Established(established)));
             }
 
-            if frame.ping != 0 && !self.wires[index].deaf {
+            if frame.ping != 0 && !self.wires[index].ignores_pings {
                 answer.pong = frame.ping;
                 if let Some(opened) =
                     self.cluster.sessions.get_mut(&session).filter(|opened| opened.open)
@@ -411,7 +411,7 @@ impl World {
     }
 
     fn send(&mut self, index: usize, frame: v1::ServerFrame) {
-        if frame != v1::ServerFrame::default() && !self.wires[index].mute {
+        if frame != v1::ServerFrame::default() && !self.wires[index].drops_frames {
             let at = self.now + self.rng.below(30);
             let after = self.wires[index].to_client.back().map_or(0, |&(at, _)| at);
             self.wires[index].to_client.push_back((at.max(after), frame));
@@ -447,8 +447,8 @@ impl World {
                     session: None,
                     greeted: false,
                     watches: BTreeMap::new(),
-                    mute: false,
-                    deaf: false,
+                    drops_frames: false,
+                    ignores_pings: false,
                     left: false,
                 });
                 self.current = Some(self.wires.len() - 1);
@@ -520,40 +520,40 @@ impl World {
             return;
         }
 
-        let (_, fate) = self.writes.get_mut(&id).expect("a call of ours");
-        assert_eq!(*fate, Fate::Pending, "{id} got two results");
-        *fate = match result.as_ref().map_err(Error::retry) {
+        let (_, outcome) = self.writes.get_mut(&id).expect("a call of ours");
+        assert_eq!(*outcome, Outcome::Pending, "{id} got two results");
+        *outcome = match result.as_ref().map_err(Error::retry) {
             Ok(done) => {
                 let Body::Write(Reply::Set { stat }) = &done.body else { panic!("{id}: {done:?}") };
                 assert_eq!(stat.mzxid, done.zxid);
-                Fate::Done(done.zxid.0)
+                Outcome::Done(done.zxid.0)
             }
-            Err(Retry::Safe) => Fate::Safe,
-            Err(Retry::Never) => Fate::Never,
-            Err(Retry::Unknown) => Fate::Unknown,
+            Err(Retry::Safe) => Outcome::Safe,
+            Err(Retry::Never) => Outcome::Never,
+            Err(Retry::Unknown) => Outcome::Unknown,
         };
     }
 
-    /// Compares what users were told with what was applied.
+    /// Compares the results that users got with what was applied.
     fn check_results(&self, seed: u64) {
         let mut zxids: BTreeMap<&Bytes, Vec<u64>> = BTreeMap::new();
         for (zxid, _, data) in &self.cluster.applied {
             zxids.entry(data).or_default().push(*zxid);
         }
-        for (id, (data, fate)) in &self.writes {
-            let took_place = zxids.get(data).map_or(&[][..], Vec::as_slice);
-            match fate {
-                Fate::Done(zxid) => assert_eq!(took_place, [*zxid], "seed {seed}, write {id}"),
-                Fate::Safe | Fate::Never => {
-                    assert!(took_place.is_empty(), "seed {seed}, write {id}: {fate:?}")
+        for (id, (data, outcome)) in &self.writes {
+            let is_applied = zxids.get(data).map_or(&[][..], Vec::as_slice);
+            match outcome {
+                Outcome::Done(zxid) => assert_eq!(is_applied, [*zxid], "seed {seed}, write {id}"),
+                Outcome::Safe | Outcome::Never => {
+                    assert!(is_applied.is_empty(), "seed {seed}, write {id}: {outcome:?}")
                 }
-                Fate::Unknown => assert!(took_place.len() <= 1, "seed {seed}, write {id}"),
-                Fate::Pending => {
+                Outcome::Unknown => assert!(is_applied.len() <= 1, "seed {seed}, write {id}"),
+                Outcome::Pending => {
                     assert!(
                         self.abandoned.contains(id),
                         "seed {seed}, write {id} never got a result"
                     );
-                    assert!(took_place.len() <= 1, "seed {seed}, write {id}");
+                    assert!(is_applied.len() <= 1, "seed {seed}, write {id}");
                 }
             }
         }
@@ -575,7 +575,7 @@ impl World {
 }
 
 #[test]
-fn whatever_happens_users_are_told_the_truth() {
+fn reported_results_match_the_cluster_under_any_fault() {
     let mut done = 0;
     let mut unknown = 0;
     let mut safe = 0;
@@ -590,7 +590,7 @@ fn whatever_happens_users_are_told_the_truth() {
         // There are no more faults, so all calls must finish.
         world.faults = false;
         for wire in &mut world.wires {
-            wire.deaf = false;
+            wire.ignores_pings = false;
         }
         let end = world.now + 60_000;
         while world.now < end {
@@ -600,7 +600,7 @@ fn whatever_happens_users_are_told_the_truth() {
             world.client.state(),
             State::Connected,
             "seed {seed}: {}",
-            world.client.trouble()
+            world.client.last_failure()
         );
         assert_eq!(
             world.client.calls.acked, world.client.calls.last_seq,
@@ -608,12 +608,12 @@ fn whatever_happens_users_are_told_the_truth() {
         );
 
         world.check_results(seed);
-        for (_, fate) in world.writes.values() {
-            match fate {
-                Fate::Done(_) => done += 1,
-                Fate::Unknown => unknown += 1,
-                Fate::Safe => safe += 1,
-                Fate::Never | Fate::Pending => {}
+        for (_, outcome) in world.writes.values() {
+            match outcome {
+                Outcome::Done(_) => done += 1,
+                Outcome::Unknown => unknown += 1,
+                Outcome::Safe => safe += 1,
+                Outcome::Never | Outcome::Pending => {}
             }
         }
 

@@ -79,7 +79,7 @@ fn a_parked_call_waits_over_a_reconnect_and_an_early_answer_is_kept() {
 }
 
 #[test]
-fn a_withdrawn_call_comes_to_what_the_cluster_says() {
+fn a_withdrawn_call_returns_the_result_from_the_cluster() {
     for (answer, expected) in
         [(None, "1 Cancelled Safe"), (Some((Zxid(104), Ok(Bytes::new()))), "1 ok")]
     {
@@ -122,7 +122,7 @@ fn a_withdrawn_call_comes_to_what_the_cluster_says() {
 /// The cluster's reply may take long. A grant that came before it would have no owner, and be held
 /// until the session ends.
 #[test]
-fn a_call_that_was_withdrawn_before_it_was_put_off_waits_for_the_clusters_word() {
+fn a_call_that_was_withdrawn_before_it_was_parked_waits_for_the_cluster() {
     let mut session = up(0);
     session.submit_call(call(""), ticket(1), u64::MAX, 9);
     let xid = session.frame(10).expect("a frame").requests[0].xid;
@@ -162,7 +162,7 @@ fn a_withdrawal_that_is_refused_for_now_is_sent_again() {
 }
 
 #[test]
-fn a_call_past_its_deadline_is_withdrawn_and_told_what_came_of_it() {
+fn a_call_past_its_deadline_is_withdrawn_and_returns_its_outcome() {
     let mut session = up(0);
     session.submit_call(call(""), ticket(1), 1_000, 9);
     let xid = session.frame(10).expect("a frame").requests[0].xid;
@@ -190,7 +190,7 @@ fn a_call_past_its_deadline_is_withdrawn_and_told_what_came_of_it() {
 }
 
 #[test]
-fn nobody_waits_for_a_call_whose_session_is_lost_and_a_dropped_one_is_withdrawn() {
+fn a_call_ends_when_its_session_is_lost_and_a_dropped_one_is_withdrawn() {
     let mut session = up(0);
     session.submit_call(call(""), ticket(1), 50_000, 9);
     let dropped = ticket(2);

@@ -5,7 +5,8 @@
 //! every change. It can cut connections at the worst moment. Not here: consensus, time, ACLs,
 //! quotas, limits.
 
-#![allow(unreachable_pub, dead_code)] // a module of tests: no crate is above it, and each uses its part
+// No other crate uses this module, and each test uses only a part of it.
+#![allow(unreachable_pub, dead_code)]
 
 use std::{
     collections::BTreeMap,
@@ -59,7 +60,7 @@ pub struct World {
     pub cut_before_answer: bool,
     /// Every Hello is answered with this.
     pub refuse: Option<Code>,
-    /// Orders of watches as they came: path and place.
+    /// The requests for watches, in order: path and position.
     pub orders: Vec<(String, Option<u64>)>,
     /// Answers calls of recipes; what it does not answer is parked.
     pub recipe: Option<Recipe>,
@@ -318,7 +319,7 @@ fn events_frame(watch: u64, messages: Vec<WatchMessage>) -> v1::ServerFrame {
 
 impl Fake {
     async fn attach(self, stream: TcpStream) {
-        let mut line = Framed::new(stream, frame::Frames::<v1::ClientFrame>::default());
+        let mut framed = Framed::new(stream, frame::Frames::<v1::ClientFrame>::default());
         let (frames, mut outbound) = mpsc::unbounded_channel();
         self.world().connections.push(frames.clone());
         let mut session = 0;
@@ -328,11 +329,11 @@ impl Fake {
             tokio::select! {
                 frame = outbound.recv() => {
                     let Some(frame) = frame.flatten() else { return };
-                    if line.send(frame).await.is_err() {
+                    if framed.send(frame).await.is_err() {
                         return;
                     }
                 }
-                frame = line.next(), if listening => match frame {
+                frame = framed.next(), if listening => match frame {
                     Some(Ok(frame)) => listening = self.serve(&frames, &mut session, frame),
                     _ => return,
                 },
@@ -347,7 +348,7 @@ impl Fake {
             if let Some(code) = world.refuse {
                 let goodbye = v1::Goodbye {
                     code: code.number(),
-                    message: "as told".into(),
+                    message: "set by the test".into(),
                     endpoints: Vec::new(),
                 };
                 frames

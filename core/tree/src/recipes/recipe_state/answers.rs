@@ -5,7 +5,7 @@ use std::{ops::Bound, sync::Arc};
 use quorate_model::{SessionId, Zxid, limits};
 
 use super::RecipeState;
-use super::records::{Note, NoteKey, Ticket, TicketKey, TicketState};
+use super::records::{NoticeKey, StoredNotice, Ticket, TicketKey, TicketState};
 use crate::types::{
     digest::{Digest, record},
     recipe::Park,
@@ -86,52 +86,60 @@ impl RecipeState {
 
     // ---- notices
 
-    pub(crate) fn notes_of(
+    pub(crate) fn notices_of(
         &self,
         session: SessionId,
-    ) -> impl Iterator<Item = (Zxid, u32, &Arc<Note>)> {
+    ) -> impl Iterator<Item = (Zxid, u32, &Arc<StoredNotice>)> {
         let from = (session, Zxid(0), 0);
         let to = (session, Zxid(u64::MAX), u32::MAX);
-        self.notes
+        self.notices
             .range((Bound::Included(from), Bound::Included(to)))
             .map(|((_, zxid, index), note)| (*zxid, *index, note))
     }
 
-    pub(super) fn note_term(key: &NoteKey, note: &Note) -> Digest {
+    pub(super) fn notice_term(key: &NoticeKey, note: &StoredNotice) -> Digest {
         record(b'n', key, note)
     }
 
     /// Stores a notice. If the session has too many, all earlier ones are dropped and the new one
     /// loses its payload, which means that notices were lost.
-    pub(crate) fn add_note(&mut self, session: SessionId, zxid: Zxid, note: Note) -> (u32, Note) {
-        let count = self.notes_of(session).count();
-        let last =
-            self.notes_of(session).last().filter(|(at, ..)| *at == zxid).map(|(_, index, _)| index);
+    pub(crate) fn add_notice(
+        &mut self,
+        session: SessionId,
+        zxid: Zxid,
+        note: StoredNotice,
+    ) -> (u32, StoredNotice) {
+        let count = self.notices_of(session).count();
+        let last = self
+            .notices_of(session)
+            .last()
+            .filter(|(at, ..)| *at == zxid)
+            .map(|(_, index, _)| index);
         let index = last.map_or(0, |last| last + 1);
 
         let note = if count >= limits::NOTICES_MAX {
-            self.acknowledge_notes(session, (zxid, u32::MAX));
-            Note { payload: None, ..note }
+            self.acknowledge_notices(session, (zxid, u32::MAX));
+            StoredNotice { payload: None, ..note }
         } else {
             note
         };
 
         let key = (session, zxid, index);
-        self.digest.add(Self::note_term(&key, &note));
-        self.notes.insert(key, Arc::new(note.clone()));
+        self.digest.add(Self::notice_term(&key, &note));
+        self.notices.insert(key, Arc::new(note.clone()));
         (index, note)
     }
 
     /// Removes the notices of a session up to and including this one.
-    pub(crate) fn acknowledge_notes(&mut self, session: SessionId, upto: (Zxid, u32)) {
-        let acknowledged: Vec<NoteKey> = self
-            .notes_of(session)
+    pub(crate) fn acknowledge_notices(&mut self, session: SessionId, upto: (Zxid, u32)) {
+        let acknowledged: Vec<NoticeKey> = self
+            .notices_of(session)
             .map(|(zxid, index, _)| (session, zxid, index))
             .take_while(|key| (key.1, key.2) <= upto)
             .collect();
         for key in acknowledged {
-            if let Some(note) = self.notes.remove(&key) {
-                self.digest.sub(Self::note_term(&key, &note));
+            if let Some(note) = self.notices.remove(&key) {
+                self.digest.sub(Self::notice_term(&key, &note));
             }
         }
     }

@@ -8,8 +8,8 @@ use quorate_model::{PluginId, SessionId, Zxid};
 
 use super::RecipeState;
 use super::records::{
-    Instance, InstanceFacts, Note, NoteKey, Pending, Plugin, Status, Ticket, TicketState, Timer,
-    Upload, pending_record,
+    Instance, InstanceFacts, NoticeKey, Pending, Plugin, Status, StoredNotice, Ticket, TicketState,
+    Timer, Upload, pending_record,
 };
 use crate::{
     recipes::migration::{Migration, MigrationFacts, Step},
@@ -25,34 +25,34 @@ impl RecipeState {
 
     /// The records, in the order in which a snapshot holds them.
     pub(crate) fn contents(&self) -> Contents<'_> {
-        Contents { book: self }
+        Contents { recipe_state: self }
     }
 
-    /// Builds a book from its records.
+    /// Builds the state from its records.
     ///
-    /// Errors: a sentence about the first record that contradicts another.
+    /// Errors: a message about the first record that contradicts another.
     pub(crate) fn restore(records: Restored) -> Result<Self, String> {
-        let Restored { epoch, plugins, upload, instances, tickets, notes, keys } = records;
-        let mut book = Self { epoch, keys, ..Self::default() };
+        let Restored { epoch, plugins, upload, instances, tickets, notices, keys } = records;
+        let mut recipe_state = Self { epoch, keys, ..Self::default() };
         for (id, plugin) in plugins {
-            book.put_plugin(id, plugin);
+            recipe_state.put_plugin(id, plugin);
         }
-        book.set_upload(upload);
+        recipe_state.set_upload(upload);
 
         let mut migrations = Vec::new();
-        for RestoredInstance { name, core, timers, pending, migration } in instances {
-            if book.instances.contains_key(&name) {
-                return Err(format!("instance {name} is there twice"));
+        for RestoredInstance { name, facts, timers, pending, migration } in instances {
+            if recipe_state.instances.contains_key(&name) {
+                return Err(format!("instance {name} occurs twice"));
             }
-            book.add_instance(Arc::clone(&name), core);
+            recipe_state.add_instance(Arc::clone(&name), facts);
             for (timer, what) in timers {
-                book.set_timer(&name, &timer, what);
+                recipe_state.set_timer(&name, &timer, what);
             }
             for (number, item) in pending {
                 match item {
-                    Pending::SetAside { .. } => book.set_aside(&name, item),
+                    Pending::SetAside { .. } => recipe_state.set_aside(&name, item),
                     Pending::Hook(_) | Pending::Call { .. } => {
-                        book.insert_pending(&name, number, item)
+                        recipe_state.insert_pending(&name, number, item)
                     }
                 }
             }
@@ -60,12 +60,12 @@ impl RecipeState {
         }
 
         for ticket in tickets {
-            book.put_ticket(ticket);
+            recipe_state.put_ticket(ticket);
         }
 
         // After the parked calls, because adding those restarts migrations.
         for (name, (facts, steps)) in migrations {
-            let Some((_, instance)) = book.instance(&name) else { continue };
+            let Some((_, instance)) = recipe_state.instance(&name) else { continue };
             let mut migration = Migration::new(facts);
             for (number, step) in steps {
                 if number > migration.facts.steps
@@ -77,16 +77,16 @@ impl RecipeState {
                 }
                 migration.push(number, step, instance);
             }
-            book.put_migration(&name, migration);
+            recipe_state.put_migration(&name, migration);
         }
 
-        for (key, note) in notes {
-            book.digest.add(Self::note_term(&key, &note));
-            if book.notes.insert(key, Arc::new(note)).is_some() {
-                return Err(format!("a notice of session {} is there twice", key.0));
+        for (key, note) in notices {
+            recipe_state.digest.add(Self::notice_term(&key, &note));
+            if recipe_state.notices.insert(key, Arc::new(note)).is_some() {
+                return Err(format!("a notice of session {} occurs twice", key.0));
             }
         }
-        Ok(book)
+        Ok(recipe_state)
     }
 
     pub(crate) fn recompute_digest(&self) -> Digest {
@@ -97,7 +97,7 @@ impl RecipeState {
         let mut sum = Digest::default();
         self.plugins.iter().for_each(|(id, plugin)| sum.add(Self::plugin_term(*id, plugin)));
         for (name, instance) in &self.instances {
-            sum.add(Self::core_term(name, &instance.core));
+            sum.add(Self::facts_term(name, &instance.facts));
             instance
                 .timers
                 .iter()
@@ -111,7 +111,7 @@ impl RecipeState {
                 .for_each(|migration| sum.add(Self::migration_term(name, migration)));
         }
         self.tickets.values().for_each(|ticket| sum.add(Self::ticket_term(ticket)));
-        self.notes.iter().for_each(|(key, note)| sum.add(Self::note_term(key, note)));
+        self.notices.iter().for_each(|(key, note)| sum.add(Self::notice_term(key, note)));
 
         fresh.digest = sum;
         fresh.digest()
@@ -160,7 +160,7 @@ impl RecipeState {
             let under_way =
                 instance.migration.as_ref().filter(|migration| migration.is_under_way());
             if under_way.is_some() != instance.migrates() {
-                return Err(format!("instance {name}: its status is {:?}", instance.core.status));
+                return Err(format!("instance {name}: its status is {:?}", instance.facts.status));
             }
             if let Some(migration) = under_way {
                 migrating.insert(Arc::clone(name));
@@ -173,7 +173,7 @@ impl RecipeState {
                 .values()
                 .filter(|item| matches!(***item, Pending::Call { .. }))
                 .count();
-            if queued != instance.queued || instance.core.faults > FAULTS_MAX {
+            if queued != instance.queued || instance.facts.faults > FAULTS_MAX {
                 return Err(format!(
                     "instance {name}: {queued} calls wait, counted {}",
                     instance.queued
@@ -186,7 +186,7 @@ impl RecipeState {
                 ));
             }
             if instance.runs()
-                && instance.core.plugin.is_none_or(|plugin| !self.plugins.contains_key(&plugin))
+                && instance.facts.plugin.is_none_or(|plugin| !self.plugins.contains_key(&plugin))
             {
                 return Err(format!("instance {name} runs without a component"));
             }
@@ -233,26 +233,28 @@ impl RecipeState {
 
     /// Sessions that have tickets or notices.
     pub(crate) fn owners(&self) -> impl Iterator<Item = SessionId> {
-        self.tickets.keys().map(|key| key.0).chain(self.notes.keys().map(|key| key.0))
+        self.tickets.keys().map(|key| key.0).chain(self.notices.keys().map(|key| key.0))
     }
 }
 
 /// The records that a snapshot contains.
 pub(crate) struct Contents<'a> {
-    pub(super) book: &'a RecipeState,
+    pub(super) recipe_state: &'a RecipeState,
 }
 
 impl<'a> Contents<'a> {
     pub(crate) fn epoch(&self) -> u32 {
-        self.book.epoch
+        self.recipe_state.epoch
     }
 
     pub(crate) fn tickets(&self) -> impl ExactSizeIterator<Item = &'a Arc<Ticket>> {
-        self.book.tickets.values()
+        self.recipe_state.tickets.values()
     }
 
-    pub(crate) fn notes(&self) -> impl ExactSizeIterator<Item = (&'a NoteKey, &'a Arc<Note>)> {
-        self.book.notes.iter()
+    pub(crate) fn notices(
+        &self,
+    ) -> impl ExactSizeIterator<Item = (&'a NoticeKey, &'a Arc<StoredNotice>)> {
+        self.recipe_state.notices.iter()
     }
 }
 
@@ -264,14 +266,14 @@ pub(crate) struct Restored {
     pub(crate) upload: Option<Upload>,
     pub(crate) instances: Vec<RestoredInstance>,
     pub(crate) tickets: Vec<Ticket>,
-    pub(crate) notes: Vec<(NoteKey, Note)>,
+    pub(crate) notices: Vec<(NoticeKey, StoredNotice)>,
     pub(crate) keys: OrdSet<Key>,
 }
 
 /// One instance read from a snapshot.
 pub(crate) struct RestoredInstance {
     pub(crate) name: Arc<str>,
-    pub(crate) core: InstanceFacts,
+    pub(crate) facts: InstanceFacts,
     pub(crate) timers: Vec<(Arc<str>, Timer)>,
     pub(crate) pending: Vec<(u64, Pending)>,
     pub(crate) migration: Option<RestoredMigration>,

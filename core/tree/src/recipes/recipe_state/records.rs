@@ -107,7 +107,7 @@ pub(crate) enum Pending {
 /// An instance, with its timers, calls and migration.
 #[derive(Clone)]
 pub(crate) struct Instance {
-    pub(crate) core: InstanceFacts,
+    pub(crate) facts: InstanceFacts,
     /// Parked calls by the entry that parked them.
     pub(crate) parked: OrdSet<Zxid>,
     pub(crate) by_tag: OrdSet<(Arc<str>, Zxid)>,
@@ -124,9 +124,9 @@ pub(crate) struct Instance {
 }
 
 impl Instance {
-    pub(crate) fn new(core: InstanceFacts) -> Self {
+    pub(crate) fn new(facts: InstanceFacts) -> Self {
         Self {
-            core,
+            facts,
             parked: OrdSet::new(),
             by_tag: OrdSet::new(),
             timers: OrdMap::new(),
@@ -158,11 +158,11 @@ impl Instance {
     }
 
     pub(crate) fn runs(&self) -> bool {
-        self.core.status == Status::Active
+        self.facts.status == Status::Active
     }
 
     pub(crate) fn migrates(&self) -> bool {
-        self.core.status == Status::Migrating
+        self.facts.status == Status::Migrating
     }
 
     /// Whether entries have something to run for this instance.
@@ -175,7 +175,7 @@ impl Instance {
     pub(crate) fn has_hooks_for_old_component(&self) -> bool {
         let was_active =
             self.migration.as_ref().is_some_and(|migration| migration.facts.was == Status::Active);
-        was_active && self.core.faults == 0 && self.pending.len() > self.queued
+        was_active && self.facts.faults == 0 && self.pending.len() > self.queued
     }
 }
 
@@ -200,14 +200,14 @@ pub(crate) enum TicketState {
 
 /// A notice to a session, kept until acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Note {
+pub(crate) struct StoredNotice {
     pub(crate) instance: Arc<str>,
     pub(crate) payload: Option<Bytes>,
 }
 
 pub(super) type TicketKey = (SessionId, u64);
 
-pub(super) type NoteKey = (SessionId, Zxid, u32);
+pub(super) type NoticeKey = (SessionId, Zxid, u32);
 
 pub(super) fn pending_record(name: &str, number: u64, pending: &Pending) -> Digest {
     record(b'q', &(name, number), pending)

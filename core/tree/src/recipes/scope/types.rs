@@ -79,16 +79,16 @@ impl Lifetime {
 /// Effects of earlier runs that are not applied yet. Each step of a migration takes those of the
 /// steps before it into account.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct Earlier {
+pub(crate) struct EarlierEffects {
     /// Parked calls that they answered.
     pub(super) completed: OrdSet<Zxid>,
     /// Timers that they set (true) or cancelled (false).
     pub(super) timers: OrdMap<Arc<str>, bool>,
     /// By how much they change the number of timers.
-    pub(super) timers_more: i64,
+    pub(super) timer_count_change: i64,
 }
 
-impl Earlier {
+impl EarlierEffects {
     /// Adds an effect. `timers`: the timers that the instance has.
     pub(crate) fn note(&mut self, effect: &Effect, timers: &OrdMap<Arc<str>, Arc<Timer>>) {
         let (name, is_set) = match effect {
@@ -101,7 +101,7 @@ impl Earlier {
             _ => return,
         };
         let was_set = self.timers.get(name).copied().unwrap_or_else(|| timers.contains_key(name));
-        self.timers_more += i64::from(is_set) - i64::from(was_set);
+        self.timer_count_change += i64::from(is_set) - i64::from(was_set);
         self.timers.insert(Arc::clone(name), is_set);
     }
 }

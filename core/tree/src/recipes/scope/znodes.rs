@@ -22,12 +22,12 @@ impl Scope {
     /// Converts a path relative to the instance's root to a full path.
     pub(super) fn resolve(&self, relative: &str) -> Result<String, TreeError> {
         if relative.is_empty() {
-            return Ok(self.instance.core.root.to_string());
+            return Ok(self.instance.facts.root.to_string());
         }
         if relative.starts_with('@') {
             return Err(TreeError::OutOfScope);
         }
-        let full = [&self.instance.core.root, "/", relative].concat();
+        let full = [&self.instance.facts.root, "/", relative].concat();
         path::validate(&full).map_err(|_| TreeError::BadPath)?;
         Ok(full)
     }
@@ -76,7 +76,7 @@ impl Scope {
         self.charge_written(data.len())?;
         Ok(self
             .resolve_own(relative)
-            .and_then(|full| self.make(full, false, data, life).map(|(_, stat)| stat)))
+            .and_then(|full| self.create_at(full, false, data, life).map(|(_, stat)| stat)))
     }
 
     /// Creates a znode whose name is the prefix and its parent's counter with ten digits, and
@@ -100,11 +100,11 @@ impl Scope {
             return Ok(Err(TreeError::OutOfScope));
         }
 
-        let full = format!("{}/{prefix}", self.instance.core.root);
-        Ok(self.make(full, true, data, life).map(|(path, _)| path::name_of(&path).to_owned()))
+        let full = format!("{}/{prefix}", self.instance.facts.root);
+        Ok(self.create_at(full, true, data, life).map(|(path, _)| path::name_of(&path).to_owned()))
     }
 
-    pub(super) fn make(
+    pub(super) fn create_at(
         &mut self,
         full: String,
         sequential: bool,
@@ -118,11 +118,11 @@ impl Scope {
             Lifetime::Ttl(ms) if !(1..=limits::TTL_MAX_MS).contains(&ms) => {
                 return Err(TreeError::TooLarge);
             }
-            life => life.kind(self.moment.tick_ms),
+            life => life.kind(self.run_context.tick_ms),
         };
 
-        self.one_write(data.len())?;
-        let root = Arc::clone(&self.instance.core.root);
+        self.charge_write(data.len())?;
+        let root = Arc::clone(&self.instance.facts.root);
         let created =
             self.edit(|edit| edit.create_for_recipe(&full, sequential, &data, kind, &root))?;
         self.effects.push(Effect::Create { path: Arc::clone(&created.0), data, life });
@@ -137,7 +137,7 @@ impl Scope {
             (Err(error), _) | (_, Err(error)) => return Ok(Err(error)),
             (Ok(full), Ok(version)) => (full, version),
         };
-        Ok(self.one_write(data.len()).and_then(|()| {
+        Ok(self.charge_write(data.len()).and_then(|()| {
             let stat = self.edit(|edit| edit.set(&full, Some(&data), version))?;
             self.effects.push(Effect::Set { path: full.into(), data });
             Ok(stat)
@@ -160,7 +160,7 @@ impl Scope {
             (Err(error), _) | (_, Err(error)) => return Ok(Err(error)),
             (Ok(full), Ok(version)) => (full, version),
         };
-        Ok(self.one_write(0).and_then(|()| {
+        Ok(self.charge_write(0).and_then(|()| {
             self.edit(|edit| edit.delete(&full, version))?;
             self.effects.push(Effect::Delete { path: full.into() });
             Ok(())
@@ -180,14 +180,14 @@ impl Scope {
         };
 
         let left = self.budget.writes as usize;
-        let going = self.tree.deepest_first(&top, left + 1);
-        if going.len() > left {
+        let to_delete = self.tree.deepest_first(&top, left + 1);
+        if to_delete.len() > left {
             return Ok(Err(TreeError::TooLarge));
         }
-        self.budget.writes -= going.len() as u32;
-        let count = going.len() as u32;
+        self.budget.writes -= to_delete.len() as u32;
+        let count = to_delete.len() as u32;
 
-        for path in going {
+        for path in to_delete {
             if let Err(error) = self.edit(|edit| edit.delete(&path, -1)) {
                 return Ok(Err(error));
             }
@@ -264,7 +264,7 @@ impl Scope {
         Ok(Ok(found))
     }
 
-    pub(super) fn one_write(&mut self, bytes: usize) -> Result<(), TreeError> {
+    pub(super) fn charge_write(&mut self, bytes: usize) -> Result<(), TreeError> {
         if bytes > limits::DATA_MAX_BYTES {
             return Err(TreeError::TooLarge);
         }
@@ -276,7 +276,7 @@ impl Scope {
         &mut self,
         change: impl FnOnce(&mut Edit<'_>) -> Result<T, Code>,
     ) -> Result<T, TreeError> {
-        let RunContext { zxid, wall_ms, tick_ms, .. } = self.moment;
+        let RunContext { zxid, wall_ms, tick_ms, .. } = self.run_context;
         let context = Context::of_server(zxid, wall_ms, tick_ms);
         let mut edit = Edit::resume(
             &mut self.tree,

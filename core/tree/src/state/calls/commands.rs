@@ -32,10 +32,10 @@ fn valid_name(name: &str) -> bool {
 
 impl State {
     /// Applies a command of an operator, or refuses it.
-    pub(crate) fn recipe_order(
+    pub(crate) fn apply_recipe_command(
         &mut self,
         command: &RecipeCommand,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
         // What an older build cannot do is refused until all members can, the same on all nodes
@@ -49,11 +49,11 @@ impl State {
             )),
             RecipeCommand::PutPlugin { plugin, author, descriptor, offset, total, bytes } => {
                 let upload = Upload::new(*plugin, *author, descriptor, *total);
-                self.put_plugin(upload, *offset, bytes, &[], turn)
+                self.put_plugin(upload, *offset, bytes, &[], context)
             }
             RecipeCommand::PutSigned { signature, plugin, author, descriptor, offset, total, bytes } => {
                 let upload = Upload::new(*plugin, *author, descriptor, *total);
-                self.put_plugin(upload, *offset, bytes, signature, turn)
+                self.put_plugin(upload, *offset, bytes, signature, context)
             }
             RecipeCommand::Trust { keys } => {
                 if keys.len() > trust::KEYS_MAX {
@@ -61,24 +61,24 @@ impl State {
                     let limit = trust::KEYS_MAX;
                     return Err(failed(Code::LimitExceeded, format!("{count} trusted keys, limit {limit}")));
                 }
-                self.book.set_keys(keys.iter().copied().collect());
+                self.recipe_state.set_keys(keys.iter().copied().collect());
                 Ok(())
             }
             RecipeCommand::RemovePlugin { plugin } => {
-                if self.book.needs(*plugin) {
+                if self.recipe_state.needs(*plugin) {
                     return Err(failed(Code::Conflict, "an instance uses it, or may roll back to it"));
                 }
-                self.book.remove_plugin(*plugin).ok_or(Failure::from(Code::UnknownPlugin))?;
-                turn.recipes.forget(*plugin);
+                self.recipe_state.remove_plugin(*plugin).ok_or(Failure::from(Code::UnknownPlugin))?;
+                context.recipes.forget(*plugin);
                 Ok(())
             }
             RecipeCommand::Activate { instance, plugin, config, new } => {
-                self.atomically(turn, applied, |state, turn, applied| {
-                    if *new && state.book.instance(instance).is_some() {
+                self.atomically(context, applied, |state, context, applied| {
+                    if *new && state.recipe_state.instance(instance).is_some() {
                         return Err(Code::InstanceExists.into());
                     }
-                    state.activate(instance, *plugin, config, turn, applied)?;
-                    if !has_signed_recipes && state.book.instance(instance).is_some_and(|(_, found)| found.migrates()) {
+                    state.activate(instance, *plugin, config, context, applied)?;
+                    if !has_signed_recipes && state.recipe_state.instance(instance).is_some_and(|(_, found)| found.migrates()) {
                         return Err(failed(
                             Code::OutOfFuel,
                             "the migration takes more than one entry, and a member of the cluster is of a release that \
@@ -88,20 +88,20 @@ impl State {
                     Ok(())
                 })
             }
-            RecipeCommand::Suspend { instance } => self.suspend(instance, turn, applied),
-            RecipeCommand::Resume { instance } => self.resume(instance, turn),
-            RecipeCommand::Deactivate { instance } => self.deactivate(instance, turn, applied),
+            RecipeCommand::Suspend { instance } => self.suspend(instance, context, applied),
+            RecipeCommand::Resume { instance } => self.resume(instance, context),
+            RecipeCommand::Deactivate { instance } => self.deactivate(instance, context, applied),
             RecipeCommand::Remove { instance } => {
                 self.status_of(instance)?;
-                self.remove_instance(instance, turn, applied);
+                self.remove_instance(instance, context, applied);
                 Ok(())
             }
-            RecipeCommand::Propose { instance, args } => self.propose(instance, args, turn, applied),
+            RecipeCommand::Propose { instance, args } => self.propose(instance, args, context, applied),
             RecipeCommand::SetEpoch { epoch } => {
-                if *epoch <= self.book.epoch_set() {
-                    return Err(failed(Code::BadArguments, format!("the epoch is {} already", self.book.epoch())));
+                if *epoch <= self.recipe_state.epoch_set() {
+                    return Err(failed(Code::BadArguments, format!("the epoch is {} already", self.recipe_state.epoch())));
                 }
-                self.book.set_epoch(*epoch);
+                self.recipe_state.set_epoch(*epoch);
                 Ok(())
             }
         }
@@ -111,23 +111,27 @@ impl State {
     fn suspend(
         &mut self,
         instance: &str,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
         self.status_of(instance)?;
-        if self.book.instance(instance).is_some_and(|(_, found)| found.core.plugin.is_none()) {
+        if self
+            .recipe_state
+            .instance(instance)
+            .is_some_and(|(_, found)| found.facts.plugin.is_none())
+        {
             return Err(Code::Inactive.into());
         }
 
         self.stop_migration(instance, applied);
-        self.book.update(instance, |core| core.status = Status::Suspended);
+        self.recipe_state.update(instance, |facts| facts.status = Status::Suspended);
         self.answer_queued(instance, Code::Suspended, applied);
-        self.write_status(instance, turn);
+        self.write_status(instance, context);
         Ok(())
     }
 
     /// Lets an instance accept calls again, and retries the hooks that were set aside.
-    fn resume(&mut self, instance: &str, turn: &mut ApplyContext<'_>) -> Result<(), Failure> {
+    fn resume(&mut self, instance: &str, context: &mut ApplyContext<'_>) -> Result<(), Failure> {
         match self.status_of(instance)? {
             Status::Inactive => return Err(Code::Inactive.into()),
             Status::Migrating => {
@@ -139,12 +143,12 @@ impl State {
             Status::Active | Status::Suspended => {}
         }
 
-        self.book.update(instance, |core| {
-            core.status = Status::Active;
-            core.faults = 0;
+        self.recipe_state.update(instance, |facts| {
+            facts.status = Status::Active;
+            facts.faults = 0;
         });
-        self.book.requeue_set_aside(instance);
-        self.write_status(instance, turn);
+        self.recipe_state.requeue_set_aside(instance);
+        self.write_status(instance, context);
         Ok(())
     }
 
@@ -152,18 +156,18 @@ impl State {
     fn deactivate(
         &mut self,
         instance: &str,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
         self.status_of(instance)?;
 
         self.stop_migration(instance, applied);
-        self.book.update(instance, |core| {
-            core.previous = core.plugin.take().or(core.previous);
-            core.status = Status::Inactive;
+        self.recipe_state.update(instance, |facts| {
+            facts.previous = facts.plugin.take().or(facts.previous);
+            facts.status = Status::Inactive;
         });
         self.answer_queued(instance, Code::Inactive, applied);
-        self.write_status(instance, turn);
+        self.write_status(instance, context);
         Ok(())
     }
 
@@ -173,7 +177,7 @@ impl State {
         &mut self,
         instance: &str,
         args: &Bytes,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
         if self.meta.feature_level < FEATURE_LEVEL_PLANNING {
@@ -183,24 +187,24 @@ impl State {
             ));
         }
 
-        self.run_pending(instance, turn, applied);
+        self.run_pending(instance, context, applied);
         let (name, found) =
-            self.book.instance(instance).ok_or(Failure::from(Code::UnknownInstance))?;
+            self.recipe_state.instance(instance).ok_or(Failure::from(Code::UnknownInstance))?;
         let name = Arc::clone(name);
         let has = |plugin: &Plugin| {
             plugin.descriptor.method(PROPOSE).is_some_and(|method| !method.read_only)
         };
-        if found.core.status != Status::Active
+        if found.facts.status != Status::Active
             || !found
-                .core
+                .facts
                 .plugin
-                .and_then(|id| self.book.plugin(id))
+                .and_then(|id| self.recipe_state.plugin(id))
                 .is_some_and(|plugin| has(plugin))
         {
             return Err(failed(Code::Unsupported, format!("{instance} takes no proposals now")));
         }
 
-        if found.migrates() || !found.pending.is_empty() || turn.called || !turn.may_run() {
+        if found.migrates() || !found.pending.is_empty() || context.called || !context.may_run() {
             return Err(failed(
                 Code::Conflict,
                 format!("{instance} has something else to do first"),
@@ -208,33 +212,33 @@ impl State {
         }
 
         let export = Export::Call { method: PROPOSE.into(), args: args.clone() };
-        self.run(&name, &export, None, turn, applied).map(drop).map_err(Stop::failure)
+        self.run(&name, &export, None, context, applied).map(drop).map_err(Stop::failure)
     }
 
     pub(super) fn status_of(&self, instance: &str) -> Result<Status, Failure> {
         let (_, found) =
-            self.book.instance(instance).ok_or(Failure::from(Code::UnknownInstance))?;
-        Ok(found.core.status)
+            self.recipe_state.instance(instance).ok_or(Failure::from(Code::UnknownInstance))?;
+        Ok(found.facts.status)
     }
 
     /// Makes a change that leaves nothing behind if it fails.
     pub(crate) fn atomically(
         &mut self,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
         change: impl FnOnce(&mut Self, &mut ApplyContext<'_>, &mut Applied) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let tree = self.tree.clone();
-        let book = self.book.clone();
-        let changes = turn.changes.len();
+        let recipe_state = self.recipe_state.clone();
+        let changes = context.changes.len();
         let completions = applied.completions.len();
         let notices = applied.notices.len();
 
-        let result = change(self, turn, applied);
+        let result = change(self, context, applied);
         if result.is_err() {
             self.tree = tree;
-            self.book = book;
-            turn.changes.truncate(changes);
+            self.recipe_state = recipe_state;
+            context.changes.truncate(changes);
             applied.completions.truncate(completions);
             applied.notices.truncate(notices);
         }
@@ -247,17 +251,17 @@ impl State {
         offset: u64,
         bytes: &Bytes,
         signature: &[u8],
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
     ) -> Result<(), Failure> {
         let id = upload.plugin;
-        if self.book.plugin(id).is_some() {
+        if self.recipe_state.plugin(id).is_some() {
             return Ok(());
         }
 
         // Checked for each piece, although the node that proposed it should have checked it
         // already.
         let signed = trust::message(&upload.author, id, &upload.descriptor);
-        let keys: Vec<trust::Key> = self.book.keys().copied().collect();
+        let keys: Vec<trust::Key> = self.recipe_state.keys().copied().collect();
         trust::check(&keys, &signed, signature).map_err(|why| {
             let name = &upload.descriptor.name;
             let problem = match why {
@@ -278,7 +282,7 @@ impl State {
         })?;
 
         if upload.total > limits::PLUGIN_MAX_BYTES as u64
-            || self.book.plugin_count() >= limits::PLUGINS_MAX
+            || self.recipe_state.plugin_count() >= limits::PLUGINS_MAX
         {
             return Err(failed(
                 Code::LimitExceeded,
@@ -294,7 +298,7 @@ impl State {
         let total = upload.total;
         let end = offset.saturating_add(bytes.len() as u64);
         let have = self
-            .book
+            .recipe_state
             .upload()
             .filter(|under_way| under_way.plugin == id)
             .map(|upload| upload.bytes.len() as u64);
@@ -304,8 +308,8 @@ impl State {
         }
 
         if offset == 0 {
-            self.book.set_upload(Some(upload));
-        } else if self.book.upload().is_none_or(|under_way| {
+            self.recipe_state.set_upload(Some(upload));
+        } else if self.recipe_state.upload().is_none_or(|under_way| {
             under_way.plugin != id || under_way.bytes.len() as u64 != offset
         }) {
             return Err(failed(
@@ -314,7 +318,9 @@ impl State {
             ));
         }
 
-        let Some(upload) = self.book.upload_mut() else { return Err(Code::Conflict.into()) };
+        let Some(upload) = self.recipe_state.upload_mut() else {
+            return Err(Code::Conflict.into());
+        };
         upload.bytes.extend_from_slice(bytes);
         let have = upload.bytes.len() as u64;
         let total = upload.total;
@@ -322,7 +328,9 @@ impl State {
             return Ok(());
         }
 
-        let Some(Upload { plugin, author, descriptor, bytes, .. }) = self.book.take_upload() else {
+        let Some(Upload { plugin, author, descriptor, bytes, .. }) =
+            self.recipe_state.take_upload()
+        else {
             return Err(Code::Conflict.into());
         };
         if have > total || <[u8; 32]>::from(Sha256::digest(&bytes)) != plugin.0 {
@@ -330,8 +338,8 @@ impl State {
         }
 
         let component: Arc<[u8]> = bytes.into();
-        turn.recipes.prepare(plugin, &component);
-        self.book.put_plugin(plugin, Plugin { author, descriptor, component });
+        context.recipes.prepare(plugin, &component);
+        self.recipe_state.put_plugin(plugin, Plugin { author, descriptor, component });
         Ok(())
     }
 
@@ -340,16 +348,16 @@ impl State {
         name: &str,
         plugin: PluginId,
         config: &Bytes,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
         let installed =
-            Arc::clone(self.book.plugin(plugin).ok_or(Failure::from(Code::UnknownPlugin))?);
+            Arc::clone(self.recipe_state.plugin(plugin).ok_or(Failure::from(Code::UnknownPlugin))?);
         let version = installed.descriptor.state_version;
-        let Some((_, instance)) = self.book.instance(name) else {
-            return self.make_instance(name, plugin, version, config, turn, applied);
+        let Some((_, instance)) = self.recipe_state.instance(name) else {
+            return self.make_instance(name, plugin, version, config, context, applied);
         };
-        let InstanceFacts { plugin: old, state_version: from, status, .. } = instance.core;
+        let InstanceFacts { plugin: old, state_version: from, status, .. } = instance.facts;
 
         if status == Status::Migrating {
             let to = instance.migration.as_ref().map(|migration| migration.facts.to);
@@ -363,7 +371,7 @@ impl State {
                 ));
             }
             self.stop_migration(name, applied);
-            self.write_status(name, turn);
+            self.write_status(name, context);
             return Ok(());
         }
 
@@ -371,7 +379,7 @@ impl State {
             return Ok(());
         }
         if from == version {
-            self.switch_component(name, plugin, version, turn);
+            self.switch_component(name, plugin, version, context);
             return Ok(());
         }
 
@@ -385,11 +393,11 @@ impl State {
             ));
         }
 
-        self.begin_migration(name, plugin, from, status, turn);
-        self.run_pending(name, turn, applied);
+        self.begin_migration(name, plugin, from, status, context);
+        self.run_pending(name, context, applied);
         // A migration that fails in the same entry makes the activation fail.
         let migration =
-            self.book.instance(name).and_then(|(_, instance)| instance.migration.as_ref());
+            self.recipe_state.instance(name).and_then(|(_, instance)| instance.migration.as_ref());
         migration.and_then(|migration| migration.facts.failure.clone()).map_or(Ok(()), Err)
     }
 
@@ -399,26 +407,26 @@ impl State {
         name: &str,
         plugin: PluginId,
         version: u32,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
     ) {
-        self.book.end_migration(name);
-        self.book.update(name, |core| {
-            if core.plugin != Some(plugin) {
-                core.previous = core
+        self.recipe_state.end_migration(name);
+        self.recipe_state.update(name, |facts| {
+            if facts.plugin != Some(plugin) {
+                facts.previous = facts
                     .plugin
                     .replace(plugin)
-                    .or(core.previous)
+                    .or(facts.previous)
                     .filter(|before| *before != plugin);
             }
 
-            core.state_version = version;
-            core.status = Status::Active;
-            core.faults = 0;
-            core.last_fault = None;
+            facts.state_version = version;
+            facts.status = Status::Active;
+            facts.faults = 0;
+            facts.last_fault = None;
         });
 
-        self.book.requeue_set_aside(name);
-        self.write_status(name, turn);
+        self.recipe_state.requeue_set_aside(name);
+        self.write_status(name, context);
     }
 
     /// Installs a component outside of the log, and switches the instance to it if the instance has
@@ -436,28 +444,28 @@ impl State {
         plugin: Plugin,
         recipes: &dyn Recipes,
     ) -> Result<(), Failure> {
-        if self.book.plugin(id).is_none() {
-            self.book.put_plugin(id, plugin);
+        if self.recipe_state.plugin(id).is_none() {
+            self.recipe_state.put_plugin(id, plugin);
         }
 
         let before = self.clone();
-        let mut turn = ApplyContext::new(recipes, 0);
+        let mut context = ApplyContext::new(recipes, 0);
         let mut applied = Applied::default();
         self.stop_migration(instance, &mut applied);
-        let Some((_, found)) = self.book.instance(instance) else { return Ok(()) };
-        let status = found.core.status;
-        if status == Status::Inactive || found.core.plugin == Some(id) {
+        let Some((_, found)) = self.recipe_state.instance(instance) else { return Ok(()) };
+        let status = found.facts.status;
+        if status == Status::Inactive || found.facts.plugin == Some(id) {
             return Ok(());
         }
 
         // The instance is suspended meanwhile, so that no pending hooks run here. The entries of
         // the recording run them.
-        self.book.update(instance, |core| core.status = Status::Suspended);
+        self.recipe_state.update(instance, |facts| facts.status = Status::Suspended);
         let result = self
-            .activate(instance, id, &Bytes::new(), &mut turn, &mut applied)
+            .activate(instance, id, &Bytes::new(), &mut context, &mut applied)
             .and_then(|()| self.finish_migration(instance, recipes));
         match result {
-            Ok(()) => self.book.update(instance, |core| core.status = status),
+            Ok(()) => self.recipe_state.update(instance, |facts| facts.status = status),
             Err(_) => *self = before,
         }
         result
@@ -472,15 +480,16 @@ impl State {
         instance: &str,
         recipes: &dyn Recipes,
     ) -> Result<(), Failure> {
-        let found =
-            |state: &Self| state.book.instance(instance).map(|(_, found)| Arc::clone(found));
+        let found = |state: &Self| {
+            state.recipe_state.instance(instance).map(|(_, found)| Arc::clone(found))
+        };
         if !found(self).is_some_and(|found| found.migrates()) {
             return Ok(());
         }
         while found(self).is_some_and(|found| found.migrates()) {
-            let mut turn = ApplyContext::new(recipes, 0);
+            let mut context = ApplyContext::new(recipes, 0);
             let mut applied = Applied::default();
-            self.run_one(instance, &mut turn, &mut applied);
+            self.run_one(instance, &mut context, &mut applied);
         }
         let migration = found(self).and_then(|found| found.migration.clone());
         migration.and_then(|migration| migration.facts.failure.clone()).map_or(Ok(()), Err)
@@ -492,7 +501,7 @@ impl State {
         plugin: PluginId,
         state_version: u32,
         config: &Bytes,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
         if !valid_name(name) {
@@ -504,7 +513,7 @@ impl State {
                 ),
             ));
         }
-        if self.book.instance_count() >= limits::INSTANCES_MAX
+        if self.recipe_state.instance_count() >= limits::INSTANCES_MAX
             || config.len() > limits::INSTANCE_CONFIG_MAX_BYTES
         {
             let count = limits::INSTANCES_MAX;
@@ -516,7 +525,7 @@ impl State {
         }
 
         let root: Arc<str> = path::join(RECIPES_ROOT, name).into();
-        let created = self.edit_as_server(turn, |edit| {
+        let created = self.edit_as_server(context, |edit| {
             for path in ["/quorate", RECIPES_ROOT] {
                 if !edit.has(path) {
                     edit.create_for_server(path, &[])?;
@@ -536,43 +545,44 @@ impl State {
             faults: 0,
             last_fault: None,
         };
-        self.book.add_instance(name.into(), facts);
-        self.write_status(name, turn);
-        self.run(name, &Export::Init, None, turn, applied).map_err(Stop::failure)?;
+        self.recipe_state.add_instance(name.into(), facts);
+        self.write_status(name, context);
+        self.run(name, &Export::Init, None, context, applied).map_err(Stop::failure)?;
         Ok(())
     }
 
     pub(super) fn remove_instance(
         &mut self,
         name: &str,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) {
-        self.book.update(name, |core| core.status = Status::Inactive);
+        self.recipe_state.update(name, |facts| facts.status = Status::Inactive);
         self.answer_queued(name, Code::UnknownInstance, applied);
 
-        let Some((_, instance)) = self.book.instance(name) else { return };
+        let Some((_, instance)) = self.recipe_state.instance(name) else { return };
         let instance = Arc::clone(instance);
         for id in &instance.parked {
-            if let Some(key) = self.book.parked(*id).map(|(ticket, _)| (ticket.session, ticket.seq))
+            if let Some(key) =
+                self.recipe_state.parked(*id).map(|(ticket, _)| (ticket.session, ticket.seq))
             {
                 self.complete(key, Err(Code::UnknownInstance.into()), applied);
             }
         }
 
-        self.book.remove_instance(name);
-        self.edit_as_server(turn, |edit| edit.remove_tree(&instance.core.root));
+        self.recipe_state.remove_instance(name);
+        self.edit_as_server(context, |edit| edit.remove_tree(&instance.facts.root));
     }
 
     /// Writes an instance's status to the znode `status` below its root, where users and programs
     /// can read it.
-    pub(crate) fn write_status(&mut self, name: &str, turn: &mut ApplyContext<'_>) {
-        let Some((_, instance)) = self.book.instance(name) else { return };
-        let InstanceFacts { root, plugin, state_version, faults, last_fault, .. } = &instance.core;
+    pub(crate) fn write_status(&mut self, name: &str, context: &mut ApplyContext<'_>) {
+        let Some((_, instance)) = self.recipe_state.instance(name) else { return };
+        let InstanceFacts { root, plugin, state_version, faults, last_fault, .. } = &instance.facts;
         let migration = instance.migration.as_ref().filter(|migration| migration.is_under_way());
         let text = format!(
             r#"{{"status":"{}","plugin":"{}","state_version":{state_version},"faults":{faults},"last_fault":"{}"{}}}"#,
-            status_name(&instance.core, instance.set_aside.len()),
+            status_name(&instance.facts, instance.set_aside.len()),
             plugin.map(|plugin| plugin.to_string()).unwrap_or_default(),
             last_fault.map(Code::name).unwrap_or_default(),
             migration
@@ -582,7 +592,7 @@ impl State {
 
         let path = format!("{root}/status");
         // Only a quota can refuse this. What `describe` reports doesn't depend on this znode.
-        let _ = self.edit_as_server(turn, |edit: &mut Edit<'_>| {
+        let _ = self.edit_as_server(context, |edit: &mut Edit<'_>| {
             if edit.has(&path) {
                 edit.set(&path, Some(text.as_bytes()), -1).map(|_| ())
             } else {

@@ -8,7 +8,7 @@ use quorate_model::{CallAnswer, Failure, Identity, Notice, PluginId, SessionId, 
 use super::ApplyContext;
 use crate::{
     recipes::{
-        recipe_state::{Note, Plugin, Ticket, TicketState, Timer},
+        recipe_state::{Plugin, StoredNotice, Ticket, TicketState, Timer},
         scope::{Mode, NOTE_MAX_BYTES, Scope, TimerReserve},
     },
     state::{FEATURE_LEVEL_BOUNDED_HOOKS, State},
@@ -30,8 +30,8 @@ pub(super) fn answer_of(result: Result<Done, Stop>) -> CallAnswer {
 
 /// Returns the first identity that was authenticated. Addresses authenticate no client.
 pub(super) fn principal(identities: &[Identity]) -> Option<String> {
-    let proven = |who: &&Identity| !matches!(who.scheme.as_str(), "ip" | "world");
-    identities.iter().find(proven).map(|who| [&who.scheme, ":", &who.id].concat())
+    let proven = |identity: &&Identity| !matches!(identity.scheme.as_str(), "ip" | "world");
+    identities.iter().find(proven).map(|identity| [&identity.scheme, ":", &identity.id].concat())
 }
 
 impl State {
@@ -43,47 +43,48 @@ impl State {
         name: &str,
         export: &Export,
         caller: Option<CallerView>,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Result<Done, Stop> {
-        let (name, instance) = self.book.instance(name).expect("its caller has looked");
+        let (name, instance) =
+            self.recipe_state.instance(name).expect("the caller has checked that it exists");
         let name = Arc::clone(name);
         let instance = Arc::clone(instance);
-        let id = instance.core.plugin.expect("an instance that runs has a component");
+        let id = instance.facts.plugin.expect("an instance that runs has a component");
 
-        turn.called |= matches!(export, Export::Call { .. });
+        context.called |= matches!(export, Export::Call { .. });
         let is_hook = matches!(
             export,
             Export::SessionClosed { .. } | Export::CallLost(_) | Export::Timer { .. }
         );
-        let budget_factor = if is_hook { self.hook_budget(&instance.core) } else { 1 };
+        let budget_factor = if is_hook { self.hook_budget(&instance.facts) } else { 1 };
 
-        let moment = turn.next_moment(&self.meta, caller);
-        let before = turn.changes.len();
+        let run_context = context.next_run_context(&self.meta, caller);
+        let before = context.changes.len();
         let mut scope = Scope::new(
             Mode::Write,
             std::mem::take(&mut self.tree),
             self.sessions.clone(),
-            self.book.clone(),
+            self.recipe_state.clone(),
             (Arc::clone(&name), instance),
-            moment,
-            std::mem::take(&mut turn.changes),
+            run_context,
+            std::mem::take(&mut context.changes),
         );
         if self.meta.feature_level >= FEATURE_LEVEL_BOUNDED_HOOKS {
             scope.multiply_budget(budget_factor);
             scope.allow_timers(if is_hook { TimerReserve::Any } else { TimerReserve::DueNow });
         }
 
-        let (mut scope, result) = self.launch(&name, id, export, scope, turn);
+        let (mut scope, result) = self.launch(&name, id, export, scope, context);
         if result.is_err() {
             scope.undo_changes(before);
         }
 
         let (tree, changes, effects) = scope.into_parts();
         self.tree = tree;
-        turn.changes = changes;
+        context.changes = changes;
         for effect in effects {
-            self.perform(&name, effect, turn, applied);
+            self.perform(&name, effect, context, applied);
         }
         result
     }
@@ -97,18 +98,18 @@ impl State {
         id: PluginId,
         export: &Export,
         scope: Scope,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
     ) -> (Scope, Result<Done, Stop>) {
-        let epoch = self.book.epoch();
+        let epoch = self.recipe_state.epoch();
         assert!(
-            turn.recipes.epochs().contains(&epoch),
+            context.recipes.epochs().contains(&epoch),
             "this build cannot run engine epoch {epoch}; use the one that can"
         );
 
-        let plugin = self.book.plugin(id).expect("a component in use stays installed");
-        let (scope, ran) = turn.recipes.run(id, &plugin.component, export, scope);
+        let plugin = self.recipe_state.plugin(id).expect("a component in use stays installed");
+        let (scope, ran) = context.recipes.run(id, &plugin.component, export, scope);
         let ran = ran.unwrap_or_else(|fault| panic!("{fault}; component {id}, instance {name}"));
-        turn.fuel = turn.fuel.saturating_sub(ran.fuel);
+        context.fuel = context.fuel.saturating_sub(ran.fuel);
 
         let result = ran.result.and_then(|done| self.check_result(name, plugin, export, done));
         let result = result.map_err(|stop| match stop {
@@ -139,8 +140,10 @@ impl State {
                     }
                     _ => false,
                 };
-                let parked =
-                    self.book.instance(name).map_or(0, |(_, instance)| instance.parked.len());
+                let parked = self
+                    .recipe_state
+                    .instance(name)
+                    .map_or(0, |(_, instance)| instance.parked.len());
                 let is_within_limits = park.tag.len() <= limits::RECIPE_NAME_MAX_BYTES
                     && park.note.len() <= NOTE_MAX_BYTES
                     && parked < limits::PARKED_MAX;
@@ -162,7 +165,7 @@ impl State {
         &mut self,
         name: &Arc<str>,
         effect: Effect,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) {
         match effect {
@@ -170,26 +173,30 @@ impl State {
             Effect::Create { .. } | Effect::Set { .. } | Effect::Delete { .. } => {}
             Effect::Complete { call, answer } => {
                 if let Some(key) =
-                    self.book.parked(call).map(|(ticket, _)| (ticket.session, ticket.seq))
+                    self.recipe_state.parked(call).map(|(ticket, _)| (ticket.session, ticket.seq))
                 {
                     self.complete(key, answer, applied);
                 }
             }
             Effect::SetTimer { name: timer, at_ms, payload } => {
-                self.book.set_timer(name, &timer, Timer { at_ms, payload });
+                self.recipe_state.set_timer(name, &timer, Timer { at_ms, payload });
             }
-            Effect::CancelTimer { name: timer } => drop(self.book.cancel_timer(name, &timer)),
+            Effect::CancelTimer { name: timer } => {
+                drop(self.recipe_state.cancel_timer(name, &timer))
+            }
             Effect::Emit { topic, payload } => {
-                let root =
-                    self.book.instance(name).map(|(_, instance)| Arc::clone(&instance.core.root));
+                let root = self
+                    .recipe_state
+                    .instance(name)
+                    .map(|(_, instance)| Arc::clone(&instance.facts.root));
                 if let Some(root) = root {
-                    self.edit_as_server(turn, |edit| edit.emit(&root, &topic, payload));
+                    self.edit_as_server(context, |edit| edit.emit(&root, &topic, payload));
                 }
             }
             Effect::Notify { session, payload } => {
                 let zxid = self.meta.last_zxid;
-                let note = Note { instance: Arc::clone(name), payload: Some(payload) };
-                let (index, note) = self.book.add_note(session, zxid, note);
+                let note = StoredNotice { instance: Arc::clone(name), payload: Some(payload) };
+                let (index, note) = self.recipe_state.add_notice(session, zxid, note);
                 let notice = Notice {
                     zxid,
                     index,
@@ -208,11 +215,11 @@ impl State {
         answer: CallAnswer,
         applied: &mut Applied,
     ) {
-        let Some(ticket) = self.book.remove_ticket((session, seq)) else { return };
+        let Some(ticket) = self.recipe_state.remove_ticket((session, seq)) else { return };
         let zxid = self.meta.last_zxid;
         applied.completions.push((session, seq, zxid, answer.clone()));
         let state = TicketState::Answered { zxid, answer };
-        self.book.put_ticket(Ticket {
+        self.recipe_state.put_ticket(Ticket {
             session,
             seq,
             instance: Arc::clone(&ticket.instance),

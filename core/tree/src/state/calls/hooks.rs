@@ -30,7 +30,7 @@ impl State {
         if let TicketState::Parked { id, park } = &ticket.state {
             let Park { tag, note, .. } = park.clone();
             let lost = LostCall { id: *id, session: ticket.session, tag, note, reason };
-            self.book.push_pending(&ticket.instance, Pending::Hook(Export::CallLost(lost)));
+            self.recipe_state.push_pending(&ticket.instance, Pending::Hook(Export::CallLost(lost)));
         }
     }
 
@@ -41,13 +41,13 @@ impl State {
         sessions: &[SessionId],
         why: CloseReason,
     ) -> Vec<Arc<str>> {
-        if self.book.is_empty() {
+        if self.recipe_state.is_empty() {
             return Vec::new();
         }
 
         let mut notified = Vec::new();
         for &session in sessions {
-            self.book.restart_migrations_of_session(session);
+            self.recipe_state.restart_migrations_of_session(session);
 
             let mut touched: std::collections::BTreeMap<Arc<str>, (Vec<Child>, Vec<LostCall>)> =
                 Default::default();
@@ -63,9 +63,10 @@ impl State {
                 touched.entry(name.into()).or_default().0.push(removed);
             }
 
-            let tickets: Vec<Arc<Ticket>> = self.book.tickets_of(session).cloned().collect();
+            let tickets: Vec<Arc<Ticket>> =
+                self.recipe_state.tickets_of(session).cloned().collect();
             for ticket in tickets {
-                self.book.remove_ticket((session, ticket.seq));
+                self.recipe_state.remove_ticket((session, ticket.seq));
                 if let TicketState::Parked { id, park } = &ticket.state {
                     let Park { tag, note, .. } = park.clone();
                     let lost =
@@ -73,9 +74,10 @@ impl State {
                     touched.entry(Arc::clone(&ticket.instance)).or_default().1.push(lost);
                 }
             }
-            self.book.acknowledge_notes(session, (quorate_model::Zxid(u64::MAX), u32::MAX));
+            self.recipe_state
+                .acknowledge_notices(session, (quorate_model::Zxid(u64::MAX), u32::MAX));
 
-            for name in self.book.session_end_listeners() {
+            for name in self.recipe_state.session_end_listeners() {
                 touched.entry(Arc::clone(name)).or_default();
             }
 
@@ -85,13 +87,13 @@ impl State {
                 } else {
                     Component::Current
                 };
-                if !self.book.wants_session_ends(&name, component) {
+                if !self.recipe_state.wants_session_ends(&name, component) {
                     continue;
                 }
                 lost.sort_unstable_by_key(|call| call.id);
                 let bytes_max = self.hook_portion_bytes();
                 for (removed, lost) in portions(removed, lost, bytes_max) {
-                    self.book.push_pending(
+                    self.recipe_state.push_pending(
                         &name,
                         Pending::Hook(Export::SessionClosed { session, why, removed, lost }),
                     );
@@ -112,10 +114,10 @@ impl State {
     pub(crate) fn run_pending(
         &mut self,
         name: &str,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) {
-        while self.run_one(name, turn, applied) {}
+        while self.run_one(name, context, applied) {}
     }
 
     /// Runs the first pending hook or call of an instance, or the next step of its migration.
@@ -123,46 +125,51 @@ impl State {
     pub(super) fn run_one(
         &mut self,
         name: &str,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> bool {
-        let Some((name, instance)) = self.book.instance(name) else { return false };
+        let Some((name, instance)) = self.recipe_state.instance(name) else { return false };
         let migrates = instance.migrates();
-        if !(migrates || instance.runs()) || !turn.may_run() {
+        if !(migrates || instance.runs()) || !context.may_run() {
             return false;
         }
 
         let name = Arc::clone(name);
         let has_hooks_for_old_component = instance.has_hooks_for_old_component();
         if migrates && !has_hooks_for_old_component {
-            self.step(&name, turn, applied);
+            self.step(&name, context, applied);
             return true;
         }
 
-        self.book.restart_migration(&name);
-        let Some((number, pending)) = self.book.first_pending(&name) else { return false };
+        self.recipe_state.restart_migration(&name);
+        let Some((number, pending)) = self.recipe_state.first_pending(&name) else { return false };
         match &*pending {
-            Pending::Hook(export) => self.run_hook(&name, number, export, turn, applied),
+            Pending::Hook(export) => self.run_hook(&name, number, export, context, applied),
             Pending::SetAside { .. } => unreachable!("such a hook is never in the queue"),
             &Pending::Call { session, seq } => {
-                let ticket = self.book.ticket_of(session, seq).cloned();
+                let ticket = self.recipe_state.ticket_of(session, seq).cloned();
                 let Some(TicketState::Queued { method, args, caller }) =
                     ticket.map(|ticket| ticket.state.clone())
                 else {
-                    self.book.remove_pending(&name, number);
+                    self.recipe_state.remove_pending(&name, number);
                     return true;
                 };
 
-                if turn.called {
+                if context.called {
                     return false;
                 }
 
-                self.book.remove_pending(&name, number);
+                self.recipe_state.remove_pending(&name, number);
                 let export = Export::Call { method, args };
-                match self.run(&name, &export, Some(caller), turn, applied) {
+                match self.run(&name, &export, Some(caller), context, applied) {
                     Ok(Done::Park(park)) => {
                         let state = TicketState::Parked { id: self.meta.last_zxid, park };
-                        self.book.put_ticket(Ticket { session, seq, instance: name, state });
+                        self.recipe_state.put_ticket(Ticket {
+                            session,
+                            seq,
+                            instance: name,
+                            state,
+                        });
                     }
                     result => self.complete((session, seq), answer_of(result), applied),
                 }
@@ -178,31 +185,31 @@ impl State {
         name: &Arc<str>,
         number: u64,
         hook: &Export,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> bool {
         // A run with a larger budget is slow, so it doesn't happen in the entry of a client.
         let is_large = self
-            .book
+            .recipe_state
             .instance(name)
-            .is_some_and(|(_, instance)| self.hook_budget(&instance.core) > 1);
-        if is_large && !turn.is_wake {
+            .is_some_and(|(_, instance)| self.hook_budget(&instance.facts) > 1);
+        if is_large && !context.is_wake {
             return false;
         }
 
-        let Err(stop) = self.run(name, hook, None, turn, applied) else {
-            self.book.remove_pending(name, number);
-            self.clear_faults(name, turn);
+        let Err(stop) = self.run(name, hook, None, context, applied) else {
+            self.recipe_state.remove_pending(name, number);
+            self.clear_faults(name, context);
             return true;
         };
 
         let code = stop.failure().code;
         if self.split_hook(name, number, hook, code)
-            || self.set_hook_aside(name, number, hook, code, turn)
+            || self.set_hook_aside(name, number, hook, code, context)
         {
             return true;
         }
-        self.fault(name, code, turn, applied);
+        self.fault(name, code, context, applied);
         false
     }
 
@@ -211,32 +218,32 @@ impl State {
         &mut self,
         name: &Arc<str>,
         code: Code,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) {
-        self.book.update(name, |core| {
-            core.faults += 1;
-            core.last_fault = Some(code);
-            if core.faults >= FAULTS_MAX {
-                core.status = Status::Suspended;
+        self.recipe_state.update(name, |facts| {
+            facts.faults += 1;
+            facts.last_fault = Some(code);
+            if facts.faults >= FAULTS_MAX {
+                facts.status = Status::Suspended;
             }
         });
         self.answer_queued(name, Code::Suspended, applied);
-        self.write_status(name, turn);
+        self.write_status(name, context);
     }
 
     /// Resets the count of failures after a hook succeeded.
-    pub(super) fn clear_faults(&mut self, name: &Arc<str>, turn: &mut ApplyContext<'_>) {
-        if self.book.instance(name).is_some_and(|(_, instance)| instance.core.faults > 0) {
-            self.book.update(name, |core| core.faults = 0);
-            self.write_status(name, turn);
+    pub(super) fn clear_faults(&mut self, name: &Arc<str>, context: &mut ApplyContext<'_>) {
+        if self.recipe_state.instance(name).is_some_and(|(_, instance)| instance.facts.faults > 0) {
+            self.recipe_state.update(name, |facts| facts.faults = 0);
+            self.write_status(name, context);
         }
     }
 
     /// Answers the queued calls of an instance with this code, if it is neither active nor
     /// migrating.
     pub(crate) fn answer_queued(&mut self, name: &str, code: Code, applied: &mut Applied) {
-        let Some((_, instance)) = self.book.instance(name) else { return };
+        let Some((_, instance)) = self.recipe_state.instance(name) else { return };
         if instance.runs() || instance.migrates() || instance.queued == 0 {
             return;
         }
@@ -252,37 +259,37 @@ impl State {
 
         let name: Arc<str> = name.into();
         for (number, key) in calls {
-            self.book.remove_pending(&name, number);
+            self.recipe_state.remove_pending(&name, number);
             self.complete(key, Err(code.into()), applied);
         }
     }
 
     /// Runs everything that is due: deadlines, timers, pending hooks and calls.
-    pub(crate) fn wake(&mut self, turn: &mut ApplyContext<'_>, applied: &mut Applied) {
-        turn.is_wake = true;
+    pub(crate) fn wake(&mut self, context: &mut ApplyContext<'_>, applied: &mut Applied) {
+        context.is_wake = true;
         let tick_ms = self.meta.tick_ms;
-        for key in self.book.due_calls(tick_ms, ENTRY_RUNS as usize) {
-            let Some(ticket) = self.book.ticket_of(key.0, key.1).cloned() else { continue };
+        for key in self.recipe_state.due_calls(tick_ms, ENTRY_RUNS as usize) {
+            let Some(ticket) = self.recipe_state.ticket_of(key.0, key.1).cloned() else { continue };
             self.complete(key, Err(Code::DeadlinePassed.into()), applied);
             self.lost(&ticket, LostReason::Deadline);
         }
 
-        for (name, timer) in self.book.due_timers(tick_ms, ENTRY_RUNS as usize) {
-            if let Some(what) = self.book.cancel_timer(&name, &timer) {
+        for (name, timer) in self.recipe_state.due_timers(tick_ms, ENTRY_RUNS as usize) {
+            if let Some(what) = self.recipe_state.cancel_timer(&name, &timer) {
                 let hook = Export::Timer { name: timer.to_string(), payload: what.payload.clone() };
-                self.book.push_pending(&name, Pending::Hook(hook));
+                self.recipe_state.push_pending(&name, Pending::Hook(hook));
             }
         }
 
         // One run for each instance in turn, starting with another instance in each entry, so that
         // none starves the others.
-        let mut busy = self.book.busy();
+        let mut busy = self.recipe_state.busy();
         if !busy.is_empty() {
             let first = (self.meta.last_zxid.0 % busy.len() as u64) as usize;
             busy.rotate_left(first);
         }
         while !busy.is_empty() {
-            busy.retain(|name| self.run_one(name, turn, applied));
+            busy.retain(|name| self.run_one(name, context, applied));
         }
     }
 }

@@ -126,9 +126,9 @@ impl State {
         }
         let Some([first, second]) = halves(hook) else { return false };
 
-        self.book.remove_pending(name, number);
-        self.book.push_pending_front(name, Pending::Hook(second));
-        self.book.push_pending_front(name, Pending::Hook(first));
+        self.recipe_state.remove_pending(name, number);
+        self.recipe_state.push_pending_front(name, Pending::Hook(second));
+        self.recipe_state.push_pending_front(name, Pending::Hook(first));
         true
     }
 
@@ -141,42 +141,43 @@ impl State {
         number: u64,
         hook: &Export,
         code: Code,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
     ) -> bool {
-        let Some((_, instance)) = self.book.instance(name) else { return false };
-        let is_too_large = exceeds_budget(code) && instance.core.faults + 1 >= FAULTS_MAX;
+        let Some((_, instance)) = self.recipe_state.instance(name) else { return false };
+        let is_too_large = exceeds_budget(code) && instance.facts.faults + 1 >= FAULTS_MAX;
         let has_room = instance.set_aside.len() < SET_ASIDE_MAX;
         if self.meta.feature_level < FEATURE_LEVEL_BOUNDED_HOOKS || !is_too_large || !has_room {
             return false;
         }
 
-        self.book.remove_pending(name, number);
-        self.book.set_aside(name, Pending::SetAside { hook: hook.clone(), code });
-        self.book.update(name, |facts| {
+        self.recipe_state.remove_pending(name, number);
+        self.recipe_state.set_aside(name, Pending::SetAside { hook: hook.clone(), code });
+        self.recipe_state.update(name, |facts| {
             facts.faults = 0;
             facts.last_fault = Some(code);
         });
-        self.write_status(name, turn);
+        self.write_status(name, context);
         true
     }
 
     /// Resumes the instances that were suspended because a hook exceeded its budget. This happens
     /// once, when the cluster reaches the feature level from which such hooks succeed.
-    pub(crate) fn resume_instances_with_large_hooks(&mut self, turn: &mut ApplyContext<'_>) {
+    pub(crate) fn resume_instances_with_large_hooks(&mut self, context: &mut ApplyContext<'_>) {
         let was_too_large = |facts: &InstanceFacts| {
             facts.status == Status::Suspended
                 && facts.faults >= FAULTS_MAX
                 && facts.last_fault.is_some_and(exceeds_budget)
         };
-        let suspended = self.book.instances().filter(|(_, instance)| was_too_large(&instance.core));
+        let suspended =
+            self.recipe_state.instances().filter(|(_, instance)| was_too_large(&instance.facts));
         let names: Vec<Arc<str>> = suspended.map(|(name, _)| Arc::clone(name)).collect();
 
         for name in names {
-            self.book.update(&name, |facts| {
+            self.recipe_state.update(&name, |facts| {
                 facts.status = Status::Active;
                 facts.faults = 0;
             });
-            self.write_status(&name, turn);
+            self.write_status(&name, context);
         }
     }
 }

@@ -33,39 +33,39 @@ impl State {
     /// When recipes have something to run, in replicated ms: 0 for now; `None` if no timer or
     /// deadline is set.
     pub fn next_wake(&self) -> Option<u64> {
-        self.book.next_wake()
+        self.recipe_state.next_wake()
     }
 
     /// Starts to prepare all components, after a state was loaded.
     pub fn prepare(&self, recipes: &dyn Recipes) {
-        self.book.plugins().for_each(|(id, plugin)| recipes.prepare(id, &plugin.component));
+        self.recipe_state.plugins().for_each(|(id, plugin)| recipes.prepare(id, &plugin.component));
     }
 
     /// The engine epoch that the log may require (rules.md 25); 0 while the standard recipes are
     /// not all installed.
     pub fn engine_epoch(&self) -> u32 {
-        self.book.epoch_set()
+        self.recipe_state.epoch_set()
     }
 
     /// Keys whose signatures are trusted, in order. If there are none, components need no
     /// signature.
     pub fn trusted_keys(&self) -> Vec<trust::Key> {
-        self.book.keys().copied().collect()
+        self.recipe_state.keys().copied().collect()
     }
 
     /// Whether a component is installed.
     pub fn has_plugin(&self, plugin: PluginId) -> bool {
-        self.book.plugin(plugin).is_some()
+        self.recipe_state.plugin(plugin).is_some()
     }
 
     /// The instance with this name.
     pub fn instance(&self, name: &str) -> Option<InstanceInfo> {
-        self.book.instance(name).map(|(name, instance)| InstanceInfo::of(name, instance))
+        self.recipe_state.instance(name).map(|(name, instance)| InstanceInfo::of(name, instance))
     }
 
     /// The instances that are suspended or whose hooks fail, by name.
     pub fn instance_problems(&self) -> Vec<InstanceProblem> {
-        self.book
+        self.recipe_state
             .instances()
             .filter_map(|(name, instance)| InstanceProblem::of(name, instance))
             .collect()
@@ -77,7 +77,7 @@ impl State {
         &self,
         session: SessionId,
     ) -> impl Iterator<Item = (u64, quorate_model::Zxid, &CallAnswer)> {
-        self.book.tickets_of(session).filter_map(|ticket| match &ticket.state {
+        self.recipe_state.tickets_of(session).filter_map(|ticket| match &ticket.state {
             TicketState::Answered { zxid, answer } => Some((ticket.seq, *zxid, answer)),
             _ => None,
         })
@@ -96,13 +96,13 @@ impl State {
         session: SessionId,
         seq: u64,
     ) -> bool {
-        let ticket = self.book.ticket_of(session, seq);
+        let ticket = self.recipe_state.ticket_of(session, seq);
         ticket.is_none_or(|ticket| self.may_receive_from(identities, &ticket.instance))
     }
 
     /// Notices from recipes to a session that it has not acknowledged, in order.
     pub fn notices(&self, session: SessionId) -> impl Iterator<Item = Notice> {
-        self.book.notes_of(session).map(|(zxid, index, note)| Notice {
+        self.recipe_state.notices_of(session).map(|(zxid, index, note)| Notice {
             zxid,
             index,
             instance: note.instance.to_string(),
@@ -140,7 +140,7 @@ impl InstanceInfo {
     pub(super) fn of(name: &str, instance: &Instance) -> Self {
         Self {
             name: name.to_owned(),
-            facts: instance.core.clone(),
+            facts: instance.facts.clone(),
             parked: instance.parked.len(),
             timers: instance.timers.len(),
             pending: instance.pending.len(),
@@ -169,7 +169,7 @@ pub struct InstanceProblem {
 
 impl InstanceProblem {
     fn of(name: &str, instance: &Instance) -> Option<Self> {
-        let facts = &instance.core;
+        let facts = &instance.facts;
         let next = instance.pending.get_min().map(|(_, pending)| &**pending);
         let oldest_set_aside = instance.set_aside.first().map(|hook| &**hook);
         let (fault, failed) = match (facts.status, oldest_set_aside) {
@@ -246,14 +246,19 @@ impl View {
             return refuse(Code::NoAuth);
         }
 
-        let Some((name, instance)) = self.book.instance(&query.instance) else {
+        let Some((name, instance)) = self.recipe_state.instance(&query.instance) else {
             return refuse(Code::UnknownInstance);
         };
-        let (id, plugin) =
-            match callable(&self.tree, &self.book, instance, &query.method, &subject.identities) {
-                Ok(found) => found,
-                Err(code) => return refuse(code),
-            };
+        let (id, plugin) = match callable(
+            &self.tree,
+            &self.recipe_state,
+            instance,
+            &query.method,
+            &subject.identities,
+        ) {
+            Ok(found) => found,
+            Err(code) => return refuse(code),
+        };
         if !plugin.descriptor.method(&query.method).is_some_and(|method| method.read_only) {
             return refuse(Code::Unsupported);
         }
@@ -264,15 +269,15 @@ impl View {
             cxid: 0,
         });
         let zxid = self.zxid();
-        let moment =
+        let run_context =
             RunContext { zxid, wall_ms: self.wall_ms, tick_ms: self.tick_ms, seed: zxid.0, caller };
         let scope = Scope::new(
             Mode::Read,
             self.tree.clone(),
             self.sessions.clone(),
-            self.book.clone(),
+            self.recipe_state.clone(),
             (Arc::clone(name), Arc::clone(instance)),
-            moment,
+            run_context,
             Changed::new(),
         );
 
@@ -289,8 +294,8 @@ impl View {
     /// changed the request.
     pub fn planning_requests(&self) -> Vec<(String, String, quorate_model::Zxid)> {
         let mut wanted = Vec::new();
-        for (name, instance) in self.book.instances() {
-            let plugin = instance.core.plugin.and_then(|id| self.book.plugin(id));
+        for (name, instance) in self.recipe_state.instances() {
+            let plugin = instance.facts.plugin.and_then(|id| self.recipe_state.plugin(id));
             let plans = |plugin: &Arc<Plugin>| {
                 let has = |method: &str, read_only| {
                     plugin
@@ -300,11 +305,11 @@ impl View {
                 };
                 has(PLAN, true) && has(PROPOSE, false)
             };
-            if instance.core.status != Status::Active || !plugin.is_some_and(plans) {
+            if instance.facts.status != Status::Active || !plugin.is_some_and(plans) {
                 continue;
             }
 
-            let folder = path::join(&instance.core.root, PLANNING);
+            let folder = path::join(&instance.facts.root, PLANNING);
             for child in self.tree.children(&folder).into_iter().flatten() {
                 if let Some(node) = self.tree.get(child) {
                     wanted.push((
@@ -329,14 +334,16 @@ impl View {
         instance: &str,
         args: Bytes,
     ) -> Result<CallAnswer, NodeFault> {
-        let Some((name, instance)) = self.book.instance(instance) else {
+        let Some((name, instance)) = self.recipe_state.instance(instance) else {
             return Ok(Err(Code::UnknownInstance.into()));
         };
-        let Some(id) = instance.core.plugin else { return Ok(Err(Code::Inactive.into())) };
-        let Some(plugin) = self.book.plugin(id) else { return Ok(Err(Code::Inactive.into())) };
+        let Some(id) = instance.facts.plugin else { return Ok(Err(Code::Inactive.into())) };
+        let Some(plugin) = self.recipe_state.plugin(id) else {
+            return Ok(Err(Code::Inactive.into()));
+        };
 
         let zxid = self.zxid();
-        let moment = RunContext {
+        let run_context = RunContext {
             zxid,
             wall_ms: self.wall_ms,
             tick_ms: self.tick_ms,
@@ -347,9 +354,9 @@ impl View {
             Mode::Read,
             self.tree.clone(),
             self.sessions.clone(),
-            self.book.clone(),
+            self.recipe_state.clone(),
             (Arc::clone(name), Arc::clone(instance)),
-            moment,
+            run_context,
             Changed::new(),
         );
 
@@ -360,22 +367,22 @@ impl View {
 
     /// Installed components, by hash.
     pub fn plugins(&self) -> impl Iterator<Item = (PluginId, &Arc<Plugin>)> {
-        self.book.plugins()
+        self.recipe_state.plugins()
     }
 
     /// The installed component with this hash.
     pub fn plugin(&self, id: PluginId) -> Option<&Arc<Plugin>> {
-        self.book.plugin(id)
+        self.recipe_state.plugin(id)
     }
 
     /// All instances, by name.
     pub fn instances(&self) -> impl Iterator<Item = InstanceInfo> {
-        self.book.instances().map(|(name, instance)| InstanceInfo::of(name, instance))
+        self.recipe_state.instances().map(|(name, instance)| InstanceInfo::of(name, instance))
     }
 
     /// The same as [`State::instance_problems`].
     pub fn instance_problems(&self) -> Vec<InstanceProblem> {
-        self.book
+        self.recipe_state
             .instances()
             .filter_map(|(name, instance)| InstanceProblem::of(name, instance))
             .collect()
@@ -384,6 +391,6 @@ impl View {
     /// The engine epoch that the log may require (rules.md 25); 0 while the standard recipes are
     /// not all installed.
     pub fn engine_epoch(&self) -> u32 {
-        self.book.epoch_set()
+        self.recipe_state.epoch_set()
     }
 }

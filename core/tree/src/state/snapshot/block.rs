@@ -354,7 +354,7 @@ impl<'a> BlockReader<'a> {
     /// Reads the trailer. Refuses content that was not read, and bytes after the trailer.
     pub(super) fn finish(mut self) -> Result<Info, SnapshotError> {
         if self.at < self.raw.len() || self.next()? {
-            return Err(SnapshotError::Content("it goes on behind its end".into()));
+            return Err(SnapshotError::Content("it has trailing bytes".into()));
         }
         let mut byte = [0];
         if self.input.read(&mut byte)? != 0 {

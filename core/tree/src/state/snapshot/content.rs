@@ -50,7 +50,7 @@ const ACL_STORED_MAX: usize = limits::ACL_MAX_ENTRIES * limits::IDENTITIES_MAX;
 /// The greatest zxid, because zxids are signed numbers for ZooKeeper clients.
 const ZXID_MAX: u64 = i64::MAX as u64;
 
-fn wrong(what: impl Into<String>) -> SnapshotError {
+fn invalid(what: impl Into<String>) -> SnapshotError {
     SnapshotError::Content(what.into())
 }
 
@@ -69,12 +69,12 @@ pub(super) fn version_of(state: &State) -> u32 {
     if !state.access.is_empty() {
         return VERSION;
     }
-    if state.book.keys().len() > 0
-        || state.book.instances().any(|(_, instance)| instance.migration.is_some())
+    if state.recipe_state.keys().len() > 0
+        || state.recipe_state.instances().any(|(_, instance)| instance.migration.is_some())
     {
         return VERSION_MIGRATIONS;
     }
-    let recipes = !state.book.is_empty()
+    let recipes = !state.recipe_state.is_empty()
         || state.sessions.iter().any(|(_, session)| session.ticket != 0)
         || state.history.all().any(|change| change.payload.is_some());
     if recipes { VERSION_RECIPES } else { VERSION_FIRST }
@@ -107,7 +107,7 @@ pub(super) fn write(state: &State, version: u32, out: &mut BlockWriter<'_>) -> i
     state.history.all().try_for_each(|change| writer.change(change))?;
 
     if version >= 2 {
-        writer.book(&state.book, version)?;
+        writer.recipe_state(&state.recipe_state, version)?;
     }
     if version >= 4 { writer.access(&state.access) } else { Ok(()) }
 }
@@ -226,18 +226,18 @@ impl Writer<'_, '_> {
         self.out.sized(&postcard::to_stdvec(record).map_err(io::Error::other)?)
     }
 
-    fn book(&mut self, book: &RecipeState, version: u32) -> io::Result<()> {
-        let contents = book.contents();
+    fn recipe_state(&mut self, recipe_state: &RecipeState, version: u32) -> io::Result<()> {
+        let contents = recipe_state.contents();
         self.out.number(contents.epoch().into())?;
-        self.out.number(book.plugin_count() as u64)?;
-        for (id, plugin) in book.plugins() {
+        self.out.number(recipe_state.plugin_count() as u64)?;
+        for (id, plugin) in recipe_state.plugins() {
             self.out.bytes(&id.0)?;
             self.out.bytes(&plugin.author)?;
             self.record(&plugin.descriptor)?;
             self.out.sized(&plugin.component)?;
         }
 
-        match book.upload() {
+        match recipe_state.upload() {
             None => self.out.bytes(&[0])?,
             Some(upload) => {
                 self.out.bytes(&[1])?;
@@ -249,10 +249,10 @@ impl Writer<'_, '_> {
             }
         }
 
-        self.out.number(book.instance_count() as u64)?;
-        for (name, instance) in book.instances() {
+        self.out.number(recipe_state.instance_count() as u64)?;
+        for (name, instance) in recipe_state.instances() {
             self.out.sized(name.as_bytes())?;
-            self.record(&instance.core)?;
+            self.record(&instance.facts)?;
             self.out.number(instance.timers.len() as u64)?;
             for (timer, what) in &instance.timers {
                 self.record(&(timer, &**what))?;
@@ -268,12 +268,12 @@ impl Writer<'_, '_> {
 
         self.out.number(contents.tickets().len() as u64)?;
         contents.tickets().try_for_each(|ticket| self.record(&**ticket))?;
-        self.out.number(contents.notes().len() as u64)?;
-        contents.notes().try_for_each(|(key, note)| self.record(&(key, &**note)))?;
+        self.out.number(contents.notices().len() as u64)?;
+        contents.notices().try_for_each(|(key, note)| self.record(&(key, &**note)))?;
 
         if version >= 3 {
-            self.out.number(book.keys().len() as u64)?;
-            book.keys().try_for_each(|key| self.out.bytes(key))?;
+            self.out.number(recipe_state.keys().len() as u64)?;
+            recipe_state.keys().try_for_each(|key| self.out.bytes(key))?;
         }
         Ok(())
     }
@@ -320,28 +320,29 @@ pub(super) fn read(input: &mut BlockReader<'_>) -> Result<State, SnapshotError> 
     reader.znodes()?;
     let history = reader.history()?;
 
-    sessions.invariants(meta.last_zxid).map_err(wrong)?;
-    history.invariants(meta.last_zxid).map_err(wrong)?;
-    let book = if reader.input.version >= 2 { reader.book()? } else { RecipeState::default() };
+    sessions.invariants(meta.last_zxid).map_err(invalid)?;
+    history.invariants(meta.last_zxid).map_err(invalid)?;
+    let recipe_state =
+        if reader.input.version >= 2 { reader.recipe_state()? } else { RecipeState::default() };
     let access = if reader.input.version >= 4 { reader.access()? } else { Access::default() };
     let Reader { tree, .. } = reader;
 
-    book.invariants().map_err(wrong)?;
-    if let Some(orphan) = book.owners().find(|owner| sessions.get(*owner).is_none()) {
-        return Err(wrong(format!("tickets of session {orphan}, which is not open")));
+    recipe_state.invariants().map_err(invalid)?;
+    if let Some(orphan) = recipe_state.owners().find(|owner| sessions.get(*owner).is_none()) {
+        return Err(invalid(format!("tickets of session {orphan}, which is not open")));
     }
     if let Some((name, _)) =
-        book.instances().find(|(_, instance)| tree.get(&instance.core.root).is_none())
+        recipe_state.instances().find(|(_, instance)| tree.get(&instance.facts.root).is_none())
     {
-        return Err(wrong(format!("instance {name} has no root")));
+        return Err(invalid(format!("instance {name} has no root")));
     }
     if let Some(orphan) = tree.owners().find(|owner| sessions.get(**owner).is_none()) {
-        return Err(wrong(format!("ephemerals of session {orphan}, which is not open")));
+        return Err(invalid(format!("ephemerals of session {orphan}, which is not open")));
     }
 
     let mut state =
-        State { meta, tree, sessions, history, book, access, callers: Callers::default() };
-    state.draft_all().map_err(wrong)?;
+        State { meta, tree, sessions, history, recipe_state, access, callers: Callers::default() };
+    state.rebuild_drafts().map_err(invalid)?;
     Ok(state)
 }
 
@@ -350,7 +351,9 @@ impl Reader<'_, '_> {
         let last_zxid = Zxid(self.input.number()?);
         let zxid_base = self.input.number()?;
         if last_zxid.0 > ZXID_MAX || zxid_base > ZXID_MAX {
-            return Err(wrong(format!("zxid {last_zxid} or base {zxid_base} is above {ZXID_MAX}")));
+            return Err(invalid(format!(
+                "zxid {last_zxid} or base {zxid_base} is above {ZXID_MAX}"
+            )));
         }
         let feature_level = self.input.number32()?;
         let tick_ms = self.input.number()?;
@@ -358,7 +361,7 @@ impl Reader<'_, '_> {
         let cluster = match self.input.byte()? {
             0 => None,
             1 => Some(u128::from_le_bytes(self.array()?)),
-            tag => return Err(wrong(format!("cluster tag {tag}"))),
+            tag => return Err(invalid(format!("cluster tag {tag}"))),
         };
         Ok(Meta { last_zxid, zxid_base, cluster, feature_level, tick_ms, wall_ms })
     }
@@ -370,7 +373,7 @@ impl Reader<'_, '_> {
     fn text(&mut self, what: &str, limit: usize) -> Result<String, SnapshotError> {
         let bytes = self.input.sized(what, limit)?;
         Ok(std::str::from_utf8(bytes)
-            .map_err(|_| wrong(format!("{what} is not UTF-8")))?
+            .map_err(|_| invalid(format!("{what} is not UTF-8")))?
             .to_owned())
     }
 
@@ -380,7 +383,7 @@ impl Reader<'_, '_> {
         for _ in 0..self.input.number()? {
             let (id, session) = self.session()?;
             if id <= before {
-                return Err(wrong(format!("session {id} follows {before}")));
+                return Err(invalid(format!("session {id} follows {before}")));
             }
             sessions.insert(id, session);
             before = id;
@@ -400,7 +403,7 @@ impl Reader<'_, '_> {
 
         let len = self.input.number()?;
         if len > limits::SESSION_WINDOW as u64 || acked > ZXID_MAX {
-            return Err(wrong(format!("session {id} has {len} records after {acked}")));
+            return Err(invalid(format!("session {id} has {len} records after {acked}")));
         }
 
         let mut session = Session {
@@ -424,12 +427,14 @@ impl Reader<'_, '_> {
                         self.input.sized("recorded answer", limits::SESSION_REPLIES_MAX_BYTES)?;
                     session.ring_bytes += bytes.len();
                     if decode(bytes).is_none() {
-                        return Err(wrong(format!("a recorded answer of session {id} is none")));
+                        return Err(invalid(format!(
+                            "a recorded answer of session {id} can't be decoded"
+                        )));
                     }
                     RecordedBody::Full(bytes.into())
                 }
                 1 => RecordedBody::Hash(u64::from_le_bytes(self.array()?)),
-                tag => return Err(wrong(format!("record tag {tag}"))),
+                tag => return Err(invalid(format!("record tag {tag}"))),
             };
             session.ring.push_back(Recorded { zxid, body });
         }
@@ -450,7 +455,7 @@ impl Reader<'_, '_> {
             let depth = tag.saturating_sub(1);
             if depth > open.len() as u64 || (depth == 0) != (first || tag == 0) || first && tag == 0
             {
-                return Err(wrong(format!(
+                return Err(invalid(format!(
                     "a znode of depth {depth} below {} ancestors",
                     open.len()
                 )));
@@ -470,19 +475,19 @@ impl Reader<'_, '_> {
             first = false;
 
             let name = self.input.sized("name", limits::PATH_MAX_BYTES)?;
-            let name = std::str::from_utf8(name).map_err(|_| wrong("a name is not UTF-8"))?;
+            let name = std::str::from_utf8(name).map_err(|_| invalid("a name is not UTF-8"))?;
             path.clear();
             if let Some(parent) = open.last() {
                 path.push_str(if &*parent.node.path == "/" { "" } else { &parent.node.path });
             }
             path.push('/');
             path.push_str(name);
-            path_is_good(&path, name, depth)?;
+            check_path(&path, name, depth)?;
 
             let shared: Arc<str> = Arc::from(path.as_str());
             if let Some(parent) = open.last_mut() {
                 if parent.children.last().is_some_and(|before| *before >= shared) {
-                    return Err(wrong(format!("{path:?} is not after its sibling")));
+                    return Err(invalid(format!("{path:?} is not after its sibling")));
                 }
                 parent.children.push(Arc::clone(&shared));
             }
@@ -500,7 +505,7 @@ impl Reader<'_, '_> {
     fn close(&mut self, parent: Parent, loaded: &mut Loaded) -> Result<bool, SnapshotError> {
         let Parent { mut node, num_children, children } = parent;
         if children.len() != num_children as usize {
-            return Err(wrong(format!(
+            return Err(invalid(format!(
                 "{}: num_children {num_children} but {} children",
                 node.path,
                 children.len()
@@ -520,14 +525,14 @@ impl Reader<'_, '_> {
                 let ms = self.input.number()?;
                 let since = self.input.number()?;
                 if ms > limits::TTL_MAX_MS {
-                    return Err(wrong(format!(
+                    return Err(invalid(format!(
                         "{path:?} has a TTL of {ms} ms, limit {}",
                         limits::TTL_MAX_MS
                     )));
                 }
                 Kind::Ttl { ttl: TtlMs::new(ms), since }
             }
-            tag => return Err(wrong(format!("kind {tag} of {path:?}"))),
+            tag => return Err(invalid(format!("kind {tag} of {path:?}"))),
         };
 
         let acl = self.acl()?;
@@ -542,13 +547,13 @@ impl Reader<'_, '_> {
         let created = input.number32()?;
         let num_children = input.number32()?;
         if matches!(kind, Kind::Ephemeral(_)) && num_children > 0 {
-            return Err(wrong(format!("{path:?} is ephemeral and has children")));
+            return Err(invalid(format!("{path:?} is ephemeral and has children")));
         }
 
         let data = match input.number()? {
             0 => None,
             more if more - 1 > limits::DATA_MAX_BYTES as u64 => {
-                return Err(wrong(format!(
+                return Err(invalid(format!(
                     "{path:?} has {} bytes, limit {}",
                     more - 1,
                     limits::DATA_MAX_BYTES
@@ -587,13 +592,13 @@ impl Reader<'_, '_> {
             0 => {}
             number => {
                 let known = usize::try_from(number - 1).ok().and_then(|at| self.acls.get(at));
-                return known.cloned().ok_or_else(|| wrong(format!("ACL {number} is not known")));
+                return known.cloned().ok_or_else(|| invalid(format!("ACL {number} is not known")));
             }
         }
 
         let len = self.input.number()?;
         if !(1..=ACL_STORED_MAX as u64).contains(&len) {
-            return Err(wrong(format!("an ACL of {len} entries")));
+            return Err(invalid(format!("an ACL of {len} entries")));
         }
 
         let mut entries = Vec::new();
@@ -612,7 +617,7 @@ impl Reader<'_, '_> {
         let mut history = History::new((Zxid(self.input.number()?), self.input.number32()?));
         let len = self.input.number()?;
         if len > limits::HISTORY_MAX_CHANGES as u64 {
-            return Err(wrong(format!(
+            return Err(invalid(format!(
                 "a history of {len} changes, limit {}",
                 limits::HISTORY_MAX_CHANGES
             )));
@@ -627,18 +632,18 @@ impl Reader<'_, '_> {
                 2 => EventKind::DataChanged,
                 4 => EventKind::AclChanged,
                 5 if self.input.version >= 2 => EventKind::Emitted,
-                tag => return Err(wrong(format!("change of kind {tag}"))),
+                tag => return Err(invalid(format!("change of kind {tag}"))),
             };
 
             let with_parent = self.input.byte()?;
             let path = self.text("path", limits::PATH_MAX_BYTES)?;
-            path::validate(&path).map_err(|error| wrong(error.to_string()))?;
+            path::validate(&path).map_err(|error| invalid(error.to_string()))?;
             let stat = self.stat()?;
             let acl = self.acl()?;
             let parent = match with_parent {
                 0 => None,
                 1 => Some(self.acl()?),
-                tag => return Err(wrong(format!("parent tag {tag}"))),
+                tag => return Err(invalid(format!("parent tag {tag}"))),
             };
             let payload = match kind {
                 EventKind::Emitted => {
@@ -690,11 +695,11 @@ impl Reader<'_, '_> {
     fn record<T: DeserializeOwned>(&mut self, what: &str) -> Result<T, SnapshotError> {
         match postcard::take_from_bytes(self.input.sized(what, RECORD_MAX_BYTES)?) {
             Ok((record, [])) => Ok(record),
-            _ => Err(wrong(format!("{what} does not decode"))),
+            _ => Err(invalid(format!("{what} can't be decoded"))),
         }
     }
 
-    fn book(&mut self) -> Result<RecipeState, SnapshotError> {
+    fn recipe_state(&mut self) -> Result<RecipeState, SnapshotError> {
         let mut records = Restored { epoch: self.input.number32()?, ..Restored::default() };
         for _ in 0..self.input.number()? {
             let id = PluginId(self.array()?);
@@ -703,7 +708,7 @@ impl Reader<'_, '_> {
             let component: Arc<[u8]> =
                 self.input.sized("component", limits::PLUGIN_MAX_BYTES)?.into();
             if <[u8; 32]>::from(Sha256::digest(&component)) != id.0 {
-                return Err(wrong(format!("component {id} has another hash")));
+                return Err(invalid(format!("component {id} has another hash")));
             }
             records.plugins.push((id, Plugin { author, descriptor, component }));
         }
@@ -717,7 +722,7 @@ impl Reader<'_, '_> {
                 total: self.input.number()?,
                 bytes: self.input.sized("component", limits::PLUGIN_MAX_BYTES)?.to_vec(),
             }),
-            tag => return Err(wrong(format!("upload tag {tag}"))),
+            tag => return Err(invalid(format!("upload tag {tag}"))),
         };
 
         for _ in 0..self.input.number()? {
@@ -732,33 +737,27 @@ impl Reader<'_, '_> {
                 pending.push(self.record("hook")?);
             }
             let migration = if self.input.version >= 3 { self.migration()? } else { None };
-            records.instances.push(RestoredInstance {
-                name,
-                core: facts,
-                timers,
-                pending,
-                migration,
-            });
+            records.instances.push(RestoredInstance { name, facts, timers, pending, migration });
         }
 
         for _ in 0..self.input.number()? {
             records.tickets.push(self.record("ticket")?);
         }
         for _ in 0..self.input.number()? {
-            records.notes.push(self.record("notice")?);
+            records.notices.push(self.record("notice")?);
         }
 
         if self.input.version >= 3 {
             for _ in 0..self.input.number()? {
                 if records.keys.len() >= KEYS_MAX || records.keys.insert(self.array()?).is_some() {
-                    return Err(wrong(format!(
-                        "a trusted key is there twice, or there are more than {KEYS_MAX}"
+                    return Err(invalid(format!(
+                        "a trusted key occurs twice, or there are more than {KEYS_MAX}"
                     )));
                 }
             }
         }
 
-        RecipeState::restore(records).map_err(wrong)
+        RecipeState::restore(records).map_err(invalid)
     }
 
     fn access(&mut self) -> Result<Access, SnapshotError> {
@@ -766,13 +765,13 @@ impl Reader<'_, '_> {
         match self.input.byte()? {
             0 => {}
             1 => access.require(true),
-            tag => return Err(wrong(format!("grants tag {tag}"))),
+            tag => return Err(invalid(format!("grants tag {tag}"))),
         }
 
         for _ in 0..self.input.number()? {
             let (identity, holding): (Identity, Holding) = self.record("grants")?;
             if access.holding(&identity).is_some() {
-                return Err(wrong(format!("{identity} has grants twice")));
+                return Err(invalid(format!("{identity} has grants twice")));
             }
             access.set_holding(&identity, Some(holding));
         }
@@ -780,7 +779,7 @@ impl Reader<'_, '_> {
         for _ in 0..self.input.number()? {
             let (name, token): (String, Token) = self.record("token")?;
             if access.token(&name).is_some() {
-                return Err(wrong(format!("token {name} is there twice")));
+                return Err(invalid(format!("token {name} occurs twice")));
             }
             access.set_token(&name, Some(token));
         }
@@ -791,7 +790,7 @@ impl Reader<'_, '_> {
         match self.input.byte()? {
             0 => return Ok(None),
             1 => {}
-            tag => return Err(wrong(format!("migration tag {tag}"))),
+            tag => return Err(invalid(format!("migration tag {tag}"))),
         }
         let facts = self.record("migration")?;
         let mut steps = Vec::new();
@@ -804,12 +803,12 @@ impl Reader<'_, '_> {
 
 /// Checks a path. The parent's path was checked before, so only the new element is checked
 /// character by character.
-fn path_is_good(path: &str, name: &str, depth: u64) -> Result<(), SnapshotError> {
+fn check_path(path: &str, name: &str, depth: u64) -> Result<(), SnapshotError> {
     let plain = |byte: u8| (0x20..0x7f).contains(&byte) && byte != b'/';
     let good = match depth {
         0 => name.is_empty(),
         _ if path.len() > limits::PATH_MAX_BYTES || matches!(name, "" | "." | "..") => false,
         _ => name.bytes().all(plain) || !name.contains('/') && path::validate(path).is_ok(),
     };
-    if good { Ok(()) } else { Err(wrong(format!("{path:?} is not a valid path"))) }
+    if good { Ok(()) } else { Err(invalid(format!("{path:?} is not a valid path"))) }
 }

@@ -11,7 +11,7 @@ use quorate_model::{Code, Identity, Refusal, Write, access::Permission};
 use super::{Access, Holding, TOKEN, needs_of_write, only_path};
 
 /// Number of cached callers; a power of two.
-const PLACES: usize = 256;
+const SLOTS: usize = 256;
 
 /// The permissions of one caller.
 pub(crate) struct Rights {
@@ -49,14 +49,14 @@ impl Access {
     fn rights(&self, logged: &Arc<[Identity]>, wall_ms: u64) -> Result<Rights, Code> {
         let mut identities = Arc::clone(logged);
         let mut until_ms = u64::MAX;
-        if logged.iter().any(|who| who.scheme == TOKEN) {
+        if logged.iter().any(|identity| identity.scheme == TOKEN) {
             let mut named = Vec::with_capacity(logged.len());
-            for who in logged.iter() {
-                if who.scheme != TOKEN {
-                    named.push(who.clone());
+            for identity in logged.iter() {
+                if identity.scheme != TOKEN {
+                    named.push(identity.clone());
                     continue;
                 }
-                let (name, token) = self.named_by(who).ok_or(Code::AuthFailed)?;
+                let (name, token) = self.named_by(identity).ok_or(Code::AuthFailed)?;
                 if token.is_over(wall_ms) {
                     return Err(Code::AuthFailed);
                 }
@@ -66,9 +66,10 @@ impl Access {
             identities = named.into();
         }
 
-        let unbound = !self.is_required() || identities.iter().any(|who| who.scheme == "super");
+        let is_unrestricted =
+            !self.is_required() || identities.iter().any(|identity| identity.scheme == "super");
         let holdings =
-            (!unbound).then(|| self.holdings(&identities).into_iter().cloned().collect());
+            (!is_unrestricted).then(|| self.holdings(&identities).into_iter().cloned().collect());
         Ok(Rights { identities, holdings, until_ms })
     }
 }
@@ -95,13 +96,13 @@ impl Callers {
         wall_ms: u64,
     ) -> Result<Arc<Rights>, Code> {
         if self.0.is_empty() {
-            self.0.resize(PLACES, None);
+            self.0.resize(SLOTS, None);
         }
 
         // Lists are at least 64 bytes apart, so the lowest 6 bits of an address don't distinguish
         // them.
         let address = Arc::as_ptr(logged).cast::<u8>().addr();
-        let place = &mut self.0[(address >> 6 ^ address >> 14) % PLACES];
+        let place = &mut self.0[(address >> 6 ^ address >> 14) % SLOTS];
         match place {
             Some((known, rights)) if Arc::ptr_eq(known, logged) && wall_ms < rights.until_ms => {
                 Ok(Arc::clone(rights))

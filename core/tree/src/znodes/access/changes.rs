@@ -33,7 +33,7 @@ const HOLDERS_MAX: usize = GRANTS_MAX;
 /// Greatest length of a token's note, in bytes.
 pub const NOTE_MAX_BYTES: usize = 256;
 
-fn named(what: &str, name: &str) -> Result<(), Failure> {
+fn check_name(what: &str, name: &str) -> Result<(), Failure> {
     let form = format!(
         "{name:?} is no name of a {what}: 1 to {NAME_MAX_BYTES} letters, digits, '-', '_' and '.'"
     );
@@ -66,9 +66,9 @@ impl Access {
         }
 
         let before = self.clone();
-        let vouched = by.iter().any(|who| who.scheme == "super");
+        let is_superuser = by.iter().any(|identity| identity.scheme == "super");
         let result = self.change(order, zxid, wall_ms).and_then(|()| {
-            if !vouched && before.has_administrator() && !self.has_administrator() {
+            if !is_superuser && before.has_administrator() && !self.has_administrator() {
                 return Err(failed(
                     Code::Conflict,
                     "no identity would be left that may manage access; grant access to another identity first, or do it through \
@@ -157,7 +157,7 @@ impl Access {
     }
 
     fn create_role(&mut self, name: &str, grants: &[Grant]) -> Result<(), Failure> {
-        named("role", name)?;
+        check_name("role", name)?;
         if self.holding(&role(name)).is_some() {
             return Err(failed(
                 Code::Conflict,
@@ -174,11 +174,12 @@ impl Access {
         self.known_role(name)?;
         self.set_holding(&role(name), None);
 
-        let having = self.holders().filter(|(_, holding)| holding.roles.contains(name));
-        let having: Vec<_> = having.map(|(who, holding)| (who.clone(), holding.clone())).collect();
-        for (who, mut holding) in having {
+        let members = self.holders().filter(|(_, holding)| holding.roles.contains(name));
+        let members: Vec<_> =
+            members.map(|(identity, holding)| (identity.clone(), holding.clone())).collect();
+        for (identity, mut holding) in members {
             holding.roles.remove(name);
-            self.put(&who, holding);
+            self.put(&identity, holding);
         }
         Ok(())
     }
@@ -220,7 +221,7 @@ impl Access {
         grants: &[Grant],
         wall_ms: u64,
     ) -> Result<(), Failure> {
-        named("token", name)?;
+        check_name("token", name)?;
         if token.note.len() > NOTE_MAX_BYTES {
             let text = format!("a note of {} bytes, limit {NOTE_MAX_BYTES}", token.note.len());
             return Err(failed(Code::BadArguments, text));
@@ -263,20 +264,20 @@ impl Access {
     }
 
     /// Returns the identity in the form under which its grants are stored, if it can have grants.
-    fn holder(&self, who: &Identity) -> Result<Identity, Failure> {
-        let who = canonical(who)?;
-        match who.scheme.as_str() {
-            ROLE => self.known_role(&who.id)?,
-            TOKEN if self.token(&who.id).is_none() => {
+    fn holder(&self, identity: &Identity) -> Result<Identity, Failure> {
+        let identity = canonical(identity)?;
+        match identity.scheme.as_str() {
+            ROLE => self.known_role(&identity.id)?,
+            TOKEN if self.token(&identity.id).is_none() => {
                 let text = format!(
                     "there is no token {0}; make it with `quorate token create {0}`",
-                    who.id
+                    identity.id
                 );
                 return Err(failed(Code::NotFound, text));
             }
             _ => {}
         }
-        Ok(who)
+        Ok(identity)
     }
 
     fn add(&mut self, to: &Identity, grants: &[Grant]) -> Result<(), Failure> {
@@ -311,10 +312,10 @@ fn checked(grants: &[Grant]) -> Result<&[Grant], Failure> {
 /// Returns the canonical form of an identity that can get grants.
 ///
 /// Errors: `BadArguments` for an identity that no client can have.
-fn canonical(who: &Identity) -> Result<Identity, Failure> {
-    let Identity { scheme, id } = who;
+fn canonical(identity: &Identity) -> Result<Identity, Failure> {
+    let Identity { scheme, id } = identity;
     let wrong = |expected: &str| {
-        Err(failed(Code::BadArguments, format!("no client can be {who}; expected {expected}")))
+        Err(failed(Code::BadArguments, format!("no client can be {identity}; expected {expected}")))
     };
     if id.len() > limits::ACL_ID_MAX_BYTES {
         return wrong(&format!("at most {} bytes behind the scheme", limits::ACL_ID_MAX_BYTES));
@@ -325,20 +326,20 @@ fn canonical(who: &Identity) -> Result<Identity, Failure> {
             Some(block) => Ok(Identity::new("ip", block)),
             None => wrong("ip:ADDRESS or ip:ADDRESS/BITS"),
         },
-        "x509" if id.contains('=') => Ok(who.clone()),
+        "x509" if id.contains('=') => Ok(identity.clone()),
         "x509" => wrong("x509: and the subject of a certificate, such as x509:CN=billing"),
         "digest" => match id.split_once(':') {
             // A hash has 28 characters. A plain password, which must not be logged, rarely has that
             // many.
-            Some((user, hash)) if !user.is_empty() && hash.len() == 28 => Ok(who.clone()),
+            Some((user, hash)) if !user.is_empty() && hash.len() == 28 => Ok(identity.clone()),
             _ => Err(failed(
                 Code::BadArguments,
                 "a digest identity is digest:USER:HASH, as `quorate whoami --auth digest:USER:PASSWORD` shows it",
             )),
         },
-        "world" if id == "anyone" => Ok(who.clone()),
+        "world" if id == "anyone" => Ok(identity.clone()),
         "world" => wrong("world:anyone"),
-        ROLE | TOKEN if is_name(id) => Ok(who.clone()),
+        ROLE | TOKEN if is_name(id) => Ok(identity.clone()),
         ROLE | TOKEN => wrong("a name of letters, digits, '-', '_' and '.'"),
         "super" => Err(failed(Code::BadArguments, "the super user may do everything already")),
         _ => wrong(

@@ -11,7 +11,7 @@ use crate::{
     state::apply::tests::Bench, state::snapshot,
 };
 
-fn who(text: &str) -> Identity {
+fn identity(text: &str) -> Identity {
     let (scheme, id) = text.split_once(':').expect("scheme:id");
     Identity::new(scheme, id)
 }
@@ -21,11 +21,11 @@ fn grants(texts: &[&str]) -> Vec<Grant> {
 }
 
 fn grant(to: &str, texts: &[&str]) -> AccessOrder {
-    AccessOrder::Grant { to: who(to), grants: grants(texts) }
+    AccessOrder::Grant { to: identity(to), grants: grants(texts) }
 }
 
 fn revoke(from: &str, texts: &[&str]) -> AccessOrder {
-    AccessOrder::Revoke { from: who(from), grants: grants(texts) }
+    AccessOrder::Revoke { from: identity(from), grants: grants(texts) }
 }
 
 fn token(name: &str, secret: u8, texts: &[&str], expires_ms: Option<u64>) -> AccessOrder {
@@ -47,8 +47,11 @@ impl Bench {
 
     /// Applies an order, and checks that the state survives a snapshot unchanged.
     fn order_by(&mut self, by: &str, order: AccessOrder) -> Result<(), (Code, String)> {
-        let applied =
-            self.apply(Body::Access { order, by: [who(by)].into(), origin: Origin::default() });
+        let applied = self.apply(Body::Access {
+            order,
+            by: [identity(by)].into(),
+            origin: Origin::default(),
+        });
         let mut bytes = Vec::new();
         snapshot::write(&self.state, b"", &mut bytes, &mut |_| ()).expect("memory takes it");
         let (read, _, _) = snapshot::read(&mut bytes.as_slice()).expect("it reads back");
@@ -99,7 +102,7 @@ fn where_grants_are_required_each_request_needs_one_and_the_acl() {
     }
     bench.order(grant("x509:CN=app", &["write:/a"])).expect("new");
     bench.order(grant("ip:10.1.2.3/8", &["write:/ab"])).expect("new");
-    let app = || vec![who("x509:CN=app")];
+    let app = || vec![identity("x509:CN=app")];
     assert_eq!(bench.set_as(session, vec![], "/ab"), Ok(()), "they are not required yet");
 
     bench.order(AccessOrder::Require(true)).expect("new");
@@ -115,14 +118,14 @@ fn where_grants_are_required_each_request_needs_one_and_the_acl() {
         Err(Code::NoAuth),
         "nothing is said of what there is"
     );
-    assert_eq!(bench.set_as(session, vec![who("ip:10.9.9.9")], "/ab"), Ok(()));
-    assert_eq!(bench.set_as(session, vec![who("ip:11.9.9.9")], "/ab"), Err(Code::NoAuth));
-    assert_eq!(bench.set_as(session, vec![who("super:")], "/ab"), Ok(()));
+    assert_eq!(bench.set_as(session, vec![identity("ip:10.9.9.9")], "/ab"), Ok(()));
+    assert_eq!(bench.set_as(session, vec![identity("ip:11.9.9.9")], "/ab"), Err(Code::NoAuth));
+    assert_eq!(bench.set_as(session, vec![identity("super:")], "/ab"), Ok(()));
 
     // The ACL is checked as well.
-    bench.identities = vec![who("super:")];
+    bench.identities = vec![identity("super:")];
     let closed =
-        Acl { permissions: quorate_model::Permissions::ALL, identity: who("x509:CN=other") };
+        Acl { permissions: quorate_model::Permissions::ALL, identity: identity("x509:CN=other") };
     bench
         .code(session, Write::SetAcl { path: "/a/b".into(), acl: vec![closed], version: -1 })
         .expect("super");
@@ -143,7 +146,7 @@ fn where_grants_are_required_each_request_needs_one_and_the_acl() {
 
     let view = bench.state.view();
     let read = |identity: &str, read: Read| {
-        let subject = Subject { session: None, identities: [who(identity)].into() };
+        let subject = Subject { session: None, identities: [identity(identity)].into() };
         view.query(&subject, &read).map(drop).map_err(|refusal| refusal.code)
     };
     assert_eq!(
@@ -166,10 +169,10 @@ fn a_role_gives_its_grants_to_those_who_have_it() {
             grants: grants(&["members", "backup"]),
         })
         .expect("new");
-    bench.order(AccessOrder::Give { role: role("ops"), to: who("x509:CN=ann") }).expect("new");
+    bench.order(AccessOrder::Give { role: role("ops"), to: identity("x509:CN=ann") }).expect("new");
 
     let may = |bench: &Bench, permission| {
-        bench.state.access().allows(&[who("x509:CN=ann")], permission, "/")
+        bench.state.access().allows(&[identity("x509:CN=ann")], permission, "/")
     };
     assert!(may(&bench, Permission::Members) && !may(&bench, Permission::Sessions));
 
@@ -181,7 +184,7 @@ fn a_role_gives_its_grants_to_those_who_have_it() {
     bench.order(AccessOrder::RemoveRole { role: role("ops") }).expect("there");
     assert!(!may(&bench, Permission::Members));
     assert_eq!(bench.state.access().holders().len(), 0);
-    let deleted_role = AccessOrder::Give { role: role("ops"), to: who("x509:CN=ann") };
+    let deleted_role = AccessOrder::Give { role: role("ops"), to: identity("x509:CN=ann") };
     let (code, text) = bench.order(deleted_role).expect_err("gone");
     assert!(code == Code::NotFound && text.contains("role create ops"), "{text}");
 }
@@ -207,11 +210,11 @@ fn a_revoked_token_stays_revoked_when_another_gets_its_name() {
     let own = Create { path: "/a/own".into(), acl: Acl::creator(), ..Create::default() };
     bench.code(session, Write::Create(own)).expect("granted");
     let acl = bench.state.view().query(
-        &Subject { session: None, identities: [who("super:")].into() },
+        &Subject { session: None, identities: [identity("super:")].into() },
         &Read::GetAcl("/a/own".into()),
     );
     assert!(
-        matches!(acl, Ok(quorate_model::Answer::Acl { acl, .. }) if acl[0].identity == who("token:phone"))
+        matches!(acl, Ok(quorate_model::Answer::Acl { acl, .. }) if acl[0].identity == identity("token:phone"))
     );
 
     let (code, text) =
@@ -263,7 +266,7 @@ fn the_last_administrator_stays() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_the_next_step() {
+fn invalid_changes_are_refused_with_the_next_step() {
     let mut bench = Bench::at_level(FEATURE_LEVEL_GRANTS);
     for (impossible, named) in [
         ("x509:billing", "x509:CN=billing"),
@@ -281,7 +284,7 @@ fn what_cannot_be_is_refused_with_the_next_step() {
     }
 
     let wrong = Grant { permission: Permission::Read, path: "config".into() };
-    let order = AccessOrder::Grant { to: who("x509:CN=a"), grants: vec![wrong] };
+    let order = AccessOrder::Grant { to: identity("x509:CN=a"), grants: vec![wrong] };
     assert_eq!(bench.order(order).map_err(|error| error.0), Err(Code::BadArguments));
     let (code, text) = bench.order(revoke("x509:CN=a", &["read"])).expect_err("it has none");
     assert!(code == Code::NotFound && text.contains("access ls"), "{text}");
@@ -290,7 +293,7 @@ fn what_cannot_be_is_refused_with_the_next_step() {
         .map(|n| Grant { permission: Permission::Read, path: format!("/{n}") })
         .collect();
     let (code, text) = bench
-        .order(AccessOrder::Grant { to: who("x509:CN=a"), grants: many })
+        .order(AccessOrder::Grant { to: identity("x509:CN=a"), grants: many })
         .expect_err("too many");
     assert!(code == Code::LimitExceeded && text.contains("limit 10000"), "{text}");
     assert!(bench.state.access().is_empty(), "nothing is left of what was refused");
@@ -303,7 +306,7 @@ fn callers_are_judged_by_the_grants_of_the_moment() {
     let session = bench.open(1);
     bench.code(session, create("/a")).expect("open");
     bench.order(AccessOrder::Require(true)).expect("new");
-    let identities: Arc<[Identity]> = [who("x509:CN=app")].into();
+    let identities: Arc<[Identity]> = [identity("x509:CN=app")].into();
 
     for round in 0..3 {
         let write = |bench: &mut Bench| {
@@ -327,7 +330,7 @@ fn callers_are_judged_by_the_grants_of_the_moment() {
 fn removing_a_role_updates_the_index_of_addresses_holder_by_holder() {
     let mut access = Access::default();
     let order = |access: &mut Access, order| {
-        access.order(&order, &[who("super:")], Zxid(1), 0).expect("allowed")
+        access.order(&order, &[identity("super:")], Zxid(1), 0).expect("allowed")
     };
     order(
         &mut access,
@@ -342,13 +345,13 @@ fn removing_a_role_updates_the_index_of_addresses_holder_by_holder() {
             .expect("an address");
         access.set_holding(&Identity::new("ip", address), Some(with_role.clone()));
     }
-    assert!(access.grants(&[who("ip:10.1.1.3")], Permission::Read, "/app"));
+    assert!(access.grants(&[identity("ip:10.1.1.3")], Permission::Read, "/app"));
 
     let remove = AccessOrder::RemoveRole { role: "fleet".into() };
     let parsed = crate::types::work_test::steps_of(|| order(&mut access, remove));
     assert_eq!(parsed, 500, "the address of each holder is parsed once");
-    assert!(!access.grants(&[who("ip:10.1.1.3")], Permission::Read, "/app"));
-    assert!(access.grants(&[who("ip:192.168.0.1")], Permission::Read, "/own"));
+    assert!(!access.grants(&[identity("ip:10.1.1.3")], Permission::Read, "/app"));
+    assert!(access.grants(&[identity("ip:192.168.0.1")], Permission::Read, "/own"));
 
     order(&mut access, revoke("ip:192.168.0.1", &["read:/own"]));
     assert_eq!(access.0.blocks, BTreeMap::from([((true, 8), 1)]));

@@ -87,7 +87,7 @@ fn check_rules(rows: &[Row]) {
 #[test]
 fn watch_rules_for_created_znodes() {
     check_rules(&[
-        ("nobody", &[], Created, "/a/b", "", 0),
+        ("no watches", &[], Created, "/a/b", "", 0),
         (
             "created: data watches of the path",
             &["1.0 d/a/b"],
@@ -96,7 +96,7 @@ fn watch_rules_for_created_znodes() {
             "1.0 Created /a/b",
             0,
         ),
-        ("created: child watches of the path hear nothing", &["1.0 c/a/b"], Created, "/a/b", "", 1),
+        ("created: child watches of the path get nothing", &["1.0 c/a/b"], Created, "/a/b", "", 1),
         (
             "created: child watches of the parent",
             &["1.0 c/a"],
@@ -105,7 +105,7 @@ fn watch_rules_for_created_znodes() {
             "1.0 ChildrenChanged /a",
             0,
         ),
-        ("created: data watches of the parent hear nothing", &["1.0 d/a"], Created, "/a/b", "", 1),
+        ("created: data watches of the parent get nothing", &["1.0 d/a"], Created, "/a/b", "", 1),
         (
             "created: the path first, then the parent, though the ids are the other way round",
             &["1.0 c/a", "2.0 d/a/b"],
@@ -162,7 +162,7 @@ fn watch_rules_for_deleted_and_changed_znodes() {
             1,
         ),
         (
-            "data changed: the parent hears nothing",
+            "data changed: the parent gets nothing",
             &["1.0 c/a", "1.0 d/a"],
             DataChanged,
             "/a/b",
@@ -170,7 +170,7 @@ fn watch_rules_for_deleted_and_changed_znodes() {
             2,
         ),
         (
-            "acl changed: one-shot watches hear nothing",
+            "acl changed: one-shot watches get nothing",
             &["1.0 d/a", "1.0 c/a"],
             AclChanged,
             "/a",
@@ -178,7 +178,7 @@ fn watch_rules_for_deleted_and_changed_znodes() {
             2,
         ),
         (
-            "acl changed: lasting watches that did not ask",
+            "acl changed: persistent watches that did not ask",
             &["1.1 p/a", "1.2 r/a", "1.3 r/"],
             AclChanged,
             "/a",
@@ -186,7 +186,7 @@ fn watch_rules_for_deleted_and_changed_znodes() {
             3,
         ),
         (
-            "acl changed: lasting watches that asked",
+            "acl changed: persistent watches that asked",
             &["1.1 P/a", "1.2 R/a", "1.3 R/", "1.4 P/"],
             AclChanged,
             "/a",
@@ -244,7 +244,7 @@ fn watch_rules_for_persistent_and_recursive_watches() {
 fn watch_rules_for_order_and_duplicates() {
     check_rules(&[
         (
-            "native streams of one connection are told each",
+            "native streams of one connection each get the event",
             &["1.2 p/a", "1.1 p/a"],
             DataChanged,
             "/a",
@@ -260,7 +260,7 @@ fn watch_rules_for_order_and_duplicates() {
             2,
         ),
         (
-            "registered twice: told once",
+            "registered twice: one event",
             &["1.0 d/a", "1.0 d/a"],
             DataChanged,
             "/a",
@@ -302,13 +302,13 @@ fn watch_identity_is_that_of_the_connection_now() {
 }
 
 #[test]
-fn watch_hears_only_what_is_later() {
+fn watch_gets_only_later_changes() {
     let mut table = WatchTable::new();
     let late = |letter| WatchRequest { since: Zxid(10), ..request("/a", letter) };
     table.add(id_of("1.0"), late('d'), &Subject::default());
     table.add(id_of("2.1"), late('r'), &Subject::default());
     assert_eq!(delivered(&mut table, &change(DataChanged, "/a", OPEN, OPEN)), "");
-    assert_eq!(table.counts().data, 1, "not consumed by what it does not hear");
+    assert_eq!(table.counts().data, 1, "not consumed by a change that it does not get");
     table.add(id_of("1.0"), request("/a", 'd'), &Subject::default());
     assert_eq!(
         delivered(&mut table, &change(DataChanged, "/a", OPEN, OPEN)),

@@ -86,13 +86,13 @@ fn acl(text: &str) -> Vec<Acl> {
         return Vec::new();
     }
     let entry = |text: &str| {
-        let (who, letters) = text.rsplit_once(':').expect("an ACL is scheme:id:permissions");
+        let (id, letters) = text.rsplit_once(':').expect("an ACL is scheme:id:permissions");
         let permissions = if letters == "?" {
             Permissions(32)
         } else {
             Permissions::parse(letters).expect("cdrwa")
         };
-        Acl { permissions, identity: identity(who) }
+        Acl { permissions, identity: identity(id) }
     };
     text.split(',').map(entry).collect()
 }
