@@ -73,7 +73,7 @@ fn bucket<'a>(args: &[&'a DataValue<'a>], root: &DataValue<'_>) -> Option<&'a Da
     }
 
     // Scales the 32-bit hash to a number below the total weight.
-    let chosen = (i64::from(murmur3(key.as_bytes())) * total) >> 32;
+    let chosen = (i64::from(hash(key.as_bytes())) * total) >> 32;
     weighted.into_iter().find(|&(_, end)| chosen < end).map(|(result, _)| result)
 }
 
@@ -86,20 +86,8 @@ fn default_key(root: &DataValue<'_>) -> Option<String> {
 }
 
 /// MurmurHash3 for x86 with 32 bits and seed 0, which all implementations of flagd use.
-fn murmur3(bytes: &[u8]) -> u32 {
-    let mix =
-        |block: u32| block.wrapping_mul(0xCC9E_2D51).rotate_left(15).wrapping_mul(0x1B87_3593);
-    let little_endian =
-        |bytes: &[u8]| bytes.iter().rev().fold(0, |number, &byte| number << 8 | u32::from(byte));
-    let blocks = bytes.chunks_exact(4);
-    let rest = mix(little_endian(blocks.remainder()));
-    let hash = blocks.fold(0_u32, |hash, block| {
-        (hash ^ mix(little_endian(block))).rotate_left(13).wrapping_mul(5).wrapping_add(0xE654_6B64)
-    });
-    let mut hash = hash ^ rest ^ bytes.len() as u32;
-    hash = (hash ^ hash >> 16).wrapping_mul(0x85EB_CA6B);
-    hash = (hash ^ hash >> 13).wrapping_mul(0xC2B2_AE35);
-    hash ^ hash >> 16
+fn hash(mut bytes: &[u8]) -> u32 {
+    murmur3::murmur3_32(&mut bytes, 0).expect("reading from memory cannot fail")
 }
 
 /// Compares semantic versions.
@@ -185,10 +173,10 @@ mod tests {
 
     #[test]
     fn the_hash_is_that_of_other_implementations() {
-        for (text, hash) in
+        for (text, expected) in
             [("", 0), ("hello", 0x248B_FA47), ("foo", 0xF6A5_C420), ("ab", 0x9BBF_D75F)]
         {
-            assert_eq!(murmur3(text.as_bytes()), hash, "{text:?}");
+            assert_eq!(hash(text.as_bytes()), expected, "{text:?}");
         }
     }
 }

@@ -57,14 +57,9 @@ fn watches() -> SetWatches {
 
 const WATCHES: &str = "000000000000000700000001000000022f640000000000000001000000022f63";
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn unhex(text: &str) -> Bytes {
     let digits: Vec<u8> = text.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
-    let pair = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
-    digits.chunks(2).map(pair).collect()
+    hex::decode(digits).expect("hexadecimal digits").into()
 }
 
 fn requests() -> Vec<(Request, String)> {
@@ -214,7 +209,7 @@ fn encoded(encode: impl FnOnce(&mut BytesMut)) -> Bytes {
 fn request_bytes_are_zookeepers() {
     for (request, expected) in requests() {
         let bytes = encoded(|out| request.encode(out));
-        assert_eq!(hex(&bytes), expected, "{request:?}");
+        assert_eq!(hex::encode(&bytes), expected, "{request:?}");
         assert_eq!(Request::decode(request.op(), &mut Reader::new(&bytes)), Ok(request));
     }
 }
@@ -223,7 +218,7 @@ fn request_bytes_are_zookeepers() {
 fn reply_bytes_are_zookeepers() {
     for (op, response, expected) in replies() {
         let bytes = encoded(|out| response.encode(out));
-        assert_eq!(hex(&bytes), expected, "{response:?}");
+        assert_eq!(hex::encode(&bytes), expected, "{response:?}");
         assert_eq!(Response::decode(op, &mut Reader::new(&bytes)), Ok(response));
     }
 }
@@ -260,13 +255,13 @@ fn headers_and_events() {
     let header = RequestHeader { xid: codes::xid::PING, op: codes::op::PING };
     let bytes = encoded(|out| header.encode(out));
     assert_eq!(
-        (hex(&bytes), RequestHeader::decode(&mut Reader::new(&bytes))),
+        (hex::encode(&bytes), RequestHeader::decode(&mut Reader::new(&bytes))),
         ("fffffffe0000000b".into(), Ok(header))
     );
 
     let header = ReplyHeader { xid: 1, zxid: 2, error: -101 };
     let bytes = encoded(|out| header.encode(out));
-    assert_eq!(hex(&bytes), "000000010000000000000002ffffff9b");
+    assert_eq!(hex::encode(&bytes), "000000010000000000000002ffffff9b");
     assert_eq!(ReplyHeader::decode(&mut Reader::new(&bytes)), Ok(header));
 
     let event = WatcherEvent {
@@ -275,7 +270,7 @@ fn headers_and_events() {
         path: "/a".into(),
     };
     let bytes = encoded(|out| event.encode(out));
-    assert_eq!(hex(&bytes), "0000000200000003000000022f61");
+    assert_eq!(hex::encode(&bytes), "0000000200000003000000022f61");
     assert_eq!(WatcherEvent::decode(&mut Reader::new(&bytes)), Ok(event));
 }
 

@@ -19,6 +19,10 @@ use quorate_model::{
     Acl, Compare, Create, CreateMode, EventKind, Identity, ListChildren, NodeId, Permissions, Read,
     SessionId, Step, Write, Zxid, limits, path,
 };
+use rand_xoshiro::{
+    SplitMix64,
+    rand_core::{RngCore, SeedableRng},
+};
 
 use crate::{
     Applied, Body, Caller, Command, Origin, OriginReply, SessionNews, Stamp, State, Subject,
@@ -32,24 +36,18 @@ use crate::{
 };
 
 /// A small generator of pseudo-random numbers; good enough to shuffle tests, for nothing else.
-///
-/// Source: Steele, Lea, Flood: Fast splittable pseudorandom number generators (SplitMix64).
 #[derive(Clone, Debug)]
-pub struct Rng(u64);
+pub struct Rng(SplitMix64);
 
 impl Rng {
     /// Returns the generator of this seed.
     pub fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(SplitMix64::seed_from_u64(seed))
     }
 
     /// Returns 64 random bits.
     pub fn bits(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.0.next_u64()
     }
 
     /// Returns a number below `bound`; 0 for a bound of 0.

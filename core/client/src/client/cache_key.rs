@@ -37,11 +37,7 @@ impl CacheKey {
             hosts: target.hosts.clone(),
             namespace: target.namespace.clone(),
             cluster: cluster.try_into().ok(),
-            credentials: hex(&hash.finalize()),
+            credentials: hex::encode(hash.finalize()),
         }
     }
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -17,7 +17,7 @@ use quorate_model::Zxid;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::client::cache_key::{CacheKey, hex};
+use crate::client::cache_key::CacheKey;
 
 /// The first line of a file.
 const FORMAT: &str = "quorate-flags 1";
@@ -66,7 +66,7 @@ impl Cache {
             hash.update(part);
             hash.update([0]);
         }
-        let prefix = format!("{set}-{}-", &hex(&hash.finalize())[..16]);
+        let prefix = format!("{set}-{}-", &hex::encode(hash.finalize())[..16]);
         Self { folder, prefix, key: key.clone() }
     }
 
@@ -124,13 +124,14 @@ impl Cache {
         version: Zxid,
         document: &[u8],
     ) -> Result<(), String> {
-        let file = self.folder.join(format!("{}{}.flags", self.prefix, &hex(&cluster)[..16]));
+        let file =
+            self.folder.join(format!("{}{}.flags", self.prefix, &hex::encode(cluster)[..16]));
         let header = Header {
-            cluster: hex(&cluster),
+            cluster: hex::encode(cluster),
             hosts: self.key.hosts.clone(),
             version: version.0,
             confirmed: unix_time(),
-            sha256: hex(&Sha256::digest(document)),
+            sha256: hex::encode(Sha256::digest(document)),
         };
 
         let header = serde_json::to_string(&header).expect("texts and numbers");
@@ -219,7 +220,7 @@ fn read_file(file: &Path) -> Result<(Header, Cached), Unusable> {
         return Err(Unusable::Damaged("its second line is wrong"));
     };
 
-    let cluster = (hex(&Sha256::digest(document)) == header.sha256)
+    let cluster = (hex::encode(Sha256::digest(document)) == header.sha256)
         .then(|| from_hex(&header.cluster))
         .flatten();
     let Some(cluster) = cluster else { return Err(Unusable::Damaged("its checksum is wrong")) };

@@ -107,7 +107,7 @@ pub fn hex(bytes: &[u8]) -> Value {
     if bytes.is_empty() {
         return Value::Null;
     }
-    Value::String(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    Value::String(hex::encode(bytes))
 }
 
 #[cfg(test)]

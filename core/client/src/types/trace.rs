@@ -23,12 +23,10 @@ impl TraceParent {
 
 impl fmt::Debug for TraceParent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("TraceParent(00")?;
-        for (at, byte) in self.0.iter().enumerate() {
-            let begins = [0, TRACE_ID, TRACE_ID + SPAN_ID].contains(&at);
-            write!(f, "{}{byte:02x}", if begins { "-" } else { "" })?;
-        }
-        f.write_str(")")
+        let (trace, rest) = self.0.split_at(TRACE_ID);
+        let (span, flags) = rest.split_at(SPAN_ID);
+        let [trace, span, flags] = [trace, span, flags].map(hex::encode);
+        write!(f, "TraceParent(00-{trace}-{span}-{flags})")
     }
 }
 
@@ -50,16 +48,7 @@ impl FromStr for TraceParent {
             }
 
             let mut bytes = [0; TRACE_ID + SPAN_ID + 1];
-            for (byte, digits) in
-                bytes.iter_mut().zip([trace, span, flags].concat().as_bytes().chunks(2))
-            {
-                let digits = std::str::from_utf8(digits).ok()?;
-                // A sign would be accepted as a digit.
-                if !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-                    return None;
-                }
-                *byte = u8::from_str_radix(digits, 16).ok()?;
-            }
+            hex::decode_to_slice([trace, span, flags].concat(), &mut bytes).ok()?;
 
             let is_zero = |part: &[u8]| part.iter().all(|byte| *byte == 0);
             let (trace, rest) = bytes.split_at(TRACE_ID);

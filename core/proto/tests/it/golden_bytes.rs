@@ -3,8 +3,6 @@
 //! The bytes are the protocol: a line that changes here breaks existing clients, so lines are only
 //! added. Each line is checked in both directions.
 
-use std::fmt::Write as _;
-
 use bytes::Bytes;
 use prost::Message;
 use quorate_model::{
@@ -21,17 +19,7 @@ use quorate_proto::{
 };
 
 fn hex(message: &impl Message) -> String {
-    message.encode_to_vec().iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("a String takes all");
-        text
-    })
-}
-
-fn unhex(text: &str) -> Vec<u8> {
-    (0..text.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hex"))
-        .collect()
+    hex::encode(message.encode_to_vec())
 }
 
 fn stat() -> Stat {
@@ -545,7 +533,7 @@ fn frozen_bytes_decode_to_the_same_message() {
     for line in include_str!("golden_bytes.txt").lines() {
         let (name, text) = line.split_once(' ').expect("name and hex");
         let text = if text == "-" { "" } else { text };
-        let bytes = Bytes::from(unhex(text));
+        let bytes = Bytes::from(hex::decode(text).expect("hexadecimal digits"));
 
         let again = match name.split('/').next().expect("a name") {
             "Request" => hex(&v1::Request::decode(bytes).expect(line)),

@@ -13,17 +13,11 @@ use quorate_proto::{
 use quorate_seam::sim::{SimRandom, mutated};
 
 fn corpus() -> Vec<Vec<u8>> {
-    let unhex = |text: &str| -> Vec<u8> {
-        (0..text.len())
-            .step_by(2)
-            .map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hex"))
-            .collect()
-    };
     let lines = include_str!("golden_bytes.txt").lines();
     let all: Vec<_> =
         lines.filter_map(|line| line.split_once(' ')).filter(|(_, hex)| *hex != "-").collect();
     assert!(all.len() >= 50, "the corpus is there: {} messages", all.len());
-    all.into_iter().map(|(_, hex)| unhex(hex)).collect()
+    all.into_iter().map(|(_, text)| hex::decode(text).expect("hexadecimal digits")).collect()
 }
 
 /// Decodes a client's frame as a server does. Returns how many of its requests were valid.

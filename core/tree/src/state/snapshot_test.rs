@@ -75,14 +75,16 @@ fn snapshot_bytes_are_frozen() {
     // The compressor's output may change with its version, what the blocks hold may not: so the
     // content is frozen.
     let content = content_of(&bytes);
-    let hex: String = content.iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(hex, include_str!("snapshot_golden.hex").replace(char::is_whitespace, ""));
+    assert_eq!(
+        hex::encode(content),
+        include_str!("snapshot_golden.hex").replace(char::is_whitespace, "")
+    );
     assert_eq!(info.digest.to_string(), "9d481a0d92e43dc94f473a2a450d9bdf");
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    assert_eq!(hex(&bytes[..12]), "51534e4150000d0a01000000", "magic and version");
+
+    assert_eq!(hex::encode(&bytes[..12]), "51534e4150000d0a01000000", "magic and version");
     let trailer = &bytes[bytes.len() - 56..bytes.len() - 20];
     assert_eq!(
-        hex(trailer),
+        hex::encode(trailer),
         "0000000001000000000000000b000000000000000a000000000000000100000000000000"
     );
 }

@@ -538,9 +538,8 @@ mod tests {
     #[test]
     fn command_bytes_are_frozen() {
         let bytes = sample().encode();
-        let hex: String = bytes.iter().map(|b| format!("{b:02x}")).collect();
         assert_eq!(
-            hex,
+            hex::encode(&bytes),
             "01010000000000000002000000000000000300000000000000000701040301026970093132372e302e302e3102022f6101017801"
         );
         assert_eq!(Command::decode(&bytes), Ok(sample()));

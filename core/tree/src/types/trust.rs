@@ -206,19 +206,15 @@ mod tests {
     /// Source: RFC 8032, 7.1, test 2.
     #[test]
     fn a_known_signature_is_good_and_every_flipped_bit_is_not() {
-        let bytes = |hex: &str| -> Vec<u8> {
-            (0..hex.len())
-                .step_by(2)
-                .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
-                .collect()
-        };
-
+        let bytes = |text: &str| hex::decode(text).unwrap();
         let key = bytes("3d4017c3e843895a92b70aa74d1b7ebc9c982ccf2ec4968cc0cd55f12af4660c");
         let signature = bytes(
             "92a009a9f0d4cab8720e820b5f642540a2b27b5416503f8fb3762223ebdb69da085ac1e43e15996e458f3613d0f11d8c387b2eaeb4302aeeb00d291612bb0c00",
         );
-        let (key, signed): (Key, _) = (key.clone().try_into().unwrap(), [key, signature].concat());
+        let signed = [key.clone(), signature].concat();
+        let key: Key = key.try_into().unwrap();
         let message = [0x72];
+
         for trusted in [&[][..], &[key], &[[0; 32], key]] {
             assert_eq!(check(trusted, &message, &signed), Ok(()));
         }
@@ -248,13 +244,10 @@ mod tests {
     fn what_is_signed_is_frozen() {
         let descriptor =
             Descriptor { name: "n".into(), version: "v".into(), ..Descriptor::default() };
-        let hex: String = message(&[7; 32], PluginId([8; 32]), &descriptor)
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
-        let domain: String = DOMAIN.iter().map(|byte| format!("{byte:02x}")).collect();
+        let signed = message(&[7; 32], PluginId([8; 32]), &descriptor);
+        let domain = hex::encode(DOMAIN);
         assert_eq!(
-            hex,
+            hex::encode(signed),
             format!("{domain}{}{}016e01760000000000", "07".repeat(32), "08".repeat(32))
         );
     }
