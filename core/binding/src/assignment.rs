@@ -1,4 +1,5 @@
-//! [`Table`]: who owns which partition. [`to_report_json`]: reports of the assignment in the form that requests have.
+//! [`Table`]: who owns which partition. [`to_report_json`]: reports of the assignment in the form
+//! that requests have.
 //!
 //! Not here: the requests, which are in `requests/assignment.rs`; members, whose orders are a
 //! stream of their [`Lease`].

@@ -1,4 +1,5 @@
-//! [`Call`]: an operation that has started, and whose result goes to one callback or one waiting thread.
+//! [`Call`]: an operation that has started, and whose result goes to one callback or one waiting
+//! thread.
 
 use std::{
     future::{Future, ready},

@@ -1,4 +1,5 @@
-//! [`Client`]: the operations on znodes and custom recipes, with plain values. The requests by name are in `requests.rs`.
+//! [`Client`]: the operations on znodes and custom recipes, with plain values. The requests by name
+//! are in `requests.rs`.
 
 use std::{future::Future, ops::Deref, time::Duration};
 

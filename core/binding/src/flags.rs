@@ -115,7 +115,12 @@ impl Flags {
         let status = self.0.get()?.status();
         let version = status.version.map(|version| version.0.to_string());
         let age = status.age.map(milliseconds);
-        let status_json = json!({"source": status.source.name(), "age_ms": age, "version": version, "problem": status.problem});
+        let status_json = json!({
+            "source": status.source.name(),
+            "age_ms": age,
+            "version": version,
+            "problem": status.problem,
+        });
         Ok(status_json.to_string())
     }
 
@@ -142,7 +147,7 @@ impl Flags {
         Ok(Batches::new(self.0.get()?.staleness().map(|is_stale| Ok(is_stale.to_string()))))
     }
 
-    /// What is wrong from now on, in sentences for people: JSON texts.
+    /// The problems that occur from now on, as messages for users: JSON texts.
     pub fn problems(&self) -> Result<Batches<String>> {
         Ok(Batches::new(self.0.get()?.problems().map(|problem| Ok(json!(problem).to_string()))))
     }

@@ -1,4 +1,5 @@
-//! [`Job`]: an item of a queue that this session works on. Several owners may share one, and it is settled once.
+//! [`Job`]: an item of a queue that this session works on. Several owners may share one, and it is
+//! settled once.
 //!
 //! An SDK runs a block for a job in three steps: [`Job::keep_alive`] before it, [`Job::lost`]
 //! beside it, and [`Job::finish`] after it. Not here: how a block is cancelled, which each language

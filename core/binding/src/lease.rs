@@ -1,4 +1,5 @@
-//! [`Lease`]: what a session holds. Several owners may share one, and releasing it a second time does nothing.
+//! [`Lease`]: what a session holds. Several owners may share one, and releasing it a second time
+//! does nothing.
 
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 

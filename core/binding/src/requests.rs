@@ -126,7 +126,12 @@ fn group(client: &CoreClient, args: &Args) -> Result<group::Group> {
 
 fn member(client: &CoreClient, args: &Args) -> Result<group::Joining> {
     let member = group(client, args)?.member(args.text("id")?);
-    let member = with_options!(member, args, "tags" texts tags, "grace_ms" duration grace, "meta" payload meta);
+    let member = with_options!(
+        member, args,
+        "tags" texts tags,
+        "grace_ms" duration grace,
+        "meta" payload meta,
+    );
     Ok(if args.flag("takeover")? { member.takeover() } else { member })
 }
 
@@ -174,7 +179,12 @@ requests! { RECIPE_NAMES, RECIPE_REQUESTS,
         json!({
             "count": quota.count,
             "bytes": quota.bytes,
-            "limits": {"count": count, "bytes": bytes, "count_hard": count_hard, "bytes_hard": bytes_hard},
+            "limits": {
+                "count": count,
+                "bytes": bytes,
+                "count_hard": count_hard,
+                "bytes_hard": bytes_hard,
+            },
         })
     }),
     "set_quota" => request!(|client, args| {
@@ -190,36 +200,58 @@ requests! { RECIPE_NAMES, RECIPE_REQUESTS,
     "lock.holders" => request!(|client, args| lock(client, args)?.holders_as::<JsonText>().await?),
     "lock.waiters" => request!(|client, args| lock(client, args)?.waiters_as::<JsonText>().await?),
     "lock.break" => request!(|client, args| {
-        let (reason, token) = (args.payload("reason")?.unwrap_or_default(), args.optional_number("token")?.map(Zxid));
+        let reason = args.payload("reason")?.unwrap_or_default();
+        let token = args.optional_number("token")?.map(Zxid);
         lock(client, args)?.take_away_as::<JsonText>(reason, token).await?
     }),
 
     "semaphore.state" => request!(|client, args| semaphore(client, args)?.state().await?),
-    "semaphore.resize" => request!(|client, args| semaphore(client, args)?.resize(args.number("to")?).await?),
+    "semaphore.resize" => request!(|client, args| {
+        semaphore(client, args)?.resize(args.number("to")?).await?
+    }),
     "semaphore.delete" => request!(|client, args| semaphore(client, args)?.delete().await?),
-    "semaphore.holders" => request!(|client, args| semaphore(client, args)?.holders_as::<JsonText>().await?),
-    "semaphore.waiters" => request!(|client, args| semaphore(client, args)?.waiters_as::<JsonText>().await?),
+    "semaphore.holders" => request!(|client, args| {
+        semaphore(client, args)?.holders_as::<JsonText>().await?
+    }),
+    "semaphore.waiters" => request!(|client, args| {
+        semaphore(client, args)?.waiters_as::<JsonText>().await?
+    }),
 
-    "election.leader" => request!(|client, args| election(client, args)?.leader_as::<JsonText>().await?),
-    "election.candidates" => request!(|client, args| election(client, args)?.candidates_as::<JsonText>().await?),
+    "election.leader" => request!(|client, args| {
+        election(client, args)?.leader_as::<JsonText>().await?
+    }),
+    "election.candidates" => request!(|client, args| {
+        election(client, args)?.candidates_as::<JsonText>().await?
+    }),
     "election.depose" => request!(|client, args| {
-        let (reason, token) = (args.payload("reason")?.unwrap_or_default(), args.optional_number("token")?.map(Zxid));
+        let reason = args.payload("reason")?.unwrap_or_default();
+        let token = args.optional_number("token")?.map(Zxid);
         election(client, args)?.depose_as::<JsonText>(reason, token).await?
     }),
 
-    "barrier.wait" => request!(|client, args| barrier(client, args)?.wait(args.number("parties")?).await?),
-    "barrier.close" => request!(|client, args| barrier(client, args)?.close(args.flag("ephemeral")?).await?),
+    "barrier.wait" => request!(|client, args| {
+        barrier(client, args)?.wait(args.number("parties")?).await?
+    }),
+    "barrier.close" => request!(|client, args| {
+        barrier(client, args)?.close(args.flag("ephemeral")?).await?
+    }),
     "barrier.open" => request!(|client, args| barrier(client, args)?.open().await?),
     "barrier.pass" => request!(|client, args| barrier(client, args)?.pass().await?),
-    "barrier.set_latch" => request!(|client, args| barrier(client, args)?.set_latch(args.number("count")?).await?),
+    "barrier.set_latch" => request!(|client, args| {
+        barrier(client, args)?.set_latch(args.number("count")?).await?
+    }),
     "barrier.count_down" => request!(|client, args| {
         barrier(client, args)?.count_down(args.optional_number("by")?.unwrap_or(1)).await?
     }),
-    "barrier.wait_for_latch" => request!(|client, args| barrier(client, args)?.wait_for_latch().await?),
+    "barrier.wait_for_latch" => request!(|client, args| {
+        barrier(client, args)?.wait_for_latch().await?
+    }),
     "barrier.state" => request!(|client, args| barrier(client, args)?.state().await?),
 
     "queue.put" => request!(|client, args| queue(client, args)?.put_all(items(args)?).await?),
-    "queue.try_put" => request!(|client, args| queue(client, args)?.try_put_all(items(args)?).await?),
+    "queue.try_put" => request!(|client, args| {
+        queue(client, args)?.try_put_all(items(args)?).await?
+    }),
     "queue.stats" => request!(|client, args| queue(client, args)?.all_stats().await?),
     "queue.configure" => request!(|client, args| {
         let settings = queue::Configure {
@@ -228,24 +260,36 @@ requests! { RECIPE_NAMES, RECIPE_REQUESTS,
             attempts: args.optional_number("attempts")?,
             dead_max: args.optional_number("dead_max")?,
         };
-        let retry_delay =
-            queue::RetryDelay { first: args.duration("retry_delay_ms")?, max: args.duration("retry_delay_max_ms")? };
+        let retry_delay = queue::RetryDelay {
+            first: args.duration("retry_delay_ms")?,
+            max: args.duration("retry_delay_max_ms")?,
+        };
         // The visibility is a setting of the queue here, not of this caller.
         let queue = with_instance(client.queue(args.text("key")?), args, queue::Queue::on)?;
         queue.configure_all(settings, retry_delay).await?
     }),
-    "queue.dead_letters" => request!(|client, args| queue(client, args)?.dead_letters_as::<JsonText>().await?),
-    "queue.revive" => request!(|client, args| queue(client, args)?.revive(&args.text("id")?).await?),
-    "queue.discard" => request!(|client, args| queue(client, args)?.discard(&args.text("id")?).await?),
+    "queue.dead_letters" => request!(|client, args| {
+        queue(client, args)?.dead_letters_as::<JsonText>().await?
+    }),
+    "queue.revive" => request!(|client, args| {
+        queue(client, args)?.revive(&args.text("id")?).await?
+    }),
+    "queue.discard" => request!(|client, args| {
+        queue(client, args)?.discard(&args.text("id")?).await?
+    }),
     "queue.delete" => request!(|client, args| queue(client, args)?.delete().await?),
 
     "counter.add" => request!(|client, args| {
-        let (min, max) = (args.optional_signed("min")?, args.optional_signed("max")?);
-        let (min, max) = (min.unwrap_or(i64::MIN), max.unwrap_or(i64::MAX));
+        let min = args.optional_signed("min")?;
+        let max = args.optional_signed("max")?;
+        let min = min.unwrap_or(i64::MIN);
+        let max = max.unwrap_or(i64::MAX);
         counter(client, args)?.add_within(args.signed("delta")?, min, max).await?
     }),
     "counter.get" => request!(|client, args| counter(client, args)?.get().await?),
-    "counter.set" => request!(|client, args| counter(client, args)?.set(args.signed("value")?).await?),
+    "counter.set" => request!(|client, args| {
+        counter(client, args)?.set(args.signed("value")?).await?
+    }),
     "counter.compare_and_set" => request!(|client, args| {
         let expected = args.optional_signed("expected")?;
         match counter(client, args)?.compare_and_set(expected, args.signed("value")?).await? {
@@ -256,14 +300,21 @@ requests! { RECIPE_NAMES, RECIPE_REQUESTS,
     "counter.delete" => request!(|client, args| counter(client, args)?.delete().await?),
     "value.get" => request!(|client, args| shared_value(client, args)?.get_as::<JsonText>().await?),
     "value.set" => request!(|client, args| {
-        shared_value(client, args)?.set(args.required_payload("value")?, args.optional_number("version")?).await?
+        shared_value(client, args)?
+            .set(args.required_payload("value")?, args.optional_number("version")?)
+            .await?
     }),
     "value.delete" => request!(|client, args| {
         shared_value(client, args)?.delete(args.optional_number("version")?).await?
     }),
     "bucket.take" => request!(|client, args| {
         let period = args.duration("period_ms")?.unwrap_or(Duration::from_secs(1));
-        let bucket = client.bucket(args.text("key")?, args.number("capacity")?, args.number("refill")?, period);
+        let bucket = client.bucket(
+            args.text("key")?,
+            args.number("capacity")?,
+            args.number("refill")?,
+            period,
+        );
         let bucket = with_instance(bucket, args, counter::Bucket::on)?;
         match bucket.take(args.optional_number("tokens")?.unwrap_or(1)).await? {
             Ok(left) => json!({"allowed": true, "left": left}),
@@ -282,7 +333,9 @@ requests! { RECIPE_NAMES, RECIPE_REQUESTS,
     }),
     "group.update" => request!(|client, args| member(client, args)?.update().await?),
     "group.expel" => request!(|client, args| {
-        group(client, args)?.expel(&args.text("id")?, args.payload("reason")?.unwrap_or_default()).await?
+        group(client, args)?
+            .expel(&args.text("id")?, args.payload("reason")?.unwrap_or_default())
+            .await?
     }),
 }
 
@@ -431,7 +484,8 @@ impl Client {
                             json!({"partition": partition, "epoch": epoch.0.to_string()})
                         };
                         let owned = member.try_owned(&resource);
-                        let owned = owned.map(|owned| owned.into_iter().map(to_value).collect::<Vec<_>>());
+                        let owned = owned
+.map(|owned| owned.into_iter().map(to_value).collect::<Vec<_>>());
                         ready(owned.map(|owned| to_json(&owned))).boxed()
                     })
                 }
@@ -520,7 +574,11 @@ fn notices(
     futures::stream::unfold(core.notices(), |mut notices| async move {
         let notice = notices.next().await?;
         let payload = notice.payload.map(|payload| Payload::bytes(payload).to_value());
-        let value = json!({"instance": notice.instance, "zxid": notice.zxid.0.to_string(), "payload": payload});
+        let value = json!({
+            "instance": notice.instance,
+            "zxid": notice.zxid.0.to_string(),
+            "payload": payload,
+        });
         Some((Ok(value), notices))
     })
 }

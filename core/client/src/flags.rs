@@ -377,8 +377,8 @@ impl Flags {
         until_closed(changes, self.shared.client.states())
     }
 
-    /// What is wrong from now on, in sentences for people. The app continues with the values that
-    /// it has. A problem that was there when the flags were opened comes first.
+    /// The problems that occur from now on, as messages for users. The app continues with the
+    /// values that it has. A problem that was there when the flags were opened comes first.
     pub fn problems(&self) -> impl Stream<Item = String> + Send + 'static + use<> {
         let problems = BroadcastStream::new(self.shared.problems.subscribe());
         let first = lock(&self.shared.first_problem).take();

@@ -64,7 +64,7 @@
 //!     .then(step::delete("/jobs/new/7"))
 //!     .commit()
 //!     .await?;
-//! println!("{}", if moved.succeeded { "mine" } else { "somebody was faster" });
+//! println!("{}", if moved.succeeded { "mine" } else { "another client was faster" });
 //! # Ok(())
 //! # }
 //! ```
@@ -76,7 +76,7 @@
 //! match client.create("/once", "").await {
 //!     Ok(created) => println!("made at {}", created.stat.czxid),
 //!     Err(error) if error.code() == Code::NodeExists => println!("it was there"),
-//!     Err(error) if error.retry() == Retry::Unknown => println!("look whether {} is there", error.about()),
+//!     Err(error) if error.retry() == Retry::Unknown => println!("check whether {} exists", error.about()),
 //!     Err(error) => return Err(error),
 //! }
 //! # Ok(())

@@ -1,4 +1,5 @@
-//! [`Machine`]: the session machine that this client ships, for simulators that play the network and the cluster.
+//! [`Machine`]: the session machine that this client ships, for simulators that play the network
+//! and the cluster.
 //!
 //! It does what a [`Client`](crate::Client) does below its futures: connects, opens a session,
 //! numbers writes, sends them again after a lost connection, waits for parked calls, cancels them.

@@ -1,4 +1,5 @@
-//! [`Session`]: the client's side of a session as a state machine without I/O: no sockets, no clock, no tasks.
+//! [`Session`]: the client's side of a session as a state machine without I/O: no sockets, no
+//! clock, no tasks.
 //!
 //! Its owner reports what happened (a call was made, a frame came, the connection broke, time
 //! passed). The machine returns what to do: an [`Action`] for the connection, a frame to send,
@@ -385,7 +386,10 @@ impl<C: Call> Session<C> {
             Link::Dialing { until } | Link::Greeting { until, .. } if now >= *until => {
                 let wait = self.hosts_failed(match self.connection.link {
                     Link::Dialing { .. } => "no connection in time",
-                    _ => "connected, but no answer in time; is it the port for clients, 2281 by default?",
+                    _ => {
+                        "connected, but no answer in time; is it the port for clients, 2281 by \
+                        default?"
+                    }
                 });
                 self.drop_connection(now, wait);
             }

@@ -110,7 +110,8 @@ impl fmt::Display for Limit {
             }
             Self::AnswerSteps => write!(
                 f,
-                "the flags of this request take too many steps, limit {ANSWER_MAX_STEPS}; ask for this flag alone"
+                "the flags of this request take too many steps, limit {ANSWER_MAX_STEPS}; ask for \
+                 this flag alone"
             ),
         }
     }
@@ -136,7 +137,9 @@ struct Meter {
 
 thread_local! {
     /// The engine passes no state to operators, so the meter belongs to the thread.
-    static METER: Cell<Meter> = const { Cell::new(Meter { steps_left: 0, bytes_left: 0, lookup_steps: 0, reached: None }) };
+    static METER: Cell<Meter> = const {
+        Cell::new(Meter { steps_left: 0, bytes_left: 0, lookup_steps: 0, reached: None })
+    };
 }
 
 /// Records the limit, and returns an error that ends the evaluation. [`Budget::meter`] replaces it.

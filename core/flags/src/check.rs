@@ -201,7 +201,8 @@ fn check_flag(
                 report(
                     &at,
                     format!(
-                        "all variants of a flag have one type; expected {first} as in the first one, found {kind}"
+                        "all variants of a flag have one type; expected {first} as in the first \
+                         one, found {kind}"
                     ),
                 );
             }

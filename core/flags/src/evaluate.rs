@@ -74,7 +74,10 @@ impl FromStr for Kind {
         let all =
             [Self::Boolean, Self::String, Self::Integer, Self::Float, Self::Object, Self::Any];
         all.into_iter().find(|kind| kind.name() == name).ok_or_else(|| {
-            format!("{name:?} is not a type of flags; expected boolean, string, integer, float, object or any")
+            format!(
+                "{name:?} is not a type of flags; expected boolean, string, integer, float, \
+                object or any"
+            )
         })
     }
 }

@@ -377,8 +377,8 @@ mod tests {
             proptest::sample::select(literals.as_array().expect("a list").clone()),
             proptest::sample::select(paths.to_vec()).prop_map(|path| json!({"var": path})),
         ];
-        let operators = "missing missing_some if == === != > <= ! !! or and in + - * / % max min cat substr merge map \
-            filter reduce all some none starts_with sem_ver fractional";
+        let operators = "missing missing_some if == === != > <= ! !! or and in + - * / % max min \
+            cat substr merge map filter reduce all some none starts_with sem_ver fractional";
 
         leaf.prop_recursive(4, 32, 3, move |inner| {
             let arguments = proptest::collection::vec(inner, 1..4);

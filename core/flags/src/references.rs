@@ -80,19 +80,20 @@ impl fmt::Display for ReferenceError {
             }
             Self::TooManyValues => write!(
                 f,
-                "the targeting has too many values, with the shared rules that it refers to; expected at most \
-                 {} in a flag and {} in a document",
+                "the targeting has too many values, with the shared rules that it refers to; \
+                 expected at most {} in a flag and {} in a document",
                 TARGETING_MAX.values, DOCUMENT_MAX.values
             ),
             Self::TooManyBytes => write!(
                 f,
-                "the targeting has too much text, with the shared rules that it refers to; expected at most \
-                 {} bytes in a flag and {} in a document",
+                "the targeting has too much text, with the shared rules that it refers to; \
+                 expected at most {} bytes in a flag and {} in a document",
                 TARGETING_MAX.bytes, DOCUMENT_MAX.bytes
             ),
             Self::TooDeep => write!(
                 f,
-                "the targeting is nested too deep, with the shared rules that it refers to; expected at most {MAX_DEPTH} levels"
+                "the targeting is nested too deep, with the shared rules that it refers to; \
+                 expected at most {MAX_DEPTH} levels"
             ),
         }
     }

@@ -1,4 +1,5 @@
-//! [`Bounds`]: lets a caller with limited fuel or time plan a part of a group, and stop the planner early.
+//! [`Bounds`]: lets a caller with limited fuel or time plan a part of a group, and stop the planner
+//! early.
 //!
 //! Not here: what the caller does with an incomplete plan.
 

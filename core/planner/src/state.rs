@@ -1,4 +1,5 @@
-//! [`State`]: the owners during planning, with counts and loads by member, and the checks of all rules.
+//! [`State`]: the owners during planning, with counts and loads by member, and the checks of all
+//! rules.
 //!
 //! Members are identified by their index, so flat vectors can store everything about them. Each
 //! vector is allocated once per plan, because the allocator of recipes doesn't reuse memory.

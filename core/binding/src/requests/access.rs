@@ -51,8 +51,9 @@ fn token(token: &Token) -> Value {
 requests! { NAMES, TABLE,
     "admin.who_am_i" => request!(|client, args| {
         let result = admin(client, args)?.who_am_i().await?;
+        let identities = result.identities.iter().map(|identity| identity_text(Some(identity)));
         json!({
-            "identities": result.identities.iter().map(|identity| identity_text(Some(identity))).collect::<Vec<_>>(),
+            "identities": identities.collect::<Vec<_>>(),
             "grants": result.grants.iter().map(grant_text).collect::<Vec<_>>(),
             "roles": result.roles,
             "administrator": result.administrator,
@@ -68,9 +69,14 @@ requests! { NAMES, TABLE,
         })
     }),
     "admin.test_access" => request!(|client, args| {
-        let (identity, wanted) = (args.optional_text("identity")?, grant(&args.text("grant")?)?);
+        let identity = args.optional_text("identity")?;
+        let wanted = grant(&args.text("grant")?)?;
         let result = admin(client, args)?.test_access(identity.as_deref(), &wanted).await?;
-        json!({"granted": result.granted, "grants_required": result.grants_required, "acl_refuses": result.acl_refuses})
+        json!({
+            "granted": result.granted,
+            "grants_required": result.grants_required,
+            "acl_refuses": result.acl_refuses,
+        })
     }),
     "admin.require_grants" => request!(|client, args| {
         admin(client, args)?.require_grants(args.flag("required")?).await?.0.to_string()
@@ -88,14 +94,25 @@ requests! { NAMES, TABLE,
         admin(client, args)?.remove_role(&args.text("role")?).await?.0.to_string()
     }),
     "admin.give_role" => request!(|client, args| {
-        admin(client, args)?.give_role(&args.text("role")?, &args.text("identity")?).await?.0.to_string()
+        admin(client, args)?
+            .give_role(&args.text("role")?, &args.text("identity")?)
+            .await?
+            .0
+            .to_string()
     }),
     "admin.take_role" => request!(|client, args| {
-        admin(client, args)?.take_role(&args.text("role")?, &args.text("identity")?).await?.0.to_string()
+        admin(client, args)?
+            .take_role(&args.text("role")?, &args.text("identity")?)
+            .await?
+            .0
+            .to_string()
     }),
     "admin.create_token" => request!(|client, args| {
-        let (valid, note) = (args.duration("valid_ms")?, args.optional_text("note")?.unwrap_or_default());
-        let created = admin(client, args)?.create_token(&args.text("name")?, &grants(args)?, valid, &note).await?;
+        let valid = args.duration("valid_ms")?;
+        let note = args.optional_text("note")?.unwrap_or_default();
+        let created = admin(client, args)?
+            .create_token(&args.text("name")?, &grants(args)?, valid, &note)
+            .await?;
         json!({"secret": created.secret, "expires_ms": expiry(created.expires_ms)})
     }),
     "admin.revoke_token" => request!(|client, args| {
@@ -103,7 +120,8 @@ requests! { NAMES, TABLE,
     }),
     "admin.audit" => request!(|client, args| {
         let last = u32::try_from(args.optional_number("last")?.unwrap_or(0)).unwrap_or(u32::MAX);
-        let lines: Vec<String> = admin(client, args)?.audit(last, false).await?.try_collect().await?;
+        let lines: Vec<String> =
+            admin(client, args)?.audit(last, false).await?.try_collect().await?;
         lines.iter().filter_map(|line| serde_json::from_str(line).ok()).collect::<Vec<Value>>()
     }),
 }

@@ -38,9 +38,15 @@ fn config(args: &Args) -> Result<String> {
 
 requests! { NAMES, TABLE,
     "admin.status" => request!(|client, args| status_value(&admin(client, args)?.status().await?)),
-    "admin.init" => request!(|client, args| members(&admin(client, args)?.init(args.flag("single")?).await?.members)),
+    "admin.init" => request!(|client, args| {
+        members(&admin(client, args)?.init(args.flag("single")?).await?.members)
+    }),
     "admin.add_member" => request!(|client, args| {
-        membership(&admin(client, args)?.add_member(&args.text("peer_address")?, args.flag("voter")?).await?)
+        membership(
+            &admin(client, args)?
+                .add_member(&args.text("peer_address")?, args.flag("voter")?)
+                .await?,
+        )
     }),
     "admin.promote_member" => request!(|client, args| {
         membership(&admin(client, args)?.promote_member(node(args, "id")?).await?)
@@ -49,10 +55,14 @@ requests! { NAMES, TABLE,
         membership(&admin(client, args)?.remove_member(node(args, "id")?).await?)
     }),
     "admin.replace_member" => request!(|client, args| {
-        membership(&admin(client, args)?.replace_member(node(args, "old")?, node(args, "new")?).await?)
+        membership(
+            &admin(client, args)?.replace_member(node(args, "old")?, node(args, "new")?).await?,
+        )
     }),
     "admin.transfer_leader" => request!(|client, args| {
-        membership(&admin(client, args)?.transfer_leader(args.optional_number("to")?.map(NodeId)).await?)
+        membership(
+            &admin(client, args)?.transfer_leader(args.optional_number("to")?.map(NodeId)).await?,
+        )
     }),
     "admin.join_token" => request!(|client, args| {
         let reply = admin(client, args)?.join_token().await?;
@@ -71,14 +81,20 @@ requests! { NAMES, TABLE,
                 "address": Some(&session.address).filter(|address| !address.is_empty()),
             })
         };
-        json!({"sessions": reply.sessions.iter().map(to_value).collect::<Vec<_>>(), "more": reply.more})
+        json!({
+            "sessions": reply.sessions.iter().map(to_value).collect::<Vec<_>>(),
+            "more": reply.more,
+        })
     }),
     "admin.close_session" => request!(|client, args| {
         admin(client, args)?.close_session(SessionId(args.number("session")?)).await?.0.to_string()
     }),
-    "admin.standard_recipes" => request!(|client, args| admin(client, args)?.standard_recipes().await?),
+    "admin.standard_recipes" => request!(|client, args| {
+        admin(client, args)?.standard_recipes().await?
+    }),
     "admin.recipes" => request!(|client, args| {
-        let reply = admin(client, args)?.list_recipes(args.optional_text("instance")?.as_deref()).await?;
+        let reply =
+            admin(client, args)?.list_recipes(args.optional_text("instance")?.as_deref()).await?;
         json!({
             "instances": reply.instances.iter().map(instance).collect::<Vec<_>>(),
             "components": reply.plugins.iter().map(component).collect::<Vec<_>>(),
@@ -88,22 +104,39 @@ requests! { NAMES, TABLE,
         // The path of a file, because components are too large for JSON.
         let file = args.text("file")?;
         let read = std::fs::read(&file);
-        let bytes = read.map_err(|why| Failure::argument("file", &format!("{file} can't be read: {why}")))?;
+        let bytes =
+            read.map_err(|why| Failure::argument("file", &format!("{file} can't be read: {why}")))?;
         component(&admin(client, args)?.install(bytes).await?)
     }),
-    "admin.uninstall" => request!(|client, args| component(&admin(client, args)?.uninstall(plugin(args)?).await?)),
+    "admin.uninstall" => request!(|client, args| {
+        component(&admin(client, args)?.uninstall(plugin(args)?).await?)
+    }),
     "admin.activate" => request!(|client, args| {
-        instance(&admin(client, args)?.activate(&args.text("instance")?, plugin(args)?, config(args)?).await?)
+        instance(
+            &admin(client, args)?
+                .activate(&args.text("instance")?, plugin(args)?, config(args)?)
+                .await?,
+        )
     }),
     "admin.create_instance" => request!(|client, args| {
-        instance(&admin(client, args)?.create_instance(&args.text("instance")?, &args.text("like")?, config(args)?).await?)
+        instance(
+            &admin(client, args)?
+                .create_instance(&args.text("instance")?, &args.text("like")?, config(args)?)
+                .await?,
+        )
     }),
     "admin.wait_for_migration" => request!(|client, args| {
         instance(&admin(client, args)?.migrated(&args.text("instance")?, |_| {}).await?)
     }),
-    "admin.rollback" => request!(|client, args| instance(&admin(client, args)?.rollback(&args.text("instance")?).await?)),
-    "admin.suspend" => request!(|client, args| instance(&admin(client, args)?.suspend(&args.text("instance")?).await?)),
-    "admin.resume" => request!(|client, args| instance(&admin(client, args)?.resume(&args.text("instance")?).await?)),
+    "admin.rollback" => request!(|client, args| {
+        instance(&admin(client, args)?.rollback(&args.text("instance")?).await?)
+    }),
+    "admin.suspend" => request!(|client, args| {
+        instance(&admin(client, args)?.suspend(&args.text("instance")?).await?)
+    }),
+    "admin.resume" => request!(|client, args| {
+        instance(&admin(client, args)?.resume(&args.text("instance")?).await?)
+    }),
     "admin.deactivate" => request!(|client, args| {
         instance(&admin(client, args)?.deactivate(&args.text("instance")?).await?)
     }),
@@ -138,5 +171,10 @@ fn instance(instance: &Instance) -> Value {
 }
 
 fn component(plugin: &Plugin) -> Value {
-    json!({"component": plugin.id, "name": plugin.name, "version": plugin.version, "bytes": plugin.bytes})
+    json!({
+        "component": plugin.id,
+        "name": plugin.name,
+        "version": plugin.version,
+        "bytes": plugin.bytes,
+    })
 }

@@ -135,8 +135,12 @@ requests! { NAMES, TABLE,
     "assignment.groups" => request!(|client, args| {
         with_instance(client.assignment(""), args, Assignment::on)?.groups().await?
     }),
-    "assignment.info" => request!(|client, args| to_report_json(&assignment(client, args)?.info().await?)),
-    "assignment.members" => request!(|client, args| to_report_json(&assignment(client, args)?.members().await?)),
+    "assignment.info" => request!(|client, args| {
+        to_report_json(&assignment(client, args)?.info().await?)
+    }),
+    "assignment.members" => request!(|client, args| {
+        to_report_json(&assignment(client, args)?.members().await?)
+    }),
     "assignment.resource" => request!(|client, args| {
         to_report_json(&assignment(client, args)?.resource(&args.text("resource")?).await?)
     }),
@@ -154,13 +158,23 @@ requests! { NAMES, TABLE,
         let dimension = args.optional_text("dimension")?.unwrap_or_else(|| "load".into());
         assignment(client, args)?.weigh(&args.text("resource")?, &dimension, &weights).await?
     }),
-    "assignment.delete" => request!(|client, args| assignment(client, args)?.delete(&args.text("resource")?).await?),
-    "assignment.delete_group" => request!(|client, args| assignment(client, args)?.delete_group().await?),
-    "assignment.drain" => request!(|client, args| assignment(client, args)?.drain(&args.text("id")?).await?),
-    "assignment.undrain" => request!(|client, args| assignment(client, args)?.undrain(&args.text("id")?).await?),
+    "assignment.delete" => request!(|client, args| {
+        assignment(client, args)?.delete(&args.text("resource")?).await?
+    }),
+    "assignment.delete_group" => request!(|client, args| {
+        assignment(client, args)?.delete_group().await?
+    }),
+    "assignment.drain" => request!(|client, args| {
+        assignment(client, args)?.drain(&args.text("id")?).await?
+    }),
+    "assignment.undrain" => request!(|client, args| {
+        assignment(client, args)?.undrain(&args.text("id")?).await?
+    }),
     "assignment.pin" => request!(|client, args| {
         let id = args.optional_text("id")?;
-        assignment(client, args)?.pin(&args.text("resource")?, partition(args)?, id.as_deref()).await?
+        assignment(client, args)?
+            .pin(&args.text("resource")?, partition(args)?, id.as_deref())
+            .await?
     }),
     "assignment.freeze" => request!(|client, args| {
         let resource = args.optional_text("resource")?;
@@ -170,12 +184,19 @@ requests! { NAMES, TABLE,
         assignment(client, args)?.maintenance(!args.flag("undo")?).await?
     }),
     "assignment.commit" => request!(|client, args| {
-        let (assignment, resource, offsets) = (assignment(client, args)?, args.text("resource")?, offsets(args)?);
-        if args.flag("rewind")? { assignment.rewind(&resource, &offsets).await? } else { assignment.commit(&resource, &offsets).await? }
+        let assignment = assignment(client, args)?;
+        let resource = args.text("resource")?;
+        let offsets = offsets(args)?;
+        if args.flag("rewind")? {
+            assignment.rewind(&resource, &offsets).await?
+        } else {
+            assignment.commit(&resource, &offsets).await?
+        }
     }),
     "assignment.ends" => request!(|client, args| {
         let ends: Vec<(u32, Number)> = required(args, "ends", "a list of [partition, end]")?;
-        let ends: Vec<_> = ends.into_iter().map(|(partition, end)| (partition, end.get())).collect();
+        let ends: Vec<_> =
+            ends.into_iter().map(|(partition, end)| (partition, end.get())).collect();
         assignment(client, args)?.ends(&args.text("resource")?, &ends).await?
     }),
     "assignment.offsets" => request!(|client, args| {

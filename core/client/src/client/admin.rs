@@ -1,4 +1,5 @@
-//! [`Admin`]: typed calls to administer the cluster: its members, sessions, backups, recipes and access.
+//! [`Admin`]: typed calls to administer the cluster: its members, sessions, backups, recipes and
+//! access.
 //!
 //! Calls are unary and need no session. Any node accepts any of them, and passes on what only the
 //! leader can do. Hosts are tried in random order until one answers. A host that is starting or

@@ -1,4 +1,5 @@
-//! [`Awaited`]: passes one request to the client's task, and waits for its result. Every type of call contains one.
+//! [`Awaited`]: passes one request to the client's task, and waits for its result. Every type of
+//! call contains one.
 //!
 //! Not here: paths and the namespace (`client.rs`), the types of results (`calls.rs`).
 

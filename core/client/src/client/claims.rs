@@ -1,4 +1,5 @@
-//! [`Claims`]: what a client holds or acquires, so that a grant is released when the last user of it is gone.
+//! [`Claims`]: what a client holds or acquires, so that a grant is released when the last user of
+//! it is gone.
 //!
 //! Not here: the releases (`recipes/guard.rs`).
 

@@ -126,14 +126,21 @@ impl Follower {
                 change = changes.next() => match change {
                     None => return Ok(()),
                     Some(change) => match change? {
-                        WatchItem::Event { value: Some((data, stat)), .. } => self.apply_document(data, stat).await,
-                        WatchItem::Event { event, value: None } if event.kind == EventKind::Deleted => self.deleted().await,
+                        WatchItem::Event { value: Some((data, stat)), .. } => {
+                            self.apply_document(data, stat).await;
+                        }
+                        WatchItem::Event { event, value: None }
+                            if event.kind == EventKind::Deleted => self.deleted().await,
                         WatchItem::Event { .. } => {}
                         WatchItem::Resync { .. } => self.read().await?,
                     },
                 },
                 Some(state) = states.next() => match state {
-                    State::Connected if self.shared.values.borrow().confirmed != Some(Confirmed::Now) => self.read().await?,
+                    State::Connected
+                        if self.shared.values.borrow().confirmed != Some(Confirmed::Now) =>
+                    {
+                        self.read().await?;
+                    }
                     State::Connected => {}
                     _ => self.unconfirmed().await,
                 },

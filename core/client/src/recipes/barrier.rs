@@ -1,5 +1,5 @@
-//! [`Barrier`]: lets sessions wait for each other. Each key has a rendez-vous, a double barrier, a gate and a latch,
-//! which are independent of each other.
+//! [`Barrier`]: lets sessions wait for each other. Each key has a rendez-vous, a double barrier, a
+//! gate and a latch, which are independent of each other.
 //!
 //! At a rendez-vous and a double barrier, no party continues before all have arrived; parties whose
 //! session has ended don't count. Not here: an order among those that continue together.

@@ -1,4 +1,5 @@
-//! [`Guard`]: what a recipe has granted to this session, with its fencing token, for as long as it is certain.
+//! [`Guard`]: what a recipe has granted to this session, with its fencing token, for as long as it
+//! is certain.
 //!
 //! Guarantees:
 //!

@@ -131,7 +131,8 @@ impl Instance {
 
     fn unreadable(&self, what: &str, why: &dyn fmt::Display) -> Error {
         let detail = format!(
-            "the recipe's reply can't be read: {why}; is the instance another recipe, or a newer one?"
+            "the recipe's reply can't be read: {why}; is the instance another recipe, or a newer \
+             one?"
         );
         Error::never(Code::MarshallingError, format!("{}.{what}", self.name), detail)
     }

@@ -1,4 +1,5 @@
-//! [`Payload`]: data that clients share through a recipe: an item of a queue, a shared value, metadata, a reason.
+//! [`Payload`]: data that clients share through a recipe: an item of a queue, a shared value,
+//! metadata, a reason.
 //!
 //! Recipes store JSON in one encoding: without blanks, the fields of objects sorted. A payload is
 //! any bytes, and they come back as they were stored. The same payload is also a JSON [`Value`] for

@@ -259,7 +259,8 @@ impl<C: Call> Session<C> {
 
             if welcome.last_seq < self.calls.acked || welcome.last_seq > self.calls.last_seq {
                 let detail = format!(
-                    "the cluster has applied writes up to {}, we sent up to {} and had answers up to {}",
+                    "the cluster has applied writes up to {}, we sent up to {} and had answers up \
+                     to {}",
                     welcome.last_seq, self.calls.last_seq, self.calls.acked
                 );
                 return self.handle_loss(

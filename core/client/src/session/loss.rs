@@ -20,8 +20,8 @@ use super::{
 use crate::types::error::Error;
 
 /// Why a client stays lost although it didn't ask for that.
-const HAD_EPHEMERALS: &str = "this client opens no new session by itself, because the old one had created ephemeral \
-                              znodes: call `reopen`, or connect with the option `reopen`";
+const HAD_EPHEMERALS: &str = "this client opens no new session by itself, because the old one had \
+    created ephemeral znodes: call `reopen`, or connect with the option `reopen`";
 
 impl<C: Call> Session<C> {
     /// The state as readers see it that need no session. It differs from [`Session::state`] while

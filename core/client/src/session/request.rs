@@ -1,4 +1,5 @@
-//! [`Request`]: the request of a call. It is kept until it is answered, so that it can be sent again.
+//! [`Request`]: the request of a call. It is kept until it is answered, so that it can be sent
+//! again.
 //!
 //! A `get` or a `set` needs no allocation of its own here. Not here: when a request is sent
 //! (`calls.rs`).

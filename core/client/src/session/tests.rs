@@ -504,7 +504,7 @@ fn a_session_that_expired_before_its_welcome_is_replaced() {
 
 #[test]
 fn a_cluster_that_forgot_is_not_trusted() {
-    for (last_seq, what) in [(0, "an acknowledged write is gone"), (5, "somebody else wrote")] {
+    for (last_seq, what) in [(0, "an acknowledged write is gone"), (5, "another client wrote")] {
         let mut session = up(0);
         session.submit(write("x"), ticket(1), u64::MAX);
         let xid = session.frame(0).expect("frame").requests[0].xid;

@@ -39,7 +39,7 @@ pub(super) struct Watching {
     pub(super) wire: Option<u64>,
     /// The last change that was reported.
     pub(super) position: Option<Position>,
-    /// Its reader is behind; not ordered until it asks.
+    /// Its reader is behind, so the watch is not requested again until the reader asks.
     pub(super) halted: bool,
 }
 

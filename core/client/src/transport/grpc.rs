@@ -111,7 +111,10 @@ pub async fn dial(
         let connector = connector.clone();
         let host = host.clone();
         let reason = noting.clone();
-        async move { connector.connect(&host).await.map(|io| TokioIo::new(RecordingIo { io, reason })) }
+        async move {
+            let connected = connector.connect(&host).await;
+            connected.map(|io| TokioIo::new(RecordingIo { io, reason }))
+        }
     });
 
     let connected = endpoint

@@ -226,7 +226,11 @@ mod tests {
             "/a".into(),
             Code::DiskLow.text().into(),
         );
-        assert_eq!(full.to_string(), format!("/a: {}", Code::DiskLow.text()), "it is said once");
+        assert_eq!(
+            full.to_string(),
+            format!("/a: {}", Code::DiskLow.text()),
+            "the text is not repeated"
+        );
 
         let recipe =
             Error::refused(Code::NotFound.into(), "lock.break".into(), "nobody holds `a`".into());

@@ -1,4 +1,5 @@
-//! [`Target`]: a parsed connection string. `Hosts`: which host to try next, and how long to wait before.
+//! [`Target`]: a parsed connection string. `Hosts`: which host to try next, and how long to wait
+//! before.
 //!
 //! `quorate://h1[:port],h2,h3/namespace?timeout=10s`, or `unix:/path/to/admin.sock` for the socket
 //! in a node's data directory, or `quorates://h1,h2/namespace?ca=ca.crt&cert=me.crt&key=me.key` for
@@ -31,7 +32,8 @@ pub const UNIX: &str = "unix:";
 pub const TOKEN: &str = "token";
 
 /// Why a client with a token doesn't connect.
-pub const UNSAFE_TOKEN: &str = "a token isn't sent to another machine without encryption; connect with quorates:// and ?ca=FILE";
+pub const UNSAFE_TOKEN: &str = "a token isn't sent to another machine without encryption; connect \
+    with quorates:// and ?ca=FILE";
 
 /// Whether a host is this machine, so that no other machine can read what is sent. Names other than
 /// `localhost` may be those of other machines.
@@ -121,7 +123,8 @@ impl Target {
                 Some(("timeout", value)) => {
                     timeout_ms = Some(duration_ms(value).ok_or_else(|| {
                         wrong(format!(
-                            "timeout is \"{value}\", expected a number with its unit, such as 500ms, 10s, 2m"
+                            "timeout is \"{value}\", expected a number with its unit, such as \
+                             500ms, 10s, 2m"
                         ))
                     })?);
                 }
@@ -135,7 +138,8 @@ impl Target {
                 }
                 _ => {
                     return Err(wrong(format!(
-                        "\"{pair}\" is not known; there are timeout=10s, token, and for TLS ca, cert, key and server_name"
+                        "\"{pair}\" is not known; there are timeout=10s, token, and for TLS ca, \
+                         cert, key and server_name"
                     )));
                 }
             }

@@ -45,7 +45,11 @@ pub fn data(data: Option<&[u8]>) -> (Value, Value) {
 pub fn acl(acl: &[Acl]) -> Value {
     acl.iter()
         .map(|entry| {
-            json!({"scheme": entry.identity.scheme, "id": entry.identity.id, "permissions": entry.permissions.to_string()})
+            json!({
+                "scheme": entry.identity.scheme,
+                "id": entry.identity.id,
+                "permissions": entry.permissions.to_string(),
+            })
         })
         .collect()
 }

@@ -174,7 +174,8 @@ impl Tls {
         let Some(ca_from) = &self.ca else {
             return Err(Error::argument(
                 "",
-                "TLS needs the CA that signed the nodes' certificates: add ?ca=FILE to the connection string",
+                "TLS needs the CA that signed the nodes' certificates: add ?ca=FILE to the \
+                 connection string",
             ));
         };
         let ca_name = ca_from.name("the CA");
@@ -224,7 +225,8 @@ impl Tls {
 }
 
 /// Why a well-formed key is refused.
-pub const UNSUPPORTED_KEY: &str = "is a private key of a type that isn't supported; use RSA, Ed25519, or ECDSA with P-256 or P-384";
+pub const UNSUPPORTED_KEY: &str = "is a private key of a type that isn't supported; use RSA, \
+    Ed25519, or ECDSA with P-256 or P-384";
 
 /// Returns the private key in a PEM text.
 ///
@@ -500,7 +502,8 @@ pub fn explanation(error: &io::Error) -> Option<String> {
                 span(*not_before, *time)
             ),
             CertificateError::NotValidForNameContext { expected, presented } => format!(
-                "its certificate is not for {}, but for {}; connect by one of these names, or say which to expect",
+                "its certificate is not for {}, but for {}; connect by one of these names, or say \
+                 which to expect",
                 expected.to_str(),
                 presented.iter().map(|name| plain_name(name)).collect::<Vec<_>>().join(", ")
             ),

@@ -1,4 +1,5 @@
-//! [`TraceParent`]: the place of a request in a distributed trace, as in W3C's header `traceparent`.
+//! [`TraceParent`]: the place of a request in a distributed trace, as in W3C's header
+//! `traceparent`.
 
 use std::{fmt, str::FromStr};
 
@@ -56,7 +57,8 @@ impl FromStr for TraceParent {
         };
 
         parse().ok_or_else(|| {
-            let expected = "expected a traceparent such as 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+            let expected = "expected a traceparent such as \
+                00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
             Error::argument("", format!("{text:?}: {expected}"))
         })
     }

@@ -118,7 +118,7 @@ async fn a_guard_has_its_token_and_is_released_once() {
     assert!(!guard.is_lost() && guard.time_left() > Duration::from_secs(5));
 
     let holder = guard.holder().to_owned();
-    guard.release().await.expect("given back");
+    guard.release().await.expect("released");
     let seen = calls.lock().expect("whole").clone();
     let expected: [(String, Value); 2] = [
         ("acquire".into(), json!({"key": "a", "holder": holder, "meta": {"host": "h1"}})),
@@ -211,7 +211,7 @@ async fn a_grant_shared_under_one_id_is_released_by_its_last_holder() {
     client.exists("/").await.expect("answered");
     assert_eq!(methods(&calls), ["join"; 3]);
 
-    again.release().await.expect("given back");
+    again.release().await.expect("released");
     assert_eq!(methods(&calls), ["join", "join", "join", "leave"]);
 }
 
@@ -236,7 +236,7 @@ async fn a_release_that_is_refused_for_now_is_retried() {
         .expect("granted")
         .release()
         .await
-        .expect("given back in the end");
+        .expect("released in the end");
     assert_eq!(methods(&calls), ["acquire", "release", "release", "release"]);
 }
 
@@ -293,7 +293,7 @@ async fn a_release_may_take_as_long_as_it_likes() {
         .connect(&address)
         .await
         .expect("it answers");
-    client.lock("a").acquire().await.expect("granted").release().await.expect("given back");
+    client.lock("a").acquire().await.expect("granted").release().await.expect("released");
 }
 
 #[tokio::test]
@@ -371,7 +371,7 @@ async fn a_wait_that_is_given_up_is_withdrawn() {
         }
     })
     .await;
-    assert_eq!(methods(&calls), ["acquire"; 3], "nothing was granted, so nothing is given back");
+    assert_eq!(methods(&calls), ["acquire"; 3], "nothing was granted, so nothing is released");
 }
 
 #[tokio::test]
@@ -470,7 +470,7 @@ async fn a_lost_guard_holds_up_nothing_of_a_later_session() {
     assert_eq!(soon(lost.lost()).await, Loss::Session);
     fake.world().refuse = None;
     client.reopen().await.expect("a new session");
-    member.join().await.expect("joined").0.release().await.expect("given back");
+    member.join().await.expect("joined").0.release().await.expect("released");
     assert_eq!(methods(&calls), ["join", "join", "leave"]);
 }
 
@@ -533,18 +533,20 @@ async fn a_revoked_grant_is_reported_with_its_reason() {
     let (fake, client, calls) = start(lock(true)).await;
     let guard: Guard = client.lock("a").acquire().await.expect("granted");
     let other = client.lock("a").shared().acquire().await.expect("granted");
-    let notice = json!({"lost": "lock", "key": "a", "holder": guard.holder(), "token": 7, "reason": "repair"});
+    let notice = json!({
+        "lost": "lock",
+        "key": "a",
+        "holder": guard.holder(),
+        "token": 7,
+        "reason": "repair",
+    });
     fake.world().notify("elsewhere", &notice.to_string());
     fake.world().notify("lock", &notice.to_string());
     assert_eq!(soon(guard.lost()).await, Loss::Taken("repair".into()));
     assert!(guard.is_lost() && !other.is_lost(), "one token, two holders");
     drop(guard);
-    other.release().await.expect("given back");
-    assert_eq!(
-        methods(&calls),
-        ["acquire", "acquire", "release"],
-        "what is lost is not given back"
-    );
+    other.release().await.expect("released");
+    assert_eq!(methods(&calls), ["acquire", "acquire", "release"], "what is lost is not released");
 }
 
 /// The guard is lost as a whole, but the cluster has revoked only one of its keys.
@@ -558,7 +560,13 @@ async fn the_remaining_keys_of_a_broken_lock_are_released() {
     })
     .await;
     let guard = client.lock_all(["a", "b"]).acquire().await.expect("granted");
-    let notice = json!({"lost": "lock", "key": "a", "holder": guard.holder(), "token": 7, "reason": "repair"});
+    let notice = json!({
+        "lost": "lock",
+        "key": "a",
+        "holder": guard.holder(),
+        "token": 7,
+        "reason": "repair",
+    });
     fake.world().notify("lock", &notice.to_string());
     assert_eq!(soon(guard.lost()).await, Loss::Taken("repair".into()));
     assert_eq!(guard.release().await.expect_err("it was lost").code(), Code::NotOwner);
@@ -665,7 +673,7 @@ async fn jobs_that_are_dropped_go_back() {
             .expect("taken")
             .nack("no luck", Duration::from_secs(5))
             .await
-            .expect("given back")
+            .expect("released")
     );
 
     drop(queue.take().await.expect("taken"));

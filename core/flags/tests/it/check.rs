@@ -10,10 +10,11 @@ fn flag(properties: &str) -> String {
     format!("{{\n  \"flags\": {{\n    \"dark\": {{\n{properties}\n    }}\n  }}\n}}")
 }
 
-/// A document with one flag, whose targeting is given. It stands in line 7.
+/// A document with one flag, whose targeting is given. It is in line 7.
 fn targeting(rule: &str) -> String {
     flag(&format!(
-        "\"state\": \"ENABLED\",\n\"variants\": {{\"on\": true, \"off\": false}},\n\"targeting\":\n{rule}"
+        "\"state\": \"ENABLED\",\n\"variants\": {{\"on\": true, \"off\": \
+         false}},\n\"targeting\":\n{rule}"
     ))
 }
 
@@ -118,7 +119,8 @@ fn a_variant_that_does_not_exist_is_reported_where_it_is_used() {
         &["no variant \"of\"", known],
     );
     let document = flag(
-        "\"state\": \"ENABLED\",\n\"variants\": {\"on\": true, \"off\": false},\n\"defaultVariant\": \"no\"",
+        "\"state\": \"ENABLED\",\n\"variants\": {\"on\": true, \"off\": \
+         false},\n\"defaultVariant\": \"no\"",
     );
 
     expect_problem(
@@ -270,8 +272,9 @@ fn documents_are_read_as_editors_save_them() {
 /// A document with one flag that refers to the rule `a`, and these shared rules.
 fn with_shared(rules: &str) -> String {
     format!(
-        "{{\"flags\": {{\"dark\": {{\"state\": \"ENABLED\", \"variants\": {{\"on\": true}},\n\
-         \"targeting\": {{\"if\": [{{\"$ref\": \"a\"}}, \"on\"]}}}}}},\n\"$evaluators\": {{\n{rules}}}}}"
+        "{{\"flags\": {{\"dark\": {{\"state\": \"ENABLED\", \"variants\": {{\"on\": \
+         true}},\n\"targeting\": {{\"if\": [{{\"$ref\": \"a\"}}, \"on\"]}}}}}},\n\"$evaluators\": \
+         {{\n{rules}}}}}"
     )
 }
 

@@ -121,7 +121,8 @@ fn run_scenario(flags: &FlagSet, scenario: &Scenario) -> Result<(), String> {
                 context.insert("targetingKey".into(), json!(text));
             }
             (
-                "a context containing a nested property with outer key _ and inner key _, with value _",
+                "a context containing a nested property with outer key _ and inner key _, with \
+                 value _",
                 [outer, inner, text],
             ) => {
                 context.insert((*outer).to_owned(), json!({ *inner: text }));

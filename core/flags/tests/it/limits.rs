@@ -9,7 +9,11 @@ const BYTES: &str = "too much data, limit 33554432 bytes";
 
 /// Returns a flag that is on if the condition is true.
 fn flag(condition: &Value) -> Value {
-    json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "targeting": {"if": [condition, "on", "off"]}})
+    json!({
+        "state": "ENABLED",
+        "variants": {"on": true, "off": false},
+        "targeting": {"if": [condition, "on", "off"]},
+    })
 }
 
 fn document(flags: impl IntoIterator<Item = (String, Value)>, shared: &Value) -> Vec<u8> {

@@ -145,12 +145,28 @@ fn whatever_check_accepts_can_be_evaluated() {
     let rules = (rule(), rule(), rule(), rule(), context());
     let result = runner(1500).run(&rules, |(condition, other, staff, rest, context)| {
         let targeting = json!({"if": [condition, "on", {"!": other}, "off", null]});
-        let flag = json!({"state": "ENABLED", "variants": {"on": 1, "off": 2}, "defaultVariant": "on", "targeting": targeting});
-        let document = json!({"flags": {"flag": flag}, "$evaluators": {"staff": staff, "rest": rest}}).to_string();
+        let flag = json!({
+            "state": "ENABLED",
+            "variants": {"on": 1, "off": 2},
+            "defaultVariant": "on",
+            "targeting": targeting,
+        });
+        let document =
+            json!({"flags": {"flag": flag}, "$evaluators": {"staff": staff, "rest": rest}})
+                .to_string();
         if let Ok(flags) = check(document.as_bytes()) {
             accepted.set(accepted.get() + 1);
-            prop_assert_ne!(use_flag(&flags, "flag", &context), Some("PARSE_ERROR"), "{}", document);
-            prop_assert!(flags.changed_since(&FlagSet::parse(document.as_bytes()).expect("well-formed")).is_empty());
+            prop_assert_ne!(
+                use_flag(&flags, "flag", &context),
+                Some("PARSE_ERROR"),
+                "{}",
+                document
+            );
+            prop_assert!(
+                flags
+                    .changed_since(&FlagSet::parse(document.as_bytes()).expect("well-formed"))
+                    .is_empty()
+            );
         }
         Ok(())
     });

@@ -35,7 +35,7 @@ pub struct Proposal {
     pub last: bool,
     /// Whether the plan has left out some moves.
     pub more: bool,
-    /// Why the plan was made, for people.
+    /// Why the plan was made, for users.
     pub cause: String,
     /// The changes.
     pub changes: Vec<Retarget>,

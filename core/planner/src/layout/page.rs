@@ -1,4 +1,5 @@
-//! [`Entry`]: one partition, as it is stored in a page of the recipe's state and sent in events about changes.
+//! [`Entry`]: one partition, as it is stored in a page of the recipe's state and sent in events
+//! about changes.
 //!
 //! A page is a znode with [`PAGE_PARTITIONS`] entries of equal length. An entry has the epoch (8
 //! bytes), flags (2), the members that were removed in this epoch (2), the targets (2 bytes for

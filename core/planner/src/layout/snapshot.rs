@@ -1,4 +1,5 @@
-//! [`Snapshot`]: converts the stored state of a group to a [`Problem`], and a [`Plan`] to proposals.
+//! [`Snapshot`]: converts the stored state of a group to a [`Problem`], and a [`Plan`] to
+//! proposals.
 //!
 //! Not here: reading the state. The recipe reads its znodes through its host, clients read them in
 //! their session.

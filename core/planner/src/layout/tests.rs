@@ -107,7 +107,7 @@ fn check(
         }
     }
     if let Some(leader) = after.leader() {
-        assert_eq!(presence(leader), Presence::Present, "seed {seed}: who leads is there");
+        assert_eq!(presence(leader), Presence::Present, "seed {seed}: the leader is present");
     }
 
     let mut members: Vec<u16> =

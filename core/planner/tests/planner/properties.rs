@@ -52,7 +52,7 @@ fn rules_hold_or_are_named() {
                         plan.violations.iter().any(|known| known.resource == resource.id);
                     assert!(
                         *owner != NOBODY || reported,
-                        "seed {seed}: nothing is said about an empty place: {given:?}"
+                        "seed {seed}: an empty place is not reported: {given:?}"
                     );
 
                     let known = given.members.iter().find(|member| member.number == *owner);

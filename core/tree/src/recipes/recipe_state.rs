@@ -1,4 +1,5 @@
-//! [`RecipeState`]: the replicated state of recipes that is not in znodes: components, instances, tickets, timers, notices.
+//! [`RecipeState`]: the replicated state of recipes that is not in znodes: components, instances,
+//! tickets, timers, notices.
 //!
 //! | part | holds |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! [`Scope`]: everything that one run of a recipe may access: the instance's own subtree, its parked calls and timers.
+//! [`Scope`]: everything that one run of a recipe may access: the instance's own subtree, its
+//! parked calls and timers.
 //!
 //! It is an owned value, so that a host can keep it beside the guest while it runs. Writes to the
 //! tree change the tree in the scope, each recorded with what it replaced, and are undone together.

@@ -156,8 +156,8 @@ impl State {
     fn change_access(&mut self, order: &AccessOrder, by: &Arc<[Identity]>) -> Result<(), Failure> {
         let rights = self.rights(by)?.ok_or(Failure {
             code: Code::Unimplemented,
-            detail: "the cluster has no grants yet: a new one has them after some seconds, an older one when all its members are \
-                     upgraded"
+            detail: "the cluster has no grants yet: a new one has them after some seconds, an \
+                older one when all its members are upgraded"
                 .into(),
         })?;
         let Meta { last_zxid, wall_ms, .. } = self.meta;

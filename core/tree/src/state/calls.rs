@@ -14,7 +14,8 @@
 //! [`FAULTS_MAX`] failures in a row such a hook is set aside, and any other one suspends the
 //! instance. A call that fails affects only its caller.
 //!
-//! Not here: the execution itself (the port [`Recipes`]), and the records (`recipes/recipe_state.rs`).
+//! Not here: the execution itself (the port [`Recipes`]), and the records
+//! (`recipes/recipe_state.rs`).
 
 mod commands;
 mod execution;

@@ -91,8 +91,9 @@ impl State {
             return Err(failed(
                 Code::LimitExceeded,
                 format!(
-                    "the migration took {MIGRATION_STEPS_MAX} steps and began anew {} times; a step should do more, or ends of \
-                     sessions disturb it: activate again when fewer come and go",
+                    "the migration took {MIGRATION_STEPS_MAX} steps and began anew {} times; a \
+                     step should do more, or ends of sessions disturb it: activate again when \
+                     fewer come and go",
                     facts.restarts
                 ),
             ));
@@ -131,8 +132,9 @@ impl State {
             return Err(failed(
                 Code::LimitExceeded,
                 format!(
-                    "the migration changes more than {MIGRATION_WRITES_MAX} things or {MIGRATION_MAX_BYTES} bytes; have the \
-                     component take both layouts, or have less state"
+                    "the migration changes more than {MIGRATION_WRITES_MAX} things or \
+                     {MIGRATION_MAX_BYTES} bytes; have the component take both layouts, or have \
+                     less state"
                 ),
             ));
         }

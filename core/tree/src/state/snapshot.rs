@@ -68,7 +68,8 @@ pub enum SnapshotError {
     Magic,
     /// It has an unknown version.
     #[error(
-        "snapshot version {0} is not known, this build reads up to {VERSION}; use the build that wrote it"
+        "snapshot version {0} is not known, this build reads up to {VERSION}; use the build that \
+         wrote it"
     )]
     Version(u32),
     /// A checksum or a length is wrong.

@@ -89,7 +89,7 @@ mod tests {
         (pair, key)
     }
 
-    fn command(state: &mut State, command: RecipeCommand) -> Result<(), Code> {
+    fn apply(state: &mut State, command: RecipeCommand) -> Result<(), Code> {
         let command = Command {
             stamp: Stamp::default(),
             body: Body::Recipe { order: command, origin: Origin::default() },
@@ -145,7 +145,7 @@ mod tests {
         let trust = |keys: &[Key]| RecipeCommand::Trust { keys: keys.to_vec() };
         for early in [trust(&[key]), piece(signed(&good, plugin))] {
             assert_eq!(
-                command(&mut state, early),
+                apply(&mut state, early),
                 Err(Code::Unimplemented),
                 "an older level does not know it"
             );
@@ -162,27 +162,27 @@ mod tests {
         );
 
         let before = state.digest();
-        assert_eq!(command(&mut state, RecipeCommand::Trust { keys: vec![key, key] }), Ok(()));
+        assert_eq!(apply(&mut state, RecipeCommand::Trust { keys: vec![key, key] }), Ok(()));
         assert_eq!(state.trusted_keys(), [key]);
         assert_ne!(state.digest(), before);
 
         // As a node would log them if it skipped its own check.
         let elsewhere = signed(&good, PluginId([9; 32]));
         for forged in [Bytes::new(), signed(&stranger, plugin), elsewhere] {
-            assert_eq!(command(&mut state, piece(forged)), Err(Code::PluginRefused));
+            assert_eq!(apply(&mut state, piece(forged)), Err(Code::PluginRefused));
             assert!(!state.has_plugin(plugin));
         }
-        assert_eq!(command(&mut state, piece(signed(&good, plugin))), Ok(()));
+        assert_eq!(apply(&mut state, piece(signed(&good, plugin))), Ok(()));
         assert!(state.has_plugin(plugin));
 
         // Without trusted keys no signature is required, but an invalid one is still refused.
-        assert_eq!(command(&mut state, RecipeCommand::RemovePlugin { plugin }), Ok(()));
-        assert_eq!(command(&mut state, RecipeCommand::Trust { keys: Vec::new() }), Ok(()));
+        assert_eq!(apply(&mut state, RecipeCommand::RemovePlugin { plugin }), Ok(()));
+        assert_eq!(apply(&mut state, RecipeCommand::Trust { keys: Vec::new() }), Ok(()));
         assert_eq!(
-            command(&mut state, piece(signed(&good, PluginId([9; 32])))),
+            apply(&mut state, piece(signed(&good, PluginId([9; 32])))),
             Err(Code::PluginRefused)
         );
-        assert_eq!(command(&mut state, piece(Bytes::new())), Ok(()));
+        assert_eq!(apply(&mut state, piece(Bytes::new())), Ok(()));
     }
 
     #[test]

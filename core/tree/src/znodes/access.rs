@@ -1,5 +1,5 @@
-//! [`Access`]: who may do what beyond the ACLs of znodes: grants, roles, tokens, and whether grants are required at
-//! all.
+//! [`Access`]: who may do what beyond the ACLs of znodes: grants, roles, tokens, and whether grants
+//! are required at all.
 //!
 //! Grants only add permissions, so their order doesn't matter. A role holds grants like an
 //! identity, with the scheme `role`; every identity that has the role gets its grants.

@@ -1,4 +1,5 @@
-//! [`Sessions`]: the open sessions, and the recorded answers that make their writes exactly-once (rules.md 11, 12).
+//! [`Sessions`]: the open sessions, and the recorded answers that make their writes exactly-once
+//! (rules.md 11, 12).
 //!
 //! | field | changes with |
 //! |---|---|

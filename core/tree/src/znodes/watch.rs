@@ -1,4 +1,5 @@
-//! [`WatchTable`]: which client watches what. Local to a node, never replicated, never in a snapshot.
+//! [`WatchTable`]: which client watches what. Local to a node, never replicated, never in a
+//! snapshot.
 //!
 //! Two kinds of watchers share one table. A native watch stream has a [`WatcherId`] of its own
 //! (`watch` from 1, chosen by the connection) and watches one path. The ZooKeeper listener uses

@@ -202,7 +202,8 @@ impl Runner {
         self.print_effects(&applied);
     }
 
-    /// `write seq=3 gen=1 acked=2 create /a` sends a write with other numbers than the client's own.
+    /// `write seq=3 gen=1 acked=2 create /a` sends a write with other numbers than the client's
+    /// own.
     fn write_with_numbers(&mut self, name: &str, rest: &str) {
         let known = |arg: &&str| ["seq=", "gen=", "acked="].iter().any(|key| arg.starts_with(key));
         let count = rest.split(' ').take_while(known).count();
@@ -245,7 +246,8 @@ impl Runner {
 
     /// Runs a read:
     ///
-    /// - `get /a`, `exists /a`, `getacl /a`, `ephemerals /`, `count /a`, `quota /a`, `whoami`, `sync`
+    /// - `get /a`, `exists /a`, `getacl /a`, `ephemerals /`, `count /a`, `quota /a`, `whoami`,
+    ///   `sync`
     /// - `ls /a`, with `after=x`, `limit=2`, `prefix=y`, `stat` and `data`
     /// - `multiread get /a ; ls /b`
     fn read(&mut self, name: &str, line: &str) {
@@ -261,9 +263,9 @@ impl Runner {
         lines.iter().for_each(|line| self.print(line));
     }
 
-    /// `watch 1.0 data /a` adds watch 0 of connection 1, with the client's identities. The kinds are
-    /// `data`, `children`, `persistent` and `recursive`. `acls` asks for `AclChanged`. `since=` is
-    /// a zxid; by default the last one.
+    /// `watch 1.0 data /a` adds watch 0 of connection 1, with the client's identities. The kinds
+    /// are `data`, `children`, `persistent` and `recursive`. `acls` asks for `AclChanged`. `since=`
+    /// is a zxid; by default the last one.
     fn watch(&mut self, name: &str, args: &Args<'_>) {
         let (mode, kind) = match args.arg(1).as_str() {
             "data" => (WatchMode::OneShot, WatchKind::Data),
@@ -407,10 +409,16 @@ impl Runner {
             self.print(match reply {
                 OriginReply::Failed(failure) => format!("failed {failure}"),
                 OriginReply::Opened { session, generation, timeout_ms, last_seq } => {
-                    format!("opened {session}, generation {generation}, timeout {timeout_ms} ms, last seq {last_seq}")
+                    format!(
+                        "opened {session}, generation {generation}, timeout {timeout_ms} ms, \
+                        last seq {last_seq}"
+                    )
                 }
                 OriginReply::Attached { session, generation, timeout_ms, last_seq } => {
-                    format!("attached {session}, generation {generation}, timeout {timeout_ms} ms, last seq {last_seq}")
+                    format!(
+                        "attached {session}, generation {generation}, timeout {timeout_ms} \
+                        ms, last seq {last_seq}"
+                    )
                 }
                 OriginReply::Done => "done".into(),
                 OriginReply::Refused(code) => format!("refused: {}", code.name()),

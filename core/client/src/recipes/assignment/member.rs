@@ -1,4 +1,5 @@
-//! [`Membership`]: one member of a group, and its orders to start with partitions and to release them.
+//! [`Membership`]: one member of a group, and its orders to start with partitions and to release
+//! them.
 //!
 //! Orders are derived from the table. Whatever events were missed, the next orders are the
 //! difference between what this member does and what it should do. A member whose session is lost

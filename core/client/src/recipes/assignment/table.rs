@@ -1,4 +1,5 @@
-//! [`Table`]: who owns which partition, kept up to date from the group's events, so that it answers without a request.
+//! [`Table`]: who owns which partition, kept up to date from the group's events, so that it answers
+//! without a request.
 //!
 //! The table is read once; then each event carries the partitions that have changed. If events may
 //! have been missed, it is read again. It can be a moment late. So a client that receives work

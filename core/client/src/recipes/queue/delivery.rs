@@ -1,4 +1,5 @@
-//! [`Delivery`]: the time for which a taken item belongs to this session. It reports the loss, and extends the time.
+//! [`Delivery`]: the time for which a taken item belongs to this session. It reports the loss, and
+//! extends the time.
 //!
 //! The cluster counts the visibility timeout from a moment a little before the item arrives here,
 //! so the first deadline is an estimate, which the recipe's notice corrects. Later ones count from

@@ -369,7 +369,8 @@ impl Drop for Job {
                 Poll::Pending => call.await,
             };
             if let Err(error) = done {
-                tracing::debug!(%error, "a dropped job was not returned; the queue takes it back after its visibility timeout");
+                tracing::debug!(%error, "a dropped job was not returned; the queue takes it back \
+                    after its visibility timeout");
             }
         });
     }

@@ -13,7 +13,15 @@ const MINUTE: Duration = Duration::from_secs(60);
 fn queue(visibility_ms: u64) -> impl FnMut(&str, &Value) -> Option<CallAnswer> + Send + 'static {
     move |method, args| {
         let count = |field: &str| args[field].as_array().map_or(0, Vec::len);
-        let item = |id: u64| json!({"id": id.to_string(), "token": 3, "data": "x", "priority": 0, "attempts": 1});
+        let item = |id: u64| {
+            json!({
+                "id": id.to_string(),
+                "token": 3,
+                "data": "x",
+                "priority": 0,
+                "attempts": 1,
+            })
+        };
         answer(match method {
             "take" => {
                 json!({"items": (0..args["max"].as_u64().expect("a number")).map(item).collect::<Vec<_>>()})

@@ -43,46 +43,49 @@ impl State {
         let has_signed_recipes = self.meta.feature_level >= FEATURE_LEVEL_SIGNED_RECIPES;
 
         match command {
-            RecipeCommand::PutSigned { .. } | RecipeCommand::Trust { .. } if !has_signed_recipes => Err(failed(
-                Code::Unimplemented,
-                "a member of the cluster is of a release without replicated trust; upgrade it first",
-            )),
+            RecipeCommand::PutSigned { .. } | RecipeCommand::Trust { .. }
+                if !has_signed_recipes =>
+            {
+                Err(failed(
+                    Code::Unimplemented,
+                    "a member of the cluster is of a release without replicated trust; upgrade it \
+                     first",
+                ))
+            }
             RecipeCommand::PutPlugin { plugin, author, descriptor, offset, total, bytes } => {
                 let upload = Upload::new(*plugin, *author, descriptor, *total);
                 self.put_plugin(upload, *offset, bytes, &[], context)
             }
-            RecipeCommand::PutSigned { signature, plugin, author, descriptor, offset, total, bytes } => {
+            RecipeCommand::PutSigned {
+                signature,
+                plugin,
+                author,
+                descriptor,
+                offset,
+                total,
+                bytes,
+            } => {
                 let upload = Upload::new(*plugin, *author, descriptor, *total);
                 self.put_plugin(upload, *offset, bytes, signature, context)
             }
-            RecipeCommand::Trust { keys } => {
-                if keys.len() > trust::KEYS_MAX {
-                    let count = keys.len();
-                    let limit = trust::KEYS_MAX;
-                    return Err(failed(Code::LimitExceeded, format!("{count} trusted keys, limit {limit}")));
-                }
-                self.recipe_state.set_keys(keys.iter().copied().collect());
-                Ok(())
-            }
-            RecipeCommand::RemovePlugin { plugin } => {
-                if self.recipe_state.needs(*plugin) {
-                    return Err(failed(Code::Conflict, "an instance uses it, or may roll back to it"));
-                }
-                self.recipe_state.remove_plugin(*plugin).ok_or(Failure::from(Code::UnknownPlugin))?;
-                context.recipes.forget(*plugin);
-                Ok(())
-            }
+            RecipeCommand::Trust { keys } => self.set_trusted_keys(keys),
+            RecipeCommand::RemovePlugin { plugin } => self.uninstall(*plugin, context),
             RecipeCommand::Activate { instance, plugin, config, new } => {
                 self.atomically(context, applied, |state, context, applied| {
                     if *new && state.recipe_state.instance(instance).is_some() {
                         return Err(Code::InstanceExists.into());
                     }
                     state.activate(instance, *plugin, config, context, applied)?;
-                    if !has_signed_recipes && state.recipe_state.instance(instance).is_some_and(|(_, found)| found.migrates()) {
+                    if !has_signed_recipes
+                        && state
+                            .recipe_state
+                            .instance(instance)
+                            .is_some_and(|(_, found)| found.migrates())
+                    {
                         return Err(failed(
                             Code::OutOfFuel,
-                            "the migration takes more than one entry, and a member of the cluster is of a release that \
-                             cannot do that; upgrade it first",
+                            "the migration takes more than one entry, and a member of the cluster \
+                             is of a release that cannot do that; upgrade it first",
                         ));
                     }
                     Ok(())
@@ -96,15 +99,45 @@ impl State {
                 self.remove_instance(instance, context, applied);
                 Ok(())
             }
-            RecipeCommand::Propose { instance, args } => self.propose(instance, args, context, applied),
+            RecipeCommand::Propose { instance, args } => {
+                self.propose(instance, args, context, applied)
+            }
             RecipeCommand::SetEpoch { epoch } => {
                 if *epoch <= self.recipe_state.epoch_set() {
-                    return Err(failed(Code::BadArguments, format!("the epoch is {} already", self.recipe_state.epoch())));
+                    return Err(failed(
+                        Code::BadArguments,
+                        format!("the epoch is {} already", self.recipe_state.epoch()),
+                    ));
                 }
                 self.recipe_state.set_epoch(*epoch);
                 Ok(())
             }
         }
+    }
+
+    fn set_trusted_keys(&mut self, keys: &[trust::Key]) -> Result<(), Failure> {
+        if keys.len() > trust::KEYS_MAX {
+            let count = keys.len();
+            let limit = trust::KEYS_MAX;
+            return Err(failed(
+                Code::LimitExceeded,
+                format!("{count} trusted keys, limit {limit}"),
+            ));
+        }
+
+        self.recipe_state.set_keys(keys.iter().copied().collect());
+        Ok(())
+    }
+
+    /// Removes a component that no instance needs.
+    fn uninstall(&mut self, plugin: PluginId, context: &ApplyContext<'_>) -> Result<(), Failure> {
+        if self.recipe_state.needs(plugin) {
+            return Err(failed(Code::Conflict, "an instance uses it, or may roll back to it"));
+        }
+
+        self.recipe_state.remove_plugin(plugin).ok_or(Failure::from(Code::UnknownPlugin))?;
+        context.recipes.forget(plugin);
+        Ok(())
     }
 
     /// Makes an instance refuse calls. It keeps its component.
@@ -367,7 +400,8 @@ impl State {
             if old != Some(plugin) {
                 return Err(failed(
                     Code::Conflict,
-                    "a migration to another component is under way; let it end, or stop it: roll back, or deactivate",
+                    "a migration to another component is under way; let it end, or stop it: roll \
+                     back, or deactivate",
                 ));
             }
             self.stop_migration(name, applied);
@@ -509,7 +543,8 @@ impl State {
             return Err(failed(
                 Code::BadArguments,
                 format!(
-                    "an instance's name has 1 to {limit} letters, digits, '-', '_' and '.', the last not first"
+                    "an instance's name has 1 to {limit} letters, digits, '-', '_' and '.', the \
+                     last not first"
                 ),
             ));
         }

@@ -71,8 +71,9 @@ impl Access {
             if !is_superuser && before.has_administrator() && !self.has_administrator() {
                 return Err(failed(
                     Code::Conflict,
-                    "no identity would be left that may manage access; grant access to another identity first, or do it through \
-                     the socket admin.sock in a node's data directory",
+                    "no identity would be left that may manage access; grant access to another \
+                     identity first, or do it through the socket admin.sock in a node's data \
+                     directory",
                 ));
             }
             self.within_limits(&before)
@@ -334,7 +335,8 @@ fn canonical(identity: &Identity) -> Result<Identity, Failure> {
             Some((user, hash)) if !user.is_empty() && hash.len() == 28 => Ok(identity.clone()),
             _ => Err(failed(
                 Code::BadArguments,
-                "a digest identity is digest:USER:HASH, as `quorate whoami --auth digest:USER:PASSWORD` shows it",
+                "a digest identity is digest:USER:HASH, as `quorate whoami --auth \
+                 digest:USER:PASSWORD` shows it",
             )),
         },
         "world" if id == "anyone" => Ok(identity.clone()),

@@ -116,7 +116,7 @@ fn where_grants_are_required_each_request_needs_one_and_the_acl() {
     assert_eq!(
         bench.set_as(session, app(), "/no"),
         Err(Code::NoAuth),
-        "nothing is said of what there is"
+        "the refusal does not reveal which znodes exist"
     );
     assert_eq!(bench.set_as(session, vec![identity("ip:10.9.9.9")], "/ab"), Ok(()));
     assert_eq!(bench.set_as(session, vec![identity("ip:11.9.9.9")], "/ab"), Err(Code::NoAuth));

@@ -149,7 +149,8 @@ pub(super) fn show_answer(answer: &Answer) -> Vec<String> {
             count_hard_limit,
             bytes_hard_limit,
         } => vec![format!(
-            "count {count} of {count_limit} (hard {count_hard_limit}), bytes {bytes} of {bytes_limit} (hard {bytes_hard_limit})"
+            "count {count} of {count_limit} (hard {count_hard_limit}), bytes {bytes} of \
+             {bytes_limit} (hard {bytes_hard_limit})"
         )],
         Answer::Multi(all) => all
             .iter()
