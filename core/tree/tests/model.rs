@@ -24,7 +24,7 @@ use quorate_tree::{
     Applied, Change, SessionNews, State, Verdict, config::Server, generate::Generator,
 };
 
-use acl::{may, stored_acl};
+use acl::{in_block, may, stored_acl};
 
 const SEEDS: u64 = 40;
 

@@ -2,7 +2,7 @@
 
 use quorate_model::{Acl, Code, Identity};
 
-fn in_block(address: &str, block: &str) -> bool {
+pub(super) fn in_block(address: &str, block: &str) -> bool {
     let bits = |text: &str| -> Option<Vec<bool>> {
         let octets = match text.parse::<core::net::IpAddr>().ok()? {
             core::net::IpAddr::V4(v4) => v4.octets().to_vec(),

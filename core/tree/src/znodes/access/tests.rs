@@ -1,5 +1,5 @@
-//! Tests of grants, roles and tokens, one order after the other. What an identity may see is tested
-//! as a property in `tests/it/grants.rs`.
+//! Tests of grants, roles and tokens, one change after the other. What an identity may see is
+//! tested as a property in `tests/it/grants.rs`.
 
 use std::sync::Arc;
 
@@ -145,8 +145,8 @@ fn where_grants_are_required_each_request_needs_one_and_the_acl() {
     assert_eq!(bench.code(session, Write::Create(beside)), Err(Code::NoAuth));
 
     let view = bench.state.view();
-    let read = |identity: &str, read: Read| {
-        let subject = Subject { session: None, identities: [identity(identity)].into() };
+    let read = |client: &str, read: Read| {
+        let subject = Subject { session: None, identities: [identity(client)].into() };
         view.query(&subject, &read).map(drop).map_err(|refusal| refusal.code)
     };
     assert_eq!(
