@@ -1,4 +1,5 @@
-//! [`Table`]: who owns which partition. [`to_report_json`]: reports of the assignment in the form that requests have.
+//! [`Table`]: who owns which partition. [`to_report_json`]: reports of the assignment in the form
+//! that requests have.
 //!
 //! Not here: the requests, which are in `requests/assignment.rs`; members, whose orders are a
 //! stream of their [`Lease`].
@@ -56,6 +57,7 @@ fn renamed(json: Box<RawValue>) -> Box<RawValue> {
         }
         _ => return json,
     };
+
     renamed.expect("maps of text to JSON are always serializable")
 }
 
@@ -86,12 +88,14 @@ impl Following {
             }
             // Refuses a resource that was deleted.
             self.table.owner(&self.resource, b"")?;
+
             let state = self.table.see();
             let now: Vec<Entry> = state
                 .resource(&self.resource)
                 .into_iter()
                 .flat_map(|stored| stored.partitions())
                 .collect();
+
             let first = self.known.is_none();
             let before = self.known.replace(now.clone()).unwrap_or_default();
             let differs = |at: &usize| {

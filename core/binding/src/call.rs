@@ -1,4 +1,5 @@
-//! [`Call`]: an operation that has started, and whose result goes to one callback or one waiting thread.
+//! [`Call`]: an operation that has started, and whose result goes to one callback or one waiting
+//! thread.
 
 use std::{
     future::{Future, ready},
@@ -75,6 +76,7 @@ impl<T: Send + 'static> Call<T> {
         let (sender, receiver) = mpsc::sync_channel(1);
         // Sending fails only where this function has returned already.
         let canceller = self.on_done(move |result| drop(sender.send(result)));
+
         loop {
             match receiver.recv_timeout(CHECK_INTERVAL) {
                 Ok(result) => return Ok(result),

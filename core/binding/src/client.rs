@@ -1,4 +1,5 @@
-//! [`Client`]: the operations on znodes and custom recipes, with plain values. The requests by name are in `requests.rs`.
+//! [`Client`]: the operations on znodes and custom recipes, with plain values. The requests by name
+//! are in `requests.rs`.
 
 use std::{future::Future, ops::Deref, time::Duration};
 
@@ -156,6 +157,7 @@ impl Client {
             if options.with_data {
                 children = children.with_data();
             }
+
             let page = if options.local { children.local() } else { children }.page().into_future();
             Ok(async move {
                 let page = page.await?;
@@ -206,6 +208,7 @@ impl Client {
             for step in or_else {
                 txn = txn.or_else(step.into_step()?);
             }
+
             let commit = txn.commit().into_future();
             Ok(async move {
                 let outcome = commit.await?;

@@ -225,6 +225,7 @@ impl Builder {
         let timeout = self.connect_timeout.unwrap_or(self.operation_timeout);
         let fail_fast = self.fail_fast;
         let client = self.connect_lazy(target)?;
+
         let shared = &client.inner.shared;
         let mut status = shared.status.subscribe();
         let mut unreachable = shared.unreachable.subscribe();
@@ -237,12 +238,13 @@ impl Builder {
                 _ = unreachable.wait_for(|&unreachable| unreachable && fail_fast) => State::Connecting,
             }
         };
+
         if tokio::time::timeout(timeout, settled).await == Ok(State::Connected) {
             return Ok(client);
         }
-        let (trouble, end_reason) = lock(&shared.trouble).clone();
+        let (last_failure, end_reason) = lock(&shared.last_failure).clone();
         Err(end_reason.unwrap_or_else(|| {
-            Error::not_done(Code::ConnectionLoss, hosts::without_token(target), trouble)
+            Error::not_done(Code::ConnectionLoss, hosts::without_token(target), last_failure)
         }))
     }
 
@@ -257,6 +259,7 @@ impl Builder {
         if let Some(token) = token {
             self = self.token(&token);
         }
+
         target.tls = self.tls.or(target.tls);
         let mut connector = tls::connector(target.tls.clone(), self.connector)?;
         if self.credentials.iter().any(|(scheme, _)| scheme == TOKEN) {
@@ -267,6 +270,7 @@ impl Builder {
             }
             connector = tls::for_token(connector);
         }
+
         let certificate = target.tls.as_ref().map(Tls::certificate_name).unwrap_or_default();
         let cache_key = CacheKey::new(&target, &self.cluster, &self.credentials, &certificate);
         let config = Config {
@@ -276,11 +280,13 @@ impl Builder {
             credentials: self.credentials,
             cluster: self.cluster,
         };
+
         let mut seed = [0; 8];
         (self.entropy)(&mut seed);
         let host_count = target.hosts.len();
         let hosts = Hosts::new(target.hosts, u64::from_le_bytes(seed));
         let namespace = Namespace::new(&target.namespace);
+
         let (mailbox, task_end) = mailbox::ends();
         let shared = Arc::new(Shared {
             status: watch::Sender::new(SessionStatus { state: State::Connecting, losses: 0 }),
@@ -294,10 +300,11 @@ impl Builder {
             timeout_ms: AtomicU64::new(config.timeout_ms.into()),
             deadline: AtomicU64::new(u64::MAX),
             notices: broadcast::Sender::new(NOTICES_MAX),
-            trouble: Mutex::default(),
+            last_failure: Mutex::default(),
             clock: self.clock,
             unreachable: watch::Sender::new(false),
         });
+
         let driver = Driver {
             config,
             entropy: self.entropy,
@@ -309,6 +316,7 @@ impl Builder {
             host_count,
         };
         tokio::spawn(driver.run());
+
         let inner = Inner {
             mailbox,
             shared,
@@ -424,7 +432,7 @@ impl Client {
     /// Returns the error that all calls get because the client is closed or stays lost, if that is
     /// so.
     pub(crate) fn end_reason(&self) -> Option<Error> {
-        lock(&self.inner.shared.trouble).1.clone()
+        lock(&self.inner.shared.last_failure).1.clone()
     }
 
     /// The id of the session, once there is one.
@@ -470,7 +478,7 @@ impl Client {
 
     /// Why the last connection, or attempt at one, failed; for users. Empty if none did.
     pub fn last_trouble(&self) -> String {
-        lock(&self.inner.shared.trouble).0.clone()
+        lock(&self.inner.shared.last_failure).0.clone()
     }
 
     /// Opens a new session after [`State::Lost`], unless the client does that by itself, and waits

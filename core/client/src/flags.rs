@@ -143,6 +143,7 @@ impl Opening {
                 ))
             }
         };
+
         let now = self.client.inner.shared.clock.now_ms();
         let mut values = Values { defaults, context: Arc::new(self.context), ..Values::default() };
         let mut problem = String::new();
@@ -150,6 +151,7 @@ impl Opening {
         let cache = self.cache.map(|folder| {
             cache::Cache::new(folder, &self.set, &path, &self.client.inner.cache_key)
         });
+
         if let Some(cache) = &cache {
             match cache.read() {
                 Ok(None) => {}
@@ -163,6 +165,7 @@ impl Opening {
                         document,
                         written_at: None,
                     });
+
                     values.set = Some(Arc::new(cached.set));
                     values.source = Source::Cache;
                     values.version = Some((cluster, version));
@@ -176,6 +179,7 @@ impl Opening {
                 Err(why) => problem = why,
             }
         }
+
         let shared = Arc::new(Shared {
             client: self.client,
             path,
@@ -373,8 +377,8 @@ impl Flags {
         until_closed(changes, self.shared.client.states())
     }
 
-    /// What is wrong from now on, in sentences for people. The app continues with the values that
-    /// it has. A problem that was there when the flags were opened comes first.
+    /// The problems that occur from now on, as messages for users. The app continues with the
+    /// values that it has. A problem that was there when the flags were opened comes first.
     pub fn problems(&self) -> impl Stream<Item = String> + Send + 'static + use<> {
         let problems = BroadcastStream::new(self.shared.problems.subscribe());
         let first = lock(&self.shared.first_problem).take();

@@ -180,7 +180,7 @@ pub(crate) struct Shared {
     /// Notices from recipes to this session.
     pub(crate) notices: broadcast::Sender<Notice>,
     /// Why the last connection failed, and the error that all calls get now, if there is one.
-    pub(crate) trouble: Mutex<(String, Option<Error>)>,
+    pub(crate) last_failure: Mutex<(String, Option<Error>)>,
     pub(crate) clock: Arc<dyn Clock>,
     /// Whether every host was tried and none answered: not reachable, or the connection was closed
     /// at once.
@@ -210,20 +210,36 @@ enum Wire {
 }
 
 impl Wire {
+    /// Encodes the frames that the session has to send. Returns whether the output buffer became
+    /// full before all of them were encoded.
+    fn fill_output(&mut self, session: &mut Session<Waiter<'_>>, now: u64) -> bool {
+        let Self::Up(framed) = self else { return false };
+        while session.wants_to_send(now) {
+            if framed.write_buffer().len() >= OUTPUT_HIGH_BYTES {
+                return true;
+            }
+            if !frame::put_with(framed.write_buffer_mut(), |out| session.encode_frame(now, out)) {
+                break;
+            }
+        }
+        false
+    }
+
     /// Continues the I/O that is under way. `full`: there is more to send than the output buffer
     /// had room for.
     fn poll(&mut self, cx: &mut Context<'_>, full: bool) -> Poll<Wake> {
         match self {
             Self::None => Poll::Pending,
             Self::Dialing(dialing) => dialing.as_mut().poll(cx).map(Wake::Dialed),
-            Self::Up(line) => {
-                let mut output = std::mem::take(line.write_buffer_mut());
-                let flushed = poll_send(line.get_mut(), &mut output, cx);
-                *line.write_buffer_mut() = output;
+            Self::Up(framed) => {
+                let mut output = std::mem::take(framed.write_buffer_mut());
+                let flushed = poll_send(framed.get_mut(), &mut output, cx);
+                *framed.write_buffer_mut() = output;
                 if full && matches!(flushed, Poll::Ready(Ok(()))) {
                     return Poll::Ready(Wake::Writable);
                 }
-                match (line.poll_next_unpin(cx), flushed) {
+
+                match (framed.poll_next_unpin(cx), flushed) {
                     // The last frame of the node is more useful than the error that it receives
                     // nothing any more.
                     (Poll::Pending, Poll::Ready(Err(error))) => {
@@ -251,7 +267,8 @@ fn poll_send(
     Pin::new(io).poll_flush(cx)
 }
 
-#[allow(clippy::large_enum_variant)] // one at a time, on the stack, for as long as it takes to look at it
+// There is only one at a time, briefly and on the stack.
+#[allow(clippy::large_enum_variant)]
 enum Wake {
     Commands,
     NoHandles,
@@ -259,6 +276,35 @@ enum Wake {
     Frame(Option<io::Result<Received>>),
     Writable,
     Time,
+}
+
+/// Counts the attempts to connect since a node last answered.
+#[derive(Default)]
+struct Failures {
+    /// Attempts since the last connection.
+    attempts: usize,
+    /// Connections on which the node didn't answer.
+    silent: usize,
+}
+
+impl Failures {
+    /// Counts an action of the session, before it changes the wire.
+    fn count(&mut self, action: &Action, wire: &Wire) {
+        match (action, wire) {
+            (Action::Connect(_), _) => self.attempts += 1,
+            // The cluster may be electing a leader, so this counts less than no connection.
+            (Action::Disconnect, Wire::Up(_)) => {
+                self.attempts = 0;
+                self.silent += 1;
+            }
+            (Action::Disconnect, _) => {}
+        }
+    }
+
+    /// Whether all hosts count as unreachable.
+    fn include_all(&self, host_count: usize) -> bool {
+        self.attempts >= host_count || self.silent >= SILENT_MAX * host_count
+    }
 }
 
 impl Driver {
@@ -271,34 +317,25 @@ impl Driver {
         let mut batch = Vec::new();
         let mut handles_left = true;
         let mut armed = u64::MAX;
-        // Attempts since a node last answered, and how many connected to a silent one.
-        let mut attempts = 0;
-        let mut silent = 0;
+        let mut failures = Failures::default();
         let timer = sleep_until(Instant::now());
         tokio::pin!(timer);
+
         loop {
             while let Some(action) = session.action() {
+                failures.count(&action, &wire);
                 wire = match action {
                     Action::Connect(host) => {
                         tracing::debug!(%host, "connecting");
-                        attempts += 1;
                         let connector = connector.clone();
                         Wire::Dialing(Box::pin(async move { connector.connect(&host).await }))
                     }
-                    Action::Disconnect => {
-                        if let Wire::Up(_) = wire {
-                            // The cluster may be electing a leader, so this counts less than no
-                            // connection.
-                            (attempts, silent) = (0, silent + 1);
-                        }
-                        Wire::None
-                    }
+                    Action::Disconnect => Wire::None,
                 };
             }
+
             publish(&mut session, &shared, &namespace, &mut watches);
-            if (attempts >= host_count || silent >= SILENT_MAX * host_count)
-                && matches!(wire, Wire::None)
-            {
+            if failures.include_all(host_count) && matches!(wire, Wire::None) {
                 shared
                     .unreachable
                     .send_if_modified(|unreachable| !std::mem::replace(unreachable, true));
@@ -306,21 +343,10 @@ impl Driver {
             if !handles_left && session.state() == State::Closed {
                 return;
             }
+
             let now = shared.clock.now_ms();
-            let mut full = false;
-            if let Wire::Up(line) = &mut wire {
-                while session.wants_to_send(now) {
-                    full = line.write_buffer().len() >= OUTPUT_HIGH_BYTES;
-                    if full {
-                        break;
-                    }
-                    if !frame::put_with(line.write_buffer_mut(), |out| {
-                        session.encode_frame(now, out)
-                    }) {
-                        break;
-                    }
-                }
-            }
+            let full = wire.fill_output(&mut session, now);
+
             let wake_at = session.wake_at(now);
             if wake_at < armed {
                 armed = wake_at;
@@ -335,6 +361,7 @@ impl Driver {
                 wake = poll_fn(|cx| wire.poll(cx, full)) => wake,
                 () = &mut timer, if armed != u64::MAX => Wake::Time,
             };
+
             let now = shared.clock.now_ms();
             match wake {
                 Wake::NoHandles => {
@@ -351,7 +378,7 @@ impl Driver {
                     session.connected(now);
                 }
                 Wake::Frame(Some(Ok(frame))) => {
-                    (attempts, silent) = (0, 0);
+                    failures = Failures::default();
                     let results = session.receive_frame(now, frame);
                     update_shared(&session, &shared);
                     mailbox.deliver(results.map(|(call, done)| (call, Ok(done))));
@@ -367,6 +394,7 @@ impl Driver {
                 Wake::Writable => {}
                 Wake::Time => armed = u64::MAX,
             }
+
             if now >= session.wake_at(now) {
                 session.tick(now);
             }
@@ -447,10 +475,11 @@ fn publish(
                 tracing::debug!(
                     ?state,
                     session = session.id().map_or(0, |id| id.0),
-                    trouble = session.trouble(),
+                    trouble = session.last_failure(),
                     "state"
                 );
-                *lock(&shared.trouble) = (session.trouble().into(), session.end_reason().cloned());
+                *lock(&shared.last_failure) =
+                    (session.last_failure().into(), session.end_reason().cloned());
                 if let Ok(cluster) = session.cluster().try_into() {
                     *lock(&shared.cluster) = cluster;
                 }
@@ -475,14 +504,16 @@ fn publish(
             }
         }
     }
+
     let reader_state = session.reader_state();
     if shared.reader_status.borrow().state != reader_state {
-        lock(&shared.trouble).1 = session.end_reason().cloned();
+        lock(&shared.last_failure).1 = session.end_reason().cloned();
         shared.reader_status.send_modify(|status| status.state = reader_state);
     }
+
     // It never becomes empty again.
-    if !session.trouble().is_empty() {
-        session.trouble().clone_into(&mut lock(&shared.trouble).0);
+    if !session.last_failure().is_empty() {
+        session.last_failure().clone_into(&mut lock(&shared.last_failure).0);
     }
 }
 

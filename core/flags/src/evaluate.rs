@@ -74,7 +74,10 @@ impl FromStr for Kind {
         let all =
             [Self::Boolean, Self::String, Self::Integer, Self::Float, Self::Object, Self::Any];
         all.into_iter().find(|kind| kind.name() == name).ok_or_else(|| {
-            format!("{name:?} is not a type of flags; expected boolean, string, integer, float, object or any")
+            format!(
+                "{name:?} is not a type of flags; expected boolean, string, integer, float, \
+                object or any"
+            )
         })
     }
 }
@@ -188,6 +191,7 @@ impl FlagSet {
                 "the flag {name:?} is invalid: {message}"
             )));
         }
+
         let result = |variant, value, reason| Evaluation {
             value,
             variant,
@@ -197,6 +201,7 @@ impl FlagSet {
         if flag.disabled {
             return Ok(result(None, None, Reason::Disabled));
         }
+
         let target = match &flag.targeting {
             Some(rule) => self.target(name, flag, rule, context, unix_time, budget)?,
             None => None,
@@ -216,6 +221,7 @@ impl FlagSet {
             }
             (None, None) => (None, Reason::Default),
         };
+
         let Some((variant, value)) = chosen else { return Ok(result(None, None, reason)) };
         if !kind.accepts(value) {
             let message = format!(

@@ -75,6 +75,7 @@ impl Planner<'_> {
         if self.state.parts.iter().all(|part| part.replicas < 2) {
             return;
         }
+
         self.leaders.total.fill(0);
         self.leaders.of.resize(self.state.pins.len(), NONE);
         for (resource, part) in self.state.parts.iter().enumerate() {
@@ -86,6 +87,7 @@ impl Planner<'_> {
                 }
             }
         }
+
         for resource in self.state.planned.clone() {
             self.lead(resource, first);
         }
@@ -98,6 +100,7 @@ impl Planner<'_> {
         if part.replicas < 2 {
             return;
         }
+
         self.leaders.sums = sums(&self.state, &self.leaders.total);
         self.leaders.held.fill(0);
         self.leaders.lists.clear();
@@ -106,6 +109,7 @@ impl Planner<'_> {
                 *held += 1;
             }
         }
+
         let mut found = core::mem::take(&mut self.slots);
         found.clear();
         let places =
@@ -119,9 +123,11 @@ impl Planner<'_> {
             self.leaders.change(offset + slot.partition, leader);
         }
         self.slots = found;
+
         if !self.state.problem.frozen && self.state.may_pass_over(resource) {
             self.balance_leaders(resource);
         }
+
         let first = self.state.parts[resource].first_place;
         let replicas = self.state.parts[resource].replicas;
         for partition in 0..partitions {
@@ -147,7 +153,7 @@ impl Planner<'_> {
         }
         let pin = leading_pin(state, slot);
         let away = state.members[usize::from(leader)].standing == Standing::Away;
-        let unsuitable = pin.map_or(!away && !suits(state, slot, leader), |pin| pin != leader);
+        let unsuitable = pin.map_or(!away && !can_lead(state, slot, leader), |pin| pin != leader);
         is_new || (unsuitable && !state.problem.frozen)
     }
 
@@ -158,9 +164,12 @@ impl Planner<'_> {
         if let Some(pin) = leading_pin(state, slot) {
             return pin;
         }
+
         let counts = self.leaders.counts(state);
-        let rank =
-            |member: u16| (standing(member), !suits(state, slot, member), !state.had(slot, member));
+        let rank = |member: u16| {
+            (standing(member), !can_lead(state, slot, member), !state.had(slot, member))
+        };
+
         let mut best = None;
         for owner in owners {
             let rank = rank(owner);
@@ -186,10 +195,12 @@ impl Planner<'_> {
         let present =
             |member: &u16| state.members[usize::from(*member)].standing == Standing::Present;
         let members = || (0..state.members.len() as u16).filter(present);
+
         let tolerance = state.given(resource).tolerance;
         if tolerance > 0 && leaders.counts(state).within(tolerance, members()) {
             return;
         }
+
         let mut listed = false;
         while state.effort.allows(4 * state.members.len()) {
             let counts = leaders.counts(state);
@@ -201,6 +212,7 @@ impl Planner<'_> {
             if !counts.gains(most, least) {
                 return;
             }
+
             if !listed {
                 leaders.lists.fill(range.clone(), &leaders.of);
                 listed = true;
@@ -212,6 +224,7 @@ impl Planner<'_> {
                 let before = |one, other| counts.gives_before(one, other);
                 before(*other, *one).cmp(&before(*one, *other)).then(one.cmp(other))
             });
+
             // Each member gives one away, those that lead most first, so that none gives more than
             // necessary.
             let mut found = false;
@@ -221,7 +234,7 @@ impl Planner<'_> {
             if !found {
                 leaders.seen.fill(false);
                 for from in &self.order {
-                    found |= leaders.hand_on(state, resource, *from);
+                    found |= leaders.hand_over_in_chain(state, resource, *from);
                 }
             }
             if !found {
@@ -238,7 +251,7 @@ impl Planner<'_> {
         if self.state.owners[first.place] != leader {
             if let Some(other) = slots.find(|slot| self.state.owners[slot.place] == leader) {
                 self.state.owners.swap(first.place, other.place);
-                self.state.because(first, Reason::Leaders);
+                self.state.record_reason(first, Reason::Leaders);
             }
         }
     }
@@ -270,7 +283,7 @@ impl Leaders {
                     && counts.gains(from, *owner)
                     && best.is_none_or(|(_, best)| counts.gets_before(*owner, best))
                     && state.pin(slot) != from
-                    && suits(state, slot, *owner)
+                    && can_lead(state, slot, *owner)
                 {
                     best = Some((partition, *owner));
                 }
@@ -285,10 +298,11 @@ impl Leaders {
     /// Changes leaders in a chain that begins at a member, if that makes leaderships more even.
     /// Members that were reached without a result are left out, because they are no goal for
     /// members that lead less.
-    fn hand_on(&mut self, state: &State, resource: usize, from: u16) -> bool {
+    fn hand_over_in_chain(&mut self, state: &State, resource: usize, from: u16) -> bool {
         if core::mem::replace(&mut self.seen[usize::from(from)], true) {
             return false;
         }
+
         self.queue.clear();
         self.queue.push(from);
         let mut next = 0;
@@ -296,6 +310,7 @@ impl Leaders {
             if !state.effort.allows(1 + self.held[usize::from(member)] as usize) {
                 return false;
             }
+
             next += 1;
             let mut listed = self.lists.first(member);
             while let Some(partition) = listed {
@@ -307,7 +322,7 @@ impl Leaders {
                 for owner in state.owners_at(slot) {
                     if *owner == NONE
                         || self.seen[usize::from(*owner)]
-                        || !suits(state, slot, *owner)
+                        || !can_lead(state, slot, *owner)
                     {
                         continue;
                     }
@@ -347,15 +362,15 @@ fn leading_pin(state: &State, slot: Slot) -> Option<u16> {
 
 /// Returns whether a member can lead: it must be available, and near if another member of the
 /// partition is near.
-fn suits(state: &State, slot: Slot, member: u16) -> bool {
+fn can_lead(state: &State, slot: Slot, member: u16) -> bool {
     let near = state.given(slot.resource).near;
-    let suits = |member: u16, near: u64| {
+    let can_lead = |member: u16, near: u64| {
         let member = state.members[usize::from(member)];
         member.standing == Standing::Present && member.tags & near == near
     };
-    if suits(member, near) {
+    if can_lead(member, near) {
         return true;
     }
-    let is_near = |owner: &u16| *owner != NONE && suits(*owner, near);
-    near != 0 && suits(member, 0) && !state.owners_at(slot).iter().any(is_near)
+    let is_near = |owner: &u16| *owner != NONE && can_lead(*owner, near);
+    near != 0 && can_lead(member, 0) && !state.owners_at(slot).iter().any(is_near)
 }

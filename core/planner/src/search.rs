@@ -16,15 +16,15 @@ use crate::{Reason, Standing};
 const WORK_MAX: usize = 5_000_000;
 
 /// No place, or no step.
-const NO: usize = usize::MAX;
+const NO_INDEX: usize = usize::MAX;
 
 /// A member that the search has reached.
 #[derive(Clone, Copy)]
 struct Step {
     member: u16,
-    /// The place of the replica that it would get, or [`NO`].
+    /// The place of the replica that it would get, or [`NO_INDEX`].
     gets: usize,
-    /// The previous step, or [`NO`] at the start.
+    /// The previous step, or [`NO_INDEX`] at the start.
     before: usize,
 }
 
@@ -99,10 +99,12 @@ impl Search {
         self.free.fill(false);
         self.zones.clear();
         self.zones.resize(state.zone_count(resource), (0, 0));
+
         let members = (0..state.members.len() as u16).filter(|member| may_get(*member));
         for member in members.clone() {
             self.zones[zone(member)].1 += 1;
         }
+
         let mut first = 0;
         for zone in &mut self.zones {
             (*zone, first) = ((first, 0), first + zone.1);
@@ -112,6 +114,7 @@ impl Search {
             self.unseen[*first + *count] = member;
             *count += 1;
         }
+
         self.left.clear();
         self.left.extend(0..self.zones.len() as u16);
     }
@@ -119,14 +122,14 @@ impl Search {
     /// Starts at a member.
     pub(crate) fn begin(&mut self, member: u16) {
         self.seen[usize::from(member)] = true;
-        self.queue.push(Step { member, gets: NO, before: NO });
+        self.queue.push(Step { member, gets: NO_INDEX, before: NO_INDEX });
     }
 
     /// Reaches a member, which would get a replica.
-    fn come_to(&mut self, state: &State, member: u16, gets: Slot, before: usize) {
+    fn reach(&mut self, state: &State, member: u16, gets: Slot, before: usize) {
         let at = usize::from(member);
-        self.free[at] |= !state.has_enough(gets.resource, member);
-        let is_done = (self.free[at] && state.has_most(member)) || state.is_exhausted(member);
+        self.free[at] |= !state.is_at_resource_max(gets.resource, member);
+        let is_done = (self.free[at] && state.is_at_max(member)) || state.is_exhausted(member);
         if !self.seen[at] && !is_done {
             self.revisit.push(member);
         }
@@ -195,6 +198,7 @@ impl Planner<'_> {
         if state.spreads(slot.resource, soft) && zones.all(|zone| state.is_taken(slot, zone)) {
             return None;
         }
+
         let members = 0..state.members.len() as u16;
         let may = |member: &u16| {
             state.open[usize::from(*member)] && *member != except && state.fits(slot, *member, soft)
@@ -202,6 +206,7 @@ impl Planner<'_> {
         let mut roots = core::mem::take(&mut self.search.roots);
         roots.clear();
         roots.extend(members.filter(|member| !self.search.is_closed(*member, soft) && may(member)));
+
         let root = self.make_room_at(slot, &roots, except, soft);
         self.search.roots = roots;
         let may = root.is_some() && self.follow(reason != Reason::Unassigned);
@@ -223,6 +228,7 @@ impl Planner<'_> {
         if !self.state.lists.has_all() {
             self.state.list(None);
         }
+
         let state = &self.state;
         let search = &mut self.search;
         let present =
@@ -235,8 +241,9 @@ impl Planner<'_> {
             member != except && present(member) && leads_on(member)
         });
         search.closed = closed;
+
         for root in roots {
-            search.come_to(state, *root, slot, NO);
+            search.reach(state, *root, slot, NO_INDEX);
         }
         let found = search.run(state, Scope::All(soft), |_| true);
         if !found {
@@ -253,6 +260,7 @@ impl Planner<'_> {
             }
             return None;
         }
+
         // The last move takes a replica away from one of the roots.
         search.moves.last().map(|(place, _)| state.owners[*place])
     }
@@ -272,7 +280,7 @@ impl Planner<'_> {
                 let slot = state.slot(*place);
                 state.take(slot);
                 state.put(slot, *member);
-                state.because(slot, Reason::Balance);
+                state.record_reason(slot, Reason::Balance);
             }
         }
         self.search.moves = moves;
@@ -291,8 +299,9 @@ impl Search {
             {
                 return false;
             }
+
             next += 1;
-            let gets = (gets != NO).then(|| state.slot(gets));
+            let gets = (gets != NO_INDEX).then(|| state.slot(gets));
             let mut listed = state.lists.first(member);
             while let Some(place) = listed {
                 listed = state.lists.next(place);
@@ -303,7 +312,7 @@ impl Search {
                 {
                     continue;
                 }
-                if self.look(state, next - 1, slot, scope, &goal) {
+                if self.examine(state, next - 1, slot, scope, &goal) {
                     return true;
                 }
             }
@@ -312,7 +321,7 @@ impl Search {
     }
 
     /// Examines where one replica can go: to a goal, or to members for the next step.
-    fn look(
+    fn examine(
         &mut self,
         state: &State,
         step: usize,
@@ -326,6 +335,7 @@ impl Search {
         if !state.effort.allows(self.left.len() + self.revisit.len()) {
             return false;
         }
+
         self.work += 1 + self.revisit.len();
         let mut turn = 0;
         while let Some(zone) = self.left.get(turn).copied() {
@@ -346,23 +356,25 @@ impl Search {
                     {
                         return true;
                     }
-                    self.come_to(state, member, slot, step);
+                    self.reach(state, member, slot, step);
                 }
                 count -= 1;
                 self.unseen.swap(first + at, first + count);
             }
+
             self.zones[usize::from(zone)].1 = count;
             match count {
                 0 => drop(self.left.swap_remove(turn)),
                 _ => turn += 1,
             }
         }
-        (all || state.has_capacities()) && self.look_at_seen(state, step, slot, scope, goal)
+
+        (all || state.has_capacities()) && self.examine_seen(state, step, slot, scope, goal)
     }
 
     /// Examines members that were reached already, but may have other possibilities with this
     /// replica.
-    fn look_at_seen(
+    fn examine_seen(
         &mut self,
         state: &State,
         step: usize,
@@ -376,23 +388,24 @@ impl Search {
             let has_room = state.has_room(slot, member) && goal(member);
             let is_new = all
                 && !self.free[usize::from(member)]
-                && (!state.has_enough(slot.resource, member)
-                    || !self.has_come_for(state, member, slot.resource));
+                && (!state.is_at_resource_max(slot.resource, member)
+                    || !self.has_reached_with(state, member, slot.resource));
             let may = (has_room || is_new)
                 && state.admits(slot.resource, member)
                 && state.fits(slot, member, soft);
+
             if may && has_room && self.trace(state, step, slot, member) {
                 return true;
             }
             if may && is_new {
-                self.come_to(state, member, slot, step);
+                self.reach(state, member, slot, step);
             }
         }
         false
     }
 
     /// Returns whether the search has reached a member with a replica of this resource.
-    fn has_come_for(&mut self, state: &State, member: u16, resource: usize) -> bool {
+    fn has_reached_with(&mut self, state: &State, member: u16, resource: usize) -> bool {
         self.work += self.queue.len();
         self.queue
             .iter()
@@ -406,6 +419,7 @@ impl Search {
         let mut step = step;
         let mut slot = last;
         let mut to = goal;
+
         loop {
             let twice = self.moves.iter().any(|(place, _)| {
                 let other = state.slot(*place);
@@ -414,13 +428,14 @@ impl Search {
             });
             let passes_goal = state.owners[slot.place] == goal;
             let may_pass = |step: &Step| {
-                let gets =
-                    (step.gets != NO && !self.moves.is_empty()).then(|| state.slot(step.gets));
+                let gets = (step.gets != NO_INDEX && !self.moves.is_empty())
+                    .then(|| state.slot(step.gets));
                 gets.is_some_and(|gets| takes_more(state, goal, last, gets, slot))
             };
             if twice || (passes_goal && !self.queue.get(step).is_some_and(may_pass)) {
                 return false;
             }
+
             // The caller fills the empty place for which the search was started.
             if state.owners[slot.place] != NONE {
                 self.moves.push((slot.place, to));
@@ -428,7 +443,7 @@ impl Search {
             let Some(Step { member, gets, before }) = self.queue.get(step).copied() else {
                 return true;
             };
-            if gets == NO {
+            if gets == NO_INDEX {
                 return true;
             }
             (step, slot, to) = (before, state.slot(gets), member);
@@ -440,7 +455,7 @@ impl Search {
 fn exchanges(state: &State, member: u16, gets: Slot, gives: Slot) -> bool {
     let at = usize::from(member);
     state.members[at].max.is_none_or(|max| state.total[at] <= max)
-        && (gets.resource == gives.resource || !state.has_enough(gets.resource, member))
+        && (gets.resource == gives.resource || !state.is_at_resource_max(gets.resource, member))
         && state.lacks(gets, member, Some(gives)).is_none()
 }
 
@@ -449,7 +464,7 @@ fn exchanges(state: &State, member: u16, gets: Slot, gives: Slot) -> bool {
 fn takes_more(state: &State, member: u16, more: Slot, gets: Slot, gives: Slot) -> bool {
     let same = |other: Slot| u32::from(other.resource == more.resource);
     let held = state.tracked(more.resource, member);
-    !state.has_most(member)
+    !state.is_at_max(member)
         && !state.has_capacities()
         && state
             .given(more.resource)

@@ -24,9 +24,9 @@ const SCALE: u32 = 16;
 
 /// The result of an attempt.
 #[derive(PartialEq)]
-enum Handed {
+enum MoveResult {
     /// A replica has moved from one member to another.
-    Over(u16, u16),
+    Moved(u16, u16),
     Nothing,
     TooManyMoves,
 }
@@ -49,30 +49,33 @@ impl Planner<'_> {
         if shares == 0 || load == 0 {
             return;
         }
+
         let tolerance = u64::from(state.given(resource).tolerance.max(TOLERANCE));
         // Loads are below 2^44 and shares below 2^16.
         let fair = (load << SCALE) / shares;
         let part = (fair / 100).saturating_mul(tolerance);
         let allowed = fair.saturating_sub(part)..=fair.saturating_add(part);
+
         self.ratios.clear();
         self.ratios.extend((0..state.members.len()).map(|member| state.weight_ratio(member)));
         self.settled_members.fill(false);
         if self.furthest(&allowed).is_some() {
             self.state.list(Some(resource));
         }
+
         while let Some(member) = self.furthest(&allowed) {
             if !self.state.may_improve(member) {
                 return;
             }
             let over = self.ratios[usize::from(member)] > *allowed.end();
-            match if over { self.relieve(member) } else { self.load_up(member) } {
-                Handed::Over(one, other) => {
+            match if over { self.reduce_load(member) } else { self.increase_load(member) } {
+                MoveResult::Moved(one, other) => {
                     for member in [one, other].map(usize::from) {
                         self.ratios[member] = self.state.weight_ratio(member);
                     }
                 }
-                Handed::Nothing => self.settled_members[usize::from(member)] = true,
-                Handed::TooManyMoves => return,
+                MoveResult::Nothing => self.settled_members[usize::from(member)] = true,
+                MoveResult::TooManyMoves => return,
             }
         }
     }
@@ -91,6 +94,7 @@ impl Planner<'_> {
             {
                 continue;
             }
+
             if ratio < allowed.start() {
                 if below.is_none_or(|(least, _)| *ratio < least) {
                     below = Some((*ratio, member));
@@ -99,6 +103,7 @@ impl Planner<'_> {
                 above = Some((*ratio, member));
             }
         }
+
         above.or(below).map(|(_, member)| member as u16)
     }
 
@@ -121,6 +126,7 @@ impl Planner<'_> {
         if difference == 0 || !state.effort.allows(state.held[usize::from(from)] as usize) {
             return None;
         }
+
         let mut best: Option<(u64, Slot)> = None;
         let mut next = state.lists.first(from);
         while let Some(place) = next {
@@ -142,15 +148,15 @@ impl Planner<'_> {
         best.map(|(_, slot)| slot)
     }
 
-    fn hand(&mut self, slot: Slot, to: u16) -> Handed {
+    fn move_replica(&mut self, slot: Slot, to: u16) -> MoveResult {
         let from = self.state.owners[slot.place];
         if !self.state.may_move(u32::from(self.state.had(slot, from))) {
-            return Handed::TooManyMoves;
+            return MoveResult::TooManyMoves;
         }
         self.state.take(slot);
         self.state.put(slot, to);
-        self.state.because(slot, Reason::Balance);
-        Handed::Over(from, to)
+        self.state.record_reason(slot, Reason::Balance);
+        MoveResult::Moved(from, to)
     }
 
     /// Finds a replica that can go between a member and another one, and returns it with the other
@@ -174,12 +180,14 @@ impl Planner<'_> {
         };
         let key = |other: &u16| (rank(self.ratios[usize::from(*other)]), *other);
         let others = || (0..state.members.len() as u16).filter(may);
+
         let first = others().min_by_key(key);
         let beside = || others().filter(|other| zone(*other) == zone(member)).min_by_key(key);
         let attempt = |other: u16| Some((nearest(other)?, other));
         if let Some(found) = first.and_then(attempt).or_else(|| beside().and_then(attempt)) {
             return Some(found);
         }
+
         order.clear();
         // Sorting the members takes about this many steps.
         if !state.effort.allows(8 * state.members.len()) {
@@ -191,7 +199,7 @@ impl Planner<'_> {
     }
 
     /// Takes a replica away from a member with too much load.
-    fn relieve(&mut self, from: u16) -> Handed {
+    fn reduce_load(&mut self, from: u16) -> MoveResult {
         let mut order = core::mem::take(&mut self.order);
         let found = self.find_replica(
             &mut order,
@@ -202,35 +210,37 @@ impl Planner<'_> {
         );
         self.order = order;
         if let Some((slot, to)) = found {
-            return self.hand(slot, to);
+            return self.move_replica(slot, to);
         }
+
         // The members are sorted now.
         for at in 0..self.order.len().min(EXCHANGES) {
             let exchanged = self.exchange(from, self.order[at]);
-            if exchanged != Handed::Nothing {
+            if exchanged != MoveResult::Nothing {
                 return exchanged;
             }
         }
-        Handed::Nothing
+        MoveResult::Nothing
     }
 
     /// Gives a replica to a member with too little load.
-    fn load_up(&mut self, to: u16) -> Handed {
+    fn increase_load(&mut self, to: u16) -> MoveResult {
         let holds = |state: &State, member: usize| state.held[member] > 0;
         let mut order = core::mem::take(&mut self.order);
         let most = |ratio: u64| u64::MAX - ratio;
         let found = self.find_replica(&mut order, to, holds, most, |from| self.nearest(from, to));
         self.order = order;
         match found {
-            Some((slot, _)) => self.hand(slot, to),
-            None => Handed::Nothing,
+            Some((slot, _)) => self.move_replica(slot, to),
+            None => MoveResult::Nothing,
         }
     }
 
     /// Exchanges two replicas so that the loads of both members become more similar.
-    fn exchange(&mut self, from: u16, to: u16) -> Handed {
+    fn exchange(&mut self, from: u16, to: u16) -> MoveResult {
         let state = &self.state;
         let difference = self.difference(from, to);
+
         let mut best: Option<(u64, Slot, Slot)> = None;
         let mut next = state.lists.first(from);
         while let Some(place) = next {
@@ -242,6 +252,7 @@ impl Planner<'_> {
             if state.pin(heavy) == from || !state.fits(heavy, to, Soft::Keep) {
                 continue;
             }
+
             let mut other = state.lists.first(to);
             while let Some(place) = other {
                 other = state.lists.next(place);
@@ -261,20 +272,22 @@ impl Planner<'_> {
                 }
             }
         }
-        let Some((_, heavy, light)) = best else { return Handed::Nothing };
+
+        let Some((_, heavy, light)) = best else { return MoveResult::Nothing };
         let leaving = u32::from(state.had(heavy, from)) + u32::from(state.had(light, to));
         if !self.state.may_move(leaving) {
-            return Handed::TooManyMoves;
+            return MoveResult::TooManyMoves;
         }
+
         for (slot, member) in [(heavy, NONE), (light, from), (heavy, to)] {
             if self.state.owners[slot.place] != NONE {
                 self.state.take(slot);
             }
             if member != NONE {
                 self.state.put(slot, member);
-                self.state.because(slot, Reason::Balance);
+                self.state.record_reason(slot, Reason::Balance);
             }
         }
-        Handed::Over(from, to)
+        MoveResult::Moved(from, to)
     }
 }

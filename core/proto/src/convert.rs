@@ -142,7 +142,8 @@ pub struct Order {
 
 /// A message to a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(clippy::large_enum_variant)] // nearly all of them are changes: a box would cost an allocation for each
+// Nearly all of them are changes, so a box would cost an allocation for each.
+#[allow(clippy::large_enum_variant)]
 pub enum WatchMessage {
     /// A change.
     Changed {
@@ -294,6 +295,7 @@ impl TryFrom<v1::Acl> for Acl {
 pub fn encode_request(xid: Xid, op: Op) -> v1::Request {
     let xid = xid.0;
     let trace = Bytes::new();
+
     match op {
         Op::Write { seq, write } => v1::Request {
             xid,

@@ -19,6 +19,10 @@ use quorate_model::{
     Acl, Compare, Create, CreateMode, EventKind, Identity, ListChildren, NodeId, Permissions, Read,
     SessionId, Step, Write, Zxid, limits, path,
 };
+use rand_xoshiro::{
+    SplitMix64,
+    rand_core::{RngCore, SeedableRng},
+};
 
 use crate::{
     Applied, Body, Caller, Command, Origin, OriginReply, SessionNews, Stamp, State, Subject,
@@ -32,24 +36,18 @@ use crate::{
 };
 
 /// A small generator of pseudo-random numbers; good enough to shuffle tests, for nothing else.
-///
-/// Source: Steele, Lea, Flood: Fast splittable pseudorandom number generators (SplitMix64).
 #[derive(Clone, Debug)]
-pub struct Rng(u64);
+pub struct Rng(SplitMix64);
 
 impl Rng {
     /// Returns the generator of this seed.
     pub fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(SplitMix64::seed_from_u64(seed))
     }
 
     /// Returns 64 random bits.
     pub fn bits(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.0.next_u64()
     }
 
     /// Returns a number below `bound`; 0 for a bound of 0.
@@ -184,16 +182,19 @@ impl Generator {
             self.stamp.tick_ms += self.rng.pick(&[1, 10, 25, 50, 50]);
             self.stamp.wall_ms += self.rng.below(60) as u64;
         }
+
         self.stamp.seed = self.rng.bits();
         let mut stamp = self.stamp;
         if self.rng.chance(3) {
             stamp.wall_ms -= self.rng.below(500) as u64;
             stamp.tick_ms -= self.rng.pick(&[10, 25]).min(stamp.tick_ms - 1);
         }
+
         if self.rng.chance(1) {
             // A jump, as after an hour without a leader.
             self.stamp.tick_ms += 3_600_000;
         }
+
         Command { stamp, body: self.body() }
     }
 
@@ -202,6 +203,7 @@ impl Generator {
         if self.sessions.len() < 2 {
             return self.open();
         }
+
         match self.rng.below(100) {
             0..=79 => self.write(),
             80..=82 => self.open(),
@@ -256,8 +258,10 @@ impl Generator {
             };
             self.zxids.push(change.zxid);
         }
+
         self.zxids.drain(..self.zxids.len().saturating_sub(RECENT));
         self.expiring_paths.drain(..self.expiring_paths.len().saturating_sub(RECENT));
+
         for (origin, reply) in &applied.origins {
             match *reply {
                 OriginReply::Opened { session, generation, last_seq, .. } => {
@@ -273,13 +277,15 @@ impl Generator {
                 OriginReply::Done | OriginReply::Refused(_) | OriginReply::Failed(_) => {}
             }
         }
+
         if let Some((session, seq, Verdict::Answered { .. })) = &applied.reply
             && let Some(known) = self.sessions.get_mut(session)
         {
             known.last_seq = known.last_seq.max(*seq);
         }
-        for news in &applied.sessions {
-            if let SessionNews::Ended { session, .. } = news
+
+        for change in &applied.sessions {
+            if let SessionNews::Ended { session, .. } = change
                 && let Some(known) = self.sessions.remove(session)
             {
                 self.ended.push((*session, known));
@@ -428,6 +434,7 @@ impl Generator {
                         Acl { permissions, identity: identity(self.rng.pick(&some)) }
                     })
                     .collect();
+
                 acl.extend(self.rng.chance(50).then(|| Acl::open().remove(0)));
                 acl
             }
@@ -481,6 +488,7 @@ impl Generator {
             16..=17 => CreateMode::Container,
             _ => CreateMode::Ttl(self.rng.pick(&[1, 50, 100, 200, 0, 1 << 40])),
         };
+
         if matches!(mode, CreateMode::Container | CreateMode::Ttl(_)) {
             self.expiring_paths.push(path.clone());
         }
@@ -503,6 +511,7 @@ impl Generator {
             4 => known.last_seq.saturating_sub(129),
             _ => known.last_seq + 1,
         };
+
         let generation =
             if self.rng.chance(3) { known.generation.wrapping_sub(1) } else { known.generation };
         // Some sessions acknowledge at once, some late, so that their rings fill.
@@ -511,6 +520,7 @@ impl Generator {
         if let Some(known) = self.sessions.get_mut(&session) {
             known.acked = acked;
         }
+
         let caller =
             Caller { session, generation, seq, acked, identities: self.identities().into() };
         Body::Write { caller, write: self.any_write() }
@@ -586,6 +596,7 @@ impl Generator {
             acl: Acl::open(),
             ..Create::default()
         };
+
         let count = self.rng.below(12);
         let text = match self.rng.below(4) {
             0 => format!("count={count},bytes=-1"),
@@ -593,6 +604,7 @@ impl Generator {
             2 => format!("count={count},bytes=9=;byteHardLimit=40;countHardLimit={count}"),
             _ => "nonsense".to_owned(),
         };
+
         let limits = format!("{top}/zookeeper_limits");
         Write::Multi(vec![
             Step::CreateIfAbsent(bare(&top, "")),

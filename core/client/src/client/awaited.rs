@@ -1,4 +1,5 @@
-//! [`Awaited`]: passes one request to the client's task, and waits for its result. Every type of call contains one.
+//! [`Awaited`]: passes one request to the client's task, and waits for its result. Every type of
+//! call contains one.
 //!
 //! Not here: paths and the namespace (`client.rs`), the types of results (`calls.rs`).
 
@@ -110,6 +111,7 @@ impl Awaited {
         if let Err(what) = checked.and_then(|()| check_size(&request)) {
             return Err(self.too_large(&request, what));
         }
+
         let Options { timeout, handle, session } = options;
         let scope = session.map_or(self.client.scope, Scope::Only);
         self.submit(waker, |key| Command::Submit {

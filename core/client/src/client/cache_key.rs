@@ -1,4 +1,4 @@
-//! [`CacheKey`]: tells which cached values belong to a client.
+//! [`CacheKey`]: identifies which cached values belong to a client.
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
@@ -32,15 +32,12 @@ impl CacheKey {
             hash.update([0]);
             hash.update(if scheme == TOKEN { secret } else { user });
         }
+
         Self {
             hosts: target.hosts.clone(),
             namespace: target.namespace.clone(),
             cluster: cluster.try_into().ok(),
-            credentials: hex(&hash.finalize()),
+            credentials: hex::encode(hash.finalize()),
         }
     }
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

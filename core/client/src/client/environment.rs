@@ -154,15 +154,18 @@ pub fn without_tls_variables(
     if let Some(name) = context {
         return Ok(Contexts::read(&Contexts::file()?)?.named(name)?.endpoints.clone());
     }
+
     if let Some(endpoints) = variable("QUORATE_ENDPOINTS") {
         return Ok(endpoints);
     }
+
     if let Ok(file) = Contexts::file() {
         let all = Contexts::read(&file)?;
         if let Some(name) = &all.current {
             return Ok(all.named(name)?.endpoints.clone());
         }
     }
+
     Ok(first_listening(&DEV_ENDPOINTS).into())
 }
 
@@ -225,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_does_not_listen_is_passed_over() {
+    fn a_node_that_does_not_listen_is_skipped() {
         let listening = || std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a port");
         let first = listening();
         let second = listening();

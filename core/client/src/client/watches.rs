@@ -118,21 +118,24 @@ impl IntoFuture for Watching {
             let path = request.path.clone();
             client.check_path(&path, false)?;
             request.path = client.inner.namespace.full(&path);
+
             let id = client.inner.watches.fetch_add(1, Ordering::Relaxed);
             let queue = Arc::new(Queue::new(request.from));
             let command = Command::Watch { id, request: Box::new(request), queue: queue.clone() };
             client
                 .send(command)
                 .map_err(|_| Error::never(Code::ClientClosed, path.as_str(), ""))?;
+
             let watch = Watch { queue, id, client };
             let armed = std::future::poll_fn(|context| {
                 let mut inner = lock(&watch.queue.0);
-                if inner.established.is_some() || inner.over || !inner.items.is_empty() {
+                if inner.established.is_some() || inner.ended || !inner.items.is_empty() {
                     return Poll::Ready(());
                 }
                 inner.waker = Some(context.waker().clone());
                 Poll::Pending
             });
+
             match tokio::time::timeout(timeout, armed).await {
                 Err(_) => Err(Error::not_done(
                     Code::OperationTimeout,
@@ -183,7 +186,7 @@ impl Watch {
     fn poll(&self, context: &mut Context<'_>) -> Poll<Option<Result<WatchItem>>> {
         let mut inner = lock(&self.queue.0);
         let Some(item) = inner.items.pop_front() else {
-            if inner.over {
+            if inner.ended {
                 return Poll::Ready(None);
             }
             inner.waker = Some(context.waker().clone());

@@ -17,7 +17,7 @@ use quorate_model::Zxid;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::client::cache_key::{CacheKey, hex};
+use crate::client::cache_key::CacheKey;
 
 /// The first line of a file.
 const FORMAT: &str = "quorate-flags 1";
@@ -66,13 +66,13 @@ impl Cache {
             hash.update(part);
             hash.update([0]);
         }
-        let prefix = format!("{set}-{}-", &hex(&hash.finalize())[..16]);
+        let prefix = format!("{set}-{}-", &hex::encode(hash.finalize())[..16]);
         Self { folder, prefix, key: key.clone() }
     }
 
     /// The newest document of the cluster that the client wants.
     ///
-    /// Errors: a sentence for people, where a file is damaged or can't be read.
+    /// Errors: a message for users, where a file is damaged or can't be read.
     pub(super) fn read(&self) -> Result<Option<Cached>, String> {
         let mut newest: Option<(u64, Cached)> = None;
         let mut problem = None;
@@ -107,6 +107,7 @@ impl Cache {
                 }
             }
         }
+
         match (newest, problem) {
             (Some((_, cached)), _) => Ok(Some(cached)),
             (None, Some(problem)) => Err(problem),
@@ -116,25 +117,28 @@ impl Cache {
 
     /// Replaces the cached document.
     ///
-    /// Errors: a sentence for people; the file is as before.
+    /// Errors: a message for users; the file is as before.
     pub(super) fn write(
         &self,
         cluster: [u8; 16],
         version: Zxid,
         document: &[u8],
     ) -> Result<(), String> {
-        let file = self.folder.join(format!("{}{}.flags", self.prefix, &hex(&cluster)[..16]));
+        let file =
+            self.folder.join(format!("{}{}.flags", self.prefix, &hex::encode(cluster)[..16]));
         let header = Header {
-            cluster: hex(&cluster),
+            cluster: hex::encode(cluster),
             hosts: self.key.hosts.clone(),
             version: version.0,
             confirmed: unix_time(),
-            sha256: hex(&Sha256::digest(document)),
+            sha256: hex::encode(Sha256::digest(document)),
         };
+
         let header = serde_json::to_string(&header).expect("texts and numbers");
         let mut bytes = format!("{FORMAT}\n{header}\n").into_bytes();
         bytes.extend_from_slice(document);
         self.replace(&file, &bytes).map_err(|error| self.failure("write", &file, &error))?;
+
         // These files are of another cluster that had the same addresses and is gone.
         for other in self.files().into_iter().flatten().filter(|other| *other != file) {
             if read_file(&other).is_ok_and(|(header, _)| {
@@ -200,6 +204,7 @@ fn read_file(file: &Path) -> Result<(Header, Cached), Unusable> {
     if fs::metadata(file).map_err(Unusable::Unreadable)?.len() > FILE_MAX_BYTES {
         return Err(Unusable::Damaged("it is too large"));
     }
+
     let bytes = fs::read(file).map_err(Unusable::Unreadable)?;
     let mut lines = bytes.splitn(3, |&byte| byte == b'\n');
     match lines.next() {
@@ -209,14 +214,17 @@ fn read_file(file: &Path) -> Result<(Header, Cached), Unusable> {
         }
         _ => return Err(Unusable::Damaged("its first line is wrong")),
     }
+
     let header: Option<Header> = lines.next().and_then(|line| serde_json::from_slice(line).ok());
     let (Some(header), Some(document)) = (header, lines.next()) else {
         return Err(Unusable::Damaged("its second line is wrong"));
     };
-    let cluster = (hex(&Sha256::digest(document)) == header.sha256)
+
+    let cluster = (hex::encode(Sha256::digest(document)) == header.sha256)
         .then(|| from_hex(&header.cluster))
         .flatten();
     let Some(cluster) = cluster else { return Err(Unusable::Damaged("its checksum is wrong")) };
+
     let set = FlagSet::parse(document).map_err(|_| Unusable::Damaged("it holds no flags"))?;
     let age = unix_time().checked_sub(header.confirmed).map(Duration::from_secs);
     let version = Zxid(header.version);

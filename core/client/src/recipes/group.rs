@@ -1,6 +1,6 @@
 //! [`Group`]: members with metadata and tags, and a stream of members that join and leave.
 //!
-//! A member is present as long as its session lives. With a grace period it may be absent for a
+//! A member is present as long as its session is open. With a grace period it may be absent for a
 //! while, as in a rolling restart, without any event. Not here: which member does what.
 
 use std::time::Duration;
@@ -178,11 +178,13 @@ impl Group {
             self.instance.client.watch(&self.instance.path(&format!("events/{}", self.group)));
         let this = Self { instance: self.instance.for_watch(), ..self.clone() };
         let instance = self.instance.clone();
+
         let read_state = move || {
             let this = this.clone();
             async move { this.list().await.map(|(members, zxid)| (Change::Members(members), zxid)) }
                 .boxed()
         };
+
         #[derive(Deserialize)]
         struct MemberEvent {
             #[serde(default)]
@@ -205,6 +207,7 @@ impl Group {
                 _ => EventAction::ReadState,
             })
         };
+
         observe(watching, Box::new(read_state), Box::new(on_event))
     }
 }

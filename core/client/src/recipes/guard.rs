@@ -1,4 +1,5 @@
-//! [`Guard`]: what a recipe has granted to this session, with its fencing token, for as long as it is certain.
+//! [`Guard`]: what a recipe has granted to this session, with its fencing token, for as long as it
+//! is certain.
 //!
 //! Guarantees:
 //!
@@ -52,11 +53,11 @@ use crate::{
 const WITHDRAW_GRACE: Duration = Duration::from_secs(5);
 
 /// First and longest pause before a release that was refused for now is tried again.
-const AGAIN_MIN: Duration = Duration::from_millis(50);
-const AGAIN_MAX: Duration = Duration::from_secs(1);
+const RETRY_MIN: Duration = Duration::from_millis(50);
+const RETRY_MAX: Duration = Duration::from_secs(1);
 
 /// The pause while the instance is suspended: that may last, and each try is an entry of the log.
-const AGAIN_SUSPENDED: Duration = Duration::from_secs(5);
+const RETRY_SUSPENDED: Duration = Duration::from_secs(5);
 
 /// Why a guard is lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,9 +114,11 @@ impl Grant {
     pub(crate) async fn obtain(self, limit: Option<Duration>) -> Result<(Guard, Granted)> {
         let session = self.instance.session().await?;
         let client = self.instance.client.clone();
+
         // Subscribed before the call, so that a revocation right after the grant isn't missed.
         let notices = client.notices();
         let states = client.states();
+
         let call = self
             .instance
             .call(self.acquire.0, self.acquire.1.clone())
@@ -124,6 +127,7 @@ impl Grant {
         let about = format!("{}.{}", self.instance.name, self.acquire.0);
         let lease_until =
             self.lease.map_or(u64::MAX, |lease| now_ms(&client).saturating_add(millis(lease)));
+
         let mut hold = Hold::new(&self.instance, session, self.release);
         obtain(call, about, limit, move |called| {
             hold.on_drop = DropAction::Release;
@@ -139,7 +143,8 @@ impl Grant {
                 lease_until: AtomicU64::new(lease_until),
                 lost: watch::Sender::new(None),
             });
-            let watching = tokio::spawn(watch_over(shared.clone(), notices, states)).abort_handle();
+            let watching =
+                tokio::spawn(watch_for_loss(shared.clone(), notices, states)).abort_handle();
             Ok((Guard { shared, hold: Some(hold), watching }, granted))
         })
         .await
@@ -161,6 +166,7 @@ pub(crate) async fn obtain<T: Send + 'static>(
             self.0.iter().for_each(Canceller::cancel);
         }
     }
+
     let mut withdraw = Withdraw(Some(call.canceller()));
     // Sent right here, to keep the order of the calls, and before it can be cancelled.
     if let Poll::Ready(answered) =
@@ -168,6 +174,7 @@ pub(crate) async fn obtain<T: Send + 'static>(
     {
         return answered.and_then(make);
     }
+
     let (sender, mut receiver) = oneshot::channel();
     tokio::spawn(async move {
         let result = call.await.and_then(make);
@@ -178,6 +185,7 @@ pub(crate) async fn obtain<T: Send + 'static>(
             Err(Error::unknown(Code::ConnectionLoss, "", "the client's runtime has ended"))
         })
     };
+
     let in_time = match limit {
         None => Ok((&mut receiver).await),
         Some(limit) => tokio::time::timeout(limit, &mut receiver).await,
@@ -186,6 +194,7 @@ pub(crate) async fn obtain<T: Send + 'static>(
         withdraw.0 = None;
         return flattened(answered);
     }
+
     drop(withdraw);
     match tokio::time::timeout(WITHDRAW_GRACE, receiver).await.map(flattened) {
         Ok(Err(error)) if error.code() == Code::Cancelled => {
@@ -276,6 +285,7 @@ impl Shared {
             if let Some(loss) = self.check_loss() {
                 return loss;
             }
+
             let lease_until = self.lease_until.load(Ordering::Acquire);
             let left_ms = lease_until.saturating_sub(now_ms(&self.client)).min(u32::MAX.into());
             tokio::select! {
@@ -298,7 +308,7 @@ impl Shared {
     }
 }
 
-async fn watch_over(shared: Arc<Shared>, mut notices: Notices, mut states: States) {
+async fn watch_for_loss(shared: Arc<Shared>, mut notices: Notices, mut states: States) {
     let loss = shared.wait_for_loss(&mut notices, &mut states).await;
     shared.record_loss(loss);
 }
@@ -328,7 +338,7 @@ struct Hold {
     release: &'static str,
     runtime: Handle,
     /// For a release: the pause before the next try.
-    again: Option<Duration>,
+    retry_pause: Option<Duration>,
     on_drop: DropAction,
     /// Gets the result of the release.
     progress: Option<ProgressSender>,
@@ -347,7 +357,7 @@ impl Hold {
             id,
             release,
             runtime,
-            again: None,
+            retry_pause: None,
             on_drop: DropAction::Nothing,
             progress: None,
         }
@@ -359,9 +369,10 @@ impl Drop for Hold {
         let progress = self.progress.take();
         let Some(inner) = self.client.upgrade() else { return };
         let client = Client { inner, trace: None, scope: Scope::Current };
+
         let mut claims = lock(&client.inner.claims);
         let claim = claims.entry(self.id.clone()).or_default();
-        match self.again {
+        match self.retry_pause {
             None => claim.users -= 1,
             Some(_) => claim.releases -= 1,
         }
@@ -372,6 +383,7 @@ impl Drop for Hold {
             }
             return report_result(Ok(()), progress);
         }
+
         claim.on_drop = DropAction::Nothing;
         claim.releases += 1;
         // It has no timeout. Otherwise a grant that could not be released during an outage would be
@@ -383,16 +395,18 @@ impl Drop for Hold {
         // release that grant.
         let first_poll = call.poll_unpin(&mut Context::from_waker(Waker::noop()));
         drop(claims);
-        let pause = self.again.unwrap_or(AGAIN_MIN);
+
+        let pause = self.retry_pause.unwrap_or(RETRY_MIN);
         let mut hold = Hold {
             client: self.client.clone(),
             id: self.id.clone(),
             release: self.release,
             runtime: self.runtime.clone(),
-            again: Some(AGAIN_MAX.min(2 * pause)),
+            retry_pause: Some(RETRY_MAX.min(2 * pause)),
             on_drop: DropAction::Nothing,
             progress: None,
         };
+
         self.runtime.spawn(async move {
             let done = match first_poll {
                 Poll::Ready(done) => done,
@@ -411,7 +425,7 @@ impl Drop for Hold {
                 // the grant would be held until the session ends.
                 Err(error) if matches!(error.code(), Code::Suspended | Code::Inactive) => {
                     report_result(Err(error), progress);
-                    tokio::time::sleep(AGAIN_SUSPENDED).await;
+                    tokio::time::sleep(RETRY_SUSPENDED).await;
                     hold.on_drop = DropAction::Release;
                 }
                 done => report_result(done.map(drop), progress),
@@ -522,6 +536,7 @@ impl Guard {
     pub async fn release(mut self) -> Result<()> {
         let (sender, mut progress) = mpsc::unbounded_channel();
         self.end_hold(Some(sender));
+
         let about = self.shared.instance.name.as_str();
         let mut detail = "it is released as soon as that is possible".to_owned();
         let done = async {
@@ -543,6 +558,7 @@ impl Guard {
                 }
             }
         };
+
         let in_time = tokio::time::timeout(self.shared.client.inner.operation_timeout, done).await;
         in_time.unwrap_or_else(|_| Err(Error::unknown(Code::OperationTimeout, about, detail)))
     }

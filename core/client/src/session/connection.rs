@@ -27,7 +27,7 @@ pub(super) struct Connection {
     pub(super) hosts: Hosts,
     pub(super) link: Link,
     /// Why the last connection, or attempt, failed.
-    pub(super) trouble: String,
+    pub(super) last_failure: String,
     /// Number of the last ping.
     pub(super) last_ping: u64,
 }
@@ -137,6 +137,7 @@ impl<C: Call> Session<C> {
                 })
             }
         };
+
         let credential = |(scheme, auth): &(String, Bytes)| v1::Credential {
             scheme: scheme.clone(),
             auth: auth.clone(),
@@ -180,16 +181,16 @@ impl<C: Call> Session<C> {
         up.alive_at.saturating_add(2 * self.timeout_ms() / 3)
     }
 
-    pub(super) fn trouble_suffix(&self) -> String {
-        if self.connection.trouble.is_empty() {
+    pub(super) fn last_failure_suffix(&self) -> String {
+        if self.connection.last_failure.is_empty() {
             String::new()
         } else {
-            format!("; last trouble: {}", self.connection.trouble)
+            format!("; last failure: {}", self.connection.last_failure)
         }
     }
 
     pub(super) fn hosts_failed(&mut self, why: &str) -> u64 {
-        self.connection.trouble = format!("{}: {why}", self.connection.hosts.current());
+        self.connection.last_failure = format!("{}: {why}", self.connection.hosts.current());
         self.connection.hosts.failed()
     }
 
@@ -229,6 +230,7 @@ impl<C: Call> Session<C> {
             let detail = "it answers for another cluster than before; check the connection string";
             return self.handle_wrong_cluster(now, detail.into());
         }
+
         // A copy: the slice would keep the whole receive buffer alive.
         self.identity.cluster = Bytes::copy_from_slice(&welcome.cluster);
         if !self.is_sessionless() {
@@ -254,9 +256,11 @@ impl<C: Call> Session<C> {
                 }
                 Some(_) => {}
             }
+
             if welcome.last_seq < self.calls.acked || welcome.last_seq > self.calls.last_seq {
                 let detail = format!(
-                    "the cluster has applied writes up to {}, we sent up to {} and had answers up to {}",
+                    "the cluster has applied writes up to {}, we sent up to {} and had answers up \
+                     to {}",
                     welcome.last_seq, self.calls.last_seq, self.calls.acked
                 );
                 return self.handle_loss(
@@ -265,17 +269,19 @@ impl<C: Call> Session<C> {
                 );
             }
         }
+
         self.advance_last_zxid(welcome.zxid);
         self.connection.hosts.learn(welcome.endpoints);
         // An attach does not extend the session, so a ping follows at once: its answer moves the
         // deadline.
         self.connection.link =
             Link::Up(Up { alive_at: hello_at, next_ping: now, pings: VecDeque::new() });
+
         let mut again: Vec<u64> = Vec::new();
         for slot in 0..self.calls.slots.len() {
             let Some(pending) = &mut self.calls.slots[slot] else { continue };
             pending.refused = None;
-            pending.took_place =
+            pending.is_applied =
                 pending.request.is_write() && pending.request.seq() <= welcome.last_seq;
             if pending.request.is_write()
                 || pending.call.as_ref().is_some_and(|call| !call.is_abandoned())
@@ -286,6 +292,7 @@ impl<C: Call> Session<C> {
                 self.calls.free.push(slot);
             }
         }
+
         again.sort_unstable();
         self.calls.resend = again.into();
         self.watches.orders = self.watches.all.keys().copied().collect();
@@ -315,6 +322,7 @@ impl<C: Call> Session<C> {
         let why = code.map_or_else(|| format!("code {}", goodbye.code), |code| code.text().into());
         let why =
             if goodbye.message.is_empty() { why } else { format!("{why}: {}", goodbye.message) };
+
         match code {
             Some(code @ (Code::SessionExpired | Code::UnknownSession)) => {
                 if self.identity.live.is_some() {

@@ -1,4 +1,5 @@
-//! [`Request`]: the request of a call. It is kept until it is answered, so that it can be sent again.
+//! [`Request`]: the request of a call. It is kept until it is answered, so that it can be sent
+//! again.
 //!
 //! A `get` or a `set` needs no allocation of its own here. Not here: when a request is sent
 //! (`calls.rs`).
@@ -177,6 +178,7 @@ impl Request {
 /// Returns the path that a request is about; of several, the first.
 fn first_path(request: &v1::Request) -> String {
     use v1::{read::Read as R, write::Write as W};
+
     fn step(step: &v1::Step) -> &str {
         use v1::step::Step as S;
         match &step.step {
@@ -191,6 +193,7 @@ fn first_path(request: &v1::Request) -> String {
             None => "",
         }
     }
+
     fn of_read(read: &v1::Read) -> &str {
         match &read.read {
             Some(
@@ -207,6 +210,7 @@ fn first_path(request: &v1::Request) -> String {
             Some(R::WhoAmI(_) | R::Sync(_)) | None => "",
         }
     }
+
     let path = match &request.op {
         Some(v1::request::Op::Write(write)) => match &write.write {
             Some(W::Create(create)) => &create.path,

@@ -25,7 +25,7 @@ pub(super) struct Watches {
     /// Which watch an order on the wire belongs to.
     pub(super) wires: HashMap<u64, u64>,
     pub(super) last_wire: u64,
-    /// Watches to be ordered.
+    /// Watches that are still to be requested from the node.
     pub(super) orders: VecDeque<u64>,
     /// Orders to be taken back.
     pub(super) unwatch: Vec<u64>,
@@ -39,7 +39,7 @@ pub(super) struct Watching {
     pub(super) wire: Option<u64>,
     /// The last change that was reported.
     pub(super) position: Option<Position>,
-    /// Its reader is behind; not ordered until it asks.
+    /// Its reader is behind, so the watch is not requested again until the reader asks.
     pub(super) halted: bool,
 }
 
@@ -99,9 +99,11 @@ impl<C: Call> Session<C> {
         {
             return None;
         }
+
         self.watches.last_wire += 1;
         watching.wire = Some(self.watches.last_wire);
         self.watches.wires.insert(self.watches.last_wire, watch);
+
         let from =
             watching.position.map(|(zxid, index)| (zxid, (index != u32::MAX).then_some(index)));
         let request = watching.request.clone();
@@ -121,6 +123,7 @@ impl<C: Call> Session<C> {
         let wire = message.watch;
         let Some(&watch) = self.watches.wires.get(&wire) else { return };
         let Some(watching) = self.watches.all.get_mut(&watch) else { return };
+
         let decoded = match convert::decode_event(message) {
             Ok((_, decoded)) => decoded,
             Err(malformed) => {
@@ -135,7 +138,8 @@ impl<C: Call> Session<C> {
                 return;
             }
         };
-        let mut over = false;
+
+        let mut ended = false;
         let update = match decoded {
             WatchMessage::Changed { event, value } => {
                 let at = (event.zxid, event.index);
@@ -144,7 +148,7 @@ impl<C: Call> Session<C> {
                     return;
                 }
                 watching.position = Some(at);
-                over = watching.request.mode == WatchMode::OneShot;
+                ended = watching.request.mode == WatchMode::OneShot;
                 WatchUpdate::Event { event, value }
             }
             WatchMessage::Established(zxid) => {
@@ -170,7 +174,7 @@ impl<C: Call> Session<C> {
                 return;
             }
             WatchMessage::Ended(code) => {
-                over = true;
+                ended = true;
                 WatchUpdate::Failed(Error::refused(
                     Refusal::from(code),
                     watching.request.path.clone(),
@@ -178,9 +182,10 @@ impl<C: Call> Session<C> {
                 ))
             }
         };
-        let one_shot_fired = over && matches!(update, WatchUpdate::Event { .. });
+
+        let one_shot_fired = ended && matches!(update, WatchUpdate::Event { .. });
         self.outputs.push_back(Output::WatchUpdate { watch, update });
-        if over {
+        if ended {
             self.watches.wires.remove(&wire);
             self.watches.all.remove(&watch);
         }

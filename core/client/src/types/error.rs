@@ -145,6 +145,7 @@ impl fmt::Display for Error {
         if !about.is_empty() {
             write!(f, "{}: ", shortened(about))?;
         }
+
         let text = match (code, retry) {
             // The code's own text says that it may have happened, and here that is known to be
             // wrong.
@@ -159,9 +160,10 @@ impl fmt::Display for Error {
             .unwrap_or(detail);
         // Some details say in full what is wrong: those of recipes and of arguments, and those that
         // repeat the code's text.
-        let says_all = matches!(code, Code::NotFound | Code::Conflict | Code::BadArguments)
+        let is_complete = matches!(code, Code::NotFound | Code::Conflict | Code::BadArguments)
             || detail.contains(text);
-        if detail.is_empty() || !says_all {
+
+        if detail.is_empty() || !is_complete {
             f.write_str(text)?;
         }
         if let Some(step) = step {
@@ -169,9 +171,10 @@ impl fmt::Display for Error {
         }
         match detail {
             "" => {}
-            detail if says_all => f.write_str(detail)?,
+            detail if is_complete => f.write_str(detail)?,
             detail => write!(f, ": {detail}")?,
         }
+
         match next_step(*code, *retry) {
             // The next step has been named.
             _ if matches!(code, Code::NoAuth | Code::NoNode) && !detail.is_empty() => Ok(()),
@@ -223,7 +226,11 @@ mod tests {
             "/a".into(),
             Code::DiskLow.text().into(),
         );
-        assert_eq!(full.to_string(), format!("/a: {}", Code::DiskLow.text()), "it is said once");
+        assert_eq!(
+            full.to_string(),
+            format!("/a: {}", Code::DiskLow.text()),
+            "the text is not repeated"
+        );
 
         let recipe =
             Error::refused(Code::NotFound.into(), "lock.break".into(), "nobody holds `a`".into());

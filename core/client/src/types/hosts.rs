@@ -1,4 +1,5 @@
-//! [`Target`]: a parsed connection string. `Hosts`: which host to try next, and how long to wait before.
+//! [`Target`]: a parsed connection string. `Hosts`: which host to try next, and how long to wait
+//! before.
 //!
 //! `quorate://h1[:port],h2,h3/namespace?timeout=10s`, or `unix:/path/to/admin.sock` for the socket
 //! in a node's data directory, or `quorates://h1,h2/namespace?ca=ca.crt&cert=me.crt&key=me.key` for
@@ -31,7 +32,8 @@ pub const UNIX: &str = "unix:";
 pub const TOKEN: &str = "token";
 
 /// Why a client with a token doesn't connect.
-pub const UNSAFE_TOKEN: &str = "a token isn't sent to another machine without encryption; connect with quorates:// and ?ca=FILE";
+pub const UNSAFE_TOKEN: &str = "a token isn't sent to another machine without encryption; connect \
+    with quorates:// and ?ca=FILE";
 
 /// Whether a host is this machine, so that no other machine can read what is sent. Names other than
 /// `localhost` may be those of other machines.
@@ -94,6 +96,7 @@ impl Target {
             }
             None => (None, text),
         };
+
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         if let Some(path) = rest.strip_prefix(UNIX) {
             if path.is_empty() {
@@ -108,17 +111,20 @@ impl Target {
                 tls: None,
             });
         }
+
         let (hosts, path) = rest.find('/').map_or((rest, ""), |at| rest.split_at(at));
         let namespace = if path.is_empty() { "/" } else { path };
         quorate_model::path::validate(namespace)
             .map_err(|error| wrong(format!("the namespace: {error}")))?;
+
         let mut timeout_ms = None;
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             match pair.split_once('=') {
                 Some(("timeout", value)) => {
                     timeout_ms = Some(duration_ms(value).ok_or_else(|| {
                         wrong(format!(
-                            "timeout is \"{value}\", expected a number with its unit, such as 500ms, 10s, 2m"
+                            "timeout is \"{value}\", expected a number with its unit, such as \
+                             500ms, 10s, 2m"
                         ))
                     })?);
                 }
@@ -132,11 +138,13 @@ impl Target {
                 }
                 _ => {
                     return Err(wrong(format!(
-                        "\"{pair}\" is not known; there are timeout=10s, token, and for TLS ca, cert, key and server_name"
+                        "\"{pair}\" is not known; there are timeout=10s, token, and for TLS ca, \
+                         cert, key and server_name"
                     )));
                 }
             }
         }
+
         let hosts =
             hosts.split(',').map(|host| with_port(host).ok_or(host)).collect::<Result<Vec<_>, _>>();
         let hosts = hosts.map_err(|host| {
@@ -361,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_host_is_not_the_same_for_everybody() {
+    fn the_first_host_differs_between_clients() {
         let hosts: Vec<String> = ["a:1", "b:1", "c:1"].map(String::from).into();
         let firsts: std::collections::BTreeSet<_> =
             (0..50).map(|seed| Hosts::new(hosts.clone(), seed).current().to_owned()).collect();

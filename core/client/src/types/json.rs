@@ -45,7 +45,11 @@ pub fn data(data: Option<&[u8]>) -> (Value, Value) {
 pub fn acl(acl: &[Acl]) -> Value {
     acl.iter()
         .map(|entry| {
-            json!({"scheme": entry.identity.scheme, "id": entry.identity.id, "permissions": entry.permissions.to_string()})
+            json!({
+                "scheme": entry.identity.scheme,
+                "id": entry.identity.id,
+                "permissions": entry.permissions.to_string(),
+            })
         })
         .collect()
 }
@@ -107,7 +111,7 @@ pub fn hex(bytes: &[u8]) -> Value {
     if bytes.is_empty() {
         return Value::Null;
     }
-    Value::String(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    Value::String(hex::encode(bytes))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 //! its subject, as `x509:CN=...` in ACLs. Certificates given as files are read again at each
 //! connect, so that a renewed one is used without a restart.
 //!
-//! [`sentence`] explains a failure to users, because the messages of the TLS library are written
+//! [`explanation`] explains a failure to users, because the messages of the TLS library are written
 //! for its authors.
 //!
 //! Not here: TLS of other programs' sockets, revocation lists, the system's list of CAs.
@@ -174,7 +174,8 @@ impl Tls {
         let Some(ca_from) = &self.ca else {
             return Err(Error::argument(
                 "",
-                "TLS needs the CA that signed the nodes' certificates: add ?ca=FILE to the connection string",
+                "TLS needs the CA that signed the nodes' certificates: add ?ca=FILE to the \
+                 connection string",
             ));
         };
         let ca_name = ca_from.name("the CA");
@@ -184,6 +185,7 @@ impl Tls {
                 .add(certificate)
                 .map_err(|error| Error::argument(&ca_name, format!("is no CA: {error}")))?;
         }
+
         let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring has every default version")
@@ -223,7 +225,8 @@ impl Tls {
 }
 
 /// Why a well-formed key is refused.
-pub const UNSUPPORTED_KEY: &str = "is a private key of a type that isn't supported; use RSA, Ed25519, or ECDSA with P-256 or P-384";
+pub const UNSUPPORTED_KEY: &str = "is a private key of a type that isn't supported; use RSA, \
+    Ed25519, or ECDSA with P-256 or P-384";
 
 /// Returns the private key in a PEM text.
 ///
@@ -421,8 +424,8 @@ impl AsyncRead for PlainStream {
         {
             this.is_first_byte_read = true;
             if matches!(*first, TLS_ALERT | TLS_HANDSHAKE) {
-                let sentence = "it speaks TLS; connect with quorates:// and ?ca=FILE";
-                return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, sentence)));
+                let text = "it speaks TLS; connect with quorates:// and ?ca=FILE";
+                return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, text)));
             }
         }
         polled
@@ -457,14 +460,20 @@ impl AsyncWrite for PlainStream {
 
 /// Replaces the library's message by an explanation, if there is one.
 pub fn explained(error: io::Error) -> io::Error {
-    match sentence(&error) {
-        Some(sentence) => io::Error::new(error.kind(), sentence),
+    match explanation(&error) {
+        Some(text) => io::Error::new(error.kind(), text),
         None => error,
     }
 }
 
-/// Explains a failure of a TLS connection; `None` if it has nothing to do with TLS.
+/// The name of [`explanation`] in 0.1.0.
+#[deprecated(since = "0.2.0", note = "renamed to `explanation`")]
 pub fn sentence(error: &io::Error) -> Option<String> {
+    explanation(error)
+}
+
+/// Explains a failure of a TLS connection; `None` if it has nothing to do with TLS.
+pub fn explanation(error: &io::Error) -> Option<String> {
     let Some(inner) = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>())
     else {
         // This is how tokio-rustls reports it.
@@ -474,6 +483,7 @@ pub fn sentence(error: &io::Error) -> Option<String> {
             "it closed the connection during the TLS handshake; does it speak TLS?".to_owned()
         });
     };
+
     let text = match inner {
         rustls::Error::InvalidMessage(_) => {
             "it does not speak TLS; to a plain port, connect with quorate://".into()
@@ -492,7 +502,8 @@ pub fn sentence(error: &io::Error) -> Option<String> {
                 span(*not_before, *time)
             ),
             CertificateError::NotValidForNameContext { expected, presented } => format!(
-                "its certificate is not for {}, but for {}; connect by one of these names, or say which to expect",
+                "its certificate is not for {}, but for {}; connect by one of these names, or say \
+                 which to expect",
                 expected.to_str(),
                 presented.iter().map(|name| plain_name(name)).collect::<Vec<_>>().join(", ")
             ),
@@ -584,9 +595,9 @@ mod tests {
     }
 
     #[test]
-    fn failures_have_sentences() {
+    fn failures_have_explanations() {
         let message = |error: rustls::Error| {
-            sentence(&io::Error::new(io::ErrorKind::InvalidData, error)).expect("TLS")
+            explanation(&io::Error::new(io::ErrorKind::InvalidData, error)).expect("TLS")
         };
         let issuer = rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer);
         assert!(message(issuer).contains("no CA that is trusted here"));
@@ -607,6 +618,6 @@ mod tests {
 
         let required = rustls::Error::AlertReceived(AlertDescription::CertificateRequired);
         assert!(message(required).contains("client certificate"));
-        assert_eq!(sentence(&io::ErrorKind::ConnectionReset.into()), None);
+        assert_eq!(explanation(&io::ErrorKind::ConnectionReset.into()), None);
     }
 }

@@ -1,4 +1,5 @@
-//! [`TraceParent`]: the place of a request in a distributed trace, as in W3C's header `traceparent`.
+//! [`TraceParent`]: the place of a request in a distributed trace, as in W3C's header
+//! `traceparent`.
 
 use std::{fmt, str::FromStr};
 
@@ -23,12 +24,10 @@ impl TraceParent {
 
 impl fmt::Debug for TraceParent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("TraceParent(00")?;
-        for (at, byte) in self.0.iter().enumerate() {
-            let begins = [0, TRACE_ID, TRACE_ID + SPAN_ID].contains(&at);
-            write!(f, "{}{byte:02x}", if begins { "-" } else { "" })?;
-        }
-        f.write_str(")")
+        let (trace, rest) = self.0.split_at(TRACE_ID);
+        let (span, flags) = rest.split_at(SPAN_ID);
+        let [trace, span, flags] = [trace, span, flags].map(hex::encode);
+        write!(f, "TraceParent(00-{trace}-{span}-{flags})")
     }
 }
 
@@ -48,23 +47,18 @@ impl FromStr for TraceParent {
             {
                 return None;
             }
+
             let mut bytes = [0; TRACE_ID + SPAN_ID + 1];
-            for (byte, digits) in
-                bytes.iter_mut().zip([trace, span, flags].concat().as_bytes().chunks(2))
-            {
-                let digits = std::str::from_utf8(digits).ok()?;
-                // A sign would be accepted as a digit.
-                if !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-                    return None;
-                }
-                *byte = u8::from_str_radix(digits, 16).ok()?;
-            }
+            hex::decode_to_slice([trace, span, flags].concat(), &mut bytes).ok()?;
+
             let is_zero = |part: &[u8]| part.iter().all(|byte| *byte == 0);
             let (trace, rest) = bytes.split_at(TRACE_ID);
             (!is_zero(trace) && !is_zero(&rest[..SPAN_ID])).then_some(Self(bytes))
         };
+
         parse().ok_or_else(|| {
-            let expected = "expected a traceparent such as 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+            let expected = "expected a traceparent such as \
+                00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
             Error::argument("", format!("{text:?}: {expected}"))
         })
     }
@@ -85,6 +79,7 @@ mod tests {
             format!("01{}-later", &GOOD[2..]).parse::<TraceParent>().expect("a later version"),
             parent
         );
+
         for wrong in [
             "",
             "00",

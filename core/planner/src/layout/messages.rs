@@ -35,7 +35,7 @@ pub struct Proposal {
     pub last: bool,
     /// Whether the plan has left out some moves.
     pub more: bool,
-    /// Why the plan was made, for people.
+    /// Why the plan was made, for users.
     pub cause: String,
     /// The changes.
     pub changes: Vec<Retarget>,
@@ -85,6 +85,7 @@ impl Proposal {
         if from.byte()? != VERSION {
             return Err(Malformed);
         }
+
         let group = from.text()?;
         let inputs = from.long()?;
         let flags = from.byte()?;
@@ -100,6 +101,7 @@ impl Proposal {
             let targets = (0..count).map(|_| from.short()).collect::<Result<_, _>>()?;
             Ok(Retarget { resource, partition, epoch, targets })
         })?;
+
         from.end()?;
         Ok(Proposal { group, inputs, last: flags & 1 != 0, more: flags & 2 != 0, cause, changes })
     }

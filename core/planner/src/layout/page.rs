@@ -1,4 +1,5 @@
-//! [`Entry`]: one partition, as it is stored in a page of the recipe's state and sent in events about changes.
+//! [`Entry`]: one partition, as it is stored in a page of the recipe's state and sent in events
+//! about changes.
 //!
 //! A page is a znode with [`PAGE_PARTITIONS`] entries of equal length. An entry has the epoch (8
 //! bytes), flags (2), the members that were removed in this epoch (2), the targets (2 bytes for
@@ -38,6 +39,7 @@ pub fn next_with(member: u16, page: &[u8], replicas: u8, from: usize) -> Option<
     let pattern = u64::from(member) * ONES;
     let length = entry_bytes(replicas);
     let page = page.get(from * length..)?;
+
     let mut rest = page;
     while let Some((block, more)) = rest.split_first_chunk::<32>() {
         // This sets the highest bit of each equal number. Other bits can be wrong only next to an
@@ -52,6 +54,7 @@ pub fn next_with(member: u16, page: &[u8], replicas: u8, from: usize) -> Option<
         }
         rest = more;
     }
+
     let found = rest.chunks_exact(2).position(|two| two == member.to_le_bytes())?;
     Some(from + (page.len() - rest.len() + 2 * found) / length)
 }

@@ -1,4 +1,5 @@
-//! [`Snapshot`]: converts the stored state of a group to a [`Problem`], and a [`Plan`] to proposals.
+//! [`Snapshot`]: converts the stored state of a group to a [`Problem`], and a [`Plan`] to
+//! proposals.
 //!
 //! Not here: reading the state. The recipe reads its znodes through its host, clients read them in
 //! their session.
@@ -92,6 +93,7 @@ impl Snapshot {
         let numbers: BTreeMap<&str, u16> =
             self.members.iter().rev().map(|(id, number)| (&**id, *number)).collect();
         let number_of = |id: &str| numbers.get(id).copied();
+
         let resource = |stored: &Stored| {
             let Settings { replicas, partitions, .. } = stored.settings;
             let mut owners = Vec::with_capacity(partitions as usize * usize::from(replicas));
@@ -119,6 +121,7 @@ impl Snapshot {
                 },
             }
         };
+
         Problem {
             members: (1..self.roster.len() / SEAT_BYTES)
                 .filter_map(|number| self.member(number as u16))
@@ -132,7 +135,7 @@ impl Snapshot {
 
     fn member(&self, number: u16) -> Option<Member> {
         let seat = Seat::read(&self.roster, number);
-        let limit = |room: &u64| Some(*room).filter(|room| *room != u64::MAX);
+        let limit = |capacity: &u64| Some(*capacity).filter(|capacity| *capacity != u64::MAX);
         Some(Member {
             number,
             standing: seat.standing?,

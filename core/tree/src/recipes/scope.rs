@@ -1,4 +1,5 @@
-//! [`Scope`]: everything that one run of a recipe may access: the instance's own subtree, its parked calls and timers.
+//! [`Scope`]: everything that one run of a recipe may access: the instance's own subtree, its
+//! parked calls and timers.
 //!
 //! It is an owned value, so that a host can keep it beside the guest while it runs. Writes to the
 //! tree change the tree in the scope, each recorded with what it replaced, and are undone together.
@@ -24,7 +25,7 @@ use bytes::Bytes;
 use quorate_model::{CallAnswer, SessionId, Zxid, limits, path};
 
 use crate::{
-    recipes::book::{Instance, RecipeState},
+    recipes::recipe_state::{Instance, RecipeState},
     types::{
         effects::{
             CallerView, Effect, NODE_BYTES, OverLimit, ParkedCall, Remaining, TimerError, TreeError,
@@ -39,7 +40,7 @@ use crate::{
 };
 
 pub(crate) use types::{
-    CHANGES_FACTOR_MAX, COMPLETES_MAX, EVENT_MAX_BYTES, EVENTS_MAX, Earlier, HOST_CALLS_MAX,
+    CHANGES_FACTOR_MAX, COMPLETES_MAX, EVENT_MAX_BYTES, EVENTS_MAX, EarlierEffects, HOST_CALLS_MAX,
     LIST_MAX, Mode, NOTE_MAX_BYTES, READ_MAX_BYTES, RunContext, TIMER_MAX_BYTES, TIMER_SETS_MAX,
     TIMERS_RESERVED, TimerReserve, WRITE_MAX_BYTES, WRITES_MAX,
 };
@@ -61,10 +62,10 @@ pub struct Scope {
     mode: Mode,
     pub(crate) tree: Tree,
     sessions: Sessions,
-    book: RecipeState,
+    recipe_state: RecipeState,
     name: Arc<str>,
     instance: Arc<Instance>,
-    moment: RunContext,
+    run_context: RunContext,
     pub(crate) changes: Changed,
     undo: Vec<Replaced>,
     pub(crate) effects: Vec<Effect>,
@@ -76,7 +77,7 @@ pub struct Scope {
     timer_reserve: TimerReserve,
     /// The budget of this run as a multiple of the usual one.
     budget_factor: u32,
-    earlier: Earlier,
+    earlier: EarlierEffects,
     random: u64,
     budget: Budget,
 }
@@ -88,21 +89,22 @@ impl Scope {
         mode: Mode,
         tree: Tree,
         sessions: Sessions,
-        book: RecipeState,
+        recipe_state: RecipeState,
         instance: (Arc<str>, Arc<Instance>),
-        moment: RunContext,
+        run_context: RunContext,
         changes: Changed,
     ) -> Self {
-        let random = moment.seed;
+        let random = run_context.seed;
         let timer_count = instance.1.timers.len();
+
         Self {
             mode,
             tree,
             sessions,
-            book,
+            recipe_state,
             name: instance.0,
             instance: instance.1,
-            moment,
+            run_context,
             changes,
             undo: Vec::new(),
             effects: Vec::new(),
@@ -111,7 +113,7 @@ impl Scope {
             timer_count,
             timer_reserve: TimerReserve::None,
             budget_factor: 1,
-            earlier: Earlier::default(),
+            earlier: EarlierEffects::default(),
             random,
             budget: Budget {
                 calls: HOST_CALLS_MAX,
@@ -127,8 +129,9 @@ impl Scope {
 
     /// Takes into account what earlier steps of a migration did to calls and timers. The tree has
     /// their other changes already.
-    pub(crate) fn follow(&mut self, earlier: Earlier) {
-        self.timer_count = self.timer_count.saturating_add_signed(earlier.timers_more as isize);
+    pub(crate) fn follow(&mut self, earlier: EarlierEffects) {
+        self.timer_count =
+            self.timer_count.saturating_add_signed(earlier.timer_count_change as isize);
         self.earlier = earlier;
     }
 
@@ -160,12 +163,21 @@ impl Scope {
 
     /// Returns the scope for `describe`, which may access nothing: every host call ends the run.
     pub fn describe() -> Self {
-        let moment = RunContext { zxid: Zxid(0), wall_ms: 0, tick_ms: 0, seed: 0, caller: None };
+        let run_context =
+            RunContext { zxid: Zxid(0), wall_ms: 0, tick_ms: 0, seed: 0, caller: None };
         let instance = (Arc::from(""), Arc::new(Instance::placeholder()));
         let tree = Tree::empty();
         let sessions = Sessions::default();
-        let book = RecipeState::default();
-        Self::new(Mode::Describe, tree, sessions, book, instance, moment, Changed::new())
+        let recipe_state = RecipeState::default();
+        Self::new(
+            Mode::Describe,
+            tree,
+            sessions,
+            recipe_state,
+            instance,
+            run_context,
+            Changed::new(),
+        )
     }
 
     /// The run's write set so far, in order.
@@ -218,17 +230,17 @@ impl Scope {
 
     /// The replicated time of the entry, in ms.
     pub fn now_ms(&mut self) -> Result<u64, OverLimit> {
-        self.charge_call().map(|()| self.moment.tick_ms)
+        self.charge_call().map(|()| self.run_context.tick_ms)
     }
 
     /// The zxid of the entry; in a query, that of the last entry that it sees.
     pub fn zxid(&mut self) -> Result<Zxid, OverLimit> {
-        self.charge_call().map(|()| self.moment.zxid)
+        self.charge_call().map(|()| self.run_context.zxid)
     }
 
     /// The caller; `None` in hooks and timers.
     pub fn caller(&mut self) -> Result<Option<CallerView>, OverLimit> {
-        self.charge_call().map(|()| self.moment.caller.clone())
+        self.charge_call().map(|()| self.run_context.caller.clone())
     }
 
     /// The instance's name.
@@ -244,7 +256,7 @@ impl Scope {
     /// The configuration that the instance was created with.
     pub fn config(&mut self) -> Result<Bytes, OverLimit> {
         self.charge_call()?;
-        let config = self.instance.core.config.clone();
+        let config = self.instance.facts.config.clone();
         self.charge_read(config.len())?;
         Ok(config)
     }
@@ -295,11 +307,13 @@ impl Scope {
                 self.charge_written(failure.detail.len())?;
             }
         }
-        let is_over =
+
+        let is_answered =
             self.earlier.completed.contains(&call) || !self.instance.parked.contains(&call);
-        if is_over || !self.completed.insert(call) {
+        if is_answered || !self.completed.insert(call) {
             return Ok(false);
         }
+
         self.budget.completes = self.budget.completes.checked_sub(1).ok_or(OverLimit)?;
         self.effects.push(Effect::Complete { call, answer });
         Ok(true)
@@ -317,6 +331,7 @@ impl Scope {
         let after = after.unwrap_or_default();
         let mut found = Vec::new();
         let mut bytes = 0;
+
         let ids: Box<dyn Iterator<Item = Zxid> + '_> = match tag {
             None => Box::new(
                 self.instance.parked.range((Bound::Excluded(after), Bound::Unbounded)).copied(),
@@ -328,6 +343,7 @@ impl Scope {
                 Box::new(tagged.map(|(_, id)| *id))
             }
         };
+
         for id in ids {
             if found.len() >= limit.min(LIST_MAX) as usize {
                 break;
@@ -335,7 +351,7 @@ impl Scope {
             if self.completed.contains(&id) || self.earlier.completed.contains(&id) {
                 continue;
             }
-            let Some((ticket, park)) = self.book.parked(id) else { continue };
+            let Some((ticket, park)) = self.recipe_state.parked(id) else { continue };
             bytes += NODE_BYTES + park.tag.len() + park.note.len();
             found.push(ParkedCall {
                 id,
@@ -348,6 +364,7 @@ impl Scope {
                 return Err(OverLimit);
             }
         }
+
         self.charge_read(bytes)?;
         Ok(found)
     }
@@ -364,6 +381,7 @@ impl Scope {
         self.charge_change()?;
         self.charge_written(payload.len() + name.len())?;
         self.budget.timers = self.budget.timers.checked_sub(1).ok_or(OverLimit)?;
+
         if payload.len() > TIMER_MAX_BYTES
             || name.is_empty()
             || name.len() > limits::RECIPE_NAME_MAX_BYTES
@@ -371,13 +389,14 @@ impl Scope {
             return Ok(Err(TimerError::TooLarge));
         }
         // A timer for the current tick is allowed, and fires in an entry of its own.
-        if at_ms < self.moment.tick_ms {
+        if at_ms < self.run_context.tick_ms {
             return Ok(Err(TimerError::TooSoon));
         }
+
         if !self.has_timer(name) {
             let uses_reserve = match self.timer_reserve {
                 TimerReserve::None => false,
-                TimerReserve::DueNow => at_ms == self.moment.tick_ms,
+                TimerReserve::DueNow => at_ms == self.run_context.tick_ms,
                 TimerReserve::Any => true,
             };
             let limit = limits::TIMERS_MAX + if uses_reserve { TIMERS_RESERVED } else { 0 };
@@ -386,6 +405,7 @@ impl Scope {
             }
             self.timer_count += 1;
         }
+
         let name: Arc<str> = name.into();
         self.timers.insert(Arc::clone(&name), true);
         self.effects.push(Effect::SetTimer { name, at_ms, payload });
@@ -416,8 +436,8 @@ impl Scope {
     /// Emits an event to all clients that watch the instance.
     pub fn emit(&mut self, topic: &str, payload: Bytes) -> Result<(), OverLimit> {
         self.charge_change()?;
-        self.event(payload.len())?;
-        let full = format!("{}/events/{topic}", self.instance.core.root);
+        self.charge_event(payload.len())?;
+        let full = format!("{}/events/{topic}", self.instance.facts.root);
         if topic.contains('/')
             || topic.len() > limits::RECIPE_NAME_MAX_BYTES
             || path::validate(&full).is_err()
@@ -431,14 +451,14 @@ impl Scope {
     /// Sends a notice to one session; does nothing if the session is not open.
     pub fn notify(&mut self, session: SessionId, payload: Bytes) -> Result<(), OverLimit> {
         self.charge_change()?;
-        self.event(payload.len())?;
+        self.charge_event(payload.len())?;
         if self.sessions.get(session).is_some() {
             self.effects.push(Effect::Notify { session, payload });
         }
         Ok(())
     }
 
-    fn event(&mut self, bytes: usize) -> Result<(), OverLimit> {
+    fn charge_event(&mut self, bytes: usize) -> Result<(), OverLimit> {
         if bytes > EVENT_MAX_BYTES {
             return Err(OverLimit);
         }

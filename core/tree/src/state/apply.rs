@@ -34,9 +34,12 @@ use crate::{
 impl State {
     /// Applies one entry.
     ///
-    /// Before:  `zxid` is greater than the last one (asserted); `term` is that of the entry.
-    /// After:   `last_zxid` is `zxid`; `wall_ms` and `tick_ms` are at least the stamp's;
-    /// `invariants()` hold. Errors:  none; refusals are in the result.
+    /// Before: `zxid` is greater than the last one (asserted); `term` is that of the entry.
+    ///
+    /// After: `last_zxid` is `zxid`; `wall_ms` and `tick_ms` are at least the stamp's;
+    /// `invariants()` hold.
+    ///
+    /// Errors: none; refusals are in the result.
     pub fn apply(
         &mut self,
         zxid: Zxid,
@@ -47,53 +50,33 @@ impl State {
         self.advance(zxid);
         self.meta.wall_ms = self.meta.wall_ms.max(command.stamp.wall_ms);
         self.meta.tick_ms = self.meta.tick_ms.max(command.stamp.tick_ms);
+
         let mut applied = Applied { zxid, ..Applied::default() };
-        let mut turn = ApplyContext::new(recipes, command.stamp.seed);
+        let mut context = ApplyContext::new(recipes, command.stamp.seed);
         match &command.body {
             Body::Write { caller, write } => {
-                let verdict = self.write(caller, write, &mut turn, &mut applied);
+                let verdict = self.write(caller, write, &mut context, &mut applied);
                 applied.reply = Some((caller.session, caller.seq, verdict));
             }
             Body::Open(open) => self.open(open, &mut applied),
             Body::Attach(list) => list.iter().for_each(|attach| self.attach(attach, &mut applied)),
-            Body::Expire { term: decided, sessions } => {
-                // Void if the expiry was decided in another term (rules.md 15).
-                if *decided == term {
-                    let same = |(id, generation): &&(SessionId, u32)| {
-                        self.sessions
-                            .get(*id)
-                            .is_some_and(|session| session.generation == *generation)
-                    };
-                    let ending: Vec<SessionId> =
-                        sessions.iter().filter(same).map(|(id, _)| *id).collect();
-                    self.end(&ending, CloseReason::Expired, &mut turn, &mut applied);
-                }
-            }
+            // Void if the expiry was decided in another term (rules.md 15).
+            Body::Expire { term: decided, .. } if *decided != term => {}
+            Body::Expire { sessions, .. } => self.expire(sessions, &mut context, &mut applied),
             Body::Kill { session, origin } => {
                 let reply = match self.sessions.get(*session) {
                     Some(_) => OriginReply::Done,
                     None => OriginReply::Refused(Code::SessionExpired),
                 };
-                self.end(&[*session], CloseReason::Expired, &mut turn, &mut applied);
+                self.end(&[*session], CloseReason::Expired, &mut context, &mut applied);
                 answer(&mut applied, *origin, reply);
             }
-            Body::Reap(paths) => self.edit_as_server(&mut turn, |edit| {
+            Body::Reap(paths) => self.edit_as_server(&mut context, |edit| {
                 paths.iter().for_each(|path| edit.reap(path));
             }),
             Body::Tick => {}
             Body::SetFeature { level, origin } => {
-                let raised = *level > self.meta.feature_level;
-                let bounds_hooks = self.meta.feature_level < FEATURE_LEVEL_BOUNDED_HOOKS
-                    && *level >= FEATURE_LEVEL_BOUNDED_HOOKS;
-                self.meta.feature_level = self.meta.feature_level.max(*level);
-                if bounds_hooks {
-                    self.resume_instances_with_large_hooks(&mut turn);
-                }
-                let reply = if raised {
-                    OriginReply::Done
-                } else {
-                    OriginReply::Refused(Code::BadArguments)
-                };
+                let reply = self.raise_feature_level(*level, &mut context);
                 answer(&mut applied, *origin, reply);
             }
             Body::Init { cluster, zxid_base } => {
@@ -103,9 +86,9 @@ impl State {
                     self.meta.zxid_base = self.meta.zxid_base.max(*zxid_base);
                 }
             }
-            Body::Wake => self.wake(&mut turn, &mut applied),
+            Body::Wake => self.wake(&mut context, &mut applied),
             Body::Recipe { order, origin } => {
-                let reply = match self.recipe_order(order, &mut turn, &mut applied) {
+                let reply = match self.apply_recipe_command(order, &mut context, &mut applied) {
                     Ok(()) => OriginReply::Done,
                     Err(failure) => OriginReply::Failed(failure),
                 };
@@ -115,7 +98,7 @@ impl State {
                 // Refused below the feature level that introduced it, the same on all nodes
                 // (rules.md 5). No older log contains it.
                 let reply = if self.meta.feature_level >= FEATURE_LEVEL_SIGNED_RECIPES {
-                    self.edit_as_server(&mut turn, |edit| edit.configure(servers));
+                    self.edit_as_server(&mut context, |edit| edit.configure(servers));
                     OriginReply::Done
                 } else {
                     OriginReply::Refused(Code::Unimplemented)
@@ -123,7 +106,7 @@ impl State {
                 answer(&mut applied, *origin, reply);
             }
             Body::Access { order, by, origin } => {
-                let reply = match self.order_access(order, by) {
+                let reply = match self.change_access(order, by) {
                     Ok(()) => OriginReply::Done,
                     Err(failure) => OriginReply::Failed(failure),
                 };
@@ -131,20 +114,50 @@ impl State {
                 answer(&mut applied, *origin, reply);
             }
         }
-        applied.fuel = turn.used_fuel();
-        applied.changes.reserve_exact(turn.changes.len());
-        for (change, term) in turn.changes {
+
+        applied.fuel = context.used_fuel();
+        applied.changes.reserve_exact(context.changes.len());
+        for (change, term) in context.changes {
             self.history.push(change.clone(), term);
             applied.changes.push(change);
         }
         applied
     }
 
-    fn order_access(&mut self, order: &AccessOrder, by: &Arc<[Identity]>) -> Result<(), Failure> {
+    /// Ends those of these sessions that still have the generation in which they timed out.
+    fn expire(
+        &mut self,
+        sessions: &[(SessionId, u32)],
+        context: &mut ApplyContext<'_>,
+        applied: &mut Applied,
+    ) {
+        let is_current = |(id, generation): &&(SessionId, u32)| {
+            self.sessions.get(*id).is_some_and(|session| session.generation == *generation)
+        };
+        let ending: Vec<SessionId> =
+            sessions.iter().filter(is_current).map(|(id, _)| *id).collect();
+        self.end(&ending, CloseReason::Expired, context, applied);
+    }
+
+    /// Raises the feature level. Refuses a level that isn't above the current one.
+    fn raise_feature_level(&mut self, level: u32, context: &mut ApplyContext<'_>) -> OriginReply {
+        let before = self.meta.feature_level;
+        if level <= before {
+            return OriginReply::Refused(Code::BadArguments);
+        }
+
+        self.meta.feature_level = level;
+        if before < FEATURE_LEVEL_BOUNDED_HOOKS && level >= FEATURE_LEVEL_BOUNDED_HOOKS {
+            self.resume_instances_with_large_hooks(context);
+        }
+        OriginReply::Done
+    }
+
+    fn change_access(&mut self, order: &AccessOrder, by: &Arc<[Identity]>) -> Result<(), Failure> {
         let rights = self.rights(by)?.ok_or(Failure {
             code: Code::Unimplemented,
-            detail: "the cluster has no grants yet: a new one has them after some seconds, an older one when all its members are \
-                     upgraded"
+            detail: "the cluster has no grants yet: a new one has them after some seconds, an \
+                older one when all its members are upgraded"
                 .into(),
         })?;
         let Meta { last_zxid, wall_ms, .. } = self.meta;
@@ -167,19 +180,20 @@ impl State {
         &mut self,
         caller: &Caller,
         write: &Write,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) -> Verdict {
         match self.sessions.admit(caller.session, caller.generation, caller.seq) {
             // The answer of a deferred call is not among the recorded answers (rules.md 18).
             Admission::Answer(Verdict::Ignored(Code::Stale))
-                if self.book.ticket_of(caller.session, caller.seq).is_some() =>
+                if self.recipe_state.ticket_of(caller.session, caller.seq).is_some() =>
             {
                 return Verdict::Answered { zxid: self.meta.last_zxid, result: Ok(Reply::Parked) };
             }
             Admission::Answer(verdict) => return verdict,
             Admission::Run => {}
         }
+
         let zxid = self.meta.last_zxid;
         // Checked before anything is looked up, so that a refusal reveals nothing about the tree.
         let rights = match write {
@@ -198,25 +212,28 @@ impl State {
                 return Verdict::Answered { zxid, result };
             }
         };
+
+        // From here on, a token is identified by its name alone.
         let identities = rights.as_ref().map_or(&caller.identities, |rights| &rights.identities);
         let result = match write {
             Write::CloseSession => {
-                self.end(&[caller.session], CloseReason::Closed, turn, applied);
+                self.end(&[caller.session], CloseReason::Closed, context, applied);
                 return Verdict::Answered { zxid, result: Ok(Reply::Closed) };
             }
             Write::Call(call) => {
                 let caller = Caller { identities: Arc::clone(identities), ..caller.clone() };
-                self.call(&caller, call, turn, applied).map_err(Refusal::from)
+                self.call(&caller, call, context, applied).map_err(Refusal::from)
             }
             Write::Cancel { seq } => {
-                self.cancel(caller.session, *seq, turn, applied).map_err(Refusal::from)
+                self.cancel(caller.session, *seq, context, applied).map_err(Refusal::from)
             }
             Write::Acknowledge(acks) => {
                 self.acknowledge(caller.session, acks);
                 Ok(Reply::Acknowledged)
             }
-            write => self.edit(caller.session, identities, turn, |edit| edit.write(write)),
+            write => self.edit(caller.session, identities, context, |edit| edit.write(write)),
         };
+
         self.sessions.record(caller.session, caller.acked, zxid, &result);
         Verdict::Answered { zxid, result }
     }
@@ -227,11 +244,11 @@ impl State {
         &mut self,
         session: SessionId,
         identities: &[Identity],
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         change: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> T {
         let meta = &self.meta;
-        let context = Context {
+        let edit_context = Context {
             zxid: meta.last_zxid,
             wall_ms: meta.wall_ms,
             tick_ms: meta.tick_ms,
@@ -241,26 +258,28 @@ impl State {
             tokens: meta.feature_level >= FEATURE_LEVEL_GRANTS,
             dependent_guards: meta.feature_level >= FEATURE_LEVEL_BOUNDED_HOOKS,
         };
-        let mut edit = Edit::new(&mut self.tree, context);
+
+        let mut edit = Edit::new(&mut self.tree, edit_context);
         let result = change(&mut edit);
-        turn.changes = edit.changes;
-        self.restart_affected_migrations(&turn.changes, 0);
+        context.changes = edit.changes;
+        self.restart_affected_migrations(&context.changes, 0);
         result
     }
 
     /// Changes the tree on behalf of the server, after the entry's earlier changes.
     pub(crate) fn edit_as_server<T>(
         &mut self,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         change: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> T {
-        let context = Context::of_server(self.meta.last_zxid, self.meta.wall_ms, self.meta.tick_ms);
-        let before = turn.changes.len();
+        let edit_context =
+            Context::of_server(self.meta.last_zxid, self.meta.wall_ms, self.meta.tick_ms);
+        let before = context.changes.len();
         let mut edit =
-            Edit::resume(&mut self.tree, context, std::mem::take(&mut turn.changes), None);
+            Edit::resume(&mut self.tree, edit_context, std::mem::take(&mut context.changes), None);
         let result = change(&mut edit);
-        turn.changes = edit.changes;
-        self.restart_affected_migrations(&turn.changes, before);
+        context.changes = edit.changes;
+        self.restart_affected_migrations(&context.changes, before);
         result
     }
 
@@ -299,6 +318,7 @@ impl State {
                 reply
             }
         };
+
         answer(applied, open.origin, reply);
     }
 
@@ -328,6 +348,7 @@ impl State {
                 }
             }
         };
+
         answer(applied, attach.origin, reply);
     }
 
@@ -337,12 +358,13 @@ impl State {
         &mut self,
         sessions: &[SessionId],
         why: CloseReason,
-        turn: &mut ApplyContext<'_>,
+        context: &mut ApplyContext<'_>,
         applied: &mut Applied,
     ) {
         let mut open = sessions.to_vec();
         open.retain(|session| self.sessions.get(*session).is_some());
         let notified = self.remove_session_calls(&open, why);
+
         for &session in &open {
             if self.sessions.remove(session) {
                 applied
@@ -350,11 +372,13 @@ impl State {
                     .push(SessionNews::Ended { session, expired: why == CloseReason::Expired });
             }
         }
-        self.edit_as_server(turn, |edit| {
+
+        self.edit_as_server(context, |edit| {
             sessions.iter().for_each(|&session| edit.remove_ephemerals(session))
         });
+
         for instance in notified {
-            self.run_pending(&instance, turn, applied);
+            self.run_pending(&instance, context, applied);
         }
     }
 }

@@ -18,7 +18,7 @@ use quorate_model::{
 };
 
 use crate::{
-    recipes::book::RecipeState,
+    recipes::recipe_state::RecipeState,
     state::{State, StateStats},
     types::applied::{Subject, Value},
     znodes::{
@@ -45,7 +45,7 @@ pub struct View {
     stats: StateStats,
     no_children: Paths,
     pub(crate) sessions: Sessions,
-    pub(crate) book: RecipeState,
+    pub(crate) recipe_state: RecipeState,
     pub(crate) access: Access,
     pub(crate) tick_ms: u64,
     pub(crate) wall_ms: u64,
@@ -76,7 +76,7 @@ impl View {
             stats: state.stats(),
             no_children: Paths::new(),
             sessions: state.sessions.clone(),
-            book: state.book.clone(),
+            recipe_state: state.recipe_state.clone(),
             access: state.access.clone(),
             tick_ms: state.tick_ms(),
             wall_ms: state.wall_ms(),
@@ -215,6 +215,7 @@ impl View {
         {
             return Err(Code::NoAuth);
         }
+
         match read {
             Read::Get(path) => {
                 let (data, stat) =
@@ -270,7 +271,7 @@ impl View {
             }
             Read::WhoAmI => Ok(Answer::WhoAmI(subject.identities.to_vec())),
             Read::Sync => Ok(Answer::Synced),
-            // This needs an engine; see `View::ask`.
+            // This needs an engine; see `View::run_query`.
             Read::Query(_) => Err(Code::Unimplemented),
             Read::Multi(_) => Err(Code::BadArguments),
         }
@@ -312,6 +313,7 @@ impl View {
             0 => limits::CHILDREN_PAGE_MAX,
             limit => limit.min(limits::CHILDREN_PAGE_MAX),
         };
+
         let mut entries = Vec::new();
         let mut bytes = 0;
         let mut more = false;
@@ -329,6 +331,7 @@ impl View {
                     entry.data = data.filter(|_| list.with_data);
                 }
             }
+
             bytes += entry.name.len() + entry.data.as_ref().map_or(0, Bytes::len);
             more = entries.len() == limit as usize || bytes > PAGE_BYTES && !entries.is_empty();
             if more {
@@ -336,6 +339,7 @@ impl View {
             }
             entries.push(entry);
         }
+
         Ok(Answer::Children { entries, stat: self.data_and_stat(parent).1, more })
     }
 }

@@ -7,7 +7,7 @@
 //! trusted as long as it is listed; installed components stay when it is removed.
 //!
 //! Not here: private keys and files (the server has them), and the list of trusted keys
-//! (`recipes/book.rs`).
+//! (`recipes/recipe_state.rs`).
 
 use quorate_model::PluginId;
 use ring::signature::{ED25519, UnparsedPublicKey};
@@ -89,10 +89,10 @@ mod tests {
         (pair, key)
     }
 
-    fn order(state: &mut State, order: RecipeCommand) -> Result<(), Code> {
+    fn apply(state: &mut State, command: RecipeCommand) -> Result<(), Code> {
         let command = Command {
             stamp: Stamp::default(),
-            body: Body::Recipe { order, origin: Origin::default() },
+            body: Body::Recipe { order: command, origin: Origin::default() },
         };
         check_limits(&command.body).expect("a node admits it");
         let command = Command::decode(&command.encode()).expect("what was encoded decodes");
@@ -145,7 +145,7 @@ mod tests {
         let trust = |keys: &[Key]| RecipeCommand::Trust { keys: keys.to_vec() };
         for early in [trust(&[key]), piece(signed(&good, plugin))] {
             assert_eq!(
-                order(&mut state, early),
+                apply(&mut state, early),
                 Err(Code::Unimplemented),
                 "an older level does not know it"
             );
@@ -162,36 +162,36 @@ mod tests {
         );
 
         let before = state.digest();
-        assert_eq!(order(&mut state, RecipeCommand::Trust { keys: vec![key, key] }), Ok(()));
+        assert_eq!(apply(&mut state, RecipeCommand::Trust { keys: vec![key, key] }), Ok(()));
         assert_eq!(state.trusted_keys(), [key]);
         assert_ne!(state.digest(), before);
 
         // As a node would log them if it skipped its own check.
         let elsewhere = signed(&good, PluginId([9; 32]));
         for forged in [Bytes::new(), signed(&stranger, plugin), elsewhere] {
-            assert_eq!(order(&mut state, piece(forged)), Err(Code::PluginRefused));
+            assert_eq!(apply(&mut state, piece(forged)), Err(Code::PluginRefused));
             assert!(!state.has_plugin(plugin));
         }
-        assert_eq!(order(&mut state, piece(signed(&good, plugin))), Ok(()));
+        assert_eq!(apply(&mut state, piece(signed(&good, plugin))), Ok(()));
         assert!(state.has_plugin(plugin));
 
         // Without trusted keys no signature is required, but an invalid one is still refused.
-        assert_eq!(order(&mut state, RecipeCommand::RemovePlugin { plugin }), Ok(()));
-        assert_eq!(order(&mut state, RecipeCommand::Trust { keys: Vec::new() }), Ok(()));
+        assert_eq!(apply(&mut state, RecipeCommand::RemovePlugin { plugin }), Ok(()));
+        assert_eq!(apply(&mut state, RecipeCommand::Trust { keys: Vec::new() }), Ok(()));
         assert_eq!(
-            order(&mut state, piece(signed(&good, PluginId([9; 32])))),
+            apply(&mut state, piece(signed(&good, PluginId([9; 32])))),
             Err(Code::PluginRefused)
         );
-        assert_eq!(order(&mut state, piece(Bytes::new())), Ok(()));
+        assert_eq!(apply(&mut state, piece(Bytes::new())), Ok(()));
     }
 
     #[test]
-    fn orders_about_signatures_keep_their_limits() {
-        let body = |order| Body::Recipe { order, origin: Origin::default() };
+    fn commands_about_signatures_keep_their_limits() {
+        let body = |command| Body::Recipe { order: command, origin: Origin::default() };
         let keys = |count: usize| RecipeCommand::Trust { keys: vec![[1; 32]; count] };
         assert_eq!(check_limits(&body(keys(KEYS_MAX))), Ok(()));
         assert!(check_limits(&body(keys(KEYS_MAX + 1))).unwrap_err().contains("limit 64"));
-        let order = RecipeCommand::PutSigned {
+        let command = RecipeCommand::PutSigned {
             signature: Bytes::from_static(b"short"),
             plugin: PluginId([0; 32]),
             author: [0; 32],
@@ -200,25 +200,21 @@ mod tests {
             total: 0,
             bytes: Bytes::new(),
         };
-        assert!(check_limits(&body(order)).unwrap_err().contains("5 bytes, expected 96"));
+        assert!(check_limits(&body(command)).unwrap_err().contains("5 bytes, expected 96"));
     }
 
     /// Source: RFC 8032, 7.1, test 2.
     #[test]
     fn a_known_signature_is_good_and_every_flipped_bit_is_not() {
-        let bytes = |hex: &str| -> Vec<u8> {
-            (0..hex.len())
-                .step_by(2)
-                .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
-                .collect()
-        };
-
+        let bytes = |text: &str| hex::decode(text).unwrap();
         let key = bytes("3d4017c3e843895a92b70aa74d1b7ebc9c982ccf2ec4968cc0cd55f12af4660c");
         let signature = bytes(
             "92a009a9f0d4cab8720e820b5f642540a2b27b5416503f8fb3762223ebdb69da085ac1e43e15996e458f3613d0f11d8c387b2eaeb4302aeeb00d291612bb0c00",
         );
-        let (key, signed): (Key, _) = (key.clone().try_into().unwrap(), [key, signature].concat());
+        let signed = [key.clone(), signature].concat();
+        let key: Key = key.try_into().unwrap();
         let message = [0x72];
+
         for trusted in [&[][..], &[key], &[[0; 32], key]] {
             assert_eq!(check(trusted, &message, &signed), Ok(()));
         }
@@ -248,13 +244,10 @@ mod tests {
     fn what_is_signed_is_frozen() {
         let descriptor =
             Descriptor { name: "n".into(), version: "v".into(), ..Descriptor::default() };
-        let hex: String = message(&[7; 32], PluginId([8; 32]), &descriptor)
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
-        let domain: String = DOMAIN.iter().map(|byte| format!("{byte:02x}")).collect();
+        let signed = message(&[7; 32], PluginId([8; 32]), &descriptor);
+        let domain = hex::encode(DOMAIN);
         assert_eq!(
-            hex,
+            hex::encode(signed),
             format!("{domain}{}{}016e01760000000000", "07".repeat(32), "08".repeat(32))
         );
     }

@@ -1,5 +1,5 @@
-//! [`Access`]: who may do what beyond the ACLs of znodes: grants, roles, tokens, and whether grants are required at
-//! all.
+//! [`Access`]: who may do what beyond the ACLs of znodes: grants, roles, tokens, and whether grants
+//! are required at all.
 //!
 //! Grants only add permissions, so their order doesn't matter. A role holds grants like an
 //! identity, with the scheme `role`; every identity that has the role gets its grants.
@@ -11,7 +11,7 @@
 //! also names the entry that created the token ([`Token::identity`]), so a revoked token stays
 //! revoked when a new one gets its name.
 //!
-//! A clone is O(1). Not here: changes (`access/orders.rs`), and the cache of callers' permissions
+//! A clone is O(1). Not here: changes (`access/changes.rs`), and the cache of callers' permissions
 //! (`access/callers.rs`).
 
 // `core::net` only parses addresses. `std::net` is banned in this crate because it can also open
@@ -41,13 +41,13 @@ use crate::{
 };
 
 mod callers;
-mod orders;
+mod changes;
 #[cfg(test)]
 mod tests;
 
 pub use crate::types::access::{AccessOrder, NAME_MAX_BYTES};
 pub(crate) use callers::{Callers, Rights};
-pub use orders::{GRANTS_MAX, NOTE_MAX_BYTES, TOKENS_MAX};
+pub use changes::{GRANTS_MAX, NOTE_MAX_BYTES, TOKENS_MAX};
 
 /// The scheme under which roles hold grants.
 pub const ROLE: &str = "role";
@@ -258,7 +258,7 @@ impl Access {
 
     /// Whether these identities have a grant for this, even where none is required.
     pub fn grants(&self, identities: &[Identity], permission: Permission, path: &str) -> bool {
-        identities.iter().any(|who| who.scheme == "super")
+        identities.iter().any(|identity| identity.scheme == "super")
             || self.holdings(identities).iter().any(|holding| holding.allows(permission, path))
     }
 
@@ -267,10 +267,10 @@ impl Access {
         let inner = &*self.0;
         let mut found: SmallVec<[&Arc<Holding>; 4]> =
             inner.holders.get(&inner.anyone).into_iter().collect();
-        for who in identities {
-            match who.scheme.as_str() {
+        for identity in identities {
+            match identity.scheme.as_str() {
                 "ip" => {
-                    let Ok(address) = who.id.parse::<IpAddr>() else { continue };
+                    let Ok(address) = identity.id.parse::<IpAddr>() else { continue };
                     let blocks = inner
                         .blocks
                         .keys()
@@ -282,9 +282,11 @@ impl Access {
                 // The grants of `world:anyone` are in the list already, and no client can be a
                 // role.
                 "world" | ROLE => {}
-                _ => found.extend(inner.holders.get(who)),
+                _ => found.extend(inner.holders.get(identity)),
             }
         }
+
+        // Roles have no roles, so one pass is enough.
         for at in 0..found.len() {
             let holding = found[at];
             let roles = holding.roles.iter().map(|role| Identity::new(ROLE, &**role));
@@ -410,12 +412,12 @@ impl Access {
 
 /// Returns identities from the log in their public form, where a token has only its name.
 pub fn named(logged: &Arc<[Identity]>) -> Arc<[Identity]> {
-    if logged.iter().all(|who| who.scheme != TOKEN) {
+    if logged.iter().all(|identity| identity.scheme != TOKEN) {
         return Arc::clone(logged);
     }
-    let named = |who: &Identity| match who.id.rsplit_once('@') {
-        Some((name, _)) if who.scheme == TOKEN => Identity::new(TOKEN, name),
-        _ => who.clone(),
+    let named = |identity: &Identity| match identity.id.rsplit_once('@') {
+        Some((name, _)) if identity.scheme == TOKEN => Identity::new(TOKEN, name),
+        _ => identity.clone(),
     };
     logged.iter().map(named).collect()
 }

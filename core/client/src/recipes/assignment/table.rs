@@ -1,4 +1,5 @@
-//! [`Table`]: who owns which partition, kept up to date from the group's events, so that it answers without a request.
+//! [`Table`]: who owns which partition, kept up to date from the group's events, so that it answers
+//! without a request.
 //!
 //! The table is read once; then each event carries the partitions that have changed. If events may
 //! have been missed, it is read again. It can be a moment late. So a client that receives work
@@ -30,9 +31,9 @@ use crate::{
 };
 
 /// The first pause before a table whose reading has failed is read again; it doubles up to
-/// [`AGAIN_MAX`].
-const AGAIN_MIN: Duration = Duration::from_millis(100);
-const AGAIN_MAX: Duration = Duration::from_secs(5);
+/// [`RETRY_MAX`].
+const RETRY_MIN: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(5);
 
 /// A table that follows the group. Clones share it.
 #[derive(Clone, Debug)]
@@ -173,9 +174,11 @@ impl TableState {
         if payload.first() == Some(&DELTA_MARK) {
             return Delta::decode(payload).is_ok_and(|delta| self.apply(zxid, &delta));
         }
+
         let Ok(GroupEvent { event, number, token }) = serde_json::from_slice(payload) else {
             return false;
         };
+
         let is_old = self.joined.get(&number).is_some_and(|joined| zxid <= *joined);
         match event.as_str() {
             _ if is_old => {}
@@ -214,10 +217,12 @@ impl TableState {
         else {
             return false;
         };
+
         let length = entry_bytes(delta.replicas);
         if stored.settings.replicas != delta.replicas {
             return false;
         }
+
         for (partition, entry) in &delta.entries {
             let start = *partition as usize * length;
             if *partition >= stored.settings.partitions {
@@ -230,6 +235,7 @@ impl TableState {
             {
                 continue;
             }
+
             if stored.entries.len() < start + length {
                 stored.entries.resize(start + length, 0);
             }
@@ -323,7 +329,8 @@ async fn keep_updated(
     let mut waiting: Vec<Refreshed> = Vec::new();
     // Whether the watch reports every change since the table was read.
     let mut is_followed = true;
-    let mut wait = AGAIN_MIN;
+    let mut wait = RETRY_MIN;
+
     while assignment.instance.client.state() != State::Closed {
         if is_followed && waiting.is_empty() {
             tokio::select! {
@@ -332,27 +339,30 @@ async fn keep_updated(
             }
             continue;
         }
+
         waiting.extend(std::iter::from_fn(|| requests.try_recv().ok()));
-        let again = async {
+        let reload = async {
             if !is_followed {
                 watch = events(&assignment).await?;
             }
             state.send_replace(read(&assignment).await?);
             Ok(())
         };
-        let done: Result<()> = again.await;
+        let done: Result<()> = reload.await;
         is_followed |= done.is_ok();
+
         for request in waiting.drain(..) {
             // The caller may have stopped waiting.
             let _ = request.send(done.clone());
         }
+
         if is_followed {
-            wait = AGAIN_MIN;
+            wait = RETRY_MIN;
             continue;
         }
         tokio::select! {
             Some(request) = requests.recv() => waiting.push(request),
-            () = tokio::time::sleep(wait) => wait = (2 * wait).min(AGAIN_MAX),
+            () = tokio::time::sleep(wait) => wait = (2 * wait).min(RETRY_MAX),
         }
     }
 }

@@ -33,7 +33,7 @@ const HOLDERS_MAX: usize = GRANTS_MAX;
 /// Greatest length of a token's note, in bytes.
 pub const NOTE_MAX_BYTES: usize = 256;
 
-fn named(what: &str, name: &str) -> Result<(), Failure> {
+fn check_name(what: &str, name: &str) -> Result<(), Failure> {
     let form = format!(
         "{name:?} is no name of a {what}: 1 to {NAME_MAX_BYTES} letters, digits, '-', '_' and '.'"
     );
@@ -64,18 +64,21 @@ impl Access {
                 "the permission access is needed, and was taken away meanwhile",
             ));
         }
+
         let before = self.clone();
-        let vouched = by.iter().any(|who| who.scheme == "super");
+        let is_superuser = by.iter().any(|identity| identity.scheme == "super");
         let result = self.change(order, zxid, wall_ms).and_then(|()| {
-            if !vouched && before.has_administrator() && !self.has_administrator() {
+            if !is_superuser && before.has_administrator() && !self.has_administrator() {
                 return Err(failed(
                     Code::Conflict,
-                    "no identity would be left that may manage access; grant access to another identity first, or do it through \
-                     the socket admin.sock in a node's data directory",
+                    "no identity would be left that may manage access; grant access to another \
+                     identity first, or do it through the socket admin.sock in a node's data \
+                     directory",
                 ));
             }
             self.within_limits(&before)
         });
+
         if result.is_err() {
             *self = before;
         }
@@ -106,102 +109,19 @@ impl Access {
                 let to = self.holder(to)?;
                 self.add(&to, grants)?;
             }
-            AccessOrder::Revoke { from, grants } => {
-                // An identity that can't get grants any more may still have some.
-                let from = canonical(from).unwrap_or_else(|_| from.clone());
-                let mut holding = self.holding(&from).cloned().unwrap_or_default();
-                for grant in checked(grants)? {
-                    let found = holding
-                        .grants
-                        .get_mut(&*grant.path)
-                        .filter(|found| found.0 & Permissions::bit(grant.permission) != 0);
-                    let Some(found) = found else {
-                        let text = format!(
-                            "{from} has no grant {grant}; `quorate access ls` shows what it has"
-                        );
-                        return Err(failed(Code::NotFound, text));
-                    };
-                    found.0 &= !Permissions::bit(grant.permission);
-                }
-                holding.grants.retain(|_, found| found.0 != 0);
-                self.put(&from, holding);
-            }
-            AccessOrder::CreateRole { role: name, grants } => {
-                named("role", name)?;
-                if self.holding(&role(name)).is_some() {
-                    return Err(failed(
-                        Code::Conflict,
-                        format!("the role {name} exists; add to it with access grant role:{name}"),
-                    ));
-                }
-                self.set_holding(&role(name), Some(Holding::default()));
-                self.add(&role(name), grants)?;
-            }
-            AccessOrder::RemoveRole { role: name } => {
-                self.known_role(name)?;
-                self.set_holding(&role(name), None);
-                let having = self.holders().filter(|(_, holding)| holding.roles.contains(&**name));
-                let having: Vec<_> =
-                    having.map(|(who, holding)| (who.clone(), holding.clone())).collect();
-                for (who, mut holding) in having {
-                    holding.roles.remove(&**name);
-                    self.put(&who, holding);
-                }
-            }
-            AccessOrder::Give { role: name, to } => {
-                self.known_role(name)?;
-                let to = self.holder(to)?;
-                if to.scheme == ROLE {
-                    return Err(failed(
-                        Code::BadArguments,
-                        "a role can't have roles; give it to identities",
-                    ));
-                }
-                let mut holding = self.holding(&to).cloned().unwrap_or_default();
-                holding.roles.insert(name.as_str().into());
-                self.put(&to, holding);
-            }
-            AccessOrder::Take { role: name, from } => {
-                let from = canonical(from).unwrap_or_else(|_| from.clone());
-                let mut holding = self.holding(&from).cloned().unwrap_or_default();
-                if !holding.roles.remove(&**name) {
-                    let text = format!(
-                        "{from} doesn't have the role {name}; `quorate role ls` shows who has it"
-                    );
-                    return Err(failed(Code::NotFound, text));
-                }
-                self.put(&from, holding);
-            }
+            AccessOrder::Revoke { from, grants } => self.revoke(from, grants)?,
+            AccessOrder::CreateRole { role: name, grants } => self.create_role(name, grants)?,
+            AccessOrder::RemoveRole { role: name } => self.remove_role(name)?,
+            AccessOrder::Give { role: name, to } => self.give_role(name, to)?,
+            AccessOrder::Take { role: name, from } => self.take_role(name, from)?,
             AccessOrder::CreateToken { token: name, hash, grants, expires_ms, note } => {
-                named("token", name)?;
-                if note.len() > NOTE_MAX_BYTES {
-                    let text = format!("a note of {} bytes, limit {NOTE_MAX_BYTES}", note.len());
-                    return Err(failed(Code::BadArguments, text));
-                }
-                if expires_ms.is_some_and(|expires_ms| expires_ms <= wall_ms) {
-                    return Err(failed(
-                        Code::BadArguments,
-                        "the token would have expired already; choose a later time",
-                    ));
-                }
-                let expired = self.token(name).is_some_and(|token| token.is_over(wall_ms));
-                if self.token(name).is_some() && !expired {
-                    return Err(failed(
-                        Code::Conflict,
-                        format!("the token {name} exists; revoke it first"),
-                    ));
-                }
-                self.revoke_token(name);
-                let created = Token {
+                let token = Token {
                     hash: *hash,
                     created: zxid,
                     expires_ms: *expires_ms,
                     note: note.clone(),
                 };
-                self.set_token(name, Some(created));
-                if !grants.is_empty() {
-                    self.add(&Identity::new(TOKEN, name), grants)?;
-                }
+                self.create_token(name, token, grants, wall_ms)?;
             }
             AccessOrder::RevokeToken { token: name } => {
                 if self.token(name).is_none() {
@@ -210,6 +130,122 @@ impl Access {
                 }
                 self.revoke_token(name);
             }
+        }
+        Ok(())
+    }
+
+    fn revoke(&mut self, from: &Identity, grants: &[Grant]) -> Result<(), Failure> {
+        // An identity that can't get grants any more may still have some.
+        let from = canonical(from).unwrap_or_else(|_| from.clone());
+        let mut holding = self.holding(&from).cloned().unwrap_or_default();
+
+        for grant in checked(grants)? {
+            let found = holding
+                .grants
+                .get_mut(&*grant.path)
+                .filter(|found| found.0 & Permissions::bit(grant.permission) != 0);
+            let Some(found) = found else {
+                let text =
+                    format!("{from} has no grant {grant}; `quorate access ls` shows what it has");
+                return Err(failed(Code::NotFound, text));
+            };
+            found.0 &= !Permissions::bit(grant.permission);
+        }
+
+        holding.grants.retain(|_, found| found.0 != 0);
+        self.put(&from, holding);
+        Ok(())
+    }
+
+    fn create_role(&mut self, name: &str, grants: &[Grant]) -> Result<(), Failure> {
+        check_name("role", name)?;
+        if self.holding(&role(name)).is_some() {
+            return Err(failed(
+                Code::Conflict,
+                format!("the role {name} exists; add to it with access grant role:{name}"),
+            ));
+        }
+
+        self.set_holding(&role(name), Some(Holding::default()));
+        self.add(&role(name), grants)
+    }
+
+    /// Removes a role, also from the identities that have it.
+    fn remove_role(&mut self, name: &str) -> Result<(), Failure> {
+        self.known_role(name)?;
+        self.set_holding(&role(name), None);
+
+        let members = self.holders().filter(|(_, holding)| holding.roles.contains(name));
+        let members: Vec<_> =
+            members.map(|(identity, holding)| (identity.clone(), holding.clone())).collect();
+        for (identity, mut holding) in members {
+            holding.roles.remove(name);
+            self.put(&identity, holding);
+        }
+        Ok(())
+    }
+
+    fn give_role(&mut self, name: &str, to: &Identity) -> Result<(), Failure> {
+        self.known_role(name)?;
+        let to = self.holder(to)?;
+        if to.scheme == ROLE {
+            return Err(failed(
+                Code::BadArguments,
+                "a role can't have roles; give it to identities",
+            ));
+        }
+
+        let mut holding = self.holding(&to).cloned().unwrap_or_default();
+        holding.roles.insert(name.into());
+        self.put(&to, holding);
+        Ok(())
+    }
+
+    fn take_role(&mut self, name: &str, from: &Identity) -> Result<(), Failure> {
+        let from = canonical(from).unwrap_or_else(|_| from.clone());
+        let mut holding = self.holding(&from).cloned().unwrap_or_default();
+        if !holding.roles.remove(name) {
+            let text =
+                format!("{from} doesn't have the role {name}; `quorate role ls` shows who has it");
+            return Err(failed(Code::NotFound, text));
+        }
+
+        self.put(&from, holding);
+        Ok(())
+    }
+
+    /// Creates a token. It replaces an expired one with the same name.
+    fn create_token(
+        &mut self,
+        name: &str,
+        token: Token,
+        grants: &[Grant],
+        wall_ms: u64,
+    ) -> Result<(), Failure> {
+        check_name("token", name)?;
+        if token.note.len() > NOTE_MAX_BYTES {
+            let text = format!("a note of {} bytes, limit {NOTE_MAX_BYTES}", token.note.len());
+            return Err(failed(Code::BadArguments, text));
+        }
+        if token.is_over(wall_ms) {
+            return Err(failed(
+                Code::BadArguments,
+                "the token would have expired already; choose a later time",
+            ));
+        }
+
+        let expired = self.token(name).is_some_and(|old| old.is_over(wall_ms));
+        if self.token(name).is_some() && !expired {
+            return Err(failed(
+                Code::Conflict,
+                format!("the token {name} exists; revoke it first"),
+            ));
+        }
+
+        self.revoke_token(name);
+        self.set_token(name, Some(token));
+        if !grants.is_empty() {
+            self.add(&Identity::new(TOKEN, name), grants)?;
         }
         Ok(())
     }
@@ -229,20 +265,20 @@ impl Access {
     }
 
     /// Returns the identity in the form under which its grants are stored, if it can have grants.
-    fn holder(&self, who: &Identity) -> Result<Identity, Failure> {
-        let who = canonical(who)?;
-        match who.scheme.as_str() {
-            ROLE => self.known_role(&who.id)?,
-            TOKEN if self.token(&who.id).is_none() => {
+    fn holder(&self, identity: &Identity) -> Result<Identity, Failure> {
+        let identity = canonical(identity)?;
+        match identity.scheme.as_str() {
+            ROLE => self.known_role(&identity.id)?,
+            TOKEN if self.token(&identity.id).is_none() => {
                 let text = format!(
                     "there is no token {0}; make it with `quorate token create {0}`",
-                    who.id
+                    identity.id
                 );
                 return Err(failed(Code::NotFound, text));
             }
             _ => {}
         }
-        Ok(who)
+        Ok(identity)
     }
 
     fn add(&mut self, to: &Identity, grants: &[Grant]) -> Result<(), Failure> {
@@ -277,33 +313,35 @@ fn checked(grants: &[Grant]) -> Result<&[Grant], Failure> {
 /// Returns the canonical form of an identity that can get grants.
 ///
 /// Errors: `BadArguments` for an identity that no client can have.
-fn canonical(who: &Identity) -> Result<Identity, Failure> {
-    let Identity { scheme, id } = who;
+fn canonical(identity: &Identity) -> Result<Identity, Failure> {
+    let Identity { scheme, id } = identity;
     let wrong = |expected: &str| {
-        Err(failed(Code::BadArguments, format!("no client can be {who}; expected {expected}")))
+        Err(failed(Code::BadArguments, format!("no client can be {identity}; expected {expected}")))
     };
     if id.len() > limits::ACL_ID_MAX_BYTES {
         return wrong(&format!("at most {} bytes behind the scheme", limits::ACL_ID_MAX_BYTES));
     }
+
     match scheme.as_str() {
         "ip" => match acl::canonical_block(id) {
             Some(block) => Ok(Identity::new("ip", block)),
             None => wrong("ip:ADDRESS or ip:ADDRESS/BITS"),
         },
-        "x509" if id.contains('=') => Ok(who.clone()),
+        "x509" if id.contains('=') => Ok(identity.clone()),
         "x509" => wrong("x509: and the subject of a certificate, such as x509:CN=billing"),
         "digest" => match id.split_once(':') {
             // A hash has 28 characters. A plain password, which must not be logged, rarely has that
             // many.
-            Some((user, hash)) if !user.is_empty() && hash.len() == 28 => Ok(who.clone()),
+            Some((user, hash)) if !user.is_empty() && hash.len() == 28 => Ok(identity.clone()),
             _ => Err(failed(
                 Code::BadArguments,
-                "a digest identity is digest:USER:HASH, as `quorate whoami --auth digest:USER:PASSWORD` shows it",
+                "a digest identity is digest:USER:HASH, as `quorate whoami --auth \
+                 digest:USER:PASSWORD` shows it",
             )),
         },
-        "world" if id == "anyone" => Ok(who.clone()),
+        "world" if id == "anyone" => Ok(identity.clone()),
         "world" => wrong("world:anyone"),
-        ROLE | TOKEN if is_name(id) => Ok(who.clone()),
+        ROLE | TOKEN if is_name(id) => Ok(identity.clone()),
         ROLE | TOKEN => wrong("a name of letters, digits, '-', '_' and '.'"),
         "super" => Err(failed(Code::BadArguments, "the super user may do everything already")),
         _ => wrong(
