@@ -118,7 +118,7 @@ export class UnsupportedError extends QuorateError {}
 export class RecipeFailedError extends QuorateError {}
 /** the recipe trapped; nothing of the call took place */
 export class TrappedError extends QuorateError {}
-/** the call used up its fuel; nothing of it took place */
+/** the call used up its fuel; it had no effect */
 export class OutOfFuelError extends QuorateError {}
 /** the recipe instance is suspended; see `quorate recipe describe` */
 export class SuspendedError extends QuorateError {}

@@ -157,7 +157,7 @@ codes! {
     /// The recipe trapped.
     Trapped = -1109, Never, "the recipe trapped; nothing of the call took place";
     /// The call used up its fuel.
-    OutOfFuel = -1110, Never, "the call used up its fuel (2 million instructions); nothing of it took place; do less in one call";
+    OutOfFuel = -1110, Never, "the call used up its fuel (2 million instructions); it had no effect; do less in one call";
     /// The instance is suspended.
     Suspended = -1111, Never, "the recipe instance is suspended; see `quorate recipe describe`";
     /// The instance has no active component.

@@ -418,7 +418,7 @@ class TrappedError(QuorateError):
 
 
 class OutOfFuelError(QuorateError):
-    """The call used up its fuel (2 million instructions); nothing of it took place; do less in one call."""
+    """The call used up its fuel (2 million instructions); it had no effect; do less in one call."""
 
     code = "OutOfFuel"
     number = -1110

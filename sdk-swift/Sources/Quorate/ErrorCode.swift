@@ -108,7 +108,7 @@ public struct ErrorCode: RawRepresentable, Hashable, Sendable, CustomStringConve
     public static let recipeFailed = ErrorCode(rawValue: "RecipeFailed")
     /// The recipe trapped; nothing of the call took place.
     public static let trapped = ErrorCode(rawValue: "Trapped")
-    /// The call used up its fuel; nothing of it took place.
+    /// The call used up its fuel; it had no effect.
     public static let outOfFuel = ErrorCode(rawValue: "OutOfFuel")
     /// The recipe instance is suspended; see `quorate recipe describe`.
     public static let suspended = ErrorCode(rawValue: "Suspended")

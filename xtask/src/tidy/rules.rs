@@ -57,6 +57,7 @@ pub(super) const CRATES: &[Crate] = &[
         external: Some(&[
             "bytes",
             "crc32c",
+            "rand_xoshiro",
             "imbl",
             "postcard",
             // Only for checking signatures, which is a pure function.
@@ -75,7 +76,7 @@ pub(super) const CRATES: &[Crate] = &[
     Crate {
         name: "quorate-flags",
         internal: &[],
-        external: Some(&["datalogic-rs", "semver", "serde", "serde_json", "strsim"]),
+        external: Some(&["datalogic-rs", "murmur3", "semver", "serde", "serde_json", "strsim"]),
         never: &["tokio", "futures", "openraft", "wasmtime", "tracing", "log"],
     },
     Crate {
@@ -155,7 +156,7 @@ pub(super) const CRATES: &[Crate] = &[
             "quorate-client",
             "quorate-plugin-host",
         ],
-        external: Some(&["bytes", "serde", "serde_json", "thiserror", "toml"]),
+        external: Some(&["bytes", "rand_xoshiro", "serde", "serde_json", "thiserror", "toml"]),
         never: &["openraft", "redb"],
     },
     Crate {
@@ -244,7 +245,7 @@ pub(super) const CRATES: &[Crate] = &[
     Crate {
         name: "quorate-recipe-build",
         internal: &[],
-        external: Some(&["anyhow", "sha2", "wasmparser", "wit-component", "wit-parser"]),
+        external: Some(&["anyhow", "hex", "sha2", "wasmparser", "wit-component", "wit-parser"]),
         never: &["wasmtime", "tokio"],
     },
     recipe("quorate-recipe-barrier"),

@@ -263,9 +263,8 @@ pub enum RecipeCommand {
     },
 }
 
-/// The name of [`RecipeCommand`] in 0.1.0.
-#[deprecated(since = "0.2.0", note = "renamed to `RecipeCommand`")]
-pub type RecipeOrder = RecipeCommand;
+/// Deprecated: the name of [`RecipeCommand`] in 0.1.0. A type alias would warn, but would break `use RecipeOrder::*`.
+pub use RecipeCommand as RecipeOrder;
 
 /// A decoded command.
 #[derive(Clone, Debug, PartialEq, Eq)]
