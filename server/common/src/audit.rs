@@ -167,12 +167,14 @@ impl Audit {
         if settings.sink == Sink::None {
             return Ok(());
         }
+
         write(&settings.sink, &[])?;
         let (lines, waiting) = sync_channel(WAITING_MAX);
         let trouble = Arc::<Mutex<Option<String>>>::default();
         let sink = settings.sink.clone();
         let required = settings.required;
         let noted = trouble.clone();
+
         thread::Builder::new().name("audit".into()).spawn(move || {
             write_all(&sink, &waiting, |why| {
                 if let Some(why) = why.filter(|_| required) {
@@ -184,6 +186,7 @@ impl Audit {
                 }
             });
         })?;
+
         // This can't fail: the node opens its log only once.
         let _ = self.file.set(File { lines, trouble });
         Ok(())
@@ -222,6 +225,7 @@ impl Audit {
         })
         .to_string()
         .into();
+
         let mut last = self.last.lock();
         if last.len() == KEPT {
             last.pop_front();
@@ -231,6 +235,7 @@ impl Audit {
         // followers.
         let _ = self.live.send(line.clone());
         drop(last);
+
         if let Some(file) = self.file.get()
             && file.lines.try_send(line).is_err()
         {

@@ -144,6 +144,7 @@ pub fn of_credential(scheme: &str, auth: &[u8]) -> Result<Identity, RequestError
             ),
         ));
     }
+
     let user_end = auth.iter().position(|&byte| byte == b':').filter(|&at| at > 0);
     let user = user_end.and_then(|at| std::str::from_utf8(&auth[..at]).ok());
     let Some(user) = user.filter(|user| user.len() <= limits::ACL_ID_MAX_BYTES / 2) else {
@@ -269,6 +270,7 @@ mod tests {
                 .expect("no certificate")
                 .len()
         };
+
         for local in ["127.0.0.1:9", "[::1]:9", "[::ffff:127.0.0.1]:9"] {
             for host in ["localhost", "LocalHost:9181", "127.0.0.2:1", "[::1]:9181", "0.0.0.0:9181"]
             {

@@ -92,6 +92,7 @@ impl Tls {
         let fail = |text: &str| Err(ConfigError(text.into()));
         let is_set = |path: &PathBuf| !path.as_os_str().is_empty();
         let TlsClient { cert, key, ca, require_client_cert, plain_too, .. } = &self.client;
+
         if is_set(cert) != is_set(key) {
             return fail("tls.client.cert and tls.client.key belong together; set both or none");
         }
@@ -110,6 +111,7 @@ impl Tls {
                 "tls.client.require_client_cert needs the CA of the clients' certificates; set tls.client.ca",
             );
         }
+
         let TlsPeer { cert, key, ca, .. } = &self.peer;
         if is_set(cert) != is_set(key) || is_set(cert) != is_set(ca) {
             return fail(

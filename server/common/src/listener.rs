@@ -104,6 +104,7 @@ pub fn connections(
     listener.keep_free(reserved);
     let sources: Sources = Arc::default();
     let handshakes = tls_endpoint.map(|tls_endpoint| Handshakes::new(tls_endpoint, protocol));
+
     stream::unfold(
         (listener, handshakes, sources, meters),
         |(mut listener, mut handshakes, sources, meters)| async move {
@@ -115,6 +116,7 @@ pub fn connections(
                     }
                     accepted = listener.accept() => accepted,
                 };
+
                 match accepted {
                     Ok((stream, address)) => {
                         let Some(place) = admit(&sources, &address) else {
@@ -160,6 +162,7 @@ pub fn part(
 ) -> (SplitConnections, impl Future<Output = ()>) {
     let (to_frames, frames) = mpsc::channel::<(Caller, Stream)>(PARTED_MAX);
     let (to_others, others) = mpsc::channel(PARTED_MAX);
+
     let parting = async move {
         let mut accepted = pin!(accepted);
         let mut waiting = JoinSet::new();
@@ -168,6 +171,7 @@ pub fn part(
                 next = accepted.next() => next,
                 Some(_) = waiting.join_next() => continue,
             };
+
             let Some(Ok(mut connection)) = next else { return };
             let to_frames = to_frames.clone();
             let to_others = to_others.clone();
@@ -191,6 +195,7 @@ pub fn part(
             });
         }
     };
+
     (
         SplitConnections {
             frames: ReceiverStream::new(frames),
@@ -246,6 +251,7 @@ impl AsyncRead for Accepted {
             buf.put_slice(&[first]);
             return Poll::Ready(Ok(()));
         }
+
         let before = buf.filled().len();
         let polled = Pin::new(&mut this.io).poll_read(cx, buf);
         if let Some((seen, deadline)) = &mut this.preface {

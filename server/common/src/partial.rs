@@ -166,6 +166,7 @@ impl PartialFrame {
         if self.reader.given_up.load(Ordering::Acquire) {
             return Poll::Ready(Err(FrameDropped));
         }
+
         let now = Instant::now();
         let mut all = self.account.all.lock();
         let Some(frame) = all.frames.get_mut(&self.number) else {
@@ -174,6 +175,7 @@ impl PartialFrame {
         if frame.arrived != arrived || frame.last_progress.is_none() {
             (frame.arrived, frame.last_progress) = (arrived, Some(now));
         }
+
         let limit = self.account.limit;
         if !all.has_room(self.number, limit) {
             all.give_up_stale(now);
@@ -182,6 +184,7 @@ impl PartialFrame {
             self.look_again = None;
             return Poll::Ready(Ok(()));
         }
+
         let Some(frame) = all.frames.get_mut(&self.number) else {
             return Poll::Ready(Err(FrameDropped));
         };

@@ -113,6 +113,7 @@ impl Traces {
         if endpoint.uri().scheme_str() != Some("http") {
             return Err("expected an address such as http://127.0.0.1:4317".into());
         }
+
         let (sender, spans) = mpsc::channel(WAITING_MAX);
         let queue = Queue {
             sender,
@@ -124,6 +125,7 @@ impl Traces {
         };
         // A node starts once.
         let _ = self.queue.set(queue);
+
         Ok(Some(Exporter {
             endpoint: endpoint.connect_timeout(CONNECT_DEADLINE).timeout(EXPORT_DEADLINE),
             spans,
@@ -161,6 +163,7 @@ impl Traces {
             None if !request.op.is_write() || !queue.begins_trace() => return,
             None => ([queue.id(), queue.id()].concat(), Vec::new()),
         };
+
         let end = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let nanoseconds = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         let mut attributes = vec![
@@ -171,6 +174,7 @@ impl Traces {
         let failed = request
             .code
             .map(|code| Status { message: code.text().into(), code: StatusCode::Error.into() });
+
         let span = Span {
             trace_id: trace,
             span_id: queue.id(),
@@ -183,6 +187,7 @@ impl Traces {
             status: failed,
             ..Span::default()
         };
+
         if queue.sender.try_send(span).is_err() {
             queue.dropped.fetch_add(1, Ordering::Relaxed);
         }
@@ -230,6 +235,7 @@ impl Exporter {
             ],
             ..Resource::default()
         };
+
         let mut spans = Vec::new();
         let mut was_reached = true;
         while self.spans.recv_many(&mut spans, BATCH_MAX).await > 0 {
@@ -241,6 +247,7 @@ impl Exporter {
                     spans.push(span);
                 }
             }
+
             let scope =
                 InstrumentationScope { name: "quorate".into(), ..InstrumentationScope::default() };
             let scoped = ScopeSpans {
@@ -253,6 +260,7 @@ impl Exporter {
                 scope_spans: vec![scoped],
                 schema_url: String::new(),
             };
+
             let sent =
                 collector.export(ExportTraceServiceRequest { resource_spans: vec![message] }).await;
             match &sent {

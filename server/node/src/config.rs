@@ -269,6 +269,7 @@ impl Layers {
             let value = from_text(key, key.default, "default")?;
             settings.insert(key.name, Setting { value, origin: "default".into() });
         }
+
         for (name, text, origin) in &self.zoo {
             let key = find(name, origin, str::to_owned)?;
             settings.insert(
@@ -276,9 +277,11 @@ impl Layers {
                 Setting { value: from_text(key, text, origin)?, origin: origin.clone() },
             );
         }
+
         if let Some((name, text)) = &self.file {
             read_file(name, text, &mut settings)?;
         }
+
         for (name, text) in &self.environment {
             let Some(rest) = name.strip_prefix("QUORATE_") else { continue };
             if !rest.contains("__") {
@@ -299,6 +302,7 @@ impl Layers {
             let value = from_text(key, text, name)?;
             settings.insert(key.name, Setting { value, origin: name.clone() });
         }
+
         for (name, text, flag) in &self.flags {
             let key = find(name, flag, str::to_owned)?;
             settings.insert(
@@ -324,6 +328,7 @@ impl Layers {
             }
             table.insert(key.into(), setting.value);
         }
+
         let config: Config = table
             .try_into()
             .map_err(|error: toml::de::Error| ConfigError(error.message().into()))?;

@@ -176,6 +176,7 @@ pub fn to_text_format(open: &str) -> String {
             .find_map(|line| line.strip_prefix("# TYPE ")?.strip_prefix(name)?.strip_prefix(' '));
         line.unwrap_or_default()
     };
+
     let mut text = String::with_capacity(open.len());
     for line in open.lines() {
         let comment = line.strip_prefix("# ").and_then(|rest| rest.split_once(' '));
@@ -550,6 +551,7 @@ fn encode_meters(out: &mut DescriptorEncoder<'_>, now: &Numbers, meters: &Meters
             out.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Histogram)?;
         HistogramValues::seconds(&read).encode(family)?;
     }
+
     let family = out.encode_descriptor(
         "request",
         "Size of writes",
@@ -557,6 +559,7 @@ fn encode_meters(out: &mut DescriptorEncoder<'_>, now: &Numbers, meters: &Meters
         MetricType::Histogram,
     )?;
     HistogramValues::new(&meters.write_bytes.read(), 1.0, 4).encode(family)?;
+
     let help = "Time of each request. The outcome is done, refused (for example no such znode) or trouble (for example no \
                 leader)";
     let mut family =
@@ -565,6 +568,7 @@ fn encode_meters(out: &mut DescriptorEncoder<'_>, now: &Numbers, meters: &Meters
         let labels = [("op", op.label()), ("proto", proto.label()), ("outcome", outcome.label())];
         HistogramValues::seconds(&read).encode(family.encode_family(&labels)?)?;
     }
+
     let mut family = out.encode_descriptor(
         "requests",
         "Requests by operation, protocol and result; alert on the codes NoLeader, Overloaded and DigestSplit",
@@ -575,12 +579,14 @@ fn encode_meters(out: &mut DescriptorEncoder<'_>, now: &Numbers, meters: &Meters
         let labels = [("op", op.label()), ("proto", proto.label()), ("code", code)];
         ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
     }
+
     let help = "Requests and connections refused because of a limit";
     let mut family =
         out.encode_descriptor("requests_throttled", help, None, MetricType::Counter)?;
     for (bound, count) in meters.throttled() {
         ConstCounter::new(count).encode(family.encode_family(&[("reason", bound.label())])?)?;
     }
+
     let mut family = out.encode_descriptor(
         "connections_refused",
         "Refused connections, by error code",
@@ -590,6 +596,7 @@ fn encode_meters(out: &mut DescriptorEncoder<'_>, now: &Numbers, meters: &Meters
     for (code, count) in meters.refused_connections() {
         ConstCounter::new(count).encode(family.encode_family(&[("code", code.name())])?)?;
     }
+
     let mut family = out.encode_descriptor(
         "watch_resume",
         "Watches that were resumed: delta, without a gap; gap, the client was told to read again",

@@ -144,6 +144,7 @@ impl Starting {
             context.clone().resume(identity).await?;
             context.starting.store(false, Ordering::Relaxed);
         }
+
         let service = context.service.clone();
         let failing = Arc::downgrade(context);
         let closing = context.closing.clone();
@@ -183,12 +184,14 @@ impl Node {
             |what: String| move |error: io::Error| StartError::Unusable(format!("{what}: {error}"));
         let tls =
             Tls::load(&options.tls).map_err(|error| StartError::Unusable(error.to_string()))?;
+
         let own = [&options.listen_peer, &options.advertise.peer];
         let others = options.join.iter().any(|peer| !own.contains(&peer));
         let disk = seams.disk.clone();
         let dir = options.data.clone();
         let opened = seams.lanes.blocking(move || Directory::open(&*disk, &dir, others)).await;
         let Directory { lock, store, identity } = opened?;
+
         let clients = seams.net.listen(&options.listen_client).await.map_err(unusable(format!(
             "client address {} cannot be bound; is the port taken?",
             options.listen_client
@@ -198,6 +201,7 @@ impl Node {
             options.listen_peer
         )))?;
         peers.keep_free(descriptors::reserved_from_peers(&options));
+
         let old = match options.listen_zookeeper.as_str() {
             "" => None,
             address => Some(seams.net.listen(address).await.map_err(unusable(format!(
@@ -205,6 +209,7 @@ impl Node {
                  port off)"
             )))?),
         };
+
         let address = Member {
             peer: advertised_or_bound(&options.advertise.peer, peers.local_addr()),
             client: advertised_or_bound(&options.advertise.client, clients.local_addr()),
@@ -217,6 +222,7 @@ impl Node {
         if let Some(identity) = identity.as_ref().filter(|identity| identity.lost.is_none()) {
             certified(&tls, identity.node).map_err(StartError::Unusable)?;
         }
+
         let context = Arc::new_cyclic(|context: &std::sync::Weak<NodeContext>| NodeContext {
             service: PeerService::new(
                 Arc::new(admin::service::PeerCalls::new(context.clone())),
@@ -241,6 +247,7 @@ impl Node {
             starting: AtomicBool::new(identity.is_some()),
             _lock: lock,
         });
+
         let failing = Arc::downgrade(&context);
         let failed = move |why| {
             if let Some(context) = failing.upgrade() {
@@ -249,6 +256,7 @@ impl Node {
         };
         let audit = context.meters.audit.open(&context.options.audit, failed);
         audit.map_err(unusable("the audit log can't be written (audit.file)".into()))?;
+
         let traces =
             context.meters.traces.start(&context.options.traces, context.address.client.clone());
         if let Some(exporter) = traces
@@ -256,6 +264,7 @@ impl Node {
         {
             context.spawn(exporter.run());
         }
+
         let reserved = descriptors::reserved_from_clients(&context.options);
         let accepted = listener::connections(
             clients,
@@ -264,6 +273,7 @@ impl Node {
             context.meters.clone(),
             reserved,
         );
+
         let socket = context.options.data.join(access::SOCKET);
         let operators = match context.seams.net.listen_local(&socket).await {
             Ok(operators) => listener::connections(
@@ -285,6 +295,7 @@ impl Node {
                 futures::stream::empty().boxed()
             }
         };
+
         let (parted, parting) =
             listener::part(futures::stream::select(Box::pin(accepted), operators));
         context.spawn(parting);
@@ -294,6 +305,7 @@ impl Node {
             Ok(context.require_active()?.native.clone())
         }));
         context.spawn(admin::service::serve_clients(context.clone(), parted.others));
+
         if let Some(listener) = old {
             let limit = context.options.zookeeper.max_client_cnxns;
             let shell_of = Arc::downgrade(&context);
@@ -309,6 +321,7 @@ impl Node {
                 .map(|accepted| accepted.map(|one| (one.caller.clone(), Box::new(one) as Stream)));
             context.spawn(zookeeper::serve(accepted, limit, service));
         }
+
         if context.tls.is_on() {
             let watched = context.clone();
             context.spawn(async move { watched.tls.watch().await });
@@ -355,6 +368,7 @@ impl Node {
                 })
                 .await;
             }
+
             self.context.closing.cancel();
             // Each connection is notified and closes itself; wait for them, but not beyond the
             // deadline.
@@ -644,6 +658,7 @@ impl NodeContext {
                 self.options.data.display()
             ))
         };
+
         self.save(&identity).await.map_err(unusable)?;
         let aside = |context: &Self| {
             set_aside(&*context.seams.disk, &context.options.data, "damaged", &DATA[1..])
@@ -689,6 +704,7 @@ impl NodeContext {
     async fn withdraw(self: &Arc<Self>, why: String, reason: Withdrawal) {
         let _becoming = self.becoming.lock().await;
         let Some(active) = self.active.swap(None) else { return };
+
         active.closing.cancel();
         let deadline = Instant::now() + Duration::from_secs(1);
         while active.registry.count() > 0 && Instant::now() < deadline {
@@ -696,6 +712,7 @@ impl NodeContext {
         }
         active.tasks.lock().abort_all();
         active.handle.shutdown().await;
+
         let differs = reason == Withdrawal::StateDiffers;
         let mismatches = active.identity.mismatches.saturating_add(u8::from(differs));
         // The identity on disk has the latest members.
@@ -733,6 +750,7 @@ impl NodeContext {
     pub async fn info(&self) -> Info {
         let identity = self.identity().ok().flatten();
         let active = self.active();
+
         let alive = active.as_ref().is_some_and(|active| {
             active.handle.leadership().borrow().leader.is_some() || active.handle.zxid().0 > 0
         });
@@ -746,6 +764,7 @@ impl NodeContext {
                 .collect()
         });
         let promised = identity.as_ref().map_or_else(Vec::new, |identity| identity.members.clone());
+
         Info {
             cluster: identity.as_ref().map(|identity| identity.cluster),
             node: identity.as_ref().map(|identity| identity.node),

@@ -60,11 +60,13 @@ fn since(
         Some((then, sent)) if *then == term => Some(*sent),
         _ => None,
     };
+
     let of_group = |group: &BTreeSet<NodeId>| {
         let mut moments: Vec<Option<Instant>> = group.iter().map(moment).collect();
         moments.sort_unstable_by(|a, b| b.cmp(a));
         moments.get(group.len() / 2).copied().flatten()
     };
+
     // `None` is the minimum: every group needs a quorum.
     groups.iter().map(of_group).min().flatten()
 }

@@ -285,6 +285,7 @@ const ENTRY_HEAD_MAX: usize = 10 + 5;
 pub(super) fn encode_append(request: &AppendRequest) -> Bytes {
     let bytes: usize = request.entries.iter().map(|e| ENTRY_HEAD_MAX + payload_len(e)).sum();
     let mut out = BytesMut::with_capacity(64 + bytes);
+
     let count =
         u32::try_from(request.entries.len()).expect("max_payload_entries is far below 2^32");
     let head = AppendHead {
@@ -294,6 +295,7 @@ pub(super) fn encode_append(request: &AppendRequest) -> Bytes {
         count,
     };
     encode_into(&mut out, &head);
+
     for entry in &request.entries {
         let body = entry_bytes(entry);
         let length = u32::try_from(body.len()).expect("a command is at most COMMAND_MAX_BYTES");
@@ -321,10 +323,12 @@ pub(super) fn decode_append(frame: &[u8]) -> Result<AppendRequest, DecodeError> 
     if head.count as usize > bytes.len() / 2 {
         return Err(DecodeError::Body(WHAT));
     }
+
     let mut index = match head.prev {
         None => 0,
         Some(p) => p.index.checked_add(1).ok_or(DecodeError::Body(WHAT))?,
     };
+
     let mut entries = Vec::with_capacity(head.count as usize);
     for _ in 0..head.count {
         let left = &bytes[at..];
@@ -339,6 +343,7 @@ pub(super) fn decode_append(frame: &[u8]) -> Result<AppendRequest, DecodeError> 
         entries.push(entry(Position { term: entry_head.term, index }, bytes.slice(start..at))?);
         index = index.checked_add(1).ok_or(DecodeError::Body(WHAT))?;
     }
+
     check_end(WHAT, &bytes[at..])?;
     Ok(AppendRequest {
         vote: head.vote.into(),

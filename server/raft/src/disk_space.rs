@@ -71,10 +71,12 @@ impl DiskSpace {
         if for_log == 0 {
             return Ok(());
         }
+
         let free = self.disk.free_bytes(&self.dir)?;
         if free >= bytes.saturating_add(for_log) {
             return Ok(());
         }
+
         let mib = |bytes: u64| bytes.div_ceil(1 << 20);
         let sentence = format!(
             "no room for a snapshot that takes {} MiB more: {} MiB are free, and the log needs {} MiB of them; delete \

@@ -92,27 +92,32 @@ pub(super) async fn run(
     let published = snapshots.published();
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
     let mut bytes_at_snapshot = 0;
     let mut newest = 0;
     let mut last_logged = 0;
     let mut seen = 0;
     let mut quiet_periods = 0u32;
     let mut waits = false;
+
     loop {
         tick.tick().await;
         let Some(log) = log.upgrade() else { return };
+
         let (snapshot, length) = store.newest().map_or((0, 0), |s| (s.last().index, s.length()));
         let bytes = published.bytes.load(Ordering::Relaxed);
         if snapshot != newest {
             newest = snapshot;
             bytes_at_snapshot = bytes;
         }
+
         let Ok(purged) = LogStore::new(log.clone(), published.clone()).purged() else { return };
         let purged = purged.map_or(0, |id| id.index);
         let applied = *published.applied.borrow();
         let quiet = applied.saturating_sub(seen) <= QUIET_ENTRIES;
         quiet_periods = if quiet { quiet_periods.saturating_add(1) } else { 0 };
         seen = applied;
+
         let facts = Facts {
             applied,
             snapshot,
@@ -126,6 +131,7 @@ pub(super) async fn run(
             low: store.disk_space().is_low(),
             shrunk_bytes: length.saturating_sub(snapshots.next_bytes()),
         };
+
         let shortage = log.wal.waits_for();
         if waits != shortage.is_some() {
             waits = shortage.is_some();
@@ -143,11 +149,13 @@ pub(super) async fn run(
                 }
             }
         }
+
         if facts.low && store.older_bytes() + log.wal.spare_bytes() > 0 {
             store.remove_older(move || log.wal.remove_spares());
         } else {
             drop(log);
         }
+
         let trigger = raft.trigger();
         // Both in the same round: under load a snapshot is always due, and must not delay the
         // purge.
@@ -165,9 +173,11 @@ pub(super) async fn run(
                 tracing::debug!(target: LOG_TARGET, %node, upto, snapshot = facts.snapshot, "log purged");
             }
         }
+
         if snapshot_is_due(facts, policy) {
             snapshots.due();
         }
+
         // openraft must learn of the newest snapshot.
         let known = raft.data_metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
         if known < snapshot && trigger.snapshot().await.is_err() {

@@ -175,6 +175,7 @@ impl Handle {
                 tracing::error!(target: LOG_TARGET, bytes = bytes.len(), "a proposal is not a command; it is dropped");
                 continue;
             }
+
             if let Err(reason) = self.check_feature_level(&bytes) {
                 tracing::warn!(
                     target: LOG_TARGET,
@@ -183,6 +184,7 @@ impl Handle {
                 );
                 continue;
             }
+
             let mut write = self.inner.raft.write(Payload(bytes)).with_leader(term);
             if n + 1 == last {
                 let lost = self.inner.lost.clone();
@@ -199,6 +201,7 @@ impl Handle {
                     },
                 )));
             }
+
             // Sending is ready at once unless the queue is full. `unconstrained`, because a task
             // that has used up its budget would look the same.
             let sent = tokio::task::unconstrained(write.into_future()).now_or_never();
@@ -247,11 +250,13 @@ impl Handle {
             }
             Err(RaftError::Fatal(fatal)) => return Err(closed(fatal)),
         };
+
         let acknowledgements = self.inner.peers.acknowledgements();
         let groups = self.voter_groups();
         if acknowledgements.since(term, &groups) >= Some(started) {
             return Ok(index);
         }
+
         // Rare: the answers that openraft counted as the quorum are older than the read
         // (`heard.rs`). Wait for the next heartbeat.
         let limit = self.longest_election();
@@ -291,6 +296,7 @@ impl Handle {
             |now: &openraft::RaftMetrics<Types>| now.cluster_committed.map(|id| id.index);
         let is_recovered =
             |now: &_| committed(now).is_some() && committed(now) >= now.last_log_index.min(tail);
+
         let now = self.inner.raft.wait(None).metrics(is_recovered, "recovered").await;
         let target = committed(&now.map_err(|e| Error::Closed(e.to_string()))?);
         let mut applied = self.applied();
@@ -346,6 +352,7 @@ impl Handle {
             // Read before the state, so that no snapshot is newer than the state.
             let starts: Vec<Option<StoredSnapshot>> =
                 std::iter::once(None).chain(self.snapshots().into_iter().map(Some)).collect();
+
             let (sender, receiver) = tokio::sync::oneshot::channel();
             self.on_state(Box::new(move |state| {
                 let _ = sender.send((state.last_zxid(), state.zxid_base(), state.digest()));
@@ -356,6 +363,7 @@ impl Handle {
                     "nothing was applied yet, so there is nothing to record".into(),
                 ));
             };
+
             let log = self.inner.log.upgrade().ok_or_else(closed)?;
             for snapshot in starts {
                 let first = snapshot.as_ref().map_or(0, |snapshot| snapshot.index() + 1);
@@ -366,6 +374,7 @@ impl Handle {
                 }
             }
         }
+
         Err(Error::Refused("the log is purged faster than it can be read; try again".into()))
     }
 

@@ -171,6 +171,7 @@ impl RaftLogStorage<Types> for LogStore {
             term: term_of(&e.log_id),
             payload: codec::entry_bytes(&e),
         };
+
         // Not the log itself: it must not be dropped on its own lane.
         let published = self.published.clone();
         let started = Instant::now();
@@ -186,6 +187,7 @@ impl RaftLogStorage<Types> for LogStore {
             }
             callback.io_completed(report_failure(&published, result));
         });
+
         let entries: Vec<_> = entries.into_iter().map(entry).collect();
         if let Some(last) = entries.last() {
             self.published.appended(last.index, started);

@@ -131,6 +131,7 @@ impl Handle {
                 last_membership_log_id: at,
             }]);
         }
+
         let raft = self.inner.raft.clone();
         let under_way = ChangeInProgress::begin(&self.inner.changes);
         // openraft proposes the second entry from this future, so it must continue when the caller
@@ -139,9 +140,11 @@ impl Handle {
             let _under_way = under_way;
             raft.change_membership_with_payload(request).await
         });
+
         let stopping = |_| Error::Closed("while the membership was changed".into());
         let outcome = running.await.map_err(stopping)?.map_err(write_error)?;
         let index = outcome.uniform.log_id.index;
+
         let mut server = self.inner.raft.server_metrics();
         let metrics_caught_up = async {
             while server.borrow_and_update().membership_config.log_id().map(|id| id.index)
@@ -178,10 +181,12 @@ impl Handle {
         if now.leader != Some(self.id()) {
             return Err(Error::NotLeader(now.leader));
         }
+
         self.inner.raft.trigger().transfer_leader(to).await.map_err(closed)?;
         let limit = 2 * self.longest_election();
         let settled = |l: &Leadership| l.leader.is_some_and(|leader| leader != self.id());
         let settled = tokio::time::timeout(limit, leadership.wait_for(settled)).await;
+
         match settled.map(|now| now.map(|now| *now)) {
             Ok(Ok(now)) if now.leader == Some(to) => Ok(()),
             Ok(Ok(now)) => Err(Error::Timeout(format!(
@@ -213,6 +218,7 @@ impl Handle {
             %to,
             "the leadership was not taken over; the voters elect again"
         );
+
         while self.leadership().borrow().leader == Some(self.id())
             && self.leadership().borrow().term == term
         {
@@ -231,6 +237,7 @@ impl Handle {
             }
             tokio::time::sleep(VOTE_PAUSE).await;
         }
+
         // With a round of pre-votes, so that another node that leads by now is not disturbed.
         raft.trigger().elect(true).await.map_err(closed)
     }
@@ -256,6 +263,7 @@ impl Handle {
         let data = data.borrow_watched();
         let now = &server.membership_config;
         let voters: BTreeSet<NodeId> = now.voter_ids().collect();
+
         let status = |(&id, member): (&NodeId, &Member)| MemberStatus {
             id,
             member: member.clone(),
@@ -266,6 +274,7 @@ impl Handle {
                 h.get(&id)?.as_ref().map(|at| at.elapsed())
             }),
         };
+
         MembershipStatus {
             index: now.log_id().map(|id| id.index),
             joint: now.get_joint_config().len() > 1,
@@ -306,12 +315,14 @@ pub(super) async fn complete_joint_memberships(
                 && now.membership_config.get_joint_config().len() > 1;
             found.then(|| *now.membership_config.log_id())
         };
+
         let Some(found) = joint else {
             if server.changed().await.is_err() {
                 return;
             }
             continue;
         };
+
         tokio::time::sleep(JOINT_PAUSE).await;
         let committed = raft.data_metrics().borrow_watched().cluster_committed;
         if changes.load(Relaxed) > 0 || committed < found {
@@ -320,6 +331,7 @@ pub(super) async fn complete_joint_memberships(
             }
             continue;
         }
+
         // Adding no voter to a joint membership results in the new voters alone. Nodes that lost
         // their vote are removed, too, as in every change that removes a vote.
         let request =

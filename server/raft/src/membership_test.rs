@@ -75,6 +75,7 @@ async fn wait_for_members(handle: &Handle, voters: &[u64], learners: &[u64]) {
     let expected = |votes: bool| -> BTreeSet<NodeId> {
         (if votes { voters } else { learners }).iter().copied().map(NodeId).collect()
     };
+
     let mut server = handle.inner.raft.server_metrics();
     let waited = timeout(PATIENCE, async {
         use openraft::async_runtime::WatchReceiver;
@@ -94,6 +95,7 @@ async fn wait_for_members(handle: &Handle, voters: &[u64], learners: &[u64]) {
             server.changed().await.expect("consensus goes on");
         }
     });
+
     assert!(waited.await.is_ok(), "{:?}", handle.membership());
 }
 

@@ -234,6 +234,7 @@ impl Peers {
                 reason: error.to_string(),
             });
         }
+
         let shared = self.shared.clone();
         let at = address.to_owned();
         let client = connect(move || {
@@ -585,10 +586,12 @@ impl Connection {
             Offered::From(from) => from,
             Offered::HigherVote(vote) => return Ok(SnapshotResponse::new(vote.into())),
         };
+
         let head = frame(kind::OFFER, codec::encode(&offer));
         let hello = frame(kind::HELLO, self.peers.hello(self.to));
         let progress = Arc::new(Mutex::new(Instant::now()));
         let last_read = progress.clone();
+
         let chunks = stream::unfold((file, from), move |(file, at)| {
             // The peer accepts the next chunk when it has buffer space, which it has once earlier
             // chunks are on its disk.
@@ -605,6 +608,7 @@ impl Connection {
             }
         });
         let frames = stream::iter([hello, head]).chain(chunks);
+
         let mut client = self.peers.client(self.to, Purpose::Snapshot);
         let peer = format!("node {}", self.to);
         let reply = tokio::select! {
@@ -620,6 +624,7 @@ impl Connection {
                 return Err(rpc_error(PeerError::Timeout { peer, limit_ms }));
             }
         };
+
         let vote: codec::Ballot =
             codec::decode("snapshot reply", &reply.into_inner().data).map_err(local)?;
         Ok(SnapshotResponse::new(vote.into()))
@@ -685,6 +690,7 @@ impl RaftNetworkV2<Types> for Connection {
                 self.peers.lost(self.to, &error);
                 return Err(rpc_error(error));
             }
+
             let input = stream::iter([first]).chain(input);
             let session = Session { connection: self, input: Some(input), matches: false };
             let replies = stream::unfold(Some(session), |session| async move {
@@ -785,6 +791,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Session<'_, S> {
             if idle && self.input.is_none() {
                 return None;
             }
+
             let may_send = link.unanswered.len() < WINDOW;
             let input = &mut self.input;
             let replies = &mut link.line;

@@ -44,6 +44,7 @@ pub fn write_data_dir(
     mut state: State,
 ) -> io::Result<()> {
     state.skip(Zxid(state.zxid_base() + FIRST_SNAPSHOT.index));
+
     let membership =
         Membership::new(vec![[identity.id].into()], BTreeMap::from([(identity.id, member)]))
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error.to_string()))?;
@@ -52,6 +53,7 @@ pub fn write_data_dir(
         last_log_id: Some(last),
         last_membership: StoredMembership::new(Some(last), membership),
     };
+
     snapshot_store::write_to_new_dir(
         &**disk,
         &dir.join("snapshots"),
@@ -59,6 +61,7 @@ pub fn write_data_dir(
         &meta,
         &state,
     )?;
+
     let wal = open(disk, dir, random)?;
     wal.purge(FIRST_SNAPSHOT.index, codec::encode(&FIRST_SNAPSHOT));
     let Identity { id: NodeId(node), .. } = identity;
@@ -118,6 +121,7 @@ fn replay(
         Some((last, state)) => (state, last.index + 1),
         None => (State::new(), 0),
     };
+
     let wal = open(disk, dir, random)?;
     let mut decoder = quorate_tree::command::Decoder::default();
     let after_last = wal.last().map_or(next, |(last, _)| last + 1);
@@ -140,6 +144,7 @@ fn replay(
                 )));
             }
         }
+
         for entry in batch {
             next = entry.index + 1;
             let entry =
@@ -152,6 +157,7 @@ fn replay(
                 .map_err(damaged)?;
         }
     }
+
     Ok(state)
 }
 

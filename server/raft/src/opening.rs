@@ -96,6 +96,7 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
     if identity.cluster == 0 || identity.id.0 == 0 {
         return Err(OpenError::Options(format!("identity {identity:?}; neither number may be 0")));
     }
+
     let snapshots = dir.join("snapshots");
     let log = dir.join("log");
     let wal_options = quorate_wal::Options {
@@ -104,6 +105,7 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
         random: random.clone(),
         ..quorate_wal::Options::default()
     };
+
     // A restart waits only for these two, and neither depends on the other. They do not block the
     // network's thread.
     let lane = options.background_lane.clone();
@@ -124,12 +126,14 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
         )
     };
     let (wal, found) = options.background_lane.blocking(read).await;
+
     let found = found.map_err(|e| match e.kind() {
         io::ErrorKind::InvalidData => OpenError::WrongCluster(e.to_string()),
         _ => OpenError::Io(e),
     })?;
     let store = found.store;
     store.disk_space().set_log_reserve(options.log_segment_bytes);
+
     let (wal, recovered) = wal.map_err(log_refused)?;
     if recovered.fresh && options.log_expected {
         return Err(OpenError::Damaged(format!("the log in {} is missing", log.display())));
@@ -144,10 +148,12 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
              acknowledged, is removed"
         );
     }
+
     let (closed_tx, closed) = watch::channel(());
     let tail = wal.last().map(|(index, _)| index);
     let log = Arc::new(Log { wal, _closed: closed_tx });
     let weak = Arc::downgrade(&log);
+
     let snapshot = store.newest().map_or(0, |newest| newest.last().index);
     options.meters.log_replay.begin(snapshot, tail.unwrap_or(0));
     let published = Published::new(identity.id, options.meters);
@@ -161,6 +167,7 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
         recipes,
         store.clone(),
     )?;
+
     let peers = Peers::new(identity, net, service.tls_endpoint());
     let log = LogStore::new(log, published.clone());
     let machine = StateMachine::new(lane.clone(), store.clone(), published.clone());
@@ -174,10 +181,12 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
         Ok(raft) => raft,
         Err(fatal) => return Err(refused_to_start(&published, &found.damaged, fatal)),
     };
+
     published.open.store(true, Relaxed);
     for sentence in found.damaged {
         tracing::error!(target: LOG_TARGET, "{sentence}; an older snapshot and the log were sufficient");
     }
+
     service.attach(server::Node::new(
         raft.clone(),
         peers.clone(),
@@ -211,6 +220,7 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
             Arc::clone(&changes),
         )),
     ];
+
     let inner = Inner {
         identity,
         raft,
@@ -236,6 +246,7 @@ fn refused_to_start(published: &Published, damaged: &[String], fatal: Fatal<Type
     if cause.contains(state_machine::WRONG_CLUSTER) {
         return OpenError::WrongCluster(cause);
     }
+
     // openraft has no error code for purged entries that are needed, or for a snapshot that
     // contradicts the log.
     let contradiction =
@@ -282,6 +293,7 @@ async fn follow(
     let mut members = None;
     let mut last_leader = None;
     let mut lost_at = None;
+
     loop {
         let applied_term = *term.borrow_and_update();
         {
@@ -294,6 +306,7 @@ async fn follow(
                     && now.current_leader == Some(id)
                     && applied_term == vote_term,
             };
+
             let meters = &published.meters;
             leadership.send_if_modified(|old| std::mem::replace(old, new) != new);
             match new.leader.map(|leader| (leader, new.term)) {
@@ -314,6 +327,7 @@ async fn follow(
                 }
                 _ => {}
             }
+
             if members.as_ref() != Some(&now.membership_config) {
                 let voters = listed(now.membership_config.voter_ids());
                 let learners = listed(now.membership_config.membership().learner_ids());
@@ -324,12 +338,14 @@ async fn follow(
                 members = Some(now.membership_config.clone());
             }
         }
+
         tokio::select! {
             biased;
             changed = server.changed() => if changed.is_err() { break },
             changed = term.changed() => if changed.is_err() { break },
         }
     }
+
     leadership.send_if_modified(|old| std::mem::replace(&mut old.is_leader, false));
     let cause = match &raft.metrics().borrow_watched().running_state {
         Err(fatal) => format!("consensus has stopped: {fatal}"),

@@ -165,10 +165,12 @@ impl PeerService {
         // Connections must end with the node, or its peers would continue to send to it.
         let cut = CancellationToken::new();
         let _cut = cut.clone().drop_guard();
+
         let mut handshakes = self
             .tls_endpoint
             .clone()
             .map(|tls_endpoint| Handshakes::new(tls_endpoint, ApplicationProtocol::Http2));
+
         let (calls, incoming) = mpsc::channel(PARTED_MAX);
         let service = PeerServer::new(self.clone())
             .max_decoding_message_size(MESSAGE_MAX_BYTES)
@@ -178,6 +180,7 @@ impl PeerService {
             .http2_keepalive_timeout(Some(Duration::from_secs(3)))
             .add_service(service)
             .serve_with_incoming(ReceiverStream::new(incoming).map(Ok::<_, io::Error>));
+
         let accepting = async {
             loop {
                 let accepted = tokio::select! { biased;
@@ -212,6 +215,7 @@ impl PeerService {
                 }
             }
         };
+
         tokio::select! {
             biased;
             served = serving => served.map_err(io::Error::other),
@@ -238,6 +242,7 @@ impl PeerService {
         let certificate = incoming.certificate.clone();
         let mut line = Line::new(Box::new(incoming), Frames::default());
         let Ok(Some(Ok(first))) = timeout(GREETING_LIMIT, line.next()).await else { return };
+
         let (node, from) = match self.greet(&first, &certificate) {
             Ok(greeted) => greeted,
             Err(status) => {
@@ -251,9 +256,11 @@ impl PeerService {
                 return;
             }
         };
+
         if line.send(frame(first.kind, Bytes::new())).await.is_err() {
             return;
         }
+
         let (out, frames) = line.split();
         // A line that fails is handled like one that was closed.
         let frames = tokio_stream::StreamExt::map_while(frames, Result::ok).boxed();
@@ -329,6 +336,7 @@ impl PeerService {
                 )));
             }
         }
+
         let Some(Identity { cluster, id }) = self.node.load().as_ref().map(|n| n.peers.identity())
         else {
             return Ok(NodeId(hello.from));
@@ -385,12 +393,14 @@ impl Peer for PeerService {
         let mut incoming = request.into_inner();
         let node = self.node()?;
         let from = self.greeted(&mut incoming, &certificate).await?;
+
         let head = incoming
             .message()
             .await?
             .ok_or_else(|| Status::invalid_argument("the snapshot has no head"))?;
         let offer: Offer = codec::decode("snapshot head", &head.data).map_err(invalid)?;
         node.check_offer(from, &offer).await?;
+
         let at = node.store.resume_at(from, &offer).await.map_err(unavailable)?;
         let mut receiving = node.store.receive(from, &offer, at).await.map_err(unavailable)?;
         while let Some(frame) = incoming.message().await? {
@@ -402,6 +412,7 @@ impl Peer for PeerService {
             }
             receiving.write(frame.data).await.map_err(unavailable)?;
         }
+
         let file = receiving.finish().await.map_err(unavailable)?;
         let reply = node
             .raft
@@ -421,6 +432,7 @@ impl Peer for PeerService {
             let data = self.handler.call(from, kind, data.slice_ref(body)).await?;
             return Ok(Response::new(frame(kind, data)));
         }
+
         let node = self.node()?;
         let data = match kind {
             kind::VOTE => {
@@ -474,6 +486,7 @@ async fn append(
     let quiet = Arc::new(Mutex::new(VecDeque::new()));
     let requests = requests(frames, End { node, from }, quiet.clone());
     let replies = Seeded::scope(seed, async move { raft.stream_append(requests).boxed() }).await;
+
     let answers = replies.filter_map(move |result| {
         let quiet = quiet.lock().pop_front().unwrap_or(false);
         future::ready(match result {
@@ -506,6 +519,7 @@ fn requests(
             );
             return None;
         }
+
         match codec::decode_append(&frame.data) {
             Ok(request) => {
                 if committed.of(&request.vote).is_none() {
@@ -647,6 +661,7 @@ impl Node {
         {
             return;
         }
+
         for attempt in 0.. {
             if self.peers.is_refused_at(&address).await == Some(true) {
                 break;
@@ -664,6 +679,7 @@ impl Node {
             }
             tokio::time::sleep(HINT_PAUSE).await;
         }
+
         for to in self.voters().into_iter().filter(|&id| id != leader) {
             if to != me && self.peers.refuses(to).await == Some(true) {
                 continue;
@@ -691,12 +707,14 @@ impl Node {
         let leader = before.leader_id().voted_for;
         let earlier =
             self.voters().range(..me).filter(|id| ![leader, successor].contains(id)).count();
+
         tokio::time::sleep(ELECTION_TURN * (1 + earlier as u32)).await;
         let has_failed =
             before.is_committed() && leader != me && self.peers.refuses(leader).await == Some(true);
         if !has_failed || self.vote() != before {
             return;
         }
+
         // The successor has voted for itself in its term, so this node needs the one after it. It
         // enters the successor's term with a vote that is never sent: the successor's own requests
         // are still refused for their shorter log.

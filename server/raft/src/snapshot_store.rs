@@ -159,6 +159,7 @@ impl Store {
         // The directory's own name must be durable before the log purges anything that a snapshot
         // covers.
         disk.create_dir_synced(&dir)?;
+
         let mut names = Vec::new();
         for path in disk.list(&dir)? {
             if path.extension().is_some_and(|e| e == "tmp") {
@@ -168,6 +169,7 @@ impl Store {
             }
         }
         names.sort();
+
         let mut snapshots = Vec::new();
         let mut damaged = Vec::new();
         let mut newest_of = None;
@@ -199,6 +201,7 @@ impl Store {
                     Err(e) => return Err(e),
                 }
             }
+
             // The newest snapshot is read first.
             let of_newest = newest_of.as_ref().filter(|(newest, ..)| *newest == last);
             let state_bytes = of_newest.map_or(0, |(_, _, state)| state_bytes(state));
@@ -207,9 +210,11 @@ impl Store {
                 StoredSnapshot { last, path, length, hash: Arc::default(), state_bytes },
             );
         }
+
         disk.sync_dir(&dir)?;
         let build = Background::spawn(lane, "snapshot-build")?;
         let files = Background::spawn(lane, "snapshot-files")?;
+
         let (meta, loaded) = newest_of
             .map_or_else(Default::default, |(last, meta, state)| (meta, Some((last, state))));
         let snapshots = Mutex::new((snapshots, meta));
@@ -261,6 +266,7 @@ impl Store {
                 StoredSnapshot { last: log_id(0, 0), path, length: 0, hash, state_bytes: 0 };
             return Ok(SnapshotFile { stored, meta, store: self.clone() });
         };
+
         let shared = self.shared.clone();
         let naming = meta.clone();
         let stored = self.shared.build.run(move || {
@@ -275,6 +281,7 @@ impl Store {
                 StoredSnapshot { last, path: path.clone(), length, hash, state_bytes },
             )
         });
+
         Ok(SnapshotFile { stored: stored.await?, meta, store: self.clone() })
     }
 
@@ -300,12 +307,14 @@ impl Store {
         if Arc::ptr_eq(&self.shared, &file.store.shared) {
             return Ok(());
         }
+
         let offer = Offer {
             vote: codec::Ballot { term: 0, node: 0, committed: false },
             last: (&file.stored.last).into(),
             length: file.stored.length,
             hash: file.hash().await?,
         };
+
         let mut incoming = self.receive(NodeId(0), &offer, 0).await?;
         let mut at = 0;
         while at < offer.length {
@@ -351,6 +360,7 @@ impl Store {
         let path = self.part(from, offer);
         let length = offer.length;
         let opened = path.clone();
+
         let file = self
             .shared
             .files
@@ -370,6 +380,7 @@ impl Store {
                 Ok(file)
             })
             .await?;
+
         Ok(Incoming { store: self.clone(), path, file, offer: offer.clone(), at, synced: at })
     }
 
@@ -464,6 +475,7 @@ impl Shared {
         let path = self.dir.join(format!("{}.qs", name_of(&last)));
         self.disk.rename(from, &path)?;
         self.disk.sync_dir(&self.dir)?;
+
         let new = StoredSnapshot { path, ..new };
         let keep = if self.space.is_low() { 1 } else { self.keep };
         let removed: Vec<StoredSnapshot> = {
@@ -477,6 +489,7 @@ impl Shared {
             let surplus = snapshots.len().saturating_sub(keep);
             snapshots.drain(..surplus).collect()
         };
+
         for k in removed.iter().filter(|k| k.path != new.path) {
             self.disk.remove(&k.path)?;
         }
@@ -563,10 +576,12 @@ impl Incoming {
             let sentence = format!("{end} bytes arrived of a snapshot of {}", self.offer.length);
             return Err(io::Error::new(io::ErrorKind::InvalidData, sentence));
         }
+
         let sync = end - self.synced >= SYNC_EVERY_BYTES;
         let file = self.file.clone();
         let path = self.path.clone();
         let shared = self.store.shared.clone();
+
         let write = move || {
             if !sync {
                 return file.write_all_at(&chunk, at);
@@ -575,6 +590,7 @@ impl Incoming {
             file.write_all_at(&chunk, at)?;
             file.sync_data()
         };
+
         let disk = self.store.shared.disk.clone();
         let written = self.store.shared.files.run(move || {
             write().inspect_err(|error| {
@@ -585,6 +601,7 @@ impl Incoming {
                 }
             })
         });
+
         written.await?;
         self.at = end;
         if sync {
@@ -604,6 +621,7 @@ impl Incoming {
             let sentence = format!("only {at} of {} bytes arrived", offer.length);
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, sentence));
         }
+
         let shared = store.shared.clone();
         let stored = store.shared.files.run(move || {
             file.sync_data()?;
@@ -615,6 +633,7 @@ impl Incoming {
                     return Err(e);
                 }
             };
+
             let last = LogId::from(offer.last);
             let hash = Arc::new(OnceLock::from(offer.hash));
             let state_bytes = state_bytes(&state);
@@ -629,6 +648,7 @@ impl Incoming {
             *shared.loaded.lock() = Some((last, state));
             Ok((stored, meta))
         });
+
         let (stored, meta) = stored.await?;
         Ok(SnapshotFile { stored, meta, store })
     }
@@ -648,6 +668,7 @@ fn write(
     if disk.exists(&path)? {
         disk.remove(&path)?;
     }
+
     let fill = || {
         let mut writer = Writer { space, ..Writer::new(disk.open(&path, Open::CreateNew)?) };
         snapshot::write(state, &codec::encode_meta(cluster, meta), &mut writer, &mut |_| {})?;

@@ -91,6 +91,7 @@ impl Snapshots {
         let _one = self.running.lock().await;
         let started = Instant::now();
         let node = self.published.node;
+
         let written = async {
             self.store.make_room(self.next_bytes()).await?;
             let frozen = self.raft.with_state_machine(|machine| Box::pin(machine.freeze())).await;
@@ -98,6 +99,7 @@ impl Snapshots {
             let zxid = state.last_zxid();
             Ok((zxid, self.store.build(state, meta).await?))
         };
+
         match written.await {
             Ok((zxid, built)) => {
                 let took = started.elapsed();
@@ -135,6 +137,7 @@ impl Handle {
                 "nothing was applied yet, so there is nothing to keep".into(),
             ));
         }
+
         let mut fatal = self.fatal();
         let stopped = || Err(Error::Closed("while a snapshot was written".into()));
         if self.latest_snapshot().is_none_or(|newest| newest.index() < required) {
@@ -146,6 +149,7 @@ impl Handle {
                 }
             }
         }
+
         // Wait until openraft has registered the snapshot: the caller may purge the log next.
         let mut data = self.inner.raft.data_metrics();
         loop {

@@ -228,6 +228,7 @@ impl ApplyLane {
             recipes,
             store,
         };
+
         let lane = Worker::spawn(kind, "apply", STACK_BYTES, move |jobs: &mut Vec<Job>| {
             jobs.drain(..).for_each(|job| worker.run(job));
         })?;
@@ -321,6 +322,7 @@ impl Applier {
                     let _ = done.send(Err(sentence));
                     return;
                 }
+
                 let old = std::mem::replace(&mut self.state, *state);
                 self.state.prepare(&*self.recipes);
                 self.deliver.installed(&self.state);
@@ -336,6 +338,7 @@ impl Applier {
         let started = Instant::now();
         let mut last = None;
         let mut bytes = 0;
+
         for entry in entries {
             if let EntryPayload::Normal(Payload(data)) = &entry.payload {
                 bytes += data.len() as u64;
@@ -351,6 +354,7 @@ impl Applier {
             }
             last = Some(entry.log_id);
         }
+
         if let Some(last) = last {
             self.published.bytes.fetch_add(bytes, Ordering::Relaxed);
             self.publish(last);
@@ -409,12 +413,14 @@ fn check_versions(state: &State, recipes: &dyn Recipes) -> Result<(), String> {
              {advice}"
         ));
     }
+
     let required = state.engine_epoch();
     let supported = recipes.epochs();
     // The epoch is 0 until all standard recipes are installed.
     if required == 0 || supported.contains(&required) {
         return Ok(());
     }
+
     Err(format!(
         "the log asks for engine epoch {required}, this build runs {} to {}; {advice}",
         supported.start(),
@@ -541,10 +547,12 @@ impl RaftStateMachine<Types> for StateMachine {
                 waiting.extend(responder);
                 entries.push(entry);
             }
+
             let (done, outcome) = oneshot::channel();
             self.lane.jobs.send(Job::Apply { entries, waiting, done }).map_err(|_| ended())?;
             self.through(Some(outcome)).await?;
         }
+
         if self.published.open.load(Ordering::Relaxed) { Ok(()) } else { self.through(None).await }
     }
 
@@ -572,6 +580,7 @@ impl RaftStateMachine<Types> for StateMachine {
         let Some(last) = meta.last_log_id else {
             return Err(io::Error::other("the snapshot holds nothing"));
         };
+
         let started = Instant::now();
         self.store.adopt(&snapshot).await?;
         let state = Box::new(self.store.load(&snapshot).await?);
@@ -580,6 +589,7 @@ impl RaftStateMachine<Types> for StateMachine {
             .run_job(|done| Job::Install { state, last, done })
             .await?
             .map_err(io::Error::other)?;
+
         let node = self.published.node;
         let took = started.elapsed();
         self.published.meters.snapshot_install.time(took);
@@ -591,6 +601,7 @@ impl RaftStateMachine<Types> for StateMachine {
             ms = took.as_millis() as u64,
             "snapshot installed"
         );
+
         self.applied = Some(last);
         self.membership = meta.last_membership.clone();
         Ok(())

@@ -179,6 +179,7 @@ impl Listener for SystemListener {
                     ),
                 ));
             }
+
             stream.set_nodelay(true)?;
             sockopt::set_socket_keepalive(&stream, true)?;
             sockopt::set_tcp_keepidle(&stream, ALIVE_AFTER)?;

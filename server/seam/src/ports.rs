@@ -49,9 +49,11 @@ pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
     let first_outgoing: u64 =
         range.split_whitespace().next().and_then(|port| port.parse().ok()).unwrap_or(32_768);
     let lowest = 10_000.min(first_outgoing / 2);
+
     let mut used = USED_PORTS.lock();
     let seed = (u64::from(std::process::id()) << 32) | used.len() as u64;
     let random = SimRandom::new(seed);
+
     // All sockets stay open until the last port is found, so that the ports differ.
     let mut listeners: Vec<TcpListener> = Vec::new();
     for _ in 0..count * 100 {
@@ -63,6 +65,7 @@ pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
             listeners.extend(TcpListener::bind(("127.0.0.1", port)));
         }
     }
+
     if listeners.len() < count {
         return Err(io::Error::new(
             io::ErrorKind::AddrInUse,
@@ -72,6 +75,7 @@ pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
             ),
         ));
     }
+
     let ports = listeners
         .iter()
         .map(|listener| Ok(listener.local_addr()?.port()))

@@ -139,6 +139,7 @@ impl<J: Send + 'static> Worker<J> {
                         jobs.clear();
                     }
                 };
+
                 let thread = thread::Builder::new()
                     .name(name.to_owned())
                     .stack_size(stack_bytes)
@@ -148,6 +149,7 @@ impl<J: Send + 'static> Worker<J> {
             WorkerKind::Task { delay } => {
                 let (sender, mut queue) = tokio::sync::mpsc::unbounded_channel();
                 let delay = delay.clone();
+
                 tokio::spawn(async move {
                     let mut jobs = Vec::new();
                     while queue.recv_many(&mut jobs, JOBS_MAX).await > 0 {

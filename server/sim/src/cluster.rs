@@ -133,6 +133,7 @@ impl Cluster {
                 busy: AtomicBool::new(false),
             }
         };
+
         Self {
             net: SimNet::new(seed.rotate_left(17)),
             slots: (0..count).map(slot).collect(),
@@ -237,11 +238,13 @@ impl Cluster {
         if self.is_up(at) || slot.busy.swap(true, Ordering::Relaxed) {
             return Ok(());
         }
+
         let start_number = {
             let mut starts = slot.starts.lock();
             *starts += 1;
             *starts
         };
+
         let disk = slot.disk.clone();
         let paused = slot.paused.clone();
         let delay = move || {
@@ -259,6 +262,7 @@ impl Cluster {
             net: net.clone(),
             lanes: WorkerKind::Task { delay: Arc::new(delay) },
         };
+
         let join = (0..self.len()).map(|at| format!("{}:2282", self.name(at))).collect();
         let options = NodeOptions {
             listen_client: format!("{}:2281", slot.name),
@@ -272,6 +276,7 @@ impl Cluster {
             log_segment_bytes: 256 << 10,
             ..NodeOptions::new(DATA)
         };
+
         let started = Node::start(options, seams).await;
         slot.busy.store(false, Ordering::Relaxed);
         match started {
@@ -357,10 +362,12 @@ impl Cluster {
                 .as_ref()
                 .and_then(|running| running.node.failed().now_or_never());
             let Some(sentence) = failed else { continue };
+
             let excused = slot.excused.load(Ordering::Relaxed);
             if !excused {
                 self.complaints.lock().push(format!("{} stopped by itself: {sentence}", slot.name));
             }
+
             let cluster = self.clone();
             tokio::spawn(async move {
                 // A power cut at a sync point leaves the disk down. Only ending the process would

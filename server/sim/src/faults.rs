@@ -88,6 +88,7 @@ pub async fn run(world: Arc<World>, mix: Mix, workers: usize) {
         mix,
         workers,
     };
+
     match mix {
         Mix::None => {}
         Mix::All => {
@@ -116,6 +117,7 @@ impl Injector {
                 }
                 mix => mix,
             };
+
             match kind {
                 Mix::Partition => self.partition().await,
                 Mix::Crash => self.crash().await,
@@ -159,6 +161,7 @@ impl Injector {
         let cluster = &self.cluster;
         let at = self.victim();
         let others: Vec<usize> = (0..cluster.len()).filter(|other| *other != at).collect();
+
         let kind = self.random.below(6);
         match kind {
             0 | 1 => {
@@ -197,6 +200,7 @@ impl Injector {
                 }
             }
         }
+
         sleep(self.random_duration()).await;
         net.set_latency(Duration::from_micros(200), Duration::from_millis(2));
         self.oracle.note("the network heals".into());
@@ -211,10 +215,12 @@ impl Injector {
             _ => vec![self.victim()],
         };
         victims.dedup();
+
         for at in &victims {
             self.note(*at, &format!("{end:?}"));
         }
         futures::future::join_all(victims.iter().map(|at| self.cluster.end(*at, end))).await;
+
         sleep(self.random_duration()).await;
         for at in victims {
             self.oracle.note(format!("starts again (n{at})"));
@@ -234,6 +240,7 @@ impl Injector {
             self.cluster.net.resume(&client);
             return;
         }
+
         let at = self.victim();
         self.note(at, &format!("stopped for {} ms", random_duration.as_millis()));
         self.cluster.pause(at, random_duration);
@@ -297,6 +304,7 @@ impl Injector {
                 self.cluster.clock(at).set_drift_ppm(ppm);
             }
         }
+
         self.pause_between(100, 1_500).await;
     }
 }

@@ -100,6 +100,7 @@ pub fn simulate(plan: &Plan) -> Verdict {
     let (run, nodes, simulated) = runtime.block_on(play(plan));
     // Stops all tasks that are still running.
     drop(runtime);
+
     let violations = invariants::check(&run);
     let summary = format!(
         "{} nodes, {} ops, {} entries, {} watch items, {} terms, {} faults, {:.1} s simulated",
@@ -129,6 +130,7 @@ async fn play(plan: &Plan) -> (Run, usize, Duration) {
         // 5 % in either direction; a client's own clock is correct.
         oracle.allow_drift(6);
     }
+
     let observer = tokio::spawn(observe_nodes(world.clone()));
     if let Err(sentence) = prepare_cluster(&world, plan).await {
         oracle.stuck(format!("birth: {sentence}"));
@@ -137,6 +139,7 @@ async fn play(plan: &Plan) -> (Run, usize, Duration) {
     }
     observer.abort();
     let _ = observer.await;
+
     // All faults are removed and there is no load: nodes have written the entries that they
     // applied, or will soon.
     let applied = world
@@ -151,6 +154,7 @@ async fn play(plan: &Plan) -> (Run, usize, Duration) {
         gather(&world, applied);
         sleep(Duration::from_millis(50)).await;
     }
+
     let run = oracle.run(cluster.complaints());
     for at in 0..cluster.len() {
         cluster.end(at, cluster::End::Kill).await;
@@ -179,11 +183,13 @@ async fn load(world: &Arc<World>, plan: &Plan) {
     for number in 0..3 {
         watchers.spawn(workload::listen(world.clone(), number));
     }
+
     let faults = tokio::spawn(faults::run(world.clone(), plan.mix, plan.workers));
     let longest = Instant::now() + Duration::from_millis(60 * plan.ops as u64);
     while oracle.ended() < plan.ops && Instant::now() < longest {
         sleep(Duration::from_millis(50)).await;
     }
+
     world.stop.store(true, Ordering::Relaxed);
     let _ = faults.await;
 
@@ -194,6 +200,7 @@ async fn load(world: &Arc<World>, plan: &Plan) {
         oracle.stuck(sentence);
         return;
     }
+
     if timeout(LIVENESS, async { while workers.join_next().await.is_some() {} }).await.is_err() {
         oracle.stuck(format!(
             "workers have not ended {} s after everything was healed",
@@ -201,6 +208,7 @@ async fn load(world: &Arc<World>, plan: &Plan) {
         ));
         workers.abort_all();
     }
+
     let last = match timeout(LIVENESS, last_write(world)).await {
         Ok(Ok(last)) => last,
         Ok(Err(error)) => return oracle.stuck(format!("the last write: {error}")),
@@ -213,6 +221,7 @@ async fn load(world: &Arc<World>, plan: &Plan) {
     };
     oracle.note(format!("a write succeeds {} ms later", healed.elapsed().as_millis()));
     *world.last.lock() = Some((last, Instant::now()));
+
     while let Some(ended) = watchers.join_next().await {
         if let Ok(Err(sentence)) = ended {
             oracle.stuck(sentence);
@@ -254,12 +263,14 @@ async fn wait_until_settled(world: &Arc<World>, last: Zxid) {
             .await
             .unwrap_or(usize::MAX / 8);
         }
+
         let finals = oracle.finals();
         let together =
             finals.len() == cluster.len() && finals.iter().all(|at| at.zxid == finals[0].zxid);
         if together && sessions == 0 && finals[0].zxid >= last {
             return;
         }
+
         if Instant::now() >= deadline {
             let stands: Vec<String> =
                 finals.iter().map(|at| format!("n{} at {}", at.node, at.zxid)).collect();
@@ -290,6 +301,7 @@ async fn observe_nodes(world: Arc<World>) {
     loop {
         sleep(LOOK).await;
         world.cluster.restart_exited().await;
+
         let mut ahead = 0;
         for (at, active) in world.cluster.alive() {
             let leadership = *active.handle.leadership().borrow();
@@ -300,6 +312,7 @@ async fn observe_nodes(world: Arc<World>) {
             let oracle = world.oracle.clone();
             active.handle.on_state(Box::new(move |state| oracle.observe_state(at, state)));
         }
+
         if ahead >= gathered + 60 || ahead < gathered {
             gather(&world, ahead);
             gathered = ahead;

@@ -231,6 +231,7 @@ impl Oracle {
     pub fn observe_state(&self, node: usize, state: &State) {
         let zxid = state.last_zxid();
         self.seen.lock().digests.entry(zxid).or_default().insert(state.digest().to_string(), node);
+
         let drift = *self.drift.lock();
         for (number, client) in &*self.clients.lock() {
             let Some(session) = client.session_id() else { continue };
@@ -238,6 +239,7 @@ impl Oracle {
             if !counted || state.session(session).is_some() || zxid.0 < session.0 {
                 continue;
             }
+
             let left = client.time_left().unwrap_or_default().as_millis() as u64;
             let timeout =
                 (client.session_timeout().as_millis() as u64).min(SESSION_TIMEOUT_MAX_MS.into());
@@ -266,6 +268,7 @@ impl Oracle {
                 None => kinds.push((entry, 1)),
             }
         }
+
         let quorum = logs.len() / 2 + 1;
         let seen = &mut *self.seen.lock();
         for (index, kinds) in copies {
@@ -394,16 +397,19 @@ impl Replay {
             broken: Vec::new(),
             state: State::new(),
         };
+
         let mut reads: BTreeMap<Zxid, Vec<usize>> = BTreeMap::new();
         for (number, record) in run.records.iter().enumerate() {
             if let Outcome::Answered(zxid, _) = record.outcome {
                 reads.entry(zxid).or_default().push(number);
             }
         }
+
         let first = run.log.first_key_value().map_or(0, |(index, _)| *index);
         if first > 1 {
             replay.broken.push(format!("the log is known from index {first} on only"));
         }
+
         for (expected, (&index, (term, payload))) in (first..).zip(&run.log) {
             if index != expected {
                 replay.broken.push(format!("the log is not known between {expected} and {index}"));
@@ -419,6 +425,7 @@ impl Replay {
                 }
             }
         }
+
         if let Err(sentence) = replay.state.invariants() {
             replay.broken.push(sentence);
         }
@@ -436,6 +443,7 @@ impl Replay {
             }
             return;
         }
+
         let command = match Command::decode(payload) {
             Ok(command) => command,
             Err(error) => {
@@ -443,6 +451,7 @@ impl Replay {
                 return;
             }
         };
+
         let applied = self.state.apply(zxid, term, &command, &NoRecipes);
         self.digests.insert(zxid, self.state.digest());
         self.changes.extend(applied.changes);
@@ -458,6 +467,7 @@ impl Replay {
             }
             self.writes.insert(zxid, (session, write, result));
         }
+
         for news in applied.sessions {
             if let SessionNews::Ended { session, .. } = news
                 && self.state.ephemerals_of(session) > 0
@@ -465,6 +475,7 @@ impl Replay {
                 self.broken.push(format!("session {session} ended at {zxid} and left ephemerals"));
             }
         }
+
         if index.is_multiple_of(64)
             && let Err(sentence) = self.state.invariants()
         {

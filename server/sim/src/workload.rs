@@ -166,6 +166,7 @@ pub async fn work(world: Arc<World>, number: usize) {
     let host = format!("c{number}");
     let Ok(client) = world.client(&host, 1, timeout) else { return };
     world.oracle.rely_on_session(number, client.clone());
+
     let mut worker = Worker {
         world,
         number,
@@ -176,6 +177,7 @@ pub async fn work(world: Arc<World>, number: usize) {
         created: Vec::new(),
         incarnation: 1,
     };
+
     while !worker.world.stopping() {
         worker.step(&host, timeout).await;
         sleep(Duration::from_millis(worker.random.below(40))).await;
@@ -253,6 +255,7 @@ impl Worker {
             let _ = self.client.reopen().await;
             return;
         }
+
         let at = self.random.below(KEYS as u64) as usize;
         match self.random.below(100) {
             0..25 => self.increment(at).await,
@@ -379,6 +382,7 @@ pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
     let path = if number.is_multiple_of(2) { "/" } else { QUEUE };
     let mut position: Option<(Zxid, u32)> = None;
     let mut incarnation = 0;
+
     loop {
         incarnation += 1;
         let target = world.cluster.target(0..world.cluster.len());
@@ -386,6 +390,7 @@ pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
         else {
             return Ok(());
         };
+
         // One connection has several watches, one after the other.
         for _ in 0..=random.below(3) {
             let watching = client.watch(path).recursive().timeout(Duration::from_secs(2));
@@ -405,10 +410,12 @@ pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
                 }
                 continue;
             };
+
             let from = position.unwrap_or((watch.established(), u32::MAX));
             position = Some(from);
             let log = world.oracle.watch(path, from);
             let leave = Instant::now() + Duration::from_millis(500 + random.below(6_000));
+
             loop {
                 if is_over(&world, position) {
                     return Ok(());
@@ -417,6 +424,7 @@ pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
                 if !ending && Instant::now() >= leave {
                     break;
                 }
+
                 match timeout(Duration::from_millis(100), watch.next()).await {
                     Ok(Some(Ok(WatchItem::Event { event, .. }))) => {
                         position = Some((event.zxid, event.index));
@@ -434,6 +442,7 @@ pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
                 }
             }
         }
+
         join(client.close(), sleep(Duration::from_millis(random.below(200)))).await;
     }
 }

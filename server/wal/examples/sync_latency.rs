@@ -35,6 +35,7 @@ fn measure(disk: Arc<SystemDisk>, dir: &Path) -> Result<(), Box<dyn std::error::
         floor.write_all_at(&zeros, mb << 20)?;
     }
     floor.sync_data()?;
+
     let (wal, _) = Wal::open(disk, &dir.join("log"), Options::default())?;
     let mut raw = Vec::new();
     let mut lone = Vec::new();
@@ -43,6 +44,7 @@ fn measure(disk: Arc<SystemDisk>, dir: &Path) -> Result<(), Box<dyn std::error::
     let mut batch: [Vec<Duration>; 3] = Default::default();
     let mut index = 1;
     let mut at = 0u64;
+
     for _ in 0..ROUNDS {
         let mut times = Vec::new();
         for _ in 0..APPENDS {
@@ -53,6 +55,7 @@ fn measure(disk: Arc<SystemDisk>, dir: &Path) -> Result<(), Box<dyn std::error::
             at += 4096;
         }
         raw.extend_from_slice(&times[WARM..]);
+
         for n in 0..APPENDS {
             let took = append(&wal, &mut index, 1)?;
             if n >= WARM {
@@ -60,6 +63,7 @@ fn measure(disk: Arc<SystemDisk>, dir: &Path) -> Result<(), Box<dyn std::error::
                 sync.push(Duration::from_micros(wal.metrics().last_sync_us));
             }
         }
+
         for (size, times) in batches.iter().zip(&mut batch) {
             for _ in 0..APPENDS / 4 {
                 times.push(append(&wal, &mut index, *size)?);
@@ -67,6 +71,7 @@ fn measure(disk: Arc<SystemDisk>, dir: &Path) -> Result<(), Box<dyn std::error::
         }
         wal.purge(index - 1, Bytes::new());
     }
+
     println!("{:<34} {:>8} {:>8}", "us", "p50", "p99");
     line("floor: write 4 KiB + fdatasync", &mut raw);
     line("lone append until its callback", &mut lone);
@@ -75,6 +80,7 @@ fn measure(disk: Arc<SystemDisk>, dir: &Path) -> Result<(), Box<dyn std::error::
         line(&format!("{size} appends until the last callback"), times);
     }
     println!("{:?}", wal.metrics());
+
     (0..1000).try_for_each(|_| append(&wal, &mut index, 100).map(drop))?;
     drop(wal);
     let start = Instant::now();
@@ -92,6 +98,7 @@ fn append(
     let (send, receive) = mpsc::sync_channel(count);
     let payload = Bytes::from(vec![7; VALUE]);
     let start = Instant::now();
+
     for _ in 0..count {
         let send = send.clone();
         let entry = Entry { index: *index, term: 1, payload: payload.clone() };
@@ -102,6 +109,7 @@ fn append(
         };
         wal.append(vec![entry], Box::new(done));
     }
+
     let mut last = start;
     for _ in 0..count {
         let (done, at) = receive.recv()?;

@@ -46,6 +46,7 @@ impl Batches {
     fn entries(&self) -> io::Result<Vec<Entry>> {
         let mut bytes = vec![0; (self.to - self.from) as usize];
         self.file.read_exact_at(&mut bytes, self.from)?;
+
         let mut entries = Vec::new();
         let mut at = 0;
         let mut batch = self.batch;
@@ -65,6 +66,7 @@ impl Batches {
                     entries.push(entry);
                 }
             }
+
             at = (at + FRAME + body.len()).next_multiple_of(SECTOR as usize);
             batch += 1;
         }
@@ -110,6 +112,7 @@ impl Reader {
             .filter(|cached| (cached.batch, cached.to) == (at.batch, at.to));
         let entries =
             cached.map_or_else(|| at.entries().map(Arc::new), |cached| Ok(cached.entries))?;
+
         let start = entries.partition_point(|e| e.index < *wanted.start());
         let end = entries.partition_point(|e| e.index <= *wanted.end());
         if (end - start) as u64 != wanted.end() - wanted.start() + 1 {
@@ -118,6 +121,7 @@ impl Reader {
                 &format!("entries {} to {} are not all there", wanted.start(), wanted.end()),
             ));
         }
+
         out.extend_from_slice(&entries[start..end]);
         if end - start < entries.len() {
             let cached = CachedBatch { batch: at.batch, to: at.to, entries };

@@ -131,10 +131,12 @@ impl Record {
         if Some(crc32c::crc32c_append(seed.crc(&bytes[..21]), payload)) != u32_at(bytes, 21) {
             return Err("a record's checksum is wrong");
         }
+
         let index = u64_at(bytes, 5).ok_or(short)?;
         let term = u64_at(bytes, 13).ok_or(short)?;
         // Copied, so that no entry keeps the whole segment's buffer in memory.
         let payload = Bytes::copy_from_slice(payload);
+
         let record = match bytes[4] {
             1 => Record::Append(Entry { index, term, payload }),
             2 => Record::Vote(payload),
@@ -200,6 +202,7 @@ pub(crate) fn decode_body(
     if seed.crc(body) != frame.body_crc {
         return Err("a batch's checksum is wrong");
     }
+
     let mut records = Vec::new();
     let mut rest = body;
     while !rest.is_empty() {
@@ -207,6 +210,7 @@ pub(crate) fn decode_body(
         rest = &rest[record.size()..];
         records.push(record);
     }
+
     if records.len() != frame.records as usize {
         return Err("a batch's count of records is wrong");
     }
@@ -238,6 +242,7 @@ impl Head {
         for n in [self.salt, self.sequence, self.bytes, self.batch, self.previous_end] {
             out.extend_from_slice(&n.to_le_bytes());
         }
+
         let here = |bit, is: bool| if is { bit } else { 0u8 };
         let flags = here(1, marks.last.is_some())
             | here(2, marks.purged.is_some())
@@ -246,6 +251,7 @@ impl Head {
         out.push(flags);
         out.extend_from_slice(&marks.last.unwrap_or(0).to_le_bytes());
         out.extend_from_slice(&marks.purged.as_ref().map_or(0, |(index, _)| *index).to_le_bytes());
+
         for bytes in [
             marks.purged.as_ref().map(|(_, meta)| meta),
             marks.vote.as_ref(),
@@ -255,6 +261,7 @@ impl Head {
             out.extend_from_slice(&(bytes.len() as u16).to_le_bytes());
             out.extend_from_slice(bytes);
         }
+
         let len = out.len() as u32;
         out[12..16].copy_from_slice(&len.to_le_bytes());
         let crc = crc32c::crc32c(&out);
@@ -292,15 +299,18 @@ impl Head {
             at += 2 + len;
             Some(part)
         };
+
         let meta = next()?;
         let vote = next()?;
         let committed = next()?;
+
         let marks = Marks {
             last: if flags & 1 != 0 { Some(u64_at(bytes, 57)?) } else { None },
             purged: if flags & 2 != 0 { Some((u64_at(bytes, 65)?, meta)) } else { None },
             vote: (flags & 4 != 0).then_some(vote),
             committed: (flags & 8 != 0).then_some(committed),
         };
+
         Some(Head {
             salt: u64_at(bytes, 16)?,
             sequence: u64_at(bytes, 24)?,

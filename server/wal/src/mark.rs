@@ -104,6 +104,7 @@ impl Mark {
         if !disk.exists(&path)? {
             return Ok(None);
         }
+
         let file = disk.open(&path, how)?;
         if file.len()? != LEN {
             return Err(OpenError::damaged(
@@ -112,6 +113,7 @@ impl Mark {
                 format!("the mark has {} bytes instead of {LEN}", file.len()?),
             ));
         }
+
         let mut bytes = vec![0; LEN as usize];
         file.read_exact_at(&mut bytes, 0)?;
         let sealed = bytes.starts_with(&MAGIC)
@@ -123,6 +125,7 @@ impl Mark {
         if version != VERSION {
             return Err(OpenError::Unsupported { file: path, found: version, known: VERSION });
         }
+
         let slots = [BLOCK, 2 * BLOCK].map(|at| decode_slot(salt, &bytes[at as usize..]));
         // If one slot is damaged, the position may only be older; the log itself is still checked
         // completely.

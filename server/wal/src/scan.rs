@@ -99,6 +99,7 @@ pub(crate) fn scan(
             ));
         }
     };
+
     if let Some(pair) = files.windows(2).find(|w| w[1].0 != w[0].0 + 1) {
         return Err(OpenError::damaged(
             &pair[1].1,
@@ -106,6 +107,7 @@ pub(crate) fn scan(
             format!("segment {} before it is missing", pair[1].0 - 1),
         ));
     }
+
     let mut scanner = Scanner {
         salt: mark.as_ref().map_or(0, |m| m.salt),
         acknowledged,
@@ -123,6 +125,7 @@ pub(crate) fn scan(
             cut: None,
         },
     };
+
     for (at, (sequence, path)) in files.iter().enumerate() {
         scanner.segment(disk, how, *sequence, path, at == 0)?;
     }
@@ -155,10 +158,12 @@ impl Scanner<'_> {
             // A segment gets its name only after its full length was synced.
             return Err(OpenError::damaged(path, len, "the file was cut short"));
         }
+
         if self.buffer.len() as u64 != len {
             self.buffer = MmapMut::map_anon(len as usize)?;
         }
         file.read_exact_at(&mut self.buffer, 0)?;
+
         let k = self.scan.next_batch;
         let seed = Seed::new(self.salt, sequence);
         let head = Head::decode(&self.buffer[..BLOCK as usize]).map_err(|found| {
@@ -169,6 +174,7 @@ impl Scanner<'_> {
         let Some(head) = head.filter(|h| h.sequence == sequence) else {
             return self.not_begun((sequence, path), seed, first, blank);
         };
+
         if head.salt != self.salt {
             return Err(OpenError::damaged(path, 0, "the segment belongs to another log"));
         }
@@ -186,6 +192,7 @@ impl Scanner<'_> {
                 "the segment's head is missing, and a later segment is in use",
             ));
         }
+
         if first {
             self.scan.tail = Tail::from_head(head.marks.clone(), self.memory_bytes);
             self.scan.next_batch = head.batch;
@@ -198,6 +205,7 @@ impl Scanner<'_> {
         } else if head.marks != self.scan.tail.marks {
             return Err(OpenError::damaged(path, 0, "the head contradicts the records before it"));
         }
+
         // The segment's valid head proves that the batch before it, which looked torn, was not the
         // last one.
         self.scan.cut = None;
@@ -230,6 +238,7 @@ impl Scanner<'_> {
         if first && (sequence != 1 || self.acknowledged.batch > 0) {
             return Err(OpenError::damaged(path, 0, "the first segment's head is broken"));
         }
+
         if let Some((offset, batch)) = self.later_frame(seed, 0, k) {
             return Err(OpenError::damaged(
                 path,
@@ -242,6 +251,7 @@ impl Scanner<'_> {
         if !blank && any_flip(&mut self.buffer[..BLOCK as usize], is_head) {
             return Err(OpenError::damaged(path, 0, "the head has a flipped bit"));
         }
+
         self.scan.unused.push((sequence, path.to_owned()));
         Ok(())
     }
@@ -259,6 +269,7 @@ impl Scanner<'_> {
         self.scan.end = BLOCK;
         // If no batch follows, the next one depends on the head.
         self.scan.last_unit = Some((0, BLOCK));
+
         let broken = loop {
             let offset = self.scan.end;
             let batch = self.scan.next_batch;
@@ -266,12 +277,14 @@ impl Scanner<'_> {
             let Some(frame) = Frame::decode(seed, bytes).filter(|f| f.batch == batch) else {
                 break None;
             };
+
             let end = offset + FRAME as u64 + u64::from(frame.body);
             let body = &bytes[FRAME..bytes.len().min(FRAME + frame.body as usize)];
             let records = match decode_body(seed, &frame, body) {
                 Ok(records) => records,
                 Err(what) => break Some((frame, what)),
             };
+
             let mut at = offset + FRAME as u64;
             let mut outcome = Outcome::default();
             for record in &records {
@@ -281,6 +294,7 @@ impl Scanner<'_> {
                 outcome.note(record);
                 at += record.size() as u64;
             }
+
             let segment = self.scan.segments.last().expect("the caller added it");
             let file = segment.file.clone();
             let sequence = segment.sequence;
@@ -288,11 +302,13 @@ impl Scanner<'_> {
                 &outcome,
                 Batches { file, sequence, seed, batch, from: offset, to: end },
             ));
+
             let start = if offset == BLOCK { 0 } else { offset };
             self.scan.last_unit = Some((start, end));
             self.scan.end = round_up(end, SECTOR);
             self.scan.next_batch += 1;
         };
+
         self.classify_end(path, seed, limit, broken)
     }
 
@@ -310,9 +326,11 @@ impl Scanner<'_> {
             let what = format!("batch {batch} is broken, batch {number} follows at byte {later}");
             return Err(OpenError::damaged(path, offset, what));
         }
+
         if offset + FRAME as u64 > limit {
             return Ok(());
         }
+
         if let Some((frame, what)) = broken {
             if self.body_is_one_bit_off(seed, offset, &frame) {
                 return Err(OpenError::damaged(
@@ -328,6 +346,7 @@ impl Scanner<'_> {
             });
             return Ok(());
         }
+
         let at = offset as usize;
         let (head, rest) = self.buffer[at..limit as usize].split_at_mut(FRAME);
         let valid = |head: &[u8]| {
@@ -377,6 +396,7 @@ impl Scanner<'_> {
             );
             return Err(OpenError::damaged(file, offset, what));
         }
+
         if let (Some((from, to)), Some(first)) =
             (scan.tail.missing_entries(), scan.segments.first())
         {

@@ -62,6 +62,7 @@ impl Spares {
         {
             return Ok(());
         }
+
         let path = path_of(&self.dir, sequence);
         let file = match self.recycled(&path)? {
             Some(file) => file,
@@ -127,6 +128,7 @@ impl Spares {
             self.disk.rename(&temporary, path)?;
             Ok(file)
         };
+
         let file = fill().inspect_err(|_| {
             // Frees the space; if this fails, too, the next open removes the file.
             let _ = self.disk.remove(&temporary);

@@ -166,9 +166,11 @@ impl Tail {
         if let Some(refusal) = self.refusal(record) {
             return Err(refusal);
         }
+
         let first = self.indexes().map(|(first, _)| first);
         self.marks.note(record);
         let mut removed = Vec::new();
+
         match record {
             Record::Append(entry) => {
                 let weight = weight(entry.payload.len());
@@ -211,6 +213,7 @@ impl Tail {
             }
             Record::Vote(_) | Record::Committed(_) => {}
         }
+
         self.memory -= removed.iter().map(|e| weight(e.payload.len())).sum::<u64>();
         Ok(removed)
     }
@@ -222,6 +225,7 @@ impl Tail {
     /// have gone through, too.
     pub(crate) fn record_written(&mut self, outcome: &Outcome, at: Batches) -> Vec<Entry> {
         self.truncations.drain(..outcome.truncations);
+
         // Entries that are already truncated or purged in memory, which is ahead of the disk, are
         // void on disk, too.
         let appended = match self.truncations.iter().min() {
@@ -235,6 +239,7 @@ impl Tail {
                 None => self.written.push_back(Written { first: first.max(unpurged), last, at }),
             }
         }
+
         let mut count = 0;
         let mut beyond = self.memory.saturating_sub(self.bound);
         let written = self.written.back().map(|w| w.last);
@@ -244,6 +249,7 @@ impl Tail {
             beyond = beyond.saturating_sub(weight(entry.payload.len()));
             count += 1;
         }
+
         let removed: Vec<Entry> = self.entries.drain(..count).collect();
         self.memory -= removed.iter().map(|e| weight(e.payload.len())).sum::<u64>();
         removed
@@ -284,6 +290,7 @@ impl Tail {
         if start >= end {
             return Found::default();
         }
+
         let mut bytes = 0usize;
         let fits = |len: &&u32| {
             let before = bytes;
@@ -291,12 +298,14 @@ impl Tail {
             before == 0 || bytes <= max_bytes
         };
         let end = start + self.lengths.range(start..end).take_while(fits).count();
+
         let let_go = self.lengths.len() - self.entries.len();
         let newer = self
             .entries
             .range(start.max(let_go) - let_go..end.max(let_go) - let_go)
             .cloned()
             .collect();
+
         let mut older = Vec::new();
         if start < let_go {
             let from = first + start as u64;

@@ -100,8 +100,10 @@ impl Wal {
             io::ErrorKind::WouldBlock => OpenError::Locked(dir.to_owned()),
             _ => OpenError::Io(e),
         })?;
+
         let scan = scan(&*disk, dir, Open::ReadWrite, options.memory_bytes, &mut |_| {})?;
         let fresh = scan.segments.is_empty();
+
         for path in disk.list(dir)?.iter().filter(|p| p.extension().is_some_and(|e| e == "tmp")) {
             disk.remove(path)?;
         }
@@ -116,10 +118,12 @@ impl Wal {
         }
         // An earlier process may have created or removed names, and crashed before it synced them.
         disk.sync_dir(dir)?;
+
         let mark = match scan.mark {
             Some(mark) => mark,
             None => Mark::create(&*disk, dir, options.random.next_u64())?,
         };
+
         let bytes = options.segment_bytes;
         let last_used = scan.segments.last().map_or(0, |s| s.sequence);
         let shared = Arc::new(Shared::default());
@@ -127,15 +131,18 @@ impl Wal {
         let pool = VecDeque::new();
         let pooled = shared.pooled.clone();
         let spares = Spares { disk, dir, bytes, next, last_used, pool, unsynced: false, pooled };
+
         let entries = scan.tail.indexes().map_or(0, |(first, last)| last - first + 1);
         let recovered = Recovered { fresh, entries, cut: scan.cut };
         let position = (scan.tail.marks.clone(), scan.next_batch, scan.end);
         *shared.tail.write() = scan.tail;
+
         let lane = (&options.lane, lock);
         let mut writer = Writer::new(shared.clone(), mark, spares, scan.segments, position, lane)?;
         writer.begin(scan.last_unit)?;
         let spares = writer.spares.clone();
         let lane = Worker::spawn(&options.lane, "wal", STACK, move |jobs| writer.work(jobs))?;
+
         let max_payload = options.segment_bytes as usize - BLOCK as usize - FRAME - RECORD;
         let order = Mutex::default();
         let reader = Reader::default();
@@ -161,6 +168,7 @@ impl Wal {
         if let Some(what) = &mut refusal {
             what.push_str(&format!(", limit {}", self.max_payload));
         }
+
         let mut order = self.order.lock();
         if refusal.is_none() {
             let mut tail = self.shared.tail.write();
@@ -179,6 +187,7 @@ impl Wal {
                 }
             }
         }
+
         match refusal {
             None => self.send(&mut order, None, entries, done),
             Some(what) => {
@@ -235,6 +244,7 @@ impl Wal {
             if found.older.is_empty() {
                 return Ok(found.newer);
             }
+
             let mut entries = Vec::new();
             let failed = found.older.iter().find_map(|(wanted, at)| {
                 let error = self.reader.read(at, wanted, &mut entries).err()?;
@@ -244,6 +254,7 @@ impl Wal {
                 entries.extend(found.newer);
                 return Ok(entries);
             };
+
             // A segment is recycled only when it has no valid entries any more, and memory is
             // updated before that. So if these batches are still valid, this is damage; if not, the
             // log has changed, and is read again.

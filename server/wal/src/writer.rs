@@ -94,6 +94,7 @@ impl Writer {
         let its_spares = spares.clone();
         let its_shared = shared.clone();
         let its_mark = mark.clone();
+
         let work = move |chores: &mut Vec<SpareJob>| {
             for chore in chores.drain(..) {
                 let done = match chore {
@@ -112,9 +113,11 @@ impl Writer {
                 }
             }
         };
+
         let chores = Some(Worker::spawn(lane.0, "wal-spare", STACK, work)?);
         // In a simulation the lane is a task, which must not block its thread by sleeping.
         let tries = if matches!(lane.0, WorkerKind::Thread) { TRIES_MAX } else { 1 };
+
         let seed = segments.last().map_or(Seed::new(0, 0), |s| Seed::new(mark.salt, s.sequence));
         let segments = VecDeque::from(segments);
         let unit = vec![0; FRAME];
@@ -139,18 +142,21 @@ impl Writer {
     pub(crate) fn begin(&mut self, last_unit: Option<(u64, u64)>) -> Result<(), OpenError> {
         // The caller gets an error at once, because nothing frees resources before the log is open.
         let tries = std::mem::replace(&mut self.tries, 1);
+
         if let (Some((from, to)), Some(active)) = (last_unit, self.segments.back()) {
             let mut bytes = vec![0; (to - from) as usize];
             active.file.read_exact_at(&mut bytes, from)?;
             active.file.write_all_at(&bytes, from)?;
             active.file.sync_data()?;
         }
+
         if !self.fits(0) {
             self.begin_segment()?;
         }
         self.commit()?;
         self.note_acknowledged()?;
         self.mark.sync()?;
+
         self.retire();
         let next = self.segments.back().map_or(1, |s| s.sequence + 1);
         self.chore(SpareJob::Prepare(next));
@@ -168,6 +174,7 @@ impl Writer {
             }
             self.waiting.extend(done);
         }
+
         if self.records > 0 && self.shared.verdict().is_ok() {
             self.commit().unwrap_or_else(|e| self.shared.fail(&e));
         }
@@ -213,15 +220,18 @@ impl Writer {
             self.segments.back().map_or((1, 0), |s| (s.sequence + 1, self.start));
         let file = self.next_file(sequence)?;
         let dir = self.spares.lock().dir.clone();
+
         let bytes = file.len()?;
         let salt = self.mark.salt;
         let batch = self.next_batch;
         let head = Head { salt, sequence, bytes, batch, previous_end, marks: self.marks.clone() };
+
         self.unit = head.encode();
         self.frame_at = self.unit.len();
         self.unit.resize(self.frame_at + FRAME, 0);
         self.seed = Seed::new(salt, sequence);
         self.start = 0;
+
         let last_before = self.marks.last;
         self.segments.push_back(Segment {
             sequence,
@@ -262,6 +272,7 @@ impl Writer {
     fn commit(&mut self) -> io::Result<()> {
         // A failure of the spare lane stops this lane, too.
         self.shared.verdict()?;
+
         let body = &self.unit[self.frame_at + FRAME..];
         let body_crc = self.seed.crc(body);
         let frame = Frame {
@@ -271,6 +282,7 @@ impl Writer {
             body_crc,
         };
         self.unit[self.frame_at..self.frame_at + FRAME].copy_from_slice(&frame.encode(self.seed));
+
         let active = self.segments.back().expect("a unit has a segment");
         let end = self.start + self.unit.len() as u64;
         // Zeros up to the end of the page, so that the kernel need not read the page first. Nothing
@@ -278,6 +290,7 @@ impl Writer {
         let padded = end.next_multiple_of(BLOCK).min(active.bytes);
         self.unit.resize((padded - self.start) as usize, 0);
         active.file.write_all_at(&self.unit, self.start)?;
+
         let before = Instant::now();
         active.file.sync_data()?;
         self.shared.synced(u64::from(self.records), self.unit.len() as u64, before.elapsed());
@@ -288,6 +301,7 @@ impl Writer {
         let place = Batches { file, sequence, seed: self.seed, batch: frame.batch, from, to: end };
         let outcome = std::mem::take(&mut self.outcome);
         let begun = (self.frame_at > 0).then_some(sequence);
+
         self.start = end.next_multiple_of(SECTOR);
         self.next_batch += 1;
         self.records = 0;
@@ -295,10 +309,12 @@ impl Writer {
         self.unit.clear();
         self.unit.shrink_to(2 * BATCH);
         self.unit.resize(FRAME, 0);
+
         self.answer();
         // After the callbacks, too. Entries that leave memory are freed outside the readers' lock.
         let removed = self.shared.tail.write().record_written(&outcome, place);
         drop(removed);
+
         if let Some(sequence) = begun {
             // The mark that the spare lane syncs next names this segment, so that its loss can be
             // detected.

@@ -43,6 +43,7 @@ pub fn members(state: &TableState) -> Vec<Value> {
         entry.leader().into_iter().for_each(|leader| *leads.entry(leader).or_default() += 1);
         entry.holders().iter().for_each(|holder| *replicas.entry(*holder).or_default() += 1);
     }
+
     let row = |member: &Member| {
         let condition = match (member.present, member.drained) {
             (true, false) => "present",
@@ -65,6 +66,7 @@ pub fn members(state: &TableState) -> Vec<Value> {
             "meta": member.meta.as_ref().map(|meta| meta.to_value()),
         })
     };
+
     state.members.values().map(row).collect()
 }
 
@@ -123,6 +125,7 @@ fn condition(state: &TableState, entry: &Entry, is_assignable: impl FnOnce() -> 
     let names = |numbers: Vec<u16>| {
         numbers.iter().map(|number| state.id_of(*number)).collect::<Vec<_>>().join(", ")
     };
+
     let Some(leader) = entry.leader() else {
         return match entry.holders().first().filter(|first| **first != NOBODY) {
             Some(away) => format!(
@@ -136,6 +139,7 @@ fn condition(state: &TableState, entry: &Entry, is_assignable: impl FnOnce() -> 
             None => "no owner: no member can have it".into(),
         };
     };
+
     let joining: Vec<u16> = entry.joining().collect();
     if entry.is_revoked() {
         format!("{} is asked to release it", state.id_of(leader))
@@ -208,6 +212,7 @@ pub fn explanation(state: &TableState, resource: &str, partition: u32) -> Option
         state.resource(resource).filter(|stored| partition < stored.settings.partitions)?;
     let entry = stored.entry(partition);
     let explanation = planner::explain(&state.snapshot.problem(), stored.id, partition)?;
+
     let is_assignable =
         || explanation.others.iter().any(|other| matches!(other.obstacle, Obstacle::None));
     let place = |place: usize| stored.settings.state(place);
@@ -224,6 +229,7 @@ pub fn explanation(state: &TableState, resource: &str, partition: u32) -> Option
             "replicas": other.replicas, "leads": other.leads,
         })
     });
+
     let group = &state.snapshot.group;
     let held_back = match group.maintenance {
         Maintenance::Off if group.frozen => {
@@ -235,6 +241,7 @@ pub fn explanation(state: &TableState, resource: &str, partition: u32) -> Option
         Maintenance::Off => None,
         _ => Some("the group is in maintenance: only partitions without an owner are assigned"),
     };
+
     Some(json!({
         "resource": resource,
         "partition": partition,

@@ -113,11 +113,13 @@ pub(super) fn pair(
     let chain = certificates(&format!("{section}.cert"), cert_path, cert)?;
     let facts = Certificate::read(&chain[0])
         .map_err(|why| TlsError(format!("{section}.cert: {cert_name} {why}")))?;
+
     if facts.authority {
         return Err(TlsError(format!(
             "{section}.cert: {cert_name} is the certificate of a CA; give the node's own, made by `quorate cert node`"
         )));
     }
+
     let now = now();
     if now > facts.not_after {
         return Err(TlsError(format!(
@@ -132,6 +134,7 @@ pub(super) fn pair(
             date(now)
         )));
     }
+
     let der =
         private_key(key).map_err(|why| TlsError(format!("{section}.key: {key_name} {why}")))?;
     let certified = CertifiedKey::from_der(chain, der, provider).map_err(|error| match error {
@@ -196,6 +199,7 @@ pub(super) fn check_peer(
             "tls.peer.cert: the certificate of {subject} names no member; make one with `quorate cert node --id N`"
         )));
     }
+
     let [own, intermediates @ ..] = &*pair.certified.cert else {
         unreachable!("a pair has a certificate")
     };
@@ -210,6 +214,7 @@ pub(super) fn check_peer(
             algorithms,
         )
     });
+
     verified.map_err(|error| match error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => TlsError(format!(
             "tls.peer.cert: the certificate of {subject} is not signed by the CA in {}; peers have a CA of their own",

@@ -102,6 +102,7 @@ impl Authority {
     ) -> Result<String, String> {
         let now = ASN1Time::now().to_datetime();
         let mut serials: Vec<(Vec<u8>, i64)> = Vec::new();
+
         if let Some(before) = before {
             let (_, pem) = parse_x509_pem(before.as_bytes())
                 .map_err(|error| format!("the list isn't PEM: {error}"))?;
@@ -112,6 +113,7 @@ impl Authority {
             };
             serials.extend(list.iter_revoked_certificates().map(known));
         }
+
         for der in certificates {
             let (_, found) = parse_x509_certificate(der)
                 .map_err(|error| format!("is no certificate: {error}"))?;
@@ -119,12 +121,14 @@ impl Authority {
                 serials.push((found.raw_serial().to_vec(), now.unix_timestamp()));
             }
         }
+
         let params_of = |(serial, at): (Vec<u8>, i64)| RevokedCertParams {
             serial_number: SerialNumber::from(serial),
             revocation_time: ASN1Time::from_timestamp(at).map_or(now, |at| at.to_datetime()),
             reason_code: None,
             invalidity_date: None,
         };
+
         let params = CertificateRevocationListParams {
             this_update: now - BEFORE,
             next_update: now + LIST_VALID,

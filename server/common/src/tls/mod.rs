@@ -190,6 +190,7 @@ impl Tls {
             .is_on()
             .then(|| TlsEndpoint::open(Files::Peer(config.peer.clone())))
             .transpose()?;
+
         Ok(Self {
             client,
             peer,
@@ -291,6 +292,7 @@ impl Files {
         let pair = files::pair(self.name(), (cert_path, cert), (key_path, key), &provider)?;
         let roots =
             if ca.is_empty() { None } else { Some(files::roots(self.name(), ca_path, ca)?) };
+
         let versions: &[_] = match self {
             Self::Client(files) if files.min_version == "1.2" => &[&TLS13, &TLS12],
             _ => &[&TLS13],
@@ -299,6 +301,7 @@ impl Files {
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(versions)
             .map_err(|error| TlsError(format!("{}: {error}", self.name())))?;
+
         let mut clients = None;
         let builder = match &roots {
             None => builder.with_no_client_auth(),
@@ -317,6 +320,7 @@ impl Files {
                 builder.with_client_cert_verifier(verifier)
             }
         };
+
         let dial = match (self, &roots) {
             (Self::Peer(_), Some(roots)) => {
                 files::check_peer(&pair, ca_path, roots, &provider)?;
@@ -336,12 +340,14 @@ impl Files {
             }
             _ => None,
         };
+
         let plain = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(pair.certified)));
         let with_protocol = |name: &[u8]| {
             let mut config = plain.clone();
             config.alpn_protocols = vec![name.to_vec()];
             Arc::new(config)
         };
+
         Ok(Loaded {
             print: files::print(&[cert, key, ca, crl]),
             certificate: pair.facts,
@@ -421,6 +427,7 @@ impl TlsEndpoint {
                 self.files.load(&contents).map(Some)
             }
         });
+
         let trouble = match fresh {
             Ok(None) => None,
             Ok(Some(loaded)) => {
@@ -441,6 +448,7 @@ impl TlsEndpoint {
                 Some(format!("{error}; the certificate that was read before stays in use"))
             }
         };
+
         let mut before = self.trouble.lock();
         if let Some(text) = &trouble
             && before.as_ref() != Some(text)
@@ -503,6 +511,7 @@ impl TlsEndpoint {
                                                                      anything",
             ));
         }
+
         let mut stream = with_first_byte(first[0], stream);
         if first[0] != TLS_HANDSHAKE {
             let plain_too = matches!(&self.files, Files::Client(files) if files.plain_too);
@@ -519,6 +528,7 @@ impl TlsEndpoint {
                 "it speaks plain text, and this port speaks TLS",
             ));
         }
+
         let loaded = self.loaded.load_full();
         let config = match protocol {
             ApplicationProtocol::Http2 => &loaded.http2,
@@ -532,6 +542,7 @@ impl TlsEndpoint {
                 return Err(explained(error));
             }
         };
+
         let session = stream.get_ref().1;
         let certificate = read_chain(session.peer_certificates())?;
         // rustls doesn't verify it again when a session is resumed: it may have expired or been
@@ -542,6 +553,7 @@ impl TlsEndpoint {
             self.trusts(certificate)
                 .map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
         }
+
         Ok(Secured { stream: Box::new(stream), certificate: certificate.map(Arc::new) })
     }
 
@@ -558,18 +570,21 @@ impl TlsEndpoint {
         let Some(config) = self.loaded.load().dial.clone() else {
             return Err(io::Error::other("only peers are dialled"));
         };
+
         let host =
             address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| io::Error::other(format!("{host} is no name of a host")))?;
         let stream =
             TlsConnector::from(config).connect(name.clone(), stream).await.map_err(explained)?;
+
         let chain = stream.get_ref().1.peer_certificates();
         let certificate =
             read_chain(chain)?.ok_or_else(|| io::Error::other("it showed no certificate"))?;
         // A peer whose certificate was revoked is refused. Peers use one certificate as client and
         // as server.
         self.trusts(&certificate).map_err(io::Error::other)?;
+
         match node {
             Some(node) if !certificate.is_valid_for(node) => {
                 return Err(io::Error::other(format!(
@@ -586,6 +601,7 @@ impl TlsEndpoint {
                 })?;
             }
         }
+
         Ok((Box::new(stream), certificate))
     }
 }
@@ -629,6 +645,7 @@ impl<T: Send + 'static> Handshakes<T> {
         let endpoint = self.endpoint.clone();
         let protocol = self.protocol;
         let done = self.done.clone();
+
         tokio::spawn(async move {
             match timeout(HANDSHAKE_DEADLINE, endpoint.accept(stream, protocol)).await {
                 // Fails only if the listener was dropped.

@@ -60,6 +60,7 @@ impl Certificate {
     pub fn read(der: &[u8]) -> Result<Self, String> {
         let (_, found) = X509Certificate::from_der(der)
             .map_err(|error| format!("is no certificate: {error}"))?;
+
         let mut members = Vec::new();
         let mut hosts = Vec::new();
         let names = found
@@ -79,6 +80,7 @@ impl Certificate {
                 _ => {}
             }
         }
+
         Ok(Self {
             subject: principal(found.subject()),
             issuer: principal(found.issuer()),
@@ -189,6 +191,7 @@ fn escaped(text: &str) -> String {
             _ => marked.push(letter),
         }
     }
+
     let blank = |letter: &char| matches!(letter, ' ' | '\r');
     let lead = marked.iter().take_while(|letter| blank(letter)).count();
     let trail = marked.len() - marked.iter().rev().take_while(|letter| blank(letter)).count();

@@ -29,6 +29,7 @@ impl Certificates {
             std::fs::write(dir.path().join(format!("{name}.crt")), &ca.cert).expect("a file");
             Authority::read(&ca.cert, &ca.key).expect("what was made")
         };
+
         let peers = write_authority("peer-ca");
         let clients = write_authority("client-ca");
         let none = clients.revoked(None, &[]).expect("an empty list");
@@ -47,6 +48,7 @@ impl Certificates {
             ca: self.dir.path().join("peer-ca.crt"),
             crl: PathBuf::new(),
         };
+
         let (cert, key) = self.issue(&format!("node-{member}-client"), |_, clients| {
             clients.server(member, &hosts, VALID)
         });

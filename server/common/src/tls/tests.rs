@@ -254,6 +254,7 @@ async fn peers_trust_only_their_ca_and_the_member_that_they_expect() {
 async fn plain_text_is_answered_with_an_alert_or_let_in() {
     let made = Certificates::new();
     let mut config = made.node(1);
+
     for plain_too in [false, true] {
         config.client.plain_too = plain_too;
         let endpoint = Tls::load(&config).expect("good").client().expect("is on");
@@ -263,6 +264,7 @@ async fn plain_text_is_answered_with_an_alert_or_let_in() {
             let (mut client, server) = tokio::io::duplex(1 << 10);
             client.write_all(b"ruok").await.expect("room");
             client.shutdown().await.expect("is open");
+
             let accepted = endpoint.accept(Box::new(server), protocol).await;
             if plain_too && protocol != ApplicationProtocol::Http1 {
                 let mut secured = accepted.expect("is let in");

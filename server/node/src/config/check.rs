@@ -25,6 +25,7 @@ impl Config {
                 4 * heartbeat_ms
             ));
         }
+
         if election_max_ms <= election_min_ms {
             return fail(format!(
                 "raft.election_max_ms is {election_max_ms}, not above raft.election_min_ms ({election_min_ms}): votes would \
@@ -32,16 +33,19 @@ impl Config {
                 2 * election_min_ms
             ));
         }
+
         if self.cluster.single && !self.cluster.join.is_empty() {
             return fail(
                 "cluster.single creates a cluster of this one node, but cluster.join lists several; remove one of them"
                     .into(),
             );
         }
+
         self.tls.check()?;
         if let Err(why) = log_filter::read(&self.log.level) {
             return fail(format!("log.level: {why}"));
         }
+
         let known = |word: &str| word == "*" || words::WORDS.contains(&word);
         if let Some(word) = self
             .zookeeper
@@ -55,6 +59,7 @@ impl Config {
                 words::WORDS.join(", ")
             ));
         }
+
         let ZooKeeper { min_session_timeout_ms: min, max_session_timeout_ms: max, .. } =
             self.zookeeper;
         if min > max {
@@ -62,6 +67,7 @@ impl Config {
                 "zookeeper.min_session_timeout_ms is {min}, above zookeeper.max_session_timeout_ms ({max}); raise the latter"
             ));
         }
+
         let superuser = &self.auth.super_digest;
         let hashed = |who: &str| {
             who.split_once(':').is_some_and(|(user, hash)| !user.is_empty() && hash.len() == 28)
@@ -73,9 +79,11 @@ impl Config {
                     .into(),
             );
         }
+
         if let Err(why) = signature::keys(&self.recipes.trusted_keys) {
             return fail(format!("recipes.trusted_keys: {why}; `quorate recipe keygen` shows one"));
         }
+
         let listen = &self.listen;
         let mut listeners = vec![
             ("listen.client", &listen.client),
@@ -85,6 +93,7 @@ impl Config {
         if !listen.zookeeper.is_empty() {
             listeners.push(("listen.zookeeper", &listen.zookeeper));
         }
+
         for (at, (name, address)) in listeners.iter().enumerate() {
             if !listen.insecure && !is_loopback(address) && !self.encrypted(name) {
                 let section = match *name {
@@ -98,6 +107,7 @@ impl Config {
                      listen on 127.0.0.1, or add --insecure if the network is trusted"
                 ));
             }
+
             if let Some((other, _)) =
                 listeners[..at].iter().find(|(_, seen)| seen == address && !address.ends_with(":0"))
             {
@@ -106,6 +116,7 @@ impl Config {
                 ));
             }
         }
+
         let advertised = [
             ("listen.client", &listen.client, "listen.advertise_client", &listen.advertise_client),
             ("listen.peer", &listen.peer, "listen.advertise_peer", &listen.advertise_peer),
@@ -120,6 +131,7 @@ impl Config {
                 ));
             }
         }
+
         Ok(())
     }
 }

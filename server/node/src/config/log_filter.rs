@@ -13,6 +13,7 @@ pub fn read(text: &str) -> Result<EnvFilter, String> {
     if text.trim().is_empty() {
         return Err(format!("it is empty; {expected}"));
     }
+
     let directives: Vec<&str> =
         text.split(',').map(str::trim).filter(|directive| !directive.is_empty()).collect();
     for directive in &directives {
@@ -31,6 +32,7 @@ pub fn read(text: &str) -> Result<EnvFilter, String> {
             return Err(format!("{level:?} is no level; {expected}"));
         }
     }
+
     // openraft warns about each attempt to reach a failed peer, several times a second. The
     // server's own log says when a peer is lost and found again. To see openraft's warnings, name
     // it in the filter.

@@ -27,6 +27,7 @@ pub(super) fn find(
     if let Some(key) = KEYS.iter().find(|key| key.name == name) {
         return Ok(key);
     }
+
     let last = |key: &str| key.rsplit('.').next().unwrap_or_default().to_owned();
     // A key in the wrong section is as common as a typo.
     let nearest = KEYS
@@ -41,6 +42,7 @@ pub(super) fn find(
         Some((_, key)) => format!("did you mean {}?", show(key)),
         None => "see `quorate options` for all keys".into(),
     };
+
     let prefix = if place == show(name) || !name.contains('.') {
         String::new()
     } else {
@@ -61,6 +63,7 @@ pub(super) fn read_file(
         let message = error.message().replace('\n', ", ");
         ConfigError(format!("{name}:{}: not TOML: {message}{}", line(at), seen(wrong)))
     })?;
+
     let values: Table = toml::from_str(text)
         .map_err(|error| ConfigError(format!("{name}: not TOML: {}", error.message())))?;
     let values = Value::Table(values);
@@ -74,6 +77,7 @@ pub(super) fn seen(line: &str) -> String {
     if line.trim_start().starts_with("```") {
         return "; remove the Markdown fence".into();
     }
+
     // Text from a web page or a word processor may have blanks, quotes and full-width letters that
     // only look like ASCII.
     let looks_usual = |c: &char| {
@@ -108,6 +112,7 @@ fn read_section(
             read_section(&format!("{name}."), section, value, place, settings)?;
             continue;
         }
+
         let found = find(&name, &origin, str::to_owned).map_err(|error| match prefix {
             "" => ConfigError(format!("{origin}: {error}")),
             _ => error,
@@ -137,6 +142,7 @@ pub(super) fn from_text(key: &Key, text: &str, origin: &str) -> Result<Value, Co
         }
         _ => Value::String(text.into()),
     };
+
     checked(key, value, origin)
 }
 
@@ -147,6 +153,7 @@ fn checked(key: &Key, value: Value, origin: &str) -> Result<Value, ConfigError> 
         let text = text.trim_matches('"');
         Err(ConfigError(format!("{origin}: {} is {text}, expected {expected}", key.name)))
     };
+
     match (key.kind, &value) {
         (Kind::Number { unit, min, max }, _) => {
             let number = match &value {

@@ -95,6 +95,7 @@ fn router(context: Arc<NodeContext>, names: Vec<String>) -> Router {
         .route("/metrics", get(metrics_text))
         .route_layer(middleware::from_fn_with_state(service.clone(), check_certificate))
         .with_state(service.clone());
+
     Router::new()
         .route("/", get(index))
         .route("/commands", get(commands))
@@ -160,6 +161,7 @@ fn is_own_host(host: &str, names: &[String]) -> bool {
         _ => host,
     };
     let name = name.trim_matches(['[', ']']);
+
     let is_it = |known: &str| {
         known.eq_ignore_ascii_case(name)
             || known.split_once('.').is_some_and(|(host, _)| host.eq_ignore_ascii_case(name))
@@ -183,12 +185,14 @@ async fn readyz(State(service): State<HttpService>, Query(query): Query<Verbose>
         Some(active) => active.reader.would_answer(Instant::now() + READY_DEADLINE).await,
         None => false,
     };
+
     // Whether the node has applied all that it knows to be committed, except for entries in
     // progress.
     let caught_up = active.as_ref().is_some_and(|active| {
         let now = active.handle.metrics();
         now.committed.saturating_sub(now.applied) < 10_000
     });
+
     let checks = [
         ("initialised", active.is_some()),
         ("leader", known),
@@ -198,6 +202,7 @@ async fn readyz(State(service): State<HttpService>, Query(query): Query<Verbose>
     ];
     let ready = checks.iter().all(|(_, good)| *good);
     let code = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+
     let mut text = String::new();
     if query.verbose.is_some() || !ready {
         for (name, good) in checks {
@@ -233,11 +238,13 @@ async fn command(
         let error = json!({"command": name, "error": trouble.to_string()});
         return (StatusCode::FORBIDDEN, Json(error)).into_response();
     }
+
     let Some(active) = service.context.active() else {
         let error = "this node belongs to no cluster yet";
         return (StatusCode::SERVICE_UNAVAILABLE, Json(json!({"command": name, "error": error})))
             .into_response();
     };
+
     match zookeeper::commands::answer(&active.zookeeper, &name, permitted.is_ok()).await {
         Some(answer) => Json(answer).into_response(),
         None => {
@@ -277,6 +284,7 @@ async fn index(State(service): State<HttpService>, headers: HeaderMap) -> Respon
         Ok(status) => format!("not in service: {}", status.warnings.join("; ")),
         Err(trouble) => trouble.to_string(),
     };
+
     let paths = "/v1/status\n/readyz?verbose\n/metrics\n/commands\n";
     let console = if service.context.options().console { "/console\n" } else { "" };
     format!("Quorate {}\nThis node is {state}.\n\n{console}{paths}", env!("CARGO_PKG_VERSION"))
@@ -342,6 +350,7 @@ async fn children(
         with_stat: query.stats.unwrap_or(false),
         ..ListChildren::default()
     };
+
     match read(&service, (caller, headers), &query, Read::Children(list.clone())).await {
         Ok((Answer::Children { entries, stat: about, more }, zxid)) => {
             let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
@@ -369,11 +378,13 @@ async fn read(
     let who = who.inspect_err(|trouble| {
         log_refusal(service, &caller, &caller.identities().unwrap_or_default(), "", trouble.code)
     })?;
+
     if !query.local.unwrap_or(false) {
         active.reader.barrier(Instant::now() + READ_DEADLINE).await?;
     }
     let subject = Subject { session: None, identities: who.identities.clone() };
     let view = active.reader.view(Instant::now() + READ_DEADLINE).await?;
+
     let path = query.path.as_deref().unwrap_or("/");
     let answer = view.query(&subject, &read);
     answer.map(|answer| (answer, view.zxid().0)).map_err(|Refusal { code, .. }| {

@@ -77,6 +77,7 @@ pub(crate) async fn serve<I: Clone + Send + Sync + 'static>(
         meters.clone(),
         reserved
     ));
+
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut tasks = JoinSet::new();
     loop {
@@ -86,6 +87,7 @@ pub(crate) async fn serve<I: Clone + Send + Sync + 'static>(
             Some(_) = tasks.join_next() => continue,
         };
         let Some(Ok(connection)) = next else { break };
+
         match places.clone().try_acquire_owned() {
             Ok(place) => {
                 let info = ConnectInfo(info(connection.caller.clone()));
@@ -101,6 +103,7 @@ pub(crate) async fn serve<I: Clone + Send + Sync + 'static>(
             }
         }
     }
+
     while tasks.join_next().await.is_some() {}
     Ok(())
 }
@@ -116,12 +119,14 @@ async fn run<I: Clone + Send + Sync + 'static>(
         request.extensions_mut().insert(info.clone());
         app.clone().oneshot(request.map(Body::new))
     });
+
     let io = TokioIo::new(WriteTimeout { io: connection, deadline: None });
     let serving = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADERS_DEADLINE)
         .serve_connection(io, service);
     let mut serving = pin!(serving);
+
     // An error is caused by the client: it disconnected, was too slow, or didn't speak HTTP.
     tokio::select! { biased;
         _ = serving.as_mut() => return,

@@ -133,11 +133,13 @@ impl NodeContext {
                 StartError::Unusable(format!("the identity cannot be stored: {error}"))
             })?;
         }
+
         self.meters.audit.set_node(identity.node.0);
         let closing = self.closing.child_token();
         let mut tasks = JoinSet::new();
         let node = identity.node;
         let clock = self.seams.clock.clone();
+
         // Step 5: admitted commands go to the leader.
         let (route_changes, routes) = watch::channel(Route::default());
         let (proposer, queue) = Proposer::new(routes.clone(), self.options.outstanding_bytes);
@@ -150,6 +152,7 @@ impl NodeContext {
         }
         let ticks = Arc::new(Ticks::new(clock.clone()));
         let stamper = Arc::new(Stamper::new(clock.clone(), ticks.clone(), &*self.seams.random));
+
         // Steps 4 and 9: connections and sessions, and the delivery of results.
         let first = self.seams.random.next_u64() >> 16;
         let meters = &self.meters;
@@ -177,6 +180,7 @@ impl NodeContext {
             concerned,
             flag_news.clone(),
         );
+
         // Steps 6 to 8: log, replication, apply.
         let host = engine::host().map_err(StartError::Unusable)?;
         if let Some(dir) = &self.options.compiled {
@@ -203,6 +207,7 @@ impl NodeContext {
         })
         .await
         .map_err(refused)?;
+
         let peers = handle.peers();
         if identity.founder {
             match handle.initialize(identity.members.iter().cloned().collect()).await {
@@ -215,6 +220,7 @@ impl NodeContext {
                 }
             }
         }
+
         let contact = Arc::new(Contact::new(clock));
         let reader = Reader::new(node, handle.clone(), proposer.clone(), contact.clone());
         let planners = recipes.clone();
@@ -233,6 +239,7 @@ impl NodeContext {
             contact,
             lease,
         ));
+
         // Steps 3 and 11: the protocol adapters.
         let services = AdapterServices {
             registry: registry.clone(),
@@ -255,6 +262,7 @@ impl NodeContext {
             },
             Box::new(membership::reconfig::ReconfigForwarder::new(Arc::downgrade(&self))),
         ));
+
         tasks.spawn(self.fail_on_panic(propose::run(
             node,
             handle.clone(),
@@ -298,6 +306,7 @@ impl NodeContext {
         let flags = Arc::new(Sets::new(&self, reader.clone(), flag_news, closing.clone()));
         tasks.spawn(self.fail_on_panic(flags.clone().run()));
         tasks.spawn(self.fail_on_panic(credentials::run(Arc::downgrade(&self), registry.clone())));
+
         let context = Arc::downgrade(&self);
         let failing = handle.clone();
         tasks.spawn(async move {
@@ -308,6 +317,7 @@ impl NodeContext {
                 context.fail(sentence);
             }
         });
+
         let active = Active {
             identity,
             handle,

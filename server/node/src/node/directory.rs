@@ -52,6 +52,7 @@ impl Directory {
                 dir.display()
             ))
         })?;
+
         let file = dir.join(identity::FILE);
         let refused = unusable(format!("{} cannot be opened", file.display()));
         let why = match read(disk, dir) {
@@ -68,6 +69,7 @@ impl Directory {
             }
             Err(error) => return Err(refused(error)),
         };
+
         let data = DATA[1..].iter().map(|name| disk.exists(&dir.join(name)));
         let data = data.collect::<io::Result<Vec<_>>>().map_err(&refused)?.contains(&true);
         // A node without a log has acknowledged nothing, so nothing is lost with its identity.
@@ -79,6 +81,7 @@ impl Directory {
                 dir.display()
             )));
         }
+
         let aside = set_aside(disk, dir, "damaged", &DATA).map_err(unusable(format!(
             "{why}, and what is left in {} cannot be set aside",
             dir.display()
@@ -89,6 +92,7 @@ impl Directory {
             "{why}; this node starts as a new one, and its old data are in {}",
             aside.display()
         );
+
         let (store, identity) = read(disk, dir).map_err(&refused)?;
         Ok(Self { lock, store, identity })
     }
@@ -104,6 +108,7 @@ fn read(disk: &dyn Disk, dir: &Path) -> io::Result<(IdentityStore, Option<Identi
 fn make(disk: &dyn Disk, dir: &Path) -> Result<(), StartError> {
     disk.create_dir_all(dir)
         .map_err(unusable(format!("data directory {} cannot be made", dir.display())))?;
+
     // The directory's own name must survive a power cut, too, even if an earlier start created it
     // and crashed before this point: a node that lost its directory would come back as one that
     // never promised anything (rules.md 1).

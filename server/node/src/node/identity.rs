@@ -92,6 +92,7 @@ pub fn set_aside(
     if found.is_empty() {
         return Ok(None);
     }
+
     let mut number = 1;
     let aside = loop {
         let aside = dir.join(format!("{reason}-{number}"));
@@ -100,6 +101,7 @@ pub fn set_aside(
         }
         number += 1;
     };
+
     disk.create_dir_synced(&aside)?;
     for name in found {
         disk.rename(&dir.join(name), &aside.join(name))?;
@@ -244,6 +246,7 @@ impl IdentityStore {
         // (rules.md 2).
         write.set_two_phase_commit(true);
         write.set_durability(Durability::Immediate).map_err(failed)?;
+
         {
             let mut table = write.open_table(TABLE).map_err(failed)?;
             let before = table.get(key).map_err(failed)?.map(|found| found.value().to_vec());
@@ -254,6 +257,7 @@ impl IdentityStore {
             }
             .map_err(failed)?;
         }
+
         write.commit().map_err(failed)
     }
 }
@@ -273,6 +277,7 @@ fn decode(record: &[u8]) -> io::Result<(Identity, bool)> {
         let sum = checksum.strip_prefix(&CHECKSUM_MARK)?;
         (sum == crc32c::crc32c(record).to_le_bytes()).then_some(record)
     });
+
     match (sealed.unwrap_or(record).split_first(), sealed.is_some()) {
         (Some((&FORMAT, body)), sealed) => match postcard::take_from_bytes(body) {
             Ok((identity, rest)) if sealed || rest.is_empty() => Ok((identity, sealed)),

@@ -63,6 +63,7 @@ const LOST_FOUND: &str = "lost+found";
 pub fn restore(file: &Path, dir: &Path, member: Member) -> Result<Renewed, OfflineError> {
     let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
     let (state, _) = read(file)?;
+
     let used = |error| unusable(dir, error);
     if disk.exists(dir).map_err(used)?
         && let Some(other) =
@@ -75,6 +76,7 @@ pub fn restore(file: &Path, dir: &Path, member: Member) -> Result<Renewed, Offli
         );
         return Err(OfflineError::Unusable(text));
     }
+
     disk.create_dir_all(dir).map_err(used)?;
     let _lock = disk.lock(&dir.join("lock")).map_err(used)?;
     renew(&disk, dir, NodeId(1), member, state).map_err(used)
@@ -118,12 +120,14 @@ pub fn recover_with(
             format!("{} is no data directory of a node: it has no {}", dir.display(), DATA[0]);
         return Err(OfflineError::Unusable(text));
     }
+
     let _lock = disk.lock(&dir.join("lock")).map_err(|_| {
         OfflineError::Unusable(format!(
             "data directory {} is locked: a node runs on it; stop it first",
             dir.display()
         ))
     })?;
+
     let identity = match IdentityStore::open(&*disk, dir).and_then(|store| store.load()) {
         Err(error) if error.kind() == io::ErrorKind::InvalidData && logged => None,
         Ok(None) if !logged => {
@@ -197,11 +201,13 @@ fn renew(
     let mut id = [0; 16];
     SystemRandom.fill(&mut id);
     let cluster = u128::from_be_bytes(id);
+
     let zxid = state.last_zxid().0;
     state.rebase(cluster);
     let base = state.zxid_base();
     let znodes = state.stats().znodes as u64;
     let renewed = Renewed { cluster, node, member: member.clone(), zxid, base, znodes };
+
     let link = raft::Identity { cluster, id: node };
     raft::write_data_dir(disk, dir, Arc::new(SystemRandom), link, member.clone(), state)?;
     // The log was just created: if it is missing at the first start, that is damage.

@@ -76,6 +76,7 @@ impl AdapterServices {
             connection.show(certificate);
         }
         let registered = RegisteredConnection { services: self.clone(), connection };
+
         // Checked after the registration: if the node closes all connections later, this one is
         // among them.
         if self.closing.is_cancelled() { Err(Code::Closing.into()) } else { Ok(registered) }

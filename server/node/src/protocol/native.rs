@@ -91,6 +91,7 @@ impl Native {
                 ),
             ));
         }
+
         let cluster = services.handle.cluster();
         if !hello.cluster.is_empty() && cluster.to_be_bytes() != hello.cluster[..] {
             return Err(RequestError::new(
@@ -98,6 +99,7 @@ impl Native {
                 format!("this node belongs to cluster {cluster:032x}, the client expects another"),
             ));
         }
+
         let mut identities = caller.identities()?;
         let free = limits::IDENTITIES_MAX - identities.len();
         if hello.credentials.len() > free {
@@ -107,12 +109,14 @@ impl Native {
                 format!("too many credentials: {count}, limit {free}"),
             ));
         }
+
         let wait = Instant::now() + CATCH_UP_DEADLINE;
         // A restarted node must not show an older state than it showed before it stopped.
         if !matches!(timeout_at(wait, services.handle.recovered()).await, Ok(Ok(()))) {
             return Err(services.registry.proposer().no_leader());
         }
         reach(&services.handle, Zxid(hello.last_zxid), wait).await?;
+
         let mut expires_ms = u64::MAX;
         for v1::Credential { scheme, auth } in &hello.credentials {
             let identity = match scheme.as_str() {
@@ -132,6 +136,7 @@ impl Native {
                 identities.push(identity);
             }
         }
+
         let client: String = hello.client.chars().filter(|c| !c.is_control()).take(128).collect();
         let connection = services.register(Proto::Native, caller, client, identities)?;
         connection.expires_at(expires_ms);
@@ -170,6 +175,7 @@ impl Native {
     fn welcome_frame(&self, connection: &Connection) -> v1::ServerFrame {
         let attached = connection.attached();
         let handle = &self.services.handle;
+
         let welcome = v1::Welcome {
             session: attached.map_or(0, |a| a.session.0),
             generation: attached.map_or(0, |a| a.generation),
@@ -214,6 +220,7 @@ impl Native {
                 }
             }
         }
+
         // The response stream still sends the goodbye; the connection is removed when that stream
         // is dropped.
         over.cancelled().await;
@@ -229,6 +236,7 @@ impl Native {
             Ok(hello) => self.welcome(caller, hello).await,
             Err(trouble) => Err(trouble),
         };
+
         match welcomed {
             Ok((connection, welcome)) => {
                 let outgoing =
@@ -243,6 +251,7 @@ impl Native {
                 tracing::warn!(target: LOG_TARGET, %node, peer, code, detail = %trouble, "connection refused");
                 registry.meters().refuse_connection(trouble.code);
                 self.services.refused(caller, &trouble);
+
                 let meters = registry.meters().clone();
                 let refused = Connection::new(
                     0,
@@ -281,6 +290,7 @@ impl Native {
                 "a second Hello on one connection",
             ));
         }
+
         if let Some(attached) = connection.attached() {
             services.expiry.record_activity(attached.session);
             if frame.ping != 0 {
@@ -289,6 +299,7 @@ impl Native {
         } else if frame.ping != 0 {
             connection.outbox.push(Out::Pong(frame.ping));
         }
+
         let mut requests = Requests {
             reads: services.reads.batch(connection, now),
             writes: writes::Batch::new(connection, services.registry.proposer(), frame.acked, now),
@@ -298,6 +309,7 @@ impl Native {
         requests.reads.flush();
         requests.writes.flush();
         added?;
+
         for order in frame.watches {
             let order = convert::Order::try_from(order)
                 .map_err(|m| RequestError::new(m.code(), m.to_string()))?;
@@ -321,6 +333,7 @@ impl Native {
             acl_events: order.acl_events,
             with_values: order.with_values,
         };
+
         let watches = self.services.watches.clone();
         let connection = connection.clone();
         let handle = self.services.handle.clone();
@@ -330,6 +343,7 @@ impl Native {
                 connection.wake();
             }));
         };
+
         match order.after {
             Some((after, _)) if after > handle.zxid() => {
                 // The client has seen a newer state than this node's: wait for it. If it does not
@@ -370,6 +384,7 @@ impl Requests<'_> {
                 FrequentOp::Set { .. } => self.add(xid, op.into())?,
             }
         }
+
         for request in rest {
             if !request.trace.is_empty() {
                 connection.trace(request.xid, &request.trace);
@@ -491,6 +506,7 @@ impl Outgoing {
         if self.welcome.is_some() || !self.queue.is_empty() {
             return Poll::Ready(true);
         }
+
         let has_more = ready!(self.connection.outbox.poll_drain(cx, &mut self.queue));
         if has_more && self.connection.outbox.behind.swap(false, Ordering::Relaxed) {
             let watches = self.services.watches.clone();
@@ -524,6 +540,7 @@ impl Outgoing {
         if let Some(welcome) = self.welcome.take() {
             return welcome;
         }
+
         let mut frame = v1::ServerFrame::default();
         let mut bytes = 0;
         while let Some(out) = self.queue.pop_front() {
@@ -582,6 +599,7 @@ impl Outgoing {
                     break;
                 }
             }
+
             if bytes >= FRAME_GOAL_BYTES {
                 break;
             }

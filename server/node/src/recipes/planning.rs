@@ -337,6 +337,7 @@ fn pieces(plan: &Bytes) -> Result<Vec<Bytes>, RequestError> {
             .and_then(|four| four.try_into().ok())
             .map(u32::from_le_bytes)
             .ok_or_else(wrong)?;
+
         let end = 4 + length as usize;
         if end > rest.len() {
             return Err(wrong());

@@ -81,6 +81,7 @@ impl Head {
         if crc32c::crc32c(&bytes[..HEAD_BYTES - 4]) != u32_at(bytes, HEAD_BYTES - 4) {
             return Err(RecordingError::Damaged("its header".into(), "checksum"));
         }
+
         Ok(Self {
             cluster: u128::from_le_bytes(bytes[12..28].try_into().expect("sixteen bytes")),
             snapshot_bytes: u64_at(bytes, 28),
@@ -157,6 +158,7 @@ impl<R: Read> Reader<R> {
         if have < HEAD_BYTES {
             return Err(RecordingError::Truncated("its header".into()));
         }
+
         let head = Head::decode(&bytes)?;
         let state = match head.snapshot_bytes {
             0 => State::new(),
@@ -188,17 +190,20 @@ impl<R: Read> Reader<R> {
                 _ => Err(RecordingError::Trailing),
             };
         }
+
         let place = || format!("entry {} of {}", self.read + 1, self.head.entries);
         let mut front = [0; FRAME_BYTES - 4];
         if fill(&mut self.input, &mut front)? < front.len() {
             return Err(RecordingError::Truncated(place()));
         }
+
         let index = u64_at(&front, 0);
         let term = u64_at(&front, 8);
         let length = u32_at(&front, 16) as usize;
         if length > COMMAND_MAX_BYTES {
             return Err(RecordingError::Damaged(place(), "length"));
         }
+
         let mut rest = vec![0; length + 4];
         if fill(&mut self.input, &mut rest)? < rest.len() {
             return Err(RecordingError::Truncated(place()));
@@ -209,6 +214,7 @@ impl<R: Read> Reader<R> {
         if Some(index) != self.head.first.checked_add(self.read) {
             return Err(RecordingError::Damaged(place(), "order"));
         }
+
         rest.truncate(length);
         self.read += 1;
         Ok(Some(Entry { index, term, command: rest.into() }))

@@ -31,6 +31,7 @@ pub async fn run(handle: raft::Handle, expiry: Arc<Expiry>, stamper: Arc<Stamper
     let mut tick = tokio::time::interval(Duration::from_millis(RELAY_MS));
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut rounds = 0_u64;
+
     loop {
         let awake = tokio::select! { biased;
             _ = tick.tick() => false,
@@ -39,6 +40,7 @@ pub async fn run(handle: raft::Handle, expiry: Arc<Expiry>, stamper: Arc<Stamper
         if leadership.has_changed().is_err() {
             return;
         }
+
         let now = *leadership.borrow();
         if !now.is_leader {
             if expiry.term().is_some() {
@@ -46,6 +48,7 @@ pub async fn run(handle: raft::Handle, expiry: Arc<Expiry>, stamper: Arc<Stamper
             }
             continue;
         }
+
         if expiry.term() != Some(now.term) {
             let expiry = expiry.clone();
             let term = now.term;
@@ -62,6 +65,7 @@ pub async fn run(handle: raft::Handle, expiry: Arc<Expiry>, stamper: Arc<Stamper
             }
             continue;
         }
+
         let now_ms = stamper.tick_ms();
         let Some(next) = read_state(&handle, |state| state.next_wake()).await else { return };
         // If this command is lost, it is proposed again in the next round; a wake without anything
@@ -72,11 +76,13 @@ pub async fn run(handle: raft::Handle, expiry: Arc<Expiry>, stamper: Arc<Stamper
         if awake {
             continue;
         }
+
         rounds += 1;
         let due = expiry.due();
         if !due.is_empty() && handle.read_index().await.is_ok() {
             propose(&handle, &stamper, now.term, &Body::Expire { term: now.term, sessions: due });
         }
+
         if rounds.is_multiple_of(SWEEP_EVERY) {
             let Some((timed, due)) =
                 read_state(&handle, |state| (state.has_timed(), state.due(REAP_BATCH))).await

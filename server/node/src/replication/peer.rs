@@ -160,6 +160,7 @@ pub async fn run_link(
             }
             continue;
         };
+
         let (frames, outbound) = mpsc::unbounded_channel();
         let link = Link { frames, barriers: Arc::default(), next: Arc::new(AtomicU64::new(1)) };
         let connected = tokio::select! { biased;
@@ -169,6 +170,7 @@ pub async fn run_link(
             }
             connected = open_link(&peers, target, outbound) => connected,
         };
+
         if let Ok(mut inbound) = connected {
             route.send_replace(Route { epoch, term: now.term, leader, link: Some(link.clone()) });
             loop {
@@ -196,6 +198,7 @@ pub async fn run_link(
             // Dropping the senders wakes the requests that wait for a barrier on this link.
             link.barriers.lock().clear();
         }
+
         epoch += 1;
         route.send_replace(Route { epoch, term: now.term, leader, link: None });
         tokio::time::sleep(RECONNECT).await;
@@ -260,17 +263,20 @@ impl Relay {
         let mut tick = tokio::time::interval(Duration::from_millis(RELAY_MS));
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut round = 0;
+
         loop {
             tick.tick().await;
             if routes.has_changed().is_err() {
                 return;
             }
+
             round += 1;
             let sessions = self.expiry.relay(round);
             let (leader, link) = {
                 let route = routes.borrow();
                 (route.leader, route.link.clone())
             };
+
             if leader == Some(self.node) {
                 if self.touch_sessions(&sessions) {
                     self.confirmed(round);
@@ -337,10 +343,12 @@ pub fn serve(
                     return;
                 }
             }
+
             if answers.is_closed() {
                 return;
             }
         }
     });
+
     UnboundedReceiverStream::new(outbound).boxed()
 }

@@ -118,6 +118,7 @@ impl Reader {
         if quorate_tree::mutants::is_on(quorate_tree::mutants::Mutant::StaleRead) {
             return Ok(());
         }
+
         let mut routes = self.proposer.routes();
         self.handle.want_view();
         loop {
@@ -126,6 +127,7 @@ impl Reader {
                 let route = routes.borrow_and_update();
                 (route.leader, route.link.clone())
             };
+
             let index = if leader == Some(self.node) {
                 timeout_at(round, self.handle.read_index()).await.ok().and_then(Result::ok)
             } else if let Some(link) = link {
@@ -133,6 +135,7 @@ impl Reader {
             } else {
                 None
             };
+
             if let Some(index) = index {
                 self.contact.confirm();
                 return self.applied(index, deadline).await;
@@ -140,6 +143,7 @@ impl Reader {
             if Instant::now() >= deadline {
                 return Err(self.proposer.no_leader());
             }
+
             // Wait for another route, but not for long: the same leader may answer the next round.
             let pause = (Instant::now() + Duration::from_millis(20)).min(deadline);
             if let Ok(Err(_)) = timeout_at(pause, routes.changed()).await {
@@ -193,6 +197,7 @@ impl Reader {
     pub async fn view(&self, deadline: Instant) -> Result<Arc<quorate_tree::View>, RequestError> {
         let mut viewed = self.handle.viewed();
         let now = self.handle.zxid();
+
         loop {
             viewed.mark_unchanged();
             if let Some(view) = self.handle.view(now) {

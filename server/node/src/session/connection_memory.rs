@@ -29,11 +29,13 @@ pub async fn run(registry: Arc<Registry>, watches: Arc<Mutex<Watches>>, limit: u
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
+
         let connections = registry.connections();
         let queued: usize = connections.iter().map(|connection| connection.outbox.bytes()).sum();
         if queued + watches.lock().registered_total() * WATCH_BYTES <= limit {
             continue;
         }
+
         let usage = {
             let watches = watches.lock();
             let memory_of = |connection: &Arc<Connection>| {
@@ -44,6 +46,7 @@ pub async fn run(registry: Arc<Registry>, watches: Arc<Mutex<Watches>>, limit: u
                 .map(|connection| (memory_of(connection), connection.clone()))
                 .collect()
         };
+
         for (bytes, connection) in over_limit(usage, limit) {
             let node = connection.node;
             let peer = &connection.peer;

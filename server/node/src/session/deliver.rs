@@ -141,6 +141,7 @@ impl Delivery {
             self.registry.attach(*session, connection);
             Self::send_pending(state, *session, connection);
             self.touch(connection.clone());
+
             let node = self.registry.node();
             let peer = &connection.peer;
             let client = &connection.client;
@@ -171,6 +172,7 @@ impl Delivery {
                 }
             }
         }
+
         // The caller may have stopped waiting.
         let _ = waiter.reply.send(reply);
     }
@@ -183,6 +185,7 @@ impl Delivery {
                 if generation > 1 {
                     meters.sessions_moved.fetch_add(1, Ordering::Relaxed);
                 }
+
                 self.expiry.attached(session, generation, timeout_ms);
                 let older = self.registry.holder(session).is_some_and(|connection| {
                     connection.attached().is_some_and(|attached| attached.generation < generation)
@@ -204,6 +207,7 @@ impl Delivery {
                 if expired {
                     meters.sessions_expired.fetch_add(1, Ordering::Relaxed);
                 }
+
                 // Logged at `info` only on the node of the session and on the leader; the others
                 // would log thousands of them.
                 let concerned =
@@ -219,6 +223,7 @@ impl Delivery {
                         tracing::debug!(target: LOG_TARGET, node = %here, %session, %zxid, expired, "session ended")
                     }
                 }
+
                 self.expiry.ended(session);
                 self.registry.detach(session, Code::SessionExpired);
             }
@@ -231,11 +236,13 @@ impl Deliver for Delivery {
         if Points::is_one(&applied) {
             self.points.pass(applied.zxid, state.digest());
         }
+
         if applied.access_changed
             || applied.changes.iter().any(|change| change.path.starts_with("/flags/"))
         {
             self.report_flags(applied.zxid, applied.access_changed);
         }
+
         let mut granted = false;
         let reply = applied
             .reply
@@ -246,12 +253,14 @@ impl Deliver for Delivery {
             // the reply is in its outbox.
             self.touch(connection.clone());
         }
+
         if !applied.changes.is_empty() {
             let mut watches = self.watches.lock();
             for change in &applied.changes {
                 watches.deliver(state, change, &mut self.dirty);
             }
         }
+
         if let Some((connection, (session, seq, verdict))) = reply {
             if connection.answer(
                 self.registry.proposer(),
@@ -263,6 +272,7 @@ impl Deliver for Delivery {
             }
             self.touch(connection);
         }
+
         for (session, seq, zxid, mut answer) in applied.completions {
             if let Some(connection) = self.registry.holder(session) {
                 if !state.may_receive_answer(&connection.subject().identities, session, seq) {
@@ -273,6 +283,7 @@ impl Deliver for Delivery {
                 granted = true;
             }
         }
+
         for (session, notice) in applied.notices {
             if let Some(connection) = self.registry.holder(session)
                 && state.may_receive_from(&connection.subject().identities, &notice.instance)
@@ -281,6 +292,7 @@ impl Deliver for Delivery {
                 self.touch(connection);
             }
         }
+
         for news in &applied.sessions {
             self.news(applied.zxid, news);
         }
@@ -290,6 +302,7 @@ impl Deliver for Delivery {
         for (origin, reply) in applied.origins {
             self.answer_origin(state, applied.zxid, origin, reply);
         }
+
         if granted {
             // Other calls may be queued behind the one that was answered, and the rest of the batch
             // may run recipes for long.
@@ -311,9 +324,11 @@ impl Deliver for Delivery {
         self.expiry.installed(state);
         self.close_revoked(state);
         self.report_flags(state.last_zxid(), true);
+
         // Events first, as with an entry: no reply may leave before the events that the client has
         // missed.
         self.watches.lock().installed(state, &mut self.dirty);
+
         for (session, connection) in self.registry.attached() {
             let generation = connection.attached().map_or(0, |attached| attached.generation);
             match state.session(session) {
@@ -337,6 +352,7 @@ impl Deliver for Delivery {
                 }
             }
         }
+
         self.wake();
     }
 }

@@ -132,12 +132,14 @@ impl Expiry {
         {
             self.keep_pings(unconfirmed.clone());
         }
+
         while relayed
             .first_key_value()
             .is_some_and(|(first, _)| first.saturating_add(ROUNDS_MAX) <= round)
         {
             relayed.pop_first();
         }
+
         let activity = std::mem::take(&mut *self.activity.lock());
         if !activity.pings.is_empty() {
             relayed.insert(round, activity.pings);
@@ -238,6 +240,7 @@ impl Expiry {
         };
         #[cfg(not(feature = "mutants"))]
         let early = 0;
+
         let mut deadlines = self.deadlines.lock();
         let gap = now.saturating_sub(deadlines.last_tick);
         deadlines.last_tick = now;
@@ -245,6 +248,7 @@ impl Expiry {
             deadlines.shift(gap);
             return Vec::new();
         }
+
         deadlines
             .order
             .iter()

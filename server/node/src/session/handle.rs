@@ -198,12 +198,14 @@ impl Connection {
         took: Duration,
     ) {
         self.meters.request(self.proto, op, outcome, code, took);
+
         if self.meters.traces.is_on() {
             let session = self.attached().map_or(SessionId(0), |attached| attached.session);
             self.meters
                 .traces
                 .record(&self.traced, traces::Request { xid, op, session, zxid, code, took });
         }
+
         if took >= SLOW {
             let node = self.node;
             let session = self.attached().map_or(SessionId(0), |attached| attached.session);
@@ -427,11 +429,13 @@ impl Connection {
     ) -> Result<(), NotAdmitted> {
         let attached = self.attached().ok_or_else(|| NotAdmitted::Refused(no_session()))?;
         let (Some(first), Some(last)) = (writes.first(), writes.last()) else { return Ok(()) };
+
         let mut lane = attached.lane.lock();
         let index = lane.index_from(first.seq);
         if lane.unanswered().get(index).is_some_and(|pending| pending.seq <= last.seq) {
             return Err(NotAdmitted::Duplicate);
         }
+
         // Checked before the order of numbers: writes after a refused one skip its number, and must
         // get the same error.
         let effect = writes.iter().fold(first.effect, |effect, write| effect.max(write.effect));
@@ -441,6 +445,7 @@ impl Connection {
             let detail = format!("write number {} skips {next}; send {next} first", first.seq);
             return Err(NotAdmitted::Refused(RequestError::new(Code::OutOfOrder, detail)));
         }
+
         if lane.unanswered().len() + writes.len() > limits::SESSION_WINDOW {
             let detail = format!("too many unanswered writes: limit {}", limits::SESSION_WINDOW);
             return Err(NotAdmitted::Throttled(
@@ -451,6 +456,7 @@ impl Connection {
         proposer
             .reserve(bodies.len())
             .map_err(|trouble| NotAdmitted::Throttled(Bound::Bytes, trouble))?;
+
         self.meters.write_bytes.add(bodies.len() as u64);
         if lane.unanswered().is_empty() {
             lane.progress = Some(since);
@@ -476,6 +482,7 @@ impl Connection {
     ) -> bool {
         let Some(attached) = self.attached() else { return false };
         let mut lane = attached.lane.lock();
+
         let (zxid, result) = match verdict {
             Verdict::Answered { zxid, result } => (zxid, result.map_err(Ok)),
             Verdict::Ignored(Code::OutOfOrder) => return lane.index_of(seq).is_some(),
@@ -485,6 +492,7 @@ impl Connection {
             Verdict::Ignored(Code::SessionMoved) => return false,
             Verdict::Ignored(code) => (applied, Err(Err(code))),
         };
+
         let Some(pending) = lane.remove(seq) else { return false };
         let now = Instant::now();
         lane.progress = Some(now);
@@ -502,10 +510,12 @@ impl Connection {
             Err(Err(code)) => (Outcome::RequestError, Some(*code)),
         };
         self.ended(xid, zxid, pending.op, outcome, code, now - pending.since);
+
         let mut detail = String::new();
         if code == Some(Code::NoAuth) || self.meters.audit.has_writes() {
             detail = self.audited(&pending, zxid, code, granted);
         }
+
         match result {
             Ok(reply) => self.outbox.push(Out::Written {
                 xid,
@@ -543,6 +553,7 @@ impl Connection {
         else {
             return String::new();
         };
+
         let needs = access::needs_of_write(&write);
         if code == Some(Code::NoAuth) {
             return self.refused(pending.op, &needs, granted, zxid);

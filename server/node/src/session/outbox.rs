@@ -274,6 +274,7 @@ impl Outbox {
     pub fn push_event_within(&self, max_bytes: usize, watch: u64, message: WatchMessage) -> bool {
         let out = Out::Watch { watch, message };
         let weight = out.weight();
+
         let mut inner = self.inner.lock();
         if inner.closed || inner.dropped {
             return true;
@@ -283,6 +284,7 @@ impl Outbox {
             self.behind.store(true, Ordering::Relaxed);
             return false;
         }
+
         if let Out::Watch { message: WatchMessage::Changed { change, .. }, .. } = &out {
             self.newest_delivered.fetch_max(change.zxid.0, Ordering::Release);
         }
@@ -326,11 +328,13 @@ impl Outbox {
             }
             return Poll::Pending;
         }
+
         std::mem::swap(&mut inner.items, out);
         inner.reply_bytes = 0;
         inner.event_bytes = 0;
         let events_since = inner.events_since.take();
         drop(inner);
+
         if let Some(since) = events_since {
             self.meters.delivery.time(since.elapsed());
         }

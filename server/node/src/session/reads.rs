@@ -176,11 +176,13 @@ impl Reads {
             min_zxid: min_zxid.max(self.reader.zxid()),
             since,
         };
+
         if connection.reads.fetch_add(count, Ordering::Relaxed) + count > READS_MAX {
             connection.meters().throttle(Bound::Reads);
             let detail = format!("too many reads under way on this connection: limit {READS_MAX}");
             return refuse_job(&job, RequestError::new(Code::Overloaded, detail));
         }
+
         let queue = if !local {
             &self.linear
         } else if job.unblocked()
@@ -195,6 +197,7 @@ impl Reads {
         } else {
             &self.waiting
         };
+
         // Fails only while the node closes, and closing notifies the connection.
         let _ = queue.send(job);
     }
@@ -222,6 +225,7 @@ impl Reads {
         let subject = connection.subject();
         let took = now - *since;
         let mut nodes = Nodes::new(view.zxid(), requests.len());
+
         for (xid, wanted) in &requests.reads {
             if let Wanted::Get(path) = wanted
                 && requests.len() > 1
@@ -260,6 +264,7 @@ impl Reads {
                 since.elapsed(),
             );
         }
+
         let zxid = view.zxid();
         let access = view.access().clone();
         self.queries.submit(view.clone(), connection.subject(), query.clone(), move |result| {
@@ -305,6 +310,7 @@ impl Reads {
                 Ok(()) => self.reader.view(deadline).await,
                 Err(trouble) => Err(trouble),
             };
+
             let now = Instant::now();
             for mut job in jobs.drain(..) {
                 match &view {
@@ -330,6 +336,7 @@ impl Reads {
         let mut dirty = Vec::new();
         let mut tick = tokio::time::interval(Duration::from_millis(100));
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
         loop {
             tokio::select! { biased;
                 changed = viewed.changed(), if !waiting.is_empty() => if changed.is_err() { return; },
@@ -338,6 +345,7 @@ impl Reads {
                 }
                 _ = tick.tick(), if !waiting.is_empty() => {}
             }
+
             let now = Instant::now();
             // Requested before the checks: an entry that is applied later then ends with a new
             // view, which wakes this task again.
@@ -372,6 +380,7 @@ impl Reads {
                     waiting.push(job);
                 }
             }
+
             wake(&mut dirty);
         }
     }

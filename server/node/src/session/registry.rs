@@ -133,6 +133,7 @@ impl Registry {
                 ),
             ));
         }
+
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let meters = self.meters.clone();
         let connection = Connection::new(id, self.node, proto, peer, client, identities, meters);
@@ -256,8 +257,10 @@ impl Registry {
         // Removes the ticket even if the caller drops this future.
         let _ticket =
             scopeguard::guard(origin.ticket, |ticket| drop(self.tickets.lock().remove(&ticket)));
+
         let body = quorate_tree::command::encode_body(&make(origin)).freeze();
         let mut routes = self.proposer.routes();
+
         loop {
             routes.borrow_and_update();
             self.proposer.send(body.clone());
@@ -293,6 +296,7 @@ impl Registry {
         let mut sweep = tokio::time::interval(PROPOSE_AGAIN_AFTER / 2);
         sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut reported = Vec::new();
+
         loop {
             tokio::select! { biased;
                 changed = routes.changed() => {

@@ -187,6 +187,7 @@ impl Watches {
                 format!("too many watched paths on one connection: limit {ZOOKEEPER_WATCHES_MAX}"),
             ));
         }
+
         let request =
             WatchRequest { path: path.into(), mode, kind, acl_events: false, since: seen };
         self.table.add(
@@ -238,12 +239,14 @@ impl Watches {
             // it would never be removed.
             return;
         }
+
         let key = (connection.id, order.id);
         let of_connection = self.counts.get(&connection.id).copied().unwrap_or(0);
         if of_connection >= WATCHES_PER_CONNECTION_MAX || self.armed.contains_key(&key) {
             end(connection, order.id, Code::LimitExceeded);
             return;
         }
+
         let now = state.last_zxid();
         let last_sent = order.after.unwrap_or((now, u32::MAX));
         let subject = connection.subject();
@@ -260,6 +263,7 @@ impl Watches {
             end(connection, armed.order.id, Code::Behind);
             return;
         }
+
         if !connection.outbox.push_event(armed.order.id, WatchMessage::Established(now)) {
             // Even this event doesn't fit: the client requests more watches than it reads events.
             connection
@@ -267,6 +271,7 @@ impl Watches {
                 .close(Code::Overloaded, "the client does not read the events of its watches");
             return;
         }
+
         if armed.order.after.is_some() {
             let covered =
                 state.history().from_cursor(armed.last_sent.0, armed.last_sent.1).is_some();
@@ -325,6 +330,7 @@ impl Watches {
         {
             self.hits.clear();
         }
+
         self.meters.events.fetch_add(self.hits.len() as u64, Ordering::Relaxed);
         let mut hits = std::mem::take(&mut self.hits);
         for (watcher, kind) in hits.drain(..) {
@@ -342,6 +348,7 @@ impl Watches {
                 }
                 continue;
             }
+
             let key = (watcher.connection, watcher.watch);
             let Some(armed) = self.armed.get_mut(&key) else { continue };
             let one_shot = armed.order.mode == WatchMode::OneShot;
@@ -358,12 +365,14 @@ impl Watches {
                     dirty.push(armed.connection.clone());
                 }
             }
+
             // A one-shot that fell behind stays here until it has been sent its change; the table
             // has already removed it.
             if one_shot && !armed.behind {
                 self.remove(watcher.connection, watcher.watch);
             }
         }
+
         self.hits = hits;
     }
 
@@ -400,6 +409,7 @@ impl Watches {
 
         self.missed = MissedChanges::default();
         self.behind.clear();
+
         let mut over = Vec::new();
         for (key, armed) in &mut self.armed {
             if catch_up(state, &mut self.missed, armed) {
@@ -414,6 +424,7 @@ impl Watches {
                 dirty.push(armed.connection.clone());
             }
         }
+
         for (connection, watch) in over {
             self.remove(connection, watch);
         }
@@ -492,6 +503,7 @@ fn catch_up(state: &State, missed: &mut MissedChanges, armed: &mut ActiveWatch) 
         }
         return true;
     };
+
     for change in missed {
         let Some(kind) = sees(&armed.order, change) else { continue };
         if !may_receive_event(change, kind, state.access(), &armed.subject.identities) {
@@ -507,6 +519,7 @@ fn catch_up(state: &State, missed: &mut MissedChanges, armed: &mut ActiveWatch) 
             return false;
         }
     }
+
     armed.last_sent = armed.last_sent.max((now, u32::MAX));
     armed.behind = false;
     true
@@ -519,6 +532,7 @@ fn sees(order: &Order, change: &Change) -> Option<EventKind> {
     let moves = matches!(change.kind, EventKind::Created | EventKind::Deleted);
     let child = moves && parent_of(&change.path) == Some(&order.path);
     let own = change.kind != EventKind::AclChanged || order.acl_events;
+
     match order.mode {
         WatchMode::PersistentRecursive => {
             (own && is_under(&change.path, &order.path)).then_some(change.kind)

@@ -73,6 +73,7 @@ impl<'a> Batch<'a> {
             return Ok(());
         };
         write.check_limits().map_err(|what| RequestError::new(Code::TooLarge, what))?;
+
         if self.commands.len() >= FULL_BYTES
             || self.writes.last().is_some_and(|last| last.next_seq() != Some(seq))
         {
@@ -82,6 +83,7 @@ impl<'a> Batch<'a> {
             self.commands.reserve(TYPICAL_BYTES);
             self.connection.logged()
         });
+
         let start = self.commands.len();
         command::put_write(
             attached.session,
@@ -122,6 +124,7 @@ impl<'a> Batch<'a> {
         {
             return;
         }
+
         for write in &self.writes {
             let command;
             (command, commands) = commands.split_at(write.bytes);

@@ -112,11 +112,13 @@ impl Inner {
             inode.lose(random);
             inode.current = inode.durable.clone();
         }
+
         for op in std::mem::take(&mut self.pending_names) {
             if self.random.below(2) == 0 {
                 op.apply(&mut self.durable_names);
             }
         }
+
         // If a directory's name is lost, the names in it are lost, too; in sorted paths, parents
         // come first.
         let mut surviving: BTreeMap<PathBuf, Node> = BTreeMap::new();
@@ -125,6 +127,7 @@ impl Inner {
                 surviving.insert(path, node);
             }
         }
+
         self.inodes.retain(|id, _| surviving.values().any(|n| *n == Node::File(*id)));
         self.names = surviving.clone();
         self.durable_names = surviving;
@@ -317,6 +320,7 @@ impl Disk for SimDisk {
         if exists && how == Open::CreateNew {
             return Err(error(io::ErrorKind::AlreadyExists, "exists", path));
         }
+
         if !exists && matches!(how, Open::CreateNew | Open::CreateOrOpen) {
             if path.parent().is_some_and(|p| !is_root(p) && inner.names.get(p) != Some(&Node::Dir))
             {
@@ -327,6 +331,7 @@ impl Disk for SimDisk {
             inner.inodes.insert(id, Inode::default());
             inner.name(NameOp::Create(path.to_owned(), Node::File(id)));
         }
+
         inner.inode(path)?;
         let Some(Node::File(id)) = inner.names.get(path).copied() else { return Err(eio()) };
         let generation = inner.generation;

@@ -58,6 +58,7 @@ impl SimFile {
             inner.writes += 1;
             let mut change = change;
             let mut result = Ok(());
+
             let len = inner.inodes[&self.id].current.len() as u64;
             let end = match &change {
                 Change::Write(at, data) => at + data.len() as u64,
@@ -65,6 +66,7 @@ impl SimFile {
             };
             let free = inner.capacity.saturating_sub(inner.used());
             let fails = inner.fail_write == Some(inner.writes);
+
             if fails || end.saturating_sub(len) > free {
                 // The part that fits is written: a short write, then the error.
                 if let Change::Write(at, data) = &mut change {
@@ -76,6 +78,7 @@ impl SimFile {
                 result =
                     Err(if fails { eio() } else { io::Error::from(io::ErrorKind::StorageFull) });
             }
+
             let inode = inner.inodes.get_mut(&self.id).expect("checked by with");
             if !matches!(&change, Change::Write(_, data) if data.is_empty()) {
                 apply(&mut inode.current, &change);
@@ -118,6 +121,7 @@ impl File for SimFile {
             if inner.lying {
                 return Ok(());
             }
+
             let Inner { inodes, random, .. } = inner;
             let inode = inodes.get_mut(&self.id).expect("checked by with");
             if fails {

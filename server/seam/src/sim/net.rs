@@ -213,12 +213,14 @@ impl Net for Host {
             if port == 0 {
                 port = state.port();
             }
+
             if state.listeners.contains_key(&(self.id, port)) {
                 return Err(io::Error::new(
                     io::ErrorKind::AddrInUse,
                     format!("port is taken: {addr}"),
                 ));
             }
+
             let (sender, queue) = mpsc::unbounded_channel();
             let serial = state.next_listener;
             state.next_listener += 1;
@@ -239,18 +241,21 @@ impl Net for Host {
             let (name, port) = parse(addr)?;
             let to = self.net.0.state.lock().host(name);
             self.net.wait_for_delivery(self.id, to).await;
+
             let connected = {
                 let mut state = self.net.0.state.lock();
                 let port_here = state.port();
                 let local = format!("{}:{port_here}", state.hosts[self.id]);
                 let there = state.next_pipe;
                 state.next_pipe += 2;
+
                 let stream = |incoming, outgoing| -> Stream {
                     Box::new(SimStream { net: self.net.clone(), incoming, outgoing, timer: None })
                 };
                 let remote = stream(there, there + 1);
                 state.pipes.insert(there, Pipe::new(self.id, to));
                 state.pipes.insert(there + 1, Pipe::new(to, self.id));
+
                 let sent = match state.listeners.get(&(to, port)) {
                     Some((_, listener)) => listener.send((remote, local)).map_err(|e| e.0.0),
                     None => Err(remote),
@@ -261,10 +266,12 @@ impl Net for Host {
                 let near = stream(there + 1, there);
                 sent.map(|()| near).map_err(drop)
             };
+
             // The kernel sends the answer, even if the process is paused.
             if !self.net.0.state.lock().paused.contains(&to) {
                 self.net.wait_for_delivery(to, self.id).await;
             }
+
             connected.map_err(|()| {
                 io::Error::new(
                     io::ErrorKind::ConnectionRefused,
@@ -336,6 +343,7 @@ impl AsyncRead for SimStream {
                 let Some(pipe) = state.pipes.get(&self.incoming) else {
                     return Poll::Ready(Ok(()));
                 };
+
                 let is_blocked =
                     state.is_blocked(pipe.from, pipe.to) || state.paused.contains(&pipe.to);
                 let pipe = state.pipes.get_mut(&self.incoming).expect("found above");
@@ -343,6 +351,7 @@ impl AsyncRead for SimStream {
                     pipe.reader = Some(cx.waker().clone());
                     return Poll::Pending;
                 }
+
                 if pipe.reset {
                     return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
                 }
@@ -354,6 +363,7 @@ impl AsyncRead for SimStream {
                 pipe.reader = Some(cx.waker().clone());
                 pipe.chunks.front().map(|(arrival, _)| *arrival).or(pipe.end)
             };
+
             let Some(until) = until else { return Poll::Pending };
             let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(until)));
             timer.as_mut().reset(until);
@@ -375,6 +385,7 @@ impl AsyncWrite for SimStream {
         let Some(pipe) = state.pipes.get(&self.outgoing) else {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         };
+
         let paused = state.paused.contains(&pipe.from);
         // This end learns that the other one has closed only when data can travel back.
         let deaf = state.is_blocked(pipe.to, pipe.from);
@@ -385,11 +396,13 @@ impl AsyncWrite for SimStream {
         if !deaf && pipe.reader_gone || pipe.end.is_some() {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
+
         let free = WINDOW - pipe.bytes;
         if paused || free == 0 {
             pipe.writer = Some(cx.waker().clone());
             return Poll::Pending;
         }
+
         let n = free.min(buf.len());
         if n > 0 {
             pipe.last_arrival = pipe.last_arrival.max(Instant::now() + latency);

@@ -69,6 +69,7 @@ impl Pipe {
                 self.read = 0;
             }
         }
+
         let count = buf.filled().len() - before;
         if count > 0
             && let Some(writer) = self.writer.take()

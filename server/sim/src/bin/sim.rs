@@ -47,6 +47,7 @@ fn main() -> ExitCode {
         .with_writer(std::io::stderr)
         .without_time()
         .init();
+
     let seeds = args.seed.map_or(args.seeds.clone(), |seed| seed..seed + 1);
     let mut runs = 0;
     let mut bad = 0;
@@ -54,9 +55,11 @@ fn main() -> ExitCode {
     for seed in seeds {
         let mut plan = Plan { ops: args.ops, ..Plan::of(seed) };
         plan.mix = args.mix.unwrap_or(plan.mix);
+
         let start = Instant::now();
         let verdict = simulate(&plan);
         runs += 1;
+
         let outcome = if verdict.violations.is_empty() { "ok" } else { "VIOLATED" };
         println!(
             "seed {seed} {}: {outcome}; {}; {:.2} s; trace {:016x}",
@@ -65,6 +68,7 @@ fn main() -> ExitCode {
             start.elapsed().as_secs_f64(),
             verdict.trace
         );
+
         if args.twice {
             let again = simulate(&plan).trace;
             println!(
@@ -72,6 +76,7 @@ fn main() -> ExitCode {
                 if again == verdict.trace { "the same trace" } else { "ANOTHER trace" }
             );
         }
+
         if args.verbose || !verdict.violations.is_empty() {
             verdict.faults.iter().for_each(|fault| println!("  fault: {fault}"));
         }
@@ -84,6 +89,7 @@ fn main() -> ExitCode {
             );
         }
     }
+
     println!("{runs} runs, {bad} violated, {:.1} s", begun.elapsed().as_secs_f64());
     if bad == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

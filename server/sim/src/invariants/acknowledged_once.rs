@@ -20,6 +20,7 @@ pub(super) fn check(run: &Run, replay: &Replay) -> Vec<String> {
         let name = String::from_utf8_lossy(tag);
         let considered = replay.effects.get(tag).map_or(&[][..], Vec::as_slice);
         let done: Vec<_> = considered.iter().filter(|effect| effect.result.is_ok()).collect();
+
         if considered.len() > 1 {
             let at: Vec<String> = considered.iter().map(|effect| effect.zxid.to_string()).collect();
             found.push(format!(
@@ -28,6 +29,7 @@ pub(super) fn check(run: &Run, replay: &Replay) -> Vec<String> {
                 at.join(" and ")
             ));
         }
+
         match &record.outcome {
             Outcome::Wrote(zxid, _) if done.iter().all(|effect| effect.zxid != *zxid) => {
                 found.push(format!("write {name} was acknowledged at {zxid} and is not there"));
@@ -46,6 +48,7 @@ pub(super) fn check(run: &Run, replay: &Replay) -> Vec<String> {
             }
             _ => {}
         }
+
         if let (Write::Set { path, .. }, false) = (write, done.is_empty()) {
             *increments.entry(path.clone()).or_default() += 1;
         }
@@ -58,6 +61,7 @@ pub(super) fn check(run: &Run, replay: &Replay) -> Vec<String> {
             *increments.entry(path.clone()).or_default() += 1;
         }
     }
+
     for (path, counted) in increments {
         let answer = replay.state.view().query(&Subject::default(), &Read::Get(path.clone()));
         match answer {

@@ -14,6 +14,7 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
     for record in &run.records {
         clients.entry(record.client).or_default().push(record);
     }
+
     let mut found = Vec::new();
     for (client, records) in clients {
         // Records are in the order of the calls; answers of parallel operations may come in
@@ -34,6 +35,7 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
                 }
                 _ => {}
             }
+
             let same = |end: &&(u64, Zxid, _)| end.0 < record.start && end.2 == record.session;
             if let Some(seen) = ends.iter().filter(same).map(|end| end.1).max()
                 && zxid < seen
@@ -41,6 +43,7 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
                 found
                     .push(format!("client {client} had seen {seen} and was then served at {zxid}"));
             }
+
             if let Outcome::Wrote(..) = record.outcome {
                 wrote.insert(record.session, zxid.max(own));
             }

@@ -21,6 +21,7 @@ pub(super) fn check(run: &Run, replay: &Replay) -> Vec<String> {
             ));
         }
     }
+
     if let Some(first) = run.finals.first() {
         for other in run
             .finals

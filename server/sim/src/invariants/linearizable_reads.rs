@@ -23,6 +23,7 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
     }
     ends.sort_unstable();
     reads.sort_unstable();
+
     let mut ended = 0;
     let mut greatest = Zxid(0);
     let mut found = Vec::new();

@@ -18,6 +18,7 @@ pub(super) fn check(run: &Run, replay: &Replay) -> Vec<String> {
                 is_under(&change.path, &watch.path) && (change.zxid, change.index) > watch.from
             })
             .peekable();
+
         let mut position = watch.from;
         for item in &watch.items {
             let event = match item {
@@ -31,6 +32,7 @@ pub(super) fn check(run: &Run, replay: &Replay) -> Vec<String> {
                     continue;
                 }
             };
+
             let here: (Zxid, u32) = (event.zxid, event.index);
             if here <= position {
                 found.push(format!(
@@ -40,6 +42,7 @@ pub(super) fn check(run: &Run, replay: &Replay) -> Vec<String> {
                 break;
             }
             position = here;
+
             match changes.next() {
                 Some(change)
                     if (change.zxid, change.index, change.kind, &*change.path, change.stat)

@@ -89,6 +89,7 @@ pub async fn requester(
             }
         });
     }
+
     // The super user has every permission.
     let superuser = context.options().superuser.as_ref();
     if superuser.is_some_and(|superuser| logged.contains(superuser)) {
@@ -156,6 +157,7 @@ fn credential(value: &HeaderValue) -> Result<Credential, RequestError> {
             _ => None,
         }
     };
+
     let form = "the header Authorization has the form: Bearer and a token, or Basic and base64 of user:password";
     read().ok_or_else(|| RequestError::new(Code::AuthFailed, form))
 }
@@ -193,6 +195,7 @@ fn check_size(order: &AccessOrder, by: &Arc<[Identity]>) -> Result<(), RequestEr
         origin: Origin::default(),
     })
     .len();
+
     if bytes <= COMMAND_MAX_BYTES {
         return Ok(());
     }
@@ -277,6 +280,7 @@ fn order_of(
     use v1::change_access_request::Change;
     let text_of =
         |grants: &[Grant]| grants.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+
     Ok(match change {
         Change::RequireGrants(required) => {
             let mode = if required { "granted" } else { "open" };
@@ -335,6 +339,7 @@ fn all_of(access: &Access, identities: &[Identity]) -> (Vec<v1::Grant>, Vec<Stri
         own.iter().flat_map(|holding| holding.roles()).map(str::to_owned).collect();
     roles.sort_unstable();
     roles.dedup();
+
     let by_role =
         roles.iter().filter_map(|role| access.holding(&Identity::new(ROLE, role.as_str())));
     let mut grants: Vec<Grant> =
@@ -403,6 +408,7 @@ impl v1::access_server::Access for AccessService {
         let v1::TestAccessRequest { identity, grant } = request.into_inner();
         let grant = grant.ok_or_else(|| status(missing("the grant")))?;
         let grant = grant_of(&grant).map_err(status)?;
+
         let identities = match identity {
             None => who.identities.to_vec(),
             Some(identity) => {
@@ -413,6 +419,7 @@ impl v1::access_server::Access for AccessService {
                 vec![identity]
             }
         };
+
         let view = view(&*self.active()?).await.map_err(status)?;
         let required = view.access().is_required() || !grant.permission.has_path();
         Ok(Response::new(v1::TestAccessReply {
@@ -426,6 +433,7 @@ impl v1::access_server::Access for AccessService {
         let view = view(&*self.active()?).await.map_err(status)?;
         let access = view.access();
         let grants = |holding: &Holding| holding.grants().map(grant_message).collect();
+
         let holders = access.holders().map(|(identity, holding)| v1::Holder {
             identity: Some(identity_message(identity)),
             grants: grants(holding),
@@ -437,6 +445,7 @@ impl v1::access_server::Access for AccessService {
             expires_ms: token.expires_ms.unwrap_or(0),
             note: token.note.clone(),
         });
+
         let holders = holders.collect();
         let tokens = tokens.collect();
         Ok(Response::new(v1::ListAccessReply {
@@ -453,6 +462,7 @@ impl v1::access_server::Access for AccessService {
         let (_, extensions, v1::ChangeAccessRequest { change }) = request.into_parts();
         let change = change.ok_or_else(|| status(missing("the change")))?;
         let (order, text) = order_of(change).map_err(status)?;
+
         if let AccessOrder::Require(required) = order
             && let Some(set) = self.context.options().grants_required
             && set != required
@@ -460,6 +470,7 @@ impl v1::access_server::Access for AccessService {
             let text = "access.mode is set in the configuration of this node; change it there, on every node";
             return Err(status(RequestError::new(Code::Conflict, text)));
         }
+
         let active = self.order(&extensions, order).await?;
         Ok(about(v1::ChangeAccessReply { zxid: active.handle.zxid().0 }, text))
     }
@@ -474,6 +485,7 @@ impl v1::access_server::Access for AccessService {
         self.context.seams().random.fill(&mut bytes);
         let secret = format!("qt_{}", URL_SAFE_NO_PAD.encode(bytes));
         let hash = Sha256::digest(&secret).into();
+
         let grants = grants_of(&grants).map_err(status)?;
         let expires_ms =
             (valid_ms > 0).then(|| self.context.seams().clock.wall_ms().saturating_add(valid_ms));
@@ -489,9 +501,11 @@ impl v1::access_server::Access for AccessService {
         let (last, live) = self.context.meters().audit.follow(last);
         let entry = |line: Arc<str>| Ok(v1::AuditEntry { json: line.as_ref().to_owned() });
         let last = stream::iter(last).map(entry);
+
         if !follow {
             return Ok(Response::new(Box::pin(last)));
         }
+
         let live = stream::unfold(live, |mut live| async move {
             loop {
                 match live.recv().await {
@@ -503,6 +517,7 @@ impl v1::access_server::Access for AccessService {
                 }
             }
         });
+
         let closing = self.context.closing().clone().cancelled_owned();
         Ok(Response::new(Box::pin(last.chain(live.map(entry)).take_until(closing))))
     }

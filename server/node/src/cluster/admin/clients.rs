@@ -25,6 +25,7 @@ pub(crate) async fn add_addresses(active: &Active, sessions: &mut [v1::SessionIn
     for session in &*sessions {
         by_node.entry(NodeId(session.node)).or_default().push(SessionId(session.id));
     }
+
     let answers = by_node.into_iter().map(|(node, sessions)| async move {
         if node == active.identity.node {
             return addresses_here(active, &sessions);
@@ -35,6 +36,7 @@ pub(crate) async fn add_addresses(active: &Active, sessions: &mut [v1::SessionIn
             .await;
         answer.ok().and_then(|answer| wire::decode(&answer).ok()).unwrap_or_default()
     });
+
     let mut known: BTreeMap<SessionId, String> =
         join_all(answers).await.into_iter().flatten().collect();
     for session in sessions {

@@ -26,6 +26,7 @@ const EVERY: Duration = Duration::from_millis(500);
 pub async fn run(context: Weak<NodeContext>, registry: Arc<Registry>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
     // The generation of the TLS files, and the newest connection that was checked with them.
     let mut judged = None;
     let mut newest_checked = 0;
@@ -33,6 +34,7 @@ pub async fn run(context: Weak<NodeContext>, registry: Arc<Registry>) {
         tick.tick().await;
         let Some(context) = context.upgrade() else { return };
         let wall_ms = context.seams().clock.wall_ms();
+
         // After a reload of the files, a certificate that was trusted may no longer be.
         let endpoint = context.tls().client();
         let generation = endpoint.as_ref().map(|endpoint| endpoint.generation());

@@ -101,6 +101,7 @@ pub async fn check(
     let refused = |who: Option<&Requester>, trouble: &RequestError| {
         log_call(context, caller, who, call, ("", Some(trouble.code)));
     };
+
     let who = access::requester(context, caller, headers)
         .await
         .inspect_err(|trouble| refused(None, trouble))?;
@@ -109,6 +110,7 @@ pub async fn check(
             .await
             .inspect_err(|trouble| refused(Some(&who), trouble))?;
     }
+
     Ok(who)
 }
 
@@ -128,11 +130,13 @@ pub fn log_call(
             &connection
         }
     };
+
     let event = match refused {
         Some(Code::NoAuth) => audit::Event::Denied,
         Some(Code::AuthFailed) => audit::Event::AuthFailed,
         _ => audit::Event::Admin,
     };
+
     let action = call.trim_start_matches("/quorate.v1.");
     let zxid = context.active().map_or(Zxid(0), |active| active.handle.zxid());
     let address = &*caller.address;
@@ -201,6 +205,7 @@ where
 
             let response =
                 inner.call(request.map(|body| permit.clone().guard_request(body))).await?;
+
             let about = response.extensions().get::<About>().map_or("", |about| &about.0);
             let refusal = refused(&response);
             log_call(

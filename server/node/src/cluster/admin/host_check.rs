@@ -41,9 +41,11 @@ pub(crate) async fn test(context: &Arc<NodeContext>) -> Result<v1::TestHostReply
         Ok(measured) => (measured, String::new()),
         Err(error) => (Default::default(), format!("{}: {error}", options.data.display())),
     };
+
     let own = context.address().peer;
     let others = options.join.iter().filter(|address| **address != own);
     let peers = join_all(others.map(|address| test_peer(context, address))).await;
+
     Ok(v1::TestHostReply {
         peer_address: own,
         cluster: context
@@ -65,12 +67,14 @@ fn measure_syncs(disk: &dyn Disk, folder: &Path) -> io::Result<Vec<u32>> {
     // The log's files have their full length from the beginning, too.
     file.set_len((SYNCS * WRITE_BYTES) as u64)?;
     file.sync_data()?;
+
     let sync = |at: usize| {
         file.write_all_at(&[1; WRITE_BYTES], (at * WRITE_BYTES) as u64)?;
         let start = Instant::now();
         file.sync_data()?;
         Ok(microseconds(start.elapsed()))
     };
+
     let measured = (0..SYNCS).map(sync).collect::<io::Result<Vec<u32>>>();
     disk.remove(&path)?;
     let mut measured = measured?;

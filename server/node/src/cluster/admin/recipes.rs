@@ -131,6 +131,7 @@ pub(crate) async fn install(
     // Below that level, only this node's own check protects the cluster.
     let level = read_state(&active.handle, State::feature_level).await.ok_or(Code::Closing)?;
     let second = level >= FEATURE_LEVEL_SIGNED_RECIPES;
+
     for offset in (0..component.len()).step_by(PLUGIN_CHUNK_MAX_BYTES) {
         let end = component.len().min(offset + PLUGIN_CHUNK_MAX_BYTES);
         let plugin = admitted.plugin;
@@ -138,6 +139,7 @@ pub(crate) async fn install(
         let descriptor = admitted.descriptor.clone();
         let (offset, total, bytes) =
             (offset as u64, component.len() as u64, component.slice(offset..end));
+
         let piece = match signature.is_empty() || !second {
             true => RecipeCommand::PutPlugin { plugin, author, descriptor, offset, total, bytes },
             false => {
@@ -180,21 +182,25 @@ async fn wait_until_compiled(active: &Active, plugin: PluginId) -> Result<(), Re
             };
             (voter, ready)
         });
+
         let missing: Vec<NodeId> = join_all(checks)
             .await
             .into_iter()
             .filter(|(_, ready)| *ready == Some(false))
             .map(|(id, _)| id)
             .collect();
+
         if missing.is_empty() {
             return Ok(());
         }
+
         if Instant::now() >= deadline {
             return Err(RequestError::new(
                 Code::NotCompiled,
                 format!("component {plugin}: nodes {missing:?} have not compiled it yet"),
             ));
         }
+
         tokio::time::sleep(pause).await;
         pause = COMPILED_AGAIN.min(pause * 2);
     }
@@ -303,6 +309,7 @@ pub async fn list(context: &NodeContext, name: &str) -> Result<v1::ListRecipesRe
         let detail = format!("{name}: {}", Code::UnknownInstance.text());
         return Err(RequestError::new(Code::UnknownInstance, detail));
     }
+
     let used = |id: &PluginId| {
         let id = id.to_string();
         name.is_empty()
@@ -315,6 +322,7 @@ pub async fn list(context: &NodeContext, name: &str) -> Result<v1::ListRecipesRe
             plugin_message(id, plugin.author, plugin.component.len(), &plugin.descriptor)
         })
         .collect();
+
     let zxid = view.zxid().0;
     let epoch = view.engine_epoch();
     let standard_pending = context.options().standard_recipes && epoch < EPOCH_FIRST;
@@ -451,12 +459,14 @@ pub async fn standard(context: Weak<NodeContext>) {
     if STANDARD.is_empty() {
         return;
     }
+
     let mut tick = tokio::time::interval(STANDARD_EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
         let Some(context) = context.upgrade() else { return };
         let Some(active) = context.active() else { continue };
+
         let known =
             read_state(&active.handle, |state| (state.cluster().is_some(), state.engine_epoch()))
                 .await;
@@ -467,6 +477,7 @@ pub async fn standard(context: Weak<NodeContext>) {
         if !born || !active.handle.leadership().borrow().is_leader {
             continue;
         }
+
         if let Err(trouble) = set_up(&active).await {
             // The next round continues, as a new leader would.
             tracing::warn!(

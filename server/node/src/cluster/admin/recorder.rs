@@ -44,6 +44,7 @@ impl Outgoing {
         if let Some(head) = self.head.take() {
             return Ok(Some(head));
         }
+
         if let Some(file) = &self.snapshot
             && self.snapshot_at < self.snapshot_bytes
         {
@@ -54,6 +55,7 @@ impl Outgoing {
             self.snapshot_at += length as u64;
             return Ok(Some(piece.into()));
         }
+
         let mut piece = BytesMut::new();
         while piece.len() < CHUNK_BYTES
             && let Some(entry) = self.entries.next()
@@ -78,17 +80,20 @@ pub async fn record(
             "this node sends a recording already; ask again, or another node",
         )
     })?;
+
     let failed = |error: String| {
         RequestError::new(Code::DataInconsistency, format!("the recording failed: {error}"))
     };
     let recorded = active.handle.recorded().await.map_err(|error| failed(error.to_string()))?;
     let Recorded { snapshot, entries, zxid, digest } = recorded;
+
     // Kept open, because a newer snapshot may replace the file meanwhile.
     let file = snapshot
         .as_ref()
         .map(|snapshot| context.seams().disk.open(snapshot.path(), Open::Read))
         .transpose();
     let file = file.map_err(|error| failed(error.to_string()))?;
+
     let snapshot_bytes = snapshot.as_ref().map_or(0, |snapshot| snapshot.length());
     let head = Head {
         cluster: active.handle.cluster(),
@@ -99,6 +104,7 @@ pub async fn record(
         digest,
     }
     .encode();
+
     let outgoing = Outgoing {
         total: head.len() as u64
             + snapshot_bytes
@@ -111,6 +117,7 @@ pub async fn record(
         sent: 0,
         _permit: permit,
     };
+
     let chunks = stream::unfold(Some(outgoing), |outgoing| async {
         let mut outgoing = outgoing?;
         match outgoing.piece() {

@@ -48,6 +48,7 @@ impl Position {
                 (self.arrived, self.missing) = (self.arrived + count, self.missing - count);
                 count
             };
+
             if self.missing == 0 {
                 self.arrived = 0;
             }
@@ -102,6 +103,7 @@ impl hyper::body::Body for RequestBody {
                 return Poll::Ready(Some(Err(Status::resource_exhausted(given_up.to_string()))));
             }
         }
+
         let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(cx) else {
             let Some(begun) = this.begun else { return Poll::Pending };
             let deadline =
@@ -111,6 +113,7 @@ impl hyper::body::Body for RequestBody {
                 "a message did not arrive within 15 s",
             ))));
         };
+
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
         {

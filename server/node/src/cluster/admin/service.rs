@@ -181,6 +181,7 @@ pub async fn serve_clients(
         .register_encoded_file_descriptor_set(quorate_proto::DESCRIPTORS)
         .build_v1()
         .expect("the descriptors were compiled with this crate");
+
     let services = ClientServices { context: context.clone() };
     let guarded = context.clone();
     let sessions = v1::session_server::SessionServer::new(services.clone())
@@ -190,6 +191,7 @@ pub async fn serve_clients(
     let bounded = move |request: http::Request<tonic::body::Body>| {
         request.map(|body| tonic::body::Body::new(RequestBody::new(body, partials.clone())))
     };
+
     let served = tonic::transport::Server::builder()
         .tcp_nodelay(true)
         .http2_keepalive_interval(Some(Duration::from_secs(10)))
@@ -206,6 +208,7 @@ pub async fn serve_clients(
         .add_service(reflection)
         .serve_with_incoming(incoming)
         .await;
+
     if let Err(error) = served {
         context.fail(format!("the client listener ended: {error}"));
     }
@@ -254,6 +257,7 @@ pub fn member(handle: &raft::Handle, seen: raft::MemberStatus) -> v1::Member {
     } else {
         "follower"
     };
+
     let Member { peer, client, http } = seen.member;
     v1::Member {
         id: seen.id.0,
@@ -282,6 +286,7 @@ pub async fn sessions(
         0 => SESSIONS_PAGE_MAX,
         limit => limit.min(SESSIONS_PAGE_MAX),
     } as usize;
+
     let listed = read_state(&active.handle, move |state| {
         let mut sessions: Vec<_> = state
             .sessions()
@@ -301,6 +306,7 @@ pub async fn sessions(
         sessions.truncate(limit);
         v1::ListSessionsReply { sessions, more, zxid: state.last_zxid().0 }
     });
+
     let mut reply = listed.await.ok_or(Code::Closing)?;
     super::clients::add_addresses(active, &mut reply.sessions).await;
     Ok(reply)

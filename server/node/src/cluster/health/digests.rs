@@ -51,10 +51,12 @@ pub fn judge(
         if others.len() + usize::from(votes) <= voters / 2 {
             continue;
         }
+
         let count = |value: &Value| {
             others.iter().filter(|(_, theirs)| theirs == value).count()
                 + usize::from(votes && mine == value)
         };
+
         if count(mine) > voters / 2 {
             return Verdict::Alike;
         }

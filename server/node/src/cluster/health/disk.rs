@@ -57,6 +57,7 @@ fn judge(
     let free = if reserved { free } else { free.saturating_sub(reserve) };
     let left = free.saturating_add(needs.spare).saturating_sub(needs.snapshot);
     let is_low = if was_low { left < low.saturating_add(low / 4) } else { left < low };
+
     let act = match (reserved, reserve > 0) {
         (true, _) if is_low && free < low / 2 => Reserve::GiveUp,
         (false, true) if !is_low && free >= low / 2 => Reserve::Make,
@@ -72,6 +73,7 @@ pub(crate) async fn watch(context: &NodeContext, active: &Active) {
     let was_low = active.disk_low.load(Ordering::Relaxed);
     let needs = active.handle.disk_needs();
     let marks = Marks { low: options.disk_low_bytes, reserve: options.disk_reserve_bytes };
+
     match look(&disk, &options.data, was_low, needs, marks).await {
         Ok(is_low) => {
             if is_low != was_low {
@@ -108,6 +110,7 @@ async fn look(
     let path = dir.join("reserve");
     let reserved = disk.exists(&path)?;
     let (is_low, act) = judge(was_low, disk.free_bytes(dir)?, reserved, needs, marks);
+
     match act {
         Reserve::Keep => {}
         Reserve::GiveUp => {

@@ -26,18 +26,21 @@ pub(crate) fn watch(context: &NodeContext, active: &Active) -> Option<String> {
     if limit == 0 {
         return None;
     }
+
     let (znodes, data_bytes) = active.handle.state_size();
     let used = data_bytes + ZNODE_BYTES * znodes;
     let proposer = active.registry.proposer();
     let was_full = proposer.is_full();
     let full = is_full(was_full, used, limit);
     let size = format!("znodes take {used} bytes of memory, limit {limit} (limits.data_bytes)");
+
     if full != was_full {
         tracing::warn!(target: LOG_TARGET, node = %active.identity.node, full, used, limit, "memory for znodes");
         proposer.set_full(full.then(|| {
             format!("{size}: only deletes are accepted; delete znodes or raise the limit")
         }));
     }
+
     if full {
         return Some(format!(
             "{size}: only deletes are accepted; delete znodes, or raise the limit on every node"

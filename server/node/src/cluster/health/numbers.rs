@@ -25,11 +25,13 @@ pub async fn numbers(context: &NodeContext) -> Option<Numbers> {
     let membership = active.handle.membership();
     let view = active.reader.view(Instant::now() + READ_DEADLINE).await.ok()?;
     let state = view.state_stats();
+
     let own = active.identity.node;
     let others = membership.members.iter().filter(|seen| seen.id != own);
     let lag = others
         .filter_map(|seen| Some((seen.id.0, raft.last_log.saturating_sub(seen.matched?))))
         .collect();
+
     let seconds = |us: u64| us as f64 / 1e6;
     let connections = active.registry.connections();
     let neighbours = active.neighbours.lock().clone();
@@ -39,6 +41,7 @@ pub async fn numbers(context: &NodeContext) -> Option<Numbers> {
         .filter_map(|snapshot| std::fs::metadata(snapshot.path()).ok()?.modified().ok())
         .max();
     let snapshot_age_seconds = written.map(|at| at.elapsed().unwrap_or_default().as_secs());
+
     Some(Numbers {
         has_leader: leadership.leader.is_some() && active.reader.in_service(),
         is_leader: leadership.leader == Some(own),

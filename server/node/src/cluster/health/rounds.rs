@@ -57,6 +57,7 @@ const ABILITIES_DEADLINE: Duration = Duration::from_secs(1);
 pub async fn run(context: Weak<NodeContext>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
     // If a split was stored before a restart, writes stay refused from the first round on.
     let mut split = context.upgrade().and_then(|context| context.split().ok()).flatten();
     let mut rounds_ahead = 0_u32;
@@ -66,10 +67,12 @@ pub async fn run(context: Weak<NodeContext>) {
         let Some(context) = context.upgrade() else { return };
         // The node stores its services right after it has started this task.
         let Some(active) = context.active() else { continue };
+
         disk::watch(&context, &active).await;
         let applied = active.handle.zxid().0;
         let statuses = ask_members(&active).await;
         let mut alarms = Vec::new();
+
         let leaders = leaders_zxid(&active, &statuses);
         let conflict = active.handle.is_in_conflict();
         let behind = leaders.filter(|leaders| *leaders < applied);
@@ -86,12 +89,14 @@ pub async fn run(context: Weak<NodeContext>) {
             )
             .await;
         }
+
         let verdict = compare(&active, &statuses);
         if let Verdict::Outvoted { zxid, right } = &verdict {
             hand_over(&active, right).await;
             let why = format!("its state differs from that of a majority at zxid {zxid}");
             return leave(&context, &active, *zxid, why).await;
         }
+
         let node = active.identity.node;
         match verdict {
             Verdict::Split { zxid } if split.is_none() => {
@@ -116,6 +121,7 @@ pub async fn run(context: Weak<NodeContext>) {
             }
             _ => {}
         }
+
         let own_refusal = match split {
             Some(zxid) => {
                 alarms.push(format!(
@@ -130,6 +136,7 @@ pub async fn run(context: Weak<NodeContext>) {
         alarms.extend(context.meters().audit.trouble());
         refuse_writes(&active, &statuses, own_refusal);
         *active.alarms.lock() = alarms;
+
         lead(&context, &active, &statuses).await;
         instance_log.update(&active).await;
     }
@@ -173,12 +180,14 @@ async fn ask_members(active: &Active) -> MemberStatuses {
         (status_of(active, seen.id).await, begun.elapsed())
     }))
     .await;
+
     let answered = others
         .iter()
         .zip(&answers)
         .filter(|(_, (status, _))| status.is_some())
         .map(|(seen, (_, took))| (seen.id, *took));
     let answered: Vec<_> = answered.collect();
+
     let here = |id: NodeId| {
         id == own
             || others
@@ -239,6 +248,7 @@ async fn dump(context: &NodeContext, active: &Active, zxid: u64) {
     let disk = context.seams().disk.clone();
     let at = path.clone();
     let written = spawn_blocking(move || raft::dump(&*disk, &at, &state)).await;
+
     match written.map_err(io::Error::other).and_then(|written| written) {
         Ok(()) => {
             tracing::error!(target: LOG_TARGET, %node, zxid, path = %path.display(), "the state was dumped")
@@ -271,6 +281,7 @@ fn disk_refusal(
             seen.voter && status.as_ref().is_some_and(|status| status.disk_low)
         })
         .count();
+
     if low + usize::from(own) <= voters / 2 {
         return None;
     }
@@ -295,21 +306,25 @@ async fn lead(context: &NodeContext, active: &Active, statuses: &MemberStatuses)
     if !leadership.is_leader {
         return;
     }
+
     let Some(zxid) = read_state(&active.handle, |state| state.last_zxid().0).await else { return };
     let supported = statuses.iter().map(|(_, status)| status.as_ref().map(|status| status.levels));
     if !levels::raise(active, supported) && active.points.newest() < zxid {
         propose(&active.handle, &active.stamper, leadership.term, &Body::Tick);
     }
+
     if let Some(order) = agreed(context, active, statuses).await {
         let body = Body::Recipe { order, origin: Origin::default() };
         propose(&active.handle, &active.stamper, leadership.term, &body);
     }
+
     if let Some(required) = grants_required(context, active, statuses).await {
         let order = AccessOrder::Require(required);
         let by = [Identity::new("super", "")].into();
         let body = Body::Access { order, by, origin: Origin::default() };
         propose(&active.handle, &active.stamper, leadership.term, &body);
     }
+
     let answers = |id| statuses.iter().any(|(seen, status)| seen.id == id && status.is_some());
     crate::cluster::membership::config::keep_published(context, active, leadership.term, answers)
         .await;
@@ -329,6 +344,7 @@ async fn grants_required(
     if level < FEATURE_LEVEL_GRANTS || now == own {
         return None;
     }
+
     let answers = statuses.iter().map(|(seen, _)| async move {
         let answer = active
             .peers
@@ -368,11 +384,13 @@ async fn agreed(
     if context.options().standard_recipes && epoch < EPOCH_FIRST {
         return None;
     }
+
     let now = epoch.max(EPOCH_FIRST);
     let own = abilities(context.options());
     if own.epochs.1 <= now && own.trusted == trusted {
         return None;
     }
+
     let answers = statuses.iter().map(|(seen, _)| async move {
         let answer = active
             .peers
@@ -381,6 +399,7 @@ async fn agreed(
             .ok()?;
         wire::decode::<Abilities>(&answer).ok()
     });
+
     let mut all: Vec<Abilities> = join_all(answers).await.into_iter().collect::<Option<_>>()?;
     all.push(own);
     next_order(now, &trusted, &all)

@@ -55,6 +55,7 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
             ..Default::default()
         });
     };
+
     let handle = &active.handle;
     let state = read_state(handle, |state| {
         (
@@ -71,6 +72,7 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
     let leadership = *handle.leadership().borrow();
     let progress = handle.metrics();
     let own = active.identity.node;
+
     let members = handle.membership().members.into_iter().map(|seen| async {
         let id = seen.id;
         let mut member = member(handle, seen);
@@ -94,17 +96,20 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
         }
         (member, level)
     });
+
     let would_answer = active.reader.would_answer(Instant::now() + ASK_DEADLINE);
     let plan_warnings = crate::recipes::plan_failures::warnings_of_leader(&active, ASK_DEADLINE);
     let (members, healthy, plan_warnings) =
         futures::future::join3(futures::future::join_all(members), would_answer, plan_warnings)
             .await;
+
     let levels: Vec<(NodeId, u32)> = members.iter().filter_map(|(_, level)| *level).collect();
     let members: Vec<v1::Member> = members.into_iter().map(|(member, _)| member).collect();
     let groups = handle.voter_groups();
     let margin = fault_margin(&groups, |id| {
         members.iter().any(|member| member.id == id.0 && member.reachable)
     });
+
     let mut warnings = context.options().warnings.clone();
     warnings.extend(context.tls().warnings());
     warnings.extend(plan_warnings);
@@ -133,6 +138,7 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
     warnings.extend(crate::cluster::health::warnings::of_releases(&levels));
     warnings.extend(active.alarms.lock().iter().cloned());
     warnings.extend(context.notice());
+
     Ok(v1::StatusReply {
         cluster: active.identity.cluster.to_be_bytes().to_vec().into(),
         node: own.0,
@@ -205,6 +211,7 @@ pub fn snapshot(
     let active = active.clone();
     let mut written = Box::pin(async move { written(&context, &active).await });
     let (sender, receiver) = tokio::sync::mpsc::channel(2);
+
     // If the client disconnects, sending the next chunk fails and the task ends.
     tokio::spawn(async move {
         let chunks = loop {
@@ -217,6 +224,7 @@ pub fn snapshot(
                 }
             }
         };
+
         let mut chunks = match chunks {
             Ok(chunks) => chunks,
             Err(trouble) => {
@@ -244,12 +252,14 @@ async fn written(
     let failed = |error: String| {
         RequestError::new(Code::DataInconsistency, format!("the snapshot failed: {error}"))
     };
+
     let snapshot = active.handle.snapshot_now().await.map_err(|error| failed(error.to_string()))?;
     let disk = context.seams().disk.clone();
     let file = disk
         .open(snapshot.path(), quorate_seam::Open::Read)
         .map_err(|error| failed(error.to_string()))?;
     let total = snapshot.length();
+
     let chunks = stream::unfold(0, move |offset| {
         let file = file.clone();
         async move {

@@ -42,6 +42,7 @@ pub fn of_instance(problem: &InstanceProblem) -> String {
         "degraded" => "calls wait while it is tried again".to_owned(),
         _ => format!("all calls are refused; {next_step}"),
     };
+
     format!(
         "{RECIPE_INSTANCE}{name} is {status}: its hook for {hook} has failed with {}; {consequence}",
         fault.name()

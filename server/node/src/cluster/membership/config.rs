@@ -129,16 +129,19 @@ async fn changed_servers(
     if !active.handle.leadership().borrow().is_leader {
         return None;
     }
+
     let before = published_config(active).await.ok().flatten()?;
     if before.servers.is_empty() && now.members.len() < 2 {
         return None;
     }
+
     let own = active.identity.node;
     let members = now.members.iter().map(|seen| seen.id).filter(|id| *id == own || answer(*id));
     let answers =
         join_all(members.map(|id| async move { Some((id, reached(context, active, id).await?)) }))
             .await;
     let clients: BTreeMap<NodeId, Option<String>> = answers.into_iter().flatten().collect();
+
     let known = |id: NodeId, peer: &str| {
         before.servers.iter().find(|server| server.id == id && server.peer == peer)?.client.clone()
     };
@@ -151,6 +154,7 @@ async fn changed_servers(
             Server { id: seen.id, peer: seen.member.peer, voter: seen.voter, client }
         })
         .collect();
+
     (Config { servers: servers.clone(), version: before.version }.text() != before.text())
         .then_some(servers)
 }

@@ -53,6 +53,7 @@ async fn create_cluster(
     if let Some(Identity { lost: Some(_), cluster, .. }) = context.identity()? {
         return Err(refuse(lost_sentence(cluster)));
     }
+
     let own = context.address();
     let mut addresses = context.options().join.clone();
     if addresses.is_empty() || single {
@@ -63,6 +64,7 @@ async fn create_cluster(
         }
         addresses = vec![own.peer.clone()];
     }
+
     let mut infos = Vec::new();
     for address in &addresses {
         infos.push((address.clone(), info_of(context, address).await?));
@@ -73,6 +75,7 @@ async fn create_cluster(
             own.peer
         )));
     }
+
     let listed: BTreeSet<&String> = addresses.iter().collect();
     for (address, info) in &infos {
         if info.alive {
@@ -89,6 +92,7 @@ async fn create_cluster(
             )));
         }
     }
+
     let mut members: Vec<(NodeId, Member)> = Vec::new();
     for (at, (address, info)) in infos.iter().enumerate() {
         // With TLS a node's certificate has its member number; otherwise its position in the list
@@ -103,6 +107,7 @@ async fn create_cluster(
         }
         members.push((node, info.address.clone()));
     }
+
     // An interrupted init has left promises: its cluster id is used again, so that they remain
     // valid.
     let before = infos.iter().find_map(|(_, info)| info.cluster);
@@ -124,6 +129,7 @@ async fn create_cluster(
             .await;
         answer.map_err(|error| refuse(format!("{address} did not agree to join: {error}")))?;
     }
+
     let node = members
         .iter()
         .find(|(_, member)| *member == own)
@@ -150,6 +156,7 @@ async fn store_promise(context: &Arc<NodeContext>, promise: Promise) -> Result<(
         members: promise.members,
         ..Identity::default()
     };
+
     let _becoming = context.becoming().lock().await;
     match context.identity()? {
         Some(Identity { lost: Some(_), cluster, .. }) => Err(refuse(lost_sentence(cluster))),

@@ -70,6 +70,7 @@ pub fn waiting(identity: &Identity) -> String {
 pub async fn run(context: Weak<NodeContext>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
     // Whether this node has become the member that it was to be, and since when the other members
     // do not know it.
     let mut belonged = false;
@@ -83,6 +84,7 @@ pub async fn run(context: Weak<NodeContext>) {
             ask_to_join(&context).await;
             continue;
         };
+
         rounds += 1;
         belonged = belonged || has_become_member(&active);
         // Checked before anything that waits for a leader: a leader that does not know this node
@@ -94,6 +96,7 @@ pub async fn run(context: Weak<NodeContext>) {
             settle(&context, &active).await;
             continue;
         }
+
         let since = *unknown.get_or_insert_with(Instant::now);
         let node = active.identity.node;
         let cluster = active.identity.cluster;
@@ -152,10 +155,12 @@ async fn was_removed(context: &Arc<NodeContext>, active: &Active, belonged: bool
     let own = active.identity.node;
     let here = belongs(active);
     let known = active.handle.membership();
+
     let promised = active.identity.members.iter().map(|(id, member)| (member.peer.clone(), *id));
     let mut targets: BTreeMap<String, NodeId> = promised.collect();
     targets.extend(known.members.iter().map(|seen| (seen.member.peer.clone(), seen.id)));
     targets.retain(|peer, id| *peer != context.address().peer && *id != own);
+
     let ask_member = |(peer, id): (String, NodeId)| async move {
         let call =
             context.peers().call_at(&peer, Some(id), wire::MEMBERS, Bytes::new(), INFO_DEADLINE);
@@ -165,6 +170,7 @@ async fn was_removed(context: &Arc<NodeContext>, active: &Active, belonged: bool
     };
     let answers: Vec<(NodeId, Members)> =
         join_all(targets.into_iter().map(ask_member)).await.into_iter().flatten().collect();
+
     majority_removed(
         own,
         if belonged && here {
@@ -195,6 +201,7 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
         // It has promised to belong to a cluster, and is about to become active.
         return;
     }
+
     let own = context.address();
     // The member that is expected at each address; at the addresses of `--join`, any node may
     // answer.
@@ -205,6 +212,7 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
     targets.remove(&own.peer);
     let cluster = identity.as_ref().map(|identity| identity.cluster);
     let token = context.options().join_token.clone();
+
     let infos = join_all(targets.iter().map(|(address, id)| info(context, address, *id))).await;
     let member = |info: &Info| info.members.iter().any(|(_, member)| member.peer == own.peer);
     let alive: Vec<(&String, Option<NodeId>)> = targets
@@ -217,6 +225,7 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
         .filter(|(_, info)| token.is_some() || cluster.is_some() || member(info))
         .map(|(target, _)| target)
         .collect();
+
     let why = match &identity {
         Some(identity) => waiting(identity),
         None => "this node is empty, but a member of a running cluster is expected at its address: it waits until a \
@@ -224,6 +233,7 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
                  --force-new-cluster` on a surviving node"
             .to_owned(),
     };
+
     let mut last_answer = None;
     for (address, id) in alive {
         let request = LeaderRequest::JoinRequest(JoinRequest {
@@ -246,6 +256,7 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
             Err(error) => last_answer = Some(error.to_string()),
         }
     }
+
     if let Some(last_answer) = last_answer {
         context.set_notice(Some(format!("{why} (last answer: {last_answer})")));
     }
@@ -278,6 +289,7 @@ async fn settle(context: &Arc<NodeContext>, active: &Active) {
         was: identity.replaces,
         token: None,
     };
+
     // A failure is normal here: the leader knows why the node can't vote yet, and this node asks
     // again.
     if let Err(trouble) =
@@ -316,6 +328,7 @@ async fn become_member(context: &Arc<NodeContext>, join: Join) -> Result<(), Req
             ),
         ));
     }
+
     let identity = Identity {
         cluster: join.cluster,
         node: join.node,
@@ -342,6 +355,7 @@ mod tests {
         let node = NodeId(3);
         let old = members(5, &[1, 2, 3]);
         let new = members(9, &[1, 2]);
+
         assert!(majority_removed(node, 6, &[(NodeId(1), new.clone()), (NodeId(2), new.clone())]));
         assert!(
             !majority_removed(node, 6, &[(NodeId(1), new.clone()), (NodeId(2), old.clone())]),

@@ -185,6 +185,7 @@ pub(crate) async fn send_to_leader(
             }
             _ => Err(active.registry.proposer().no_leader()),
         };
+
         match outcome {
             Err(trouble) if trouble.code == Code::NoLeader && Instant::now() < deadline => {
                 // Elections and hand-overs take a moment; `NoLeader` means that nothing was done.
@@ -234,6 +235,7 @@ async fn lead(
     if request != LeaderRequest::Token {
         ask_silent_voters(active).await;
     }
+
     match request {
         LeaderRequest::Token => return create_join_token(context, active),
         LeaderRequest::Reconfig(request) => return reconfig::lead(context, active, request).await,
@@ -245,6 +247,7 @@ async fn lead(
         }
         LeaderRequest::MembershipChange(change) => execute_change(context, active, change).await?,
     }
+
     // `/zookeeper/config` should show the change when the client gets its answer.
     config::publish_later(context, active).await;
     Ok(String::new())
@@ -328,6 +331,7 @@ async fn added_before(
         .call_at(peer, expected, wire::INFO, bytes::Bytes::new(), ASK_DEADLINE)
         .await
         .ok()?;
+
     let info: Info = wire::decode(&answer).ok()?;
     let node =
         info.node.filter(|_| !info.dormant && info.cluster == Some(active.identity.cluster))?;
@@ -365,6 +369,7 @@ async fn handle_join(
         }
         return make_voter(active, node, request.was, Duration::from_secs(10)).await;
     }
+
     let at_its_place = |seen: &MemberStatus| seen.member.peer == request.address.peer;
     let known = active.handle.membership().members.iter().any(at_its_place);
     let hash = match &request.token {
@@ -379,6 +384,7 @@ async fn handle_join(
         );
         return Err(RequestError::new(Code::AuthFailed, detail));
     }
+
     add_as_learner(context, active, &request.address.peer, true, request.was).await?;
     if let Some(hash) = hash {
         active.admission.tokens.lock().remove(&hash);
@@ -399,6 +405,7 @@ pub(crate) async fn add_as_learner(
     // The new node looks for its leader at the addresses in the membership.
     moving::correct(context, active).await?;
     let _changing = active.admission.changing.lock().await;
+
     // The recorded address is called, not one that the sender names: only the node that listens
     // there can be the one. If a member at this address has lost its data, its certificate is still
     // valid for that member, and perhaps not for the host's address.
@@ -410,6 +417,7 @@ pub(crate) async fn add_as_learner(
         &answer
             .map_err(|error| refuse(format!("{error}; start it first, on an empty directory")))?,
     )?;
+
     if !info.dormant {
         return Err(refuse(match info.cluster {
             Some(cluster) if cluster == active.identity.cluster => {
@@ -423,10 +431,12 @@ pub(crate) async fn add_as_learner(
             None => format!("{peer} is about to join a cluster; look at `quorate member ls`"),
         }));
     }
+
     let number = number(context, peer, lost).await?;
     if let Some(old) = was {
         check_replaceable(active, old, &info.address.peer, number)?;
     }
+
     let same = |seen: &MemberStatus| seen.member.peer == info.address.peer || was == Some(seen.id);
     let (before, stale): (Vec<_>, Vec<_>) =
         active.handle.membership().members.into_iter().filter(same).partition(|seen| seen.voter);
@@ -436,6 +446,7 @@ pub(crate) async fn add_as_learner(
             lost.id
         )));
     }
+
     if let Some(number) = number
         && let Some(other) = active.handle.membership().members.iter().find(|seen| {
             seen.id.0 % MEMBERS_MAX == number
@@ -449,14 +460,17 @@ pub(crate) async fn add_as_learner(
             other.id, other.member.peer
         )));
     }
+
     // Learners at this address have lost their data, too, or have never finished joining.
     for seen in stale {
         active.handle.remove(seen.id).await.map_err(trouble)?;
     }
+
     let replaces = before.first().map(|seen| seen.id);
     let votes = votes || replaces.is_some();
     let node = fresh_id(context, active, number);
     active.handle.add_learner(node, info.address.clone()).await.map_err(trouble)?;
+
     let members =
         active.handle.membership().members.into_iter().map(|seen| (seen.id, seen.member)).collect();
     let join = Join { cluster: active.identity.cluster, node, members, votes, replaces };
@@ -468,6 +482,7 @@ pub(crate) async fn add_as_learner(
         active.handle.remove(node).await.map_err(trouble)?;
         return Err(refuse(format!("{error}; it was not added: try again")));
     }
+
     tracing::info!(target: LOG_TARGET, %node, %peer, ?replaces, "a node joins");
     Ok((node, votes, replaces))
 }
@@ -487,6 +502,7 @@ fn check_replaceable(
     else {
         return Ok(());
     };
+
     if seen.member.peer == peer {
         return Ok(());
     }
@@ -497,6 +513,7 @@ fn check_replaceable(
             seen.member.peer
         )));
     }
+
     match number {
         Some(number) if number != old.0 % MEMBERS_MAX => Err(refuse(format!(
             "the certificate of {peer} is for member {number}, so it cannot replace node {old}; start it on an empty \
@@ -524,6 +541,7 @@ pub(crate) async fn number(
             .await
             .map_err(|error| refuse(error.to_string()))?
     };
+
     let Some(certificate) = certificate else { return Ok(None) };
     let number = certificate.members.first().copied().ok_or_else(|| {
         refuse(format!(
@@ -558,6 +576,7 @@ async fn make_voter(
     let _changing = active.admission.changing.lock().await;
     let now = active.handle.membership();
     let replaces = replaces.filter(|old| now.members.iter().any(|seen| seen.id == *old));
+
     if member(active, node)?.voter {
         // Another request has already done it; the old id may still have to be removed.
         return match replaces {
@@ -565,9 +584,11 @@ async fn make_voter(
             None => Ok(()),
         };
     }
+
     let Some(old) = replaces else {
         return active.handle.promote([node].into()).await.map(drop).map_err(trouble);
     };
+
     quorum_without(active, &[old], &[node])?;
     hand_over_if_leaving(active, old).await?;
     active.handle.replace(old, node, now.index).await.map(drop).map_err(trouble)
@@ -589,6 +610,7 @@ pub(crate) async fn caught_up(
         if seen.voter || (lag <= LAG_MAX_ENTRIES && answers(active, &seen)) {
             return Ok(());
         }
+
         if !active.handle.leadership().borrow().is_leader {
             return Err(Code::NoLeader.into());
         }
@@ -601,6 +623,7 @@ pub(crate) async fn caught_up(
                 ),
             ));
         }
+
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -630,6 +653,7 @@ pub(crate) fn quorum_without(
         .iter()
         .filter(|seen| (seen.voter && !removed.contains(&seen.id)) || added.contains(&seen.id))
         .collect();
+
     let here = voters.iter().filter(|seen| answers(active, seen)).count();
     if here > voters.len() / 2 {
         return Ok(());
@@ -656,6 +680,7 @@ async fn ask_silent_voters(active: &Active) {
         let members = active.handle.membership().members;
         members.iter().any(|seen| seen.id == node && seen.voter && seen.silent.is_none())
     };
+
     let wait_for_answer = async |node: NodeId| {
         if active.peers.call(node, wire::STATUS, bytes::Bytes::new(), ASK_DEADLINE).await.is_err() {
             return;
@@ -668,6 +693,7 @@ async fn ask_silent_voters(active: &Active) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
+
     let others = active.handle.membership().members.into_iter().map(|seen| seen.id);
     let silent = others.filter(|id| *id != active.identity.node && is_silent(*id));
     futures::future::join_all(silent.map(wait_for_answer)).await;
@@ -700,6 +726,7 @@ fn create_join_token(context: &NodeContext, active: &Active) -> Result<String, R
             ),
         ));
     }
+
     tokens.insert(Sha256::digest(&token).into(), now + u64::from(TOKEN_SECONDS) * 1_000);
     Ok(token)
 }

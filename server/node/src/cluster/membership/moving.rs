@@ -50,6 +50,7 @@ const REPORT_DEADLINE: Duration = Duration::from_secs(5);
 pub async fn run(context: Weak<NodeContext>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
     // Log index of the membership that is stored in the node's identity.
     let mut stored_index = None;
     loop {
@@ -57,6 +58,7 @@ pub async fn run(context: Weak<NodeContext>) {
         let Some(context) = context.upgrade() else { return };
         // The node stores its services right after it has started this task.
         let Some(active) = context.active() else { continue };
+
         look(&context, &active).await;
         let index = members(&active).map(|members| members.index);
         if index.is_some() && index != stored_index {
@@ -94,6 +96,7 @@ async fn look(context: &Arc<NodeContext>, active: &Active) {
         }
         return;
     }
+
     let outcome = correct(context, active).await;
     let Some(recorded) = recorded else { return };
     let why = match outcome {
@@ -105,6 +108,7 @@ async fn look(context: &Arc<NodeContext>, active: &Active) {
         Ok(()) => "no leader has recorded it yet".to_owned(),
         Err(trouble) => trouble.detail,
     };
+
     context.set_notice(Some(format!(
         "node {node} is reached at {}, but the membership says {}: {why}",
         differing_addresses(&own, &recorded),
@@ -124,12 +128,14 @@ pub(crate) async fn correct(
     if recorded(active, node).as_ref() == Some(&own) {
         return Ok(());
     }
+
     let answers = report(context, active, &own).await;
     if !answers.iter().any(Result::is_ok)
         && let Some(Err(refusal)) = answers.into_iter().find(Result::is_err)
     {
         return Err(refusal);
     }
+
     if active.handle.leadership().borrow().is_leader {
         let _changing = active.admission.changing.lock().await;
         record(active, node, &own).await?;
@@ -182,6 +188,7 @@ async fn report(
             .map(|(id, member)| (member.peer, Some(id))),
     );
     targets.remove(&own.peer);
+
     let report = wire::encode(&AddressReport { node: active.identity.node, address: own.clone() });
     let calls = targets.into_iter().map(|(peer, id)| {
         let report = report.clone();
@@ -214,6 +221,7 @@ async fn report(
             }
         }
     });
+
     join_all(calls).await.into_iter().flatten().collect()
 }
 
@@ -232,6 +240,7 @@ pub async fn handle_report(
             format!("node {from} may not change the address of node {node}"),
         ));
     }
+
     let active = context.require_active()?;
     let recorded = recorded(&active, node).ok_or(Code::NotInitialized)?;
     let dialled = active.peers.members().get(&node).cloned();
@@ -239,6 +248,7 @@ pub async fn handle_report(
         confirm(context, &active, node, &recorded, &address).await?;
         active.peers.report(node, address.clone());
     }
+
     if recorded != address && active.handle.leadership().borrow().is_leader {
         let _changing = active.admission.changing.lock().await;
         record(&active, node, &address).await?;
@@ -262,6 +272,7 @@ async fn confirm(
         join(info(context, &address.peer, Some(node)), info(context, &recorded.peer, Some(node)))
             .await;
     let own = active.identity.node;
+
     match there {
         Some(info) if it_is(&info) => {}
         Some(info) => {
@@ -279,6 +290,7 @@ async fn confirm(
             )));
         }
     }
+
     match before {
         Some(info) if it_is(&info) && info.address != *address => Err(refuse(format!(
             "node {node} is running at {} too: stop one of the two, and never start a copy of a data directory",

@@ -101,9 +101,11 @@ pub async fn carry_out(
 ) -> Result<Zxid, RequestError> {
     let active = context.require_active()?;
     wait_for_level(&active).await?;
+
     let version =
         members::send_to_leader(context, LeaderRequest::Reconfig(request), CHANGE_DEADLINE).await?;
     let zxid = Zxid(version.parse().map_err(|_| RequestError::from(Code::MarshallingError))?);
+
     let mut applied = active.handle.applied();
     let reached = async { while active.handle.zxid() < zxid && applied.changed().await.is_ok() {} };
     timeout(REACH_DEADLINE, reached).await.map_err(|_| {
@@ -173,6 +175,7 @@ pub(crate) async fn lead(
     else {
         return Err(Code::ReconfigInProgress.into());
     };
+
     active.reader.barrier(Instant::now() + BARRIER_DEADLINE).await?;
     let Some((version, allowed)) = config_version(active, &request.identities).await? else {
         return Err(too_old());
@@ -186,6 +189,7 @@ pub(crate) async fn lead(
             ),
         ));
     }
+
     let members = active.handle.membership().members;
     let plan = Plan::of(&request, &members)?;
     plan.quorum(active, &members)?;
@@ -195,12 +199,14 @@ pub(crate) async fn lead(
             "a reconfig needs the permission to write /zookeeper/config, which the super user has and gives with setAcl",
         ));
     }
+
     if plan.removed.contains(&active.identity.node) {
         let successor = members::successor_among(active, |node| !plan.removed.contains(&node))
             .ok_or(Code::NewConfigNoQuorum)?;
         active.handle.transfer_leader(successor).await.map_err(members::trouble)?;
         return Err(Code::NoLeader.into());
     }
+
     tracing::info!(target: LOG_TARGET, node = %active.identity.node, ?plan, "reconfig");
     plan.carry_out(context, active).await?;
     let version = match config_version(active, &[]).await? {
@@ -264,6 +270,7 @@ impl Plan {
             // A server that both leaves and joins in one request stays.
             plan.removed.retain(|id| !named.contains(id));
         }
+
         let stay =
             members.iter().filter(|seen| seen.voter && !plan.removed.contains(&seen.id)).count();
         if stay + plan.promoted.len() + plan.added.iter().filter(|(_, votes)| *votes).count() == 0 {
@@ -291,6 +298,7 @@ impl Plan {
             self.added.push((peer, votes));
             return Ok(());
         };
+
         if !is_it(&seen.member.peer) {
             return Err(bad(format!(
                 "server.{id} is at {}, not at {peer}: a member keeps its address; start a new one there and remove \
@@ -301,6 +309,7 @@ impl Plan {
         if !named.insert(seen.id) {
             return Err(bad(format!("{peer} is listed twice; name each server once")));
         }
+
         match (seen.voter, votes) {
             (true, false) => Err(bad(format!(
                 "server.{} votes and cannot become an observer: remove it, then add an empty one as observer",
@@ -324,12 +333,14 @@ impl Plan {
                 (seen.voter || self.promoted.contains(&seen.id)) && !self.removed.contains(&seen.id)
             })
             .collect();
+
         let added = self.added.iter().filter(|(_, votes)| *votes).count();
         let here = added + rest.iter().filter(|seen| members::answers(active, seen)).count();
         let voters = added + rest.len();
         if here > voters / 2 {
             return Ok(());
         }
+
         Err(RequestError::new(
             Code::NewConfigNoQuorum,
             format!(
@@ -354,13 +365,16 @@ impl Plan {
             }
             removed.extend(replaces);
         }
+
         for node in &promoted {
             members::caught_up(active, *node, CHANGE_DEADLINE / 2).await?;
         }
+
         let Ok(_changing) = timeout(CHANGING_DEADLINE, active.admission.changing.lock()).await
         else {
             return Err(Code::ReconfigInProgress.into());
         };
+
         let now = active.handle.membership();
         let votes = |node: &NodeId| now.members.iter().any(|seen| seen.id == *node && seen.voter);
         let is_member = |node: &NodeId| now.members.iter().any(|seen| seen.id == *node);
@@ -368,6 +382,7 @@ impl Plan {
             promoted.into_iter().filter(|node| is_member(node) && !votes(node)).collect();
         let (voters, learners): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
             removed.into_iter().filter(is_member).partition(votes);
+
         if !promoted.is_empty() || !voters.is_empty() {
             let removed_voters: Vec<NodeId> = voters.iter().copied().collect();
             let new_voters: Vec<NodeId> = promoted.iter().copied().collect();
@@ -377,6 +392,7 @@ impl Plan {
         for learner in learners {
             active.handle.remove(learner).await.map_err(members::trouble)?;
         }
+
         config::publish(context, active).await.map_err(|trouble| {
             RequestError::new(
                 Code::OperationTimeout,
@@ -407,6 +423,7 @@ impl ServerSpec {
         let (key, value) = line.split_once('=').ok_or_else(|| wrong("there is no ="))?;
         let id = key.trim().strip_prefix("server.").and_then(|id| id.parse().ok()).map(NodeId);
         let id = id.ok_or_else(|| wrong("no server.N is named"))?;
+
         let (place, client) = match value.trim().split_once(';') {
             Some((place, client)) => (place, Some(client.trim())),
             None => (value.trim(), None),
@@ -416,6 +433,7 @@ impl ServerSpec {
                 "several addresses of one server are not supported: a node has one peer address",
             ));
         }
+
         let (host, rest) = match place.strip_prefix('[').and_then(|rest| rest.split_once("]:")) {
             Some((host, rest)) => (format!("[{host}]"), rest),
             None => place
@@ -426,6 +444,7 @@ impl ServerSpec {
         if host.is_empty() {
             return Err(wrong("there is no host"));
         }
+
         let mut parts = rest.split(':');
         let mut port = |what: &str| {
             parts
@@ -438,6 +457,7 @@ impl ServerSpec {
         if port("the election port is invalid")? == peer_port {
             return Err(wrong("the peer port and the election port are the same"));
         }
+
         let votes = match parts.next() {
             None | Some("participant") => true,
             Some("observer") => false,
@@ -446,6 +466,7 @@ impl ServerSpec {
         if parts.next().is_some() {
             return Err(wrong("there is text after the role"));
         }
+
         if let Some(client) = client {
             let client_port = client.rsplit(':').next().and_then(|port| port.parse::<u16>().ok());
             client_port.ok_or_else(|| wrong("the client port is invalid"))?;
@@ -482,6 +503,7 @@ mod tests {
             good(2, "zk2:2888", true, true)
         );
         assert_eq!(parse("server.9=[::1]:2888:3888:observer"), good(9, "[::1]:2888", false, false));
+
         for bad in [
             "",
             "server.2",
@@ -553,6 +575,7 @@ mod tests {
             Ok(Plan::default()),
             "who leaves and joins stays"
         );
+
         for refused in [
             "server.7=n7:1:2",
             "server.1=n9:1:2;3",

@@ -78,6 +78,7 @@ pub(super) async fn changes(
     // Anybody may watch, but gets only events that its permissions allow. Silence would not say
     // which one is missing.
     client.exists(path).await?;
+
     let mut watching = client.watch(path).recursive().acl_events();
     if let Some(after) = &query.after {
         let zxid =
@@ -85,6 +86,7 @@ pub(super) async fn changes(
         watching = watching.from(Zxid(zxid));
     }
     let watch = watching.await?;
+
     let ready = event("ready", &json!({"zxid": id(watch.established().0)}));
     let closing = console.context.closing().clone().cancelled_owned();
     let events = stream::iter([ready])

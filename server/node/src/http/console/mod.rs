@@ -67,9 +67,11 @@ pub(crate) fn router<S: Clone + Send + Sync + 'static>(context: Arc<NodeContext>
     let mut secret = [0; CSRF_BYTES];
     context.seams().random.fill(&mut secret);
     let csrf: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
+
     let has_page = context.options().console;
     let console =
         Console { context, csrf: csrf.into(), writes: Arc::new(Semaphore::new(writes::AT_ONCE)) };
+
     let mut routes = Router::new()
         .route("/v1/whoami", get(reads::who_am_i))
         .route("/v1/acl", get(reads::acl))
@@ -94,6 +96,7 @@ pub(crate) fn router<S: Clone + Send + Sync + 'static>(context: Arc<NodeContext>
             .route("/console/assets/{name}", get(page::asset))
             .route("/console/{*screen}", get(page::page));
     }
+
     routes.with_state(console)
 }
 

@@ -67,6 +67,7 @@ pub(super) async fn instances(State(console): State<Console>) -> Answer {
             "migrating": instance.migration.is_some(),
         })
     };
+
     let instances: Vec<Value> = listed.instances.iter().map(instance).collect();
     Ok(Json(
         json!({"instances": instances, "standard_pending": listed.standard_pending, "zxid": id(listed.zxid)}),
@@ -96,6 +97,7 @@ pub(super) async fn keys(
     let recipe = recipe_named(&console, &instance).await?;
     let folders =
         FOLDERS.iter().find(|(name, _)| *name == recipe).map_or(&[][..], |(_, folders)| *folders);
+
     let client = client::reader(&console.context, &visitor).await?;
     let mut kinds = Vec::new();
     for (folder, kind) in
@@ -107,16 +109,19 @@ pub(super) async fn keys(
         if let Some(after) = &query.after {
             listing = listing.after(after);
         }
+
         let (entries, more) = match listing.page().await {
             Ok(page) => (page.entries, page.more),
             // The recipe creates this znode together with the first name.
             Err(error) if error.code() == Code::NoNode => (Vec::new(), false),
             Err(error) => return Err(error.into()),
         };
+
         let rows = entries.into_iter().map(|entry| row(&client, &instance, &recipe, entry));
         let rows: Vec<Value> = try_join_all(rows).await?.into_iter().flatten().collect();
         kinds.push(json!({"kind": kind, "keys": rows, "more": more}));
     }
+
     Ok(Json(json!({"instance": instance, "recipe": recipe, "kinds": kinds})))
 }
 
@@ -158,6 +163,7 @@ pub(super) async fn state(
     let recipe = recipe_named(&console, &instance).await?;
     let client = client::reader(&console.context, &visitor).await?;
     let on = instance.as_str();
+
     let state = match recipe.as_str() {
         "lock" => {
             let lock = client.lock(&key).on(on);
@@ -192,6 +198,7 @@ pub(super) async fn state(
             )));
         }
     };
+
     Ok(Json(json!({"instance": instance, "recipe": recipe, "key": key, "state": state})))
 }
 

@@ -73,6 +73,7 @@ async fn receive<T: DeserializeOwned>(
             "changes are accepted only from the console's own page; a proxy must pass the Host header on",
         );
     }
+
     let kind =
         headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     if kind
@@ -82,6 +83,7 @@ async fn receive<T: DeserializeOwned>(
     {
         return Err(bad_request("a change is sent with the header Content-Type: application/json"));
     }
+
     // Hashes are compared, so that the time doesn't show how much of the secret is right.
     let secret = headers.get(CSRF).map(|secret| Sha256::digest(secret.as_bytes()));
     if secret != Some(Sha256::digest(console.csrf.as_bytes())) {
@@ -89,6 +91,7 @@ async fn receive<T: DeserializeOwned>(
             "the header X-Quorate-CSRF doesn't have the value of /v1/whoami; reload the page",
         );
     }
+
     let read = timeout(REQUEST_DEADLINE, to_bytes(body, REQUEST_MAX_BYTES)).await;
     let read = read.map_err(|_| bad_request("the request did not arrive within 15 s"))?;
     let body = read.map_err(|error| {
@@ -133,6 +136,7 @@ pub(super) async fn set(State(console): State<Console>, visitor: Visitor, body: 
             .map_err(|error| bad_request(format!("data is not base64: {error}")))?,
         other => return Err(bad_request(format!("encoding {other:?}: expected utf8 or base64"))),
     };
+
     let target = path.clone();
     let set = |client: Client| async move {
         client.set(target, data).version(version.unwrap_or(-1)).await
@@ -158,12 +162,14 @@ pub(super) async fn close_session(
         .parse()
         .map_err(|_| bad_request(format!("{session:?} is not the id of a session")))?;
     let session = SessionId(session);
+
     let call = "/quorate.v1.Cluster/CloseSession";
     let who = guard::check(&console.context, &visitor.caller, &visitor.headers, call).await?;
     let closed = service::close_session(&*console.context.require_active()?, session).await;
     let refused = closed.as_ref().err().map(|trouble| trouble.code);
     let about = format!("session {session}");
     guard::log_call(&console.context, &visitor.caller, Some(&who), call, (&about, refused));
+
     Ok(Json(json!({"session": id(session.0), "zxid": id(closed?)})))
 }
 

@@ -197,6 +197,7 @@ impl Sets {
             .iter()
             .map(|(name, set)| (name.clone(), set.borrow().clone()))
             .collect();
+
         for (name, before) in known {
             let since = before.since;
             let judged = before.judged;
@@ -207,6 +208,7 @@ impl Sets {
                 set.send_replace(version);
             }
         }
+
         let mut sets = self.sets.lock();
         let size = |version: &Version| {
             version.document.as_ref().map_or(0, |document| document.message.len())
@@ -233,11 +235,13 @@ impl Sets {
                 exists: false,
             };
         };
+
         let judged = (stat.aversion, credentials);
         if before.since == stat.mzxid {
             let acl = if before.is_present { acl(view, path) } else { before.acl };
             return Version { judged, acl, ..before };
         }
+
         let data = match view.query(&highest(), &Read::Get(path.clone())) {
             Ok(Answer::Node { data, .. }) => data.unwrap_or_default(),
             _ => Bytes::new(),
@@ -245,6 +249,7 @@ impl Sets {
         let parsed = self.lanes.blocking(move || Document::parse(&data)).await;
         let since = stat.mzxid;
         let exists = true;
+
         match parsed {
             Ok(document) => {
                 // If the bytes are the same, keep the old document, so that clients don't receive

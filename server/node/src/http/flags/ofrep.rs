@@ -92,6 +92,7 @@ async fn evaluate(
 ) -> Response {
     let key = parameters.get("key").cloned();
     let set = parameters.get("set").map_or("", String::as_str);
+
     match answer(&node, caller, &headers, set, key.clone(), body).await {
         Ok(answer) => {
             answered(answer, key.is_none().then(|| headers.get(header::IF_NONE_MATCH)).flatten())
@@ -102,6 +103,7 @@ async fn evaluate(
             {
                 refused.status = StatusCode::UNAUTHORIZED;
             }
+
             let status = refused.status;
             let mut response =
                 (status, axum::Json(failure(key.as_deref(), refused))).into_response();
@@ -150,6 +152,7 @@ async fn answer(
             details,
         });
     };
+
     let unix_time = node.seams().clock.wall_ms() / 1_000;
     // Evaluated on another thread, because rules can be long and the network's thread serves other
     // clients.
@@ -176,6 +179,7 @@ async fn context(body: Body) -> Result<Context, Refused> {
             "the request can't be read: {error}; it has at most {REQUEST_MAX_BYTES} bytes"
         ))
     })?;
+
     let form = "expected a JSON object such as {\"context\": {\"targetingKey\": \"ann\"}}";
     let mut request: Map<String, Value> = serde_json::from_slice(&body)
         .map_err(|error| Refused::context(format!("{form}: {error}")))?;
@@ -196,11 +200,13 @@ fn value(
     budget: &mut Budget,
 ) -> Result<String, EvaluationError> {
     let found = flags.evaluate_within(key, Kind::Any, context, unix_time, budget)?;
+
     let mut answer = Map::new();
     answer.insert("key".into(), key.into());
     answer.insert("reason".into(), found.reason.name().into());
     answer.extend(found.variant.map(|variant| ("variant".into(), variant.into())));
     answer.extend(found.value.map(|value| ("value".into(), value.clone())));
+
     let mut metadata = flags.metadata().clone();
     metadata.extend(found.metadata.clone());
     if !metadata.is_empty() {

@@ -28,6 +28,7 @@ pub(super) async fn answer(
     let origin = request.headers().get(header::ORIGIN).cloned();
     let is_preflight = request.method() == Method::OPTIONS;
     let allowed = origin.filter(|origin| may_read(origin, &context.options().flag_origins));
+
     let mut response = match (is_preflight, &allowed) {
         (false, _) => next.run(request).await,
         (true, Some(_)) => StatusCode::NO_CONTENT.into_response(),
@@ -36,6 +37,7 @@ pub(super) async fn answer(
             (StatusCode::FORBIDDEN, text).into_response()
         }
     };
+
     let headers = response.headers_mut();
     headers.append(header::VARY, HeaderValue::from_static("origin"));
     if let Some(origin) = allowed {
@@ -78,6 +80,7 @@ mod tests {
             let listed: Vec<String> = listed.iter().map(|&one| one.to_owned()).collect();
             may_read(&HeaderValue::from_static(origin), &listed)
         };
+
         for local in [
             "http://localhost",
             "https://localhost:8443",
@@ -86,6 +89,7 @@ mod tests {
         ] {
             assert!(may(local, &[]), "{local}");
         }
+
         for other in [
             "https://app.example",
             "http://localhost.evil.example",
@@ -96,6 +100,7 @@ mod tests {
             assert!(!may(other, &["https://other.example"]), "{other}");
             assert!(may(other, &["*"]), "{other}");
         }
+
         assert!(may("https://app.example", &["https://app.example"]));
         assert!(!may("http://app.example", &["https://app.example"]));
         assert!(!may("https://app.example:444", &["https://app.example"]));

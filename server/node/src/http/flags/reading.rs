@@ -80,12 +80,14 @@ impl Reading {
                 return Err(trouble);
             }
         };
+
         let mut client = Client { caller, who, trusted: None, action };
         let view = active.reader.view(Instant::now() + DEADLINE).await?;
         let name = match name_of(selector)? {
             Some(name) => name,
             None => client.only_set(&view)?,
         };
+
         let path = format!("{FLAGS_ROOT}/{name}");
         client.check(&sets, &view, &path)?;
         Ok(Self { versions: sets.follow(&name), sets, client, path, sent: None, _place: None })
@@ -207,12 +209,14 @@ impl Client {
                 "the token was revoked or has expired; connect with another one".into(),
             );
         }
+
         let Some(certificate) = &self.caller.certificate else { return Ok(()) };
         if expiry_ms(certificate.not_after) <= wall_ms {
             return refused(
                 "the certificate of this connection has expired; connect with a new one".into(),
             );
         }
+
         let generation = sets.tls_endpoint.as_ref().map(|tls_endpoint| tls_endpoint.generation());
         if std::mem::replace(&mut self.trusted, generation) != generation
             && let Some(tls_endpoint) = &sets.tls_endpoint
@@ -245,6 +249,7 @@ impl Client {
         let may_read = |name: &&str| view.stat(&subject, &format!("{FLAGS_ROOT}/{name}")).is_ok();
         let found = names.into_iter().flatten().filter(|name| is_set_name(name)).filter(may_read);
         let mut found: Vec<&str> = found.take(LISTED_MAX + 1).collect();
+
         match &*found {
             [only] => Ok((*only).to_owned()),
             [] => {

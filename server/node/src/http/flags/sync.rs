@@ -90,6 +90,7 @@ async fn answer(context: &NodeContext, request: Request<Body>) -> Result<Respons
             ));
         }
     };
+
     // Both requests have the same fields.
     let request = message(body).await?;
     let selector = parts
@@ -101,6 +102,7 @@ async fn answer(context: &NodeContext, request: Request<Body>) -> Result<Respons
     let action = if follows { "flagd/SyncFlags" } else { "flagd/FetchAllFlags" };
     let reading = Reading::begin(context, caller, &parts.headers, selector, action).await;
     let mut reading = reading.map_err(status)?;
+
     if follows {
         let reading = reading.reserve_stream().map_err(status)?;
         let documents = stream::unfold(Some(reading), |reading| async move {
@@ -112,6 +114,7 @@ async fn answer(context: &NodeContext, request: Request<Body>) -> Result<Respons
         });
         return Ok(response(documents));
     }
+
     let invalid =
         || Status::failed_precondition("the flag set is invalid; `quorate flags check` shows why");
     let document = reading.current().await.map_err(status)?.ok_or_else(invalid)?;
@@ -128,6 +131,7 @@ async fn message(body: Body) -> Result<SyncFlagsRequest, Status> {
                 "the request can't be read: {error}; it has at most {REQUEST_MAX_BYTES} bytes"
             ))
         })?;
+
     let malformed = || Status::invalid_argument("the request is not one message of flagd.sync.v1");
     if bytes.len() < HEAD_BYTES {
         return Err(malformed());
@@ -162,6 +166,7 @@ fn response(
         };
         ready(frame)
     });
+
     let mut response = Response::new(Body::new(Frames(Box::pin(frames))));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     response

@@ -91,6 +91,7 @@ pub async fn run(native: Result<Native, RequestError>, caller: Caller, io: Strea
     let mut line = Line::new(io, Frames::default());
     line.codec_mut().limit(HELLO_MAX_BYTES);
     let hello = hello(&mut (&mut line).map_err(|error| error.to_string())).await;
+
     match native {
         Ok(native) => {
             let (connection, outgoing) = native.greet(&caller, hello).await;
@@ -123,6 +124,7 @@ pub async fn run(native: Result<Native, RequestError>, caller: Caller, io: Strea
             );
         }
     }
+
     let _ = timeout(CHECK_EVERY, linger(line.into_inner())).await;
 }
 
@@ -158,6 +160,7 @@ impl Driver<'_> {
             let Ok(all_read) = self.read(cx) else { return Poll::Ready(()) };
             let all_encoded = self.encode_messages(cx);
             let Ok(all_written) = self.write(cx) else { return Poll::Ready(()) };
+
             if self.over && all_written {
                 return Poll::Ready(());
             }
@@ -178,6 +181,7 @@ impl Driver<'_> {
                 (self.frame_started, self.partial) = (None, None);
                 return Poll::Ready(Some(frame));
             }
+
             let arrived = self.input.len();
             if arrived > 0 {
                 self.frame_started.get_or_insert_with(Instant::now);
@@ -204,9 +208,11 @@ impl Driver<'_> {
                     }
                 }
             }
+
             if arrived == 0 && self.frames <= FEW {
                 self.input = BytesMut::new();
             }
+
             let mut space = [const { MaybeUninit::<u8>::uninit() }; READ_BYTES];
             let mut space = ReadBuf::uninit(&mut space);
             if let Err(error) = ready!(Pin::new(self.line.get_mut()).poll_read(cx, &mut space)) {
@@ -239,6 +245,7 @@ impl Driver<'_> {
                 self.frame_started = self.frame_started.map(|_| Instant::now());
                 return Ok(false);
             }
+
             match self.next(cx) {
                 Poll::Pending => return Ok(true),
                 Poll::Ready(None) => return Err(()),
@@ -307,10 +314,12 @@ impl Driver<'_> {
                 stopped => break stopped.map_ok(drop),
             }
         };
+
         if output.is_empty() && self.writes <= FEW {
             output = BytesMut::new();
         }
         *self.line.write_buffer_mut() = output;
+
         match written {
             Poll::Ready(Ok(())) => Ok(true),
             Poll::Ready(Err(_)) => Err(()),
@@ -332,6 +341,7 @@ impl Driver<'_> {
                 (self.frames, self.writes) = (0, 0);
                 self.next_check = now + CHECK_EVERY;
             }
+
             // The time limit is checked only here, so that a frame that arrives at once needs no
             // timer.
             let frame_ends = self.frame_started.map(|frame_started| frame_started + FRAME_DEADLINE);
@@ -344,6 +354,7 @@ impl Driver<'_> {
                 self.stop_reading();
                 continue;
             }
+
             self.clock
                 .as_mut()
                 .reset(frame_ends.map_or(self.next_check, |ends| ends.min(self.next_check)));

@@ -108,6 +108,7 @@ fn step(request: Request) -> Result<(Step, bool), i32> {
     fn refused() -> Create {
         Create { path: "/".into(), mode: CreateMode::Ttl(0), ..Create::default() }
     }
+
     Ok(match request {
         // In a multi the flags decide: with `CONTAINER`, every operation creates a container.
         Request::Create(request)
@@ -175,6 +176,7 @@ fn touches(write: &Write, path: &str) -> bool {
     let makes = |create: &Create| {
         moves(&create.path) || create.sequential && path.starts_with(&create.path)
     };
+
     match write {
         Write::Create(create) => makes(create),
         Write::Delete { path: changed, .. } => moves(changed),

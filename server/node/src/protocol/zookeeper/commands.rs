@@ -77,6 +77,7 @@ pub async fn answer(service: &ZooKeeperService, name: &str, permitted: bool) -> 
     if !service.in_service() && *known != "environment" {
         return Some(json!({"command": known, "error": words::NOT_SERVING}));
     }
+
     let mut answer = match *known {
         "configuration" => configuration(service).await,
         "connections" => json!({"connections": connections(service), "secure_connections": []}),
@@ -171,6 +172,7 @@ pub async fn answer(service: &ZooKeeperService, name: &str, permitted: bool) -> 
         }
         _ => return None,
     };
+
     let fields = answer.as_object_mut()?;
     fields.insert("command".into(), (*known).into());
     fields.entry("error").or_insert(Value::Null);

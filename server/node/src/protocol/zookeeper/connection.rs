@@ -220,6 +220,7 @@ impl<'a> Driver<'a> {
                 Poll::Ready(None) => return Poll::Ready(()),
                 Poll::Pending => waits = true,
             }
+
             let service = self.service;
             self.poll_reconfigs(cx);
             // Both are read before the outbox is drained, so that no reply shows more than the
@@ -227,15 +228,18 @@ impl<'a> Driver<'a> {
             self.applied = service.services.handle.zxid();
             let view = service.services.handle.newest_view();
             let drained = self.drain(cx);
+
             self.stalled = false;
             self.answer(&view);
             self.take_requests(cx, &view);
             drop(view);
             self.count();
+
             let Ok(emptied) = self.flush(cx) else { return Poll::Ready(()) };
             if self.ending && emptied && !self.stalled && !self.answerable() {
                 return Poll::Ready(());
             }
+
             // A closed outbox does not wake this task any more.
             let goes_on =
                 self.stalled && (self.ending || self.caught_up()) || emptied && self.answerable();
@@ -244,6 +248,7 @@ impl<'a> Driver<'a> {
             }
             return self.check_progress(cx);
         }
+
         cx.waker().wake_by_ref();
         Poll::Pending
     }
@@ -285,6 +290,7 @@ impl<'a> Driver<'a> {
         if self.full() {
             return Poll::Ready(Some(()));
         }
+
         let mut space = [const { MaybeUninit::<u8>::uninit() }; READ_BYTES];
         let mut space = ReadBuf::uninit(&mut space);
         match Pin::new(&mut self.io).poll_read(cx, &mut space) {
@@ -292,6 +298,7 @@ impl<'a> Driver<'a> {
             Poll::Ready(Err(_)) => return Poll::Ready(None),
             Poll::Ready(Ok(())) => {}
         }
+
         let arrived = space.filled();
         if arrived.is_empty() {
             return Poll::Ready(None);
@@ -301,6 +308,7 @@ impl<'a> Driver<'a> {
         } else {
             self.input.extend_from_slice(arrived);
         }
+
         let now = Instant::now();
         if now - self.last_activity >= ACTIVITY_EVERY {
             self.last_activity = now;
@@ -344,6 +352,7 @@ impl<'a> Driver<'a> {
                 Poll::Pending => return Ok(false),
             }
         }
+
         if self.written > 0 {
             self.written = 0;
             if self.output.capacity() > KEEP_BYTES {
@@ -352,6 +361,7 @@ impl<'a> Driver<'a> {
                 self.output.clear();
             }
         }
+
         match Pin::new(&mut self.io).poll_flush(cx) {
             Poll::Ready(Ok(())) => Ok(true),
             Poll::Ready(Err(_)) => Err(()),
@@ -374,6 +384,7 @@ impl<'a> Driver<'a> {
             self.stuck = None;
             return Poll::Pending;
         }
+
         let deadline = || Instant::now() + STUCK;
         match &mut self.stuck {
             Some(stuck) if self.progressed => stuck.as_mut().reset(deadline()),

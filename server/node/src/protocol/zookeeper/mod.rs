@@ -173,11 +173,13 @@ pub async fn serve(
     let mut accepted = pin!(accepted);
     let sources = Sources::default();
     let mut tasks = JoinSet::new();
+
     loop {
         let next = tokio::select! { biased;
             next = accepted.next() => next,
             Some(_) = tasks.join_next() => continue,
         };
+
         match next {
             None => return,
             Some(Ok((caller, io))) => {

@@ -224,6 +224,7 @@ impl ZooKeeperService {
         let view =
             fresh.unwrap_or_else(|_| arc_swap::Guard::into_inner(services.handle.newest_view()));
         let stats = view.state_stats();
+
         let leadership = *services.handle.leadership().borrow();
         let mode = match leadership.is_leader {
             _ if membership.members.len() < 2 => "standalone",
@@ -238,6 +239,7 @@ impl ZooKeeperService {
             }
             false => "follower",
         };
+
         let followers = (mode == "leader").then(|| {
             let own = services.registry.node();
             let last = services.handle.metrics().last_log;
@@ -250,6 +252,7 @@ impl ZooKeeperService {
             };
             (others.len(), synced(true), synced(false))
         });
+
         Facts {
             mode,
             zxid: view.zxid().0,
@@ -290,6 +293,7 @@ impl Facts {
             ("zk_approximate_data_size", self.data_bytes.to_string()),
             ("zk_uptime", self.uptime.as_millis().to_string()),
         ];
+
         if let Some((open, allowed)) = self.files {
             values.push(("zk_open_file_descriptor_count", open.to_string()));
             values.push(("zk_max_file_descriptor_count", allowed.to_string()));

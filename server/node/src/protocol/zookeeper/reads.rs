@@ -122,6 +122,7 @@ impl Reader<'_> {
         let reply = |out: &mut BytesMut, response: Response| {
             codes::put_reply(out, xid, zxid, |out| response.encode(out))
         };
+
         match request {
             Request::GetData { path, watch } => {
                 self.found(path, *watch, DATA)?;
@@ -267,11 +268,13 @@ impl Reader<'_> {
         if delivered > seen {
             return Err(Unanswered::Later(delivered));
         }
+
         let changed = |stat: Option<Stat>, last: fn(&Stat) -> Zxid, kind: i32| match stat {
             None => Some(event::DELETED),
             Some(stat) if last(&stat).as_i64() > since => Some(kind),
             Some(_) => None,
         };
+
         let mut each = |paths: &[String],
                         list: (WatchMode, WatchKind),
                         missed: &dyn Fn(&str) -> Option<i32>| {
@@ -285,6 +288,7 @@ impl Reader<'_> {
             }
             Ok(())
         };
+
         let view = self.view;
         let all = each(&request.data, DATA, &|path| {
             changed(view.peek(place(path)), |stat| stat.mzxid, event::DATA_CHANGED)
@@ -300,6 +304,7 @@ impl Reader<'_> {
         })
         .and_then(|()| each(&request.persistent, PERSISTENT, &|_| None))
         .and_then(|()| each(&request.recursive, RECURSIVE, &|_| None));
+
         all.map_err(|trouble: quorate_common::error::RequestError| {
             tracing::warn!(target: LOG_TARGET, peer = %self.connection.peer, "{trouble}");
             Unanswered::from(trouble.code)

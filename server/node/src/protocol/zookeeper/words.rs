@@ -42,6 +42,7 @@ pub(super) async fn answer(
 ) -> Option<String> {
     let word = std::str::from_utf8(&word).ok()?;
     let known = WORDS.iter().find(|known| **known == word)?;
+
     if !service.settings.words.iter().any(|allowed| allowed == word || allowed == "*") {
         return Some(format!("{word} is not executed because it is not in the whitelist.\n"));
     }
@@ -52,6 +53,7 @@ pub(super) async fn answer(
     if !in_service && !ALWAYS.contains(known) {
         return Some(format!("{NOT_SERVING}\n"));
     }
+
     Some(match *known {
         "conf" => conf(service).await,
         "cons" => {
@@ -244,6 +246,7 @@ async fn dump(service: &ZooKeeperService) -> String {
     for session in sessions.keys() {
         let _ = writeln!(text, "0x{:x}", session.0);
     }
+
     let owners: Vec<_> = sessions.iter().filter(|(_, paths)| !paths.is_empty()).collect();
     let _ = writeln!(text, "ephemeral nodes dump:\nSessions with Ephemerals ({}):", owners.len());
     for (session, paths) in owners {
@@ -252,6 +255,7 @@ async fn dump(service: &ZooKeeperService) -> String {
             let _ = writeln!(text, "\t{path}");
         }
     }
+
     text + "Connections dump:\n"
         + &service.traffic.lines().iter().fold(String::new(), |text, line| text + &short(line))
 }
@@ -276,6 +280,7 @@ pub(super) fn by_path(service: &ZooKeeperService) -> BTreeMap<String, Vec<Sessio
         .into_iter()
         .map(|(session, connection)| (connection.id, session))
         .collect();
+
     let mut found: BTreeMap<String, Vec<SessionId>> = BTreeMap::new();
     service.services.watches.lock().each(&mut |path, connection| {
         if let Some(session) = sessions.get(&connection) {

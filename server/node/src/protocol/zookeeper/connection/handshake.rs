@@ -37,6 +37,7 @@ pub(in crate::protocol::zookeeper) async fn run(
         // length.
         Ok(None) | Err(_) => return,
     };
+
     let frame = match first {
         First::Frame(frame) => frame,
         First::Word(word) => {
@@ -50,12 +51,14 @@ pub(in crate::protocol::zookeeper) async fn run(
             return;
         }
     };
+
     let Ok(request) = ConnectRequest::decode(&frame) else { return };
     let mut response = ConnectResponse {
         password: Bytes::from_static(&[0; PASSWORD_BYTES]),
         read_only: request.read_only.map(|_| false),
         ..ConnectResponse::default()
     };
+
     let opened = match open(service, &caller, &request).await {
         Ok(opened) => Some(opened),
         Err(trouble) => {
@@ -79,6 +82,7 @@ pub(in crate::protocol::zookeeper) async fn run(
             None
         }
     };
+
     let mut output = BytesMut::new();
     let at = begin_frame(&mut output);
     let attached =
@@ -90,6 +94,7 @@ pub(in crate::protocol::zookeeper) async fn run(
     }
     response.encode(&mut output);
     end_frame(&mut output, at);
+
     match opened {
         Some((connection, _)) => {
             let Some(mut driver) = Driver::new(service, &connection, &caller, io, input, output)
@@ -151,8 +156,10 @@ async fn open(
         return Err(services.registry.proposer().no_leader());
     }
     reach(&services.handle, Zxid(u64::try_from(request.last_zxid_seen).unwrap_or(0)), wait).await?;
+
     let connection =
         services.register(Proto::ZooKeeper, caller, "zookeeper".into(), caller.identities()?)?;
+
     if request.session == 0 {
         let mut bytes = [0; 16 + PASSWORD_BYTES];
         services.random.fill(&mut bytes);
@@ -168,6 +175,7 @@ async fn open(
         services.open(&connection, nonce, password, timeout_ms).await?;
         return Ok((connection, Bytes::copy_from_slice(password)));
     }
+
     if request.password.len() != PASSWORD_BYTES {
         return Err(RequestError::from(Code::AuthFailed));
     }

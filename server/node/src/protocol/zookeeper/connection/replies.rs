@@ -34,6 +34,7 @@ impl<'a> Driver<'a> {
             Slot::Read { .. } => !self.stalled,
             Slot::Error { .. } | Slot::Sasl { .. } | Slot::Unknown { .. } => true,
         });
+
         let frame = !self.full()
             && self.input.first_chunk::<4>().is_some_and(|length| {
                 usize::try_from(i32::from_be_bytes(*length))
@@ -168,6 +169,7 @@ impl<'a> Driver<'a> {
                     return self.end();
                 }
             }
+
             self.queue.pop_front();
         }
     }
@@ -204,6 +206,7 @@ impl<'a> Driver<'a> {
             self.stalled = true;
             return false;
         }
+
         let reader = Reader {
             services: &self.service.services,
             connection: self.connection,
@@ -224,6 +227,7 @@ impl<'a> Driver<'a> {
                     refused,
                     took,
                 );
+
                 if refused == Some(Code::NoAuth) {
                     let path = reads::path_of(request);
                     self.connection.audit(

@@ -34,12 +34,14 @@ impl<'a> Driver<'a> {
             }
             self.again = None;
         }
+
         if let Some((header, body)) = self.postponed.take() {
             self.request(header, body, view, cx);
         }
         if self.input.is_empty() || self.full() {
             return self.wait_again(cx);
         }
+
         // If a node has had no contact with a leader for a session's timeout, it stops answering
         // that session: on other nodes, the session may have ended and its locks may have new
         // owners.
@@ -49,6 +51,7 @@ impl<'a> Driver<'a> {
         {
             return self.end();
         }
+
         while !self.full() {
             match take_frame(&mut self.input, self.service.settings.max_buffer_bytes) {
                 Ok(None) => break,
@@ -65,6 +68,7 @@ impl<'a> Driver<'a> {
                 }
             }
         }
+
         self.wait_again(cx);
     }
 
@@ -105,6 +109,7 @@ impl<'a> Driver<'a> {
         let RequestHeader { xid, op } = header;
         self.received += 1;
         self.last_xid = xid;
+
         let mut body = frame.clone();
         body.advance(HEADER_BYTES);
         let request = match op {
@@ -112,6 +117,7 @@ impl<'a> Driver<'a> {
             op::CHECK => Err(DecodeError::Operation(op)),
             _ => Request::decode(op, &mut Fields::new(&body)),
         };
+
         let request = match request {
             Ok(request) => request,
             Err(DecodeError::Operation(unknown)) if unknown == op => {
@@ -129,6 +135,7 @@ impl<'a> Driver<'a> {
                     .queue_up(Slot::Error { xid, error: Code::MarshallingError.number() }, view);
             }
         };
+
         match request {
             Request::Ping => {
                 self.service.services.expiry.pinged(self.session, self.connection.id, 0)
@@ -221,6 +228,7 @@ impl<'a> Driver<'a> {
             self.postponed = Some((header, frame));
             return;
         }
+
         let seq = self.submitted + 1;
         let proposer = self.service.services.registry.proposer();
         match self.connection.submit(proposer, seq, seq, self.answered, write) {
@@ -290,6 +298,7 @@ impl<'a> Driver<'a> {
             },
             scheme => auth::of_zookeeper(scheme, credential, self.caller),
         };
+
         self.token_until = None;
         match known.and_then(|identity| self.connection.authenticate(identity)) {
             Ok(()) => {
