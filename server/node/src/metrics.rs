@@ -240,248 +240,313 @@ impl HistogramValues {
 
 impl Collector for NodeMetrics {
     fn encode(&self, mut out: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let mut gauge = |name: &str, help: &str, unit: Option<&Unit>, value: u64| {
-            let value = ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
-            value.encode(out.encode_descriptor(name, help, unit, MetricType::Gauge)?)
-        };
-        gauge("up", "1 while the process is running", None, 1)?;
-        if let Some(bytes) = resident_bytes() {
-            gauge(
-                "process_resident_memory",
-                "Resident memory of the process",
-                Some(&Unit::Bytes),
-                bytes,
-            )?;
-        }
-        if let Some(seconds) = cpu_seconds() {
-            let value = ConstCounter::new(seconds);
-            let name = "process_cpu";
-            let help = "CPU time of the process";
-            value.encode(out.encode_descriptor(
-                name,
-                help,
-                Some(&Unit::Seconds),
-                MetricType::Counter,
-            )?)?;
-        }
-        let Some(now) = &self.0 else { return Ok(()) };
-        let mut gauge = |name: &str, help: &str, unit: Option<&Unit>, value: u64| {
-            let value = ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
-            value.encode(out.encode_descriptor(name, help, unit, MetricType::Gauge)?)
-        };
-        gauge(
-            "raft_has_leader",
-            "1 if this node knows a leader and can serve requests; alert on 0",
-            None,
-            now.has_leader.into(),
-        )?;
-        gauge("raft_is_leader", "1 if this node is the leader", None, now.is_leader.into())?;
-        gauge("raft_term", "Current Raft term", None, now.term)?;
-        gauge("raft_last_index", "Index of the last log entry on this node", None, now.last_index)?;
-        gauge(
-            "raft_commit_index",
-            "Index of the last log entry that this node knows to be committed",
-            None,
-            now.commit_index,
-        )?;
-        gauge(
-            "raft_applied_index",
-            "Index of the last log entry that this node has applied",
-            None,
-            now.applied_index,
-        )?;
-        gauge(
-            "raft_proposals_pending",
-            "Log entries that are not known to be committed yet",
-            None,
-            { now.last_index.saturating_sub(now.commit_index) },
-        )?;
-        gauge(
-            "raft_snapshot_index",
-            "Index of the last log entry in the newest snapshot",
-            None,
-            now.snapshot_index,
-        )?;
-        if let Some(seconds) = now.snapshot_age_seconds {
-            gauge(
-                "snapshot_age",
-                "Age of the newest snapshot. A cluster without writes writes none",
-                Some(&Unit::Seconds),
-                seconds,
-            )?;
-        }
-        gauge("raft_log_memory", "Memory for log entries", Some(&Unit::Bytes), now.log_bytes)?;
-        gauge("zxid", "zxid of the last change that this node has applied", None, now.zxid)?;
-        gauge("znodes", "Number of znodes", None, now.znodes)?;
-        gauge("data", "Size of the data of all znodes", Some(&Unit::Bytes), now.data_bytes)?;
-        gauge("sessions", "Open sessions in the cluster", None, now.sessions)?;
-        gauge(
-            "sessions_attached",
-            "Sessions whose clients are connected to this node",
-            None,
-            now.attached,
-        )?;
-        gauge(
-            "requests_inflight",
-            "Requests that this node has accepted and not yet answered",
-            None,
-            now.inflight,
-        )?;
-        gauge(
-            "watch_slow_consumers",
-            "Connections that read their watch events too slowly; their events are held back",
-            None,
-            now.slow_readers,
-        )?;
-        gauge(
-            "db_size",
-            "Size of the log and the snapshots on disk",
+        let NodeMetrics(numbers, meters) = self;
+        encode_process(&mut out)?;
+        let Some(now) = numbers else { return Ok(()) };
+
+        encode_raft(&mut out, now)?;
+        encode_state(&mut out, now)?;
+        encode_peers(&mut out, now)?;
+        encode_watches(&mut out, now)?;
+        encode_certificates(&mut out, now)?;
+        encode_failing_recipes(&mut out, &now.failing_recipes)?;
+        encode_groups(&mut out, now)?;
+        encode_counters(&mut out, now, meters)?;
+        encode_histograms(&mut out, now, meters)?;
+        encode_requests(&mut out, meters)
+    }
+}
+
+fn encode_gauge(
+    out: &mut DescriptorEncoder<'_>,
+    name: &str,
+    help: &str,
+    unit: Option<&Unit>,
+    value: u64,
+) -> fmt::Result {
+    let value = ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
+    value.encode(out.encode_descriptor(name, help, unit, MetricType::Gauge)?)
+}
+
+/// Encodes the metrics that a node without a cluster has, too.
+fn encode_process(out: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    encode_gauge(out, "up", "1 while the process is running", None, 1)?;
+    if let Some(bytes) = resident_bytes() {
+        encode_gauge(
+            out,
+            "process_resident_memory",
+            "Resident memory of the process",
             Some(&Unit::Bytes),
-            now.stored_bytes,
+            bytes,
         )?;
-        gauge("ephemerals", "Number of ephemeral znodes", None, now.ephemerals)?;
-        gauge("connections", "Client connections to this node", None, now.connections)?;
+    }
+
+    if let Some(seconds) = cpu_seconds() {
+        let value = ConstCounter::new(seconds);
+        let name = "process_cpu";
+        let help = "CPU time of the process";
+        value.encode(out.encode_descriptor(
+            name,
+            help,
+            Some(&Unit::Seconds),
+            MetricType::Counter,
+        )?)?;
+    }
+    Ok(())
+}
+
+/// Encodes the leader, and the progress of log and snapshots.
+fn encode_raft(out: &mut DescriptorEncoder<'_>, now: &Numbers) -> fmt::Result {
+    let mut gauge = |name, help, unit, value| encode_gauge(out, name, help, unit, value);
+
+    gauge(
+        "raft_has_leader",
+        "1 if this node knows a leader and can serve requests; alert on 0",
+        None,
+        now.has_leader.into(),
+    )?;
+    gauge("raft_is_leader", "1 if this node is the leader", None, now.is_leader.into())?;
+    gauge("raft_term", "Current Raft term", None, now.term)?;
+
+    gauge("raft_last_index", "Index of the last log entry on this node", None, now.last_index)?;
+    gauge(
+        "raft_commit_index",
+        "Index of the last log entry that this node knows to be committed",
+        None,
+        now.commit_index,
+    )?;
+    gauge(
+        "raft_applied_index",
+        "Index of the last log entry that this node has applied",
+        None,
+        now.applied_index,
+    )?;
+    gauge(
+        "raft_proposals_pending",
+        "Log entries that are not known to be committed yet",
+        None,
+        now.last_index.saturating_sub(now.commit_index),
+    )?;
+    gauge(
+        "raft_snapshot_index",
+        "Index of the last log entry in the newest snapshot",
+        None,
+        now.snapshot_index,
+    )?;
+    if let Some(seconds) = now.snapshot_age_seconds {
         gauge(
-            "disk_low",
-            "1 if the disk of this node is nearly full; alert on 1",
-            None,
-            now.disk_low.into(),
+            "snapshot_age",
+            "Age of the newest snapshot. A cluster without writes writes none",
+            Some(&Unit::Seconds),
+            seconds,
         )?;
-        if let Some(bytes) = now.disk_free_bytes {
-            gauge(
-                "disk_free",
-                "Free space of the file system with the data directory",
-                Some(&Unit::Bytes),
-                bytes,
-            )?;
-        }
-        let margin = ConstGauge::new(now.fault_margin);
-        let name = "raft_fault_margin";
-        let help = "Voters that may fail before writes stop, by who answered in the last second; negative: writes have stopped. \
+    }
+    gauge("raft_log_memory", "Memory for log entries", Some(&Unit::Bytes), now.log_bytes)?;
+    Ok(())
+}
+
+/// Encodes the size of the state, the clients, and the disk.
+fn encode_state(out: &mut DescriptorEncoder<'_>, now: &Numbers) -> fmt::Result {
+    let mut gauge = |name, help, unit, value| encode_gauge(out, name, help, unit, value);
+
+    gauge("zxid", "zxid of the last change that this node has applied", None, now.zxid)?;
+    gauge("znodes", "Number of znodes", None, now.znodes)?;
+    gauge("data", "Size of the data of all znodes", Some(&Unit::Bytes), now.data_bytes)?;
+
+    gauge("sessions", "Open sessions in the cluster", None, now.sessions)?;
+    gauge(
+        "sessions_attached",
+        "Sessions whose clients are connected to this node",
+        None,
+        now.attached,
+    )?;
+    gauge(
+        "requests_inflight",
+        "Requests that this node has accepted and not yet answered",
+        None,
+        now.inflight,
+    )?;
+    gauge(
+        "watch_slow_consumers",
+        "Connections that read their watch events too slowly; their events are held back",
+        None,
+        now.slow_readers,
+    )?;
+    gauge(
+        "db_size",
+        "Size of the log and the snapshots on disk",
+        Some(&Unit::Bytes),
+        now.stored_bytes,
+    )?;
+    gauge("ephemerals", "Number of ephemeral znodes", None, now.ephemerals)?;
+    gauge("connections", "Client connections to this node", None, now.connections)?;
+    gauge(
+        "disk_low",
+        "1 if the disk of this node is nearly full; alert on 1",
+        None,
+        now.disk_low.into(),
+    )?;
+    if let Some(bytes) = now.disk_free_bytes {
+        gauge(
+            "disk_free",
+            "Free space of the file system with the data directory",
+            Some(&Unit::Bytes),
+            bytes,
+        )?;
+    }
+    Ok(())
+}
+
+/// Encodes what this node knows about the other members.
+fn encode_peers(out: &mut DescriptorEncoder<'_>, now: &Numbers) -> fmt::Result {
+    let margin = ConstGauge::new(now.fault_margin);
+    let name = "raft_fault_margin";
+    let help = "Voters that may fail before writes stop, by who answered in the last second; negative: writes have stopped. \
              Alert on 0 or less in a cluster of three or more";
-        margin.encode(out.encode_descriptor(name, help, None, MetricType::Gauge)?)?;
-        if !now.peers.is_empty() {
-            let name = "raft_peer_rtt";
-            let help = "Time that each other member took for its last answer";
-            let mut family =
-                out.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Gauge)?;
-            for (peer, seconds) in &now.peers {
-                ConstGauge::new(*seconds)
-                    .encode(family.encode_family(&[("peer", peer.to_string())])?)?;
-            }
+    margin.encode(out.encode_descriptor(name, help, None, MetricType::Gauge)?)?;
+
+    if !now.peers.is_empty() {
+        let name = "raft_peer_rtt";
+        let help = "Time that each other member took for its last answer";
+        let mut family =
+            out.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Gauge)?;
+        for (peer, seconds) in &now.peers {
+            ConstGauge::new(*seconds)
+                .encode(family.encode_family(&[("peer", peer.to_string())])?)?;
         }
-        if !now.lag.is_empty() {
-            let mut family = out.encode_descriptor(
-                "raft_follower_lag_entries",
-                "On the leader: log entries that each follower still lacks",
-                None,
-                MetricType::Gauge,
-            )?;
-            for (peer, entries) in &now.lag {
-                let value = ConstGauge::new(i64::try_from(*entries).unwrap_or(i64::MAX));
-                value.encode(family.encode_family(&[("peer", peer.to_string())])?)?;
-            }
-        }
+    }
+
+    if !now.lag.is_empty() {
         let mut family = out.encode_descriptor(
-            "watches",
-            "Watches of clients of this node; those of kind `behind` wait for a slow client",
+            "raft_follower_lag_entries",
+            "On the leader: log entries that each follower still lacks",
             None,
             MetricType::Gauge,
         )?;
-        for (kind, count) in &now.watches {
-            let value = ConstGauge::new(i64::try_from(*count).unwrap_or(i64::MAX));
-            value.encode(family.encode_family(&[("kind", *kind)])?)?;
+        for (peer, entries) in &now.lag {
+            let value = ConstGauge::new(i64::try_from(*entries).unwrap_or(i64::MAX));
+            value.encode(family.encode_family(&[("peer", peer.to_string())])?)?;
         }
-        if !now.certificates.is_empty() {
-            let mut family = out.encode_descriptor(
-                "cert_expiry_timestamp",
-                "When this node's certificates expire, in seconds since 1970",
-                Some(&Unit::Seconds),
-                MetricType::Gauge,
-            )?;
-            for (endpoint, ends) in &now.certificates {
-                ConstGauge::new(*ends).encode(family.encode_family(&[("door", *endpoint)])?)?;
-            }
-        }
-        encode_failing_recipes(&mut out, &now.failing_recipes)?;
-        for (name, help, value) in GROUP_GAUGES.iter().filter(|_| !now.groups.is_empty()) {
-            let mut family = out.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for group in &now.groups {
-                let gauge = ConstGauge::new(i64::try_from(value(group)).unwrap_or(i64::MAX));
-                let labels =
-                    [("instance", group.instance.as_str()), ("group", group.group.as_str())];
-                gauge.encode(family.encode_family(&labels)?)?;
-            }
-        }
-        let mut counter = |name: &str, help: &str, unit: Option<&Unit>, value: f64| {
-            let value = ConstCounter::new(value);
-            value.encode(out.encode_descriptor(name, help, unit, MetricType::Counter)?)
-        };
-        counter("part_moves", "On the leader: partitions given to other members", None, {
-            self.1.part_moves.load(Relaxed) as f64
-        })?;
-        counter("wal_fsyncs", "Syncs of the log to the disk", None, now.syncs as f64)?;
-        counter(
-            "wal_written",
-            "Bytes written to the log",
-            Some(&Unit::Bytes),
-            now.written_bytes as f64,
-        )?;
-        let meters = &*self.1;
-        let load = |counter: &std::sync::atomic::AtomicU64| counter.load(Relaxed) as f64;
-        counter(
-            "raft_leader_changes",
-            "Changes of the leader, as seen by this node",
-            None,
-            load(&meters.leader_changes),
-        )?;
-        // An entry's index counts all entries up to it, also over a restart.
-        counter(
-            "raft_proposals_committed",
-            "Log entries that this node knows to be committed",
-            None,
-            now.commit_index as f64,
-        )?;
-        counter(
-            "raft_proposals_applied",
-            "Log entries that this node has applied",
-            None,
-            now.applied_index as f64,
-        )?;
-        counter(
-            "raft_proposals_failed",
-            "Batches of writes that were lost with a leader or refused, and sent again",
-            None,
-            load(&meters.proposals_failed),
-        )?;
-        counter(
-            "sessions_expired",
-            "Sessions that ended by their timeout or by an operator",
-            None,
-            load(&meters.sessions_expired),
-        )?;
-        counter(
-            "session_moves",
-            "Sessions whose clients have connected again",
-            None,
-            load(&meters.sessions_moved),
-        )?;
-        counter(
-            "auth_failures",
-            "Refused passwords, tokens and session secrets",
-            None,
-            load(&meters.auth_failures),
-        )?;
-        counter("watch_events", "Events sent to watches of this node", None, load(&meters.events))?;
-        let longest = ConstGauge::new(now.sync_max_seconds);
-        longest.encode(out.encode_descriptor(
-            "wal_fsync_max",
-            "Longest sync of the log since the node was started",
+    }
+    Ok(())
+}
+
+/// Encodes the number of watches by kind.
+fn encode_watches(out: &mut DescriptorEncoder<'_>, now: &Numbers) -> fmt::Result {
+    let mut family = out.encode_descriptor(
+        "watches",
+        "Watches of clients of this node; those of kind `behind` wait for a slow client",
+        None,
+        MetricType::Gauge,
+    )?;
+    for (kind, count) in &now.watches {
+        let value = ConstGauge::new(i64::try_from(*count).unwrap_or(i64::MAX));
+        value.encode(family.encode_family(&[("kind", *kind)])?)?;
+    }
+    Ok(())
+}
+
+/// Encodes when the certificate of each listener expires.
+fn encode_certificates(out: &mut DescriptorEncoder<'_>, now: &Numbers) -> fmt::Result {
+    if !now.certificates.is_empty() {
+        let mut family = out.encode_descriptor(
+            "cert_expiry_timestamp",
+            "When this node's certificates expire, in seconds since 1970",
             Some(&Unit::Seconds),
             MetricType::Gauge,
-        )?)?;
-        encode_meters(&mut out, now, meters)
+        )?;
+        for (endpoint, ends) in &now.certificates {
+            ConstGauge::new(*ends).encode(family.encode_family(&[("door", *endpoint)])?)?;
+        }
     }
+    Ok(())
+}
+
+/// Encodes the gauges of each group that shares partitions.
+fn encode_groups(out: &mut DescriptorEncoder<'_>, now: &Numbers) -> fmt::Result {
+    for (name, help, value) in GROUP_GAUGES.iter().filter(|_| !now.groups.is_empty()) {
+        let mut family = out.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for group in &now.groups {
+            let gauge = ConstGauge::new(i64::try_from(value(group)).unwrap_or(i64::MAX));
+            let labels = [("instance", group.instance.as_str()), ("group", group.group.as_str())];
+            gauge.encode(family.encode_family(&labels)?)?;
+        }
+    }
+    Ok(())
+}
+
+/// Encodes the counters without labels, and the longest sync.
+fn encode_counters(out: &mut DescriptorEncoder<'_>, now: &Numbers, meters: &Meters) -> fmt::Result {
+    let mut counter = |name: &str, help: &str, unit: Option<&Unit>, value: f64| {
+        let value = ConstCounter::new(value);
+        value.encode(out.encode_descriptor(name, help, unit, MetricType::Counter)?)
+    };
+
+    counter("part_moves", "On the leader: partitions given to other members", None, {
+        meters.part_moves.load(Relaxed) as f64
+    })?;
+    counter("wal_fsyncs", "Syncs of the log to the disk", None, now.syncs as f64)?;
+    counter(
+        "wal_written",
+        "Bytes written to the log",
+        Some(&Unit::Bytes),
+        now.written_bytes as f64,
+    )?;
+
+    let load = |counter: &std::sync::atomic::AtomicU64| counter.load(Relaxed) as f64;
+    counter(
+        "raft_leader_changes",
+        "Changes of the leader, as seen by this node",
+        None,
+        load(&meters.leader_changes),
+    )?;
+    // An entry's index counts all entries up to it, also over a restart.
+    counter(
+        "raft_proposals_committed",
+        "Log entries that this node knows to be committed",
+        None,
+        now.commit_index as f64,
+    )?;
+    counter(
+        "raft_proposals_applied",
+        "Log entries that this node has applied",
+        None,
+        now.applied_index as f64,
+    )?;
+    counter(
+        "raft_proposals_failed",
+        "Batches of writes that were lost with a leader or refused, and sent again",
+        None,
+        load(&meters.proposals_failed),
+    )?;
+    counter(
+        "sessions_expired",
+        "Sessions that ended by their timeout or by an operator",
+        None,
+        load(&meters.sessions_expired),
+    )?;
+    counter(
+        "session_moves",
+        "Sessions whose clients have connected again",
+        None,
+        load(&meters.sessions_moved),
+    )?;
+    counter(
+        "auth_failures",
+        "Refused passwords, tokens and session secrets",
+        None,
+        load(&meters.auth_failures),
+    )?;
+    counter("watch_events", "Events sent to watches of this node", None, load(&meters.events))?;
+
+    let longest = ConstGauge::new(now.sync_max_seconds);
+    longest.encode(out.encode_descriptor(
+        "wal_fsync_max",
+        "Longest sync of the log since the node was started",
+        Some(&Unit::Seconds),
+        MetricType::Gauge,
+    )?)?;
+    Ok(())
 }
 
 fn encode_failing_recipes(
@@ -506,7 +571,12 @@ fn encode_failing_recipes(
     Ok(())
 }
 
-fn encode_meters(out: &mut DescriptorEncoder<'_>, now: &Numbers, meters: &Meters) -> fmt::Result {
+/// Encodes the histograms without labels.
+fn encode_histograms(
+    out: &mut DescriptorEncoder<'_>,
+    now: &Numbers,
+    meters: &Meters,
+) -> fmt::Result {
     for (name, help, read) in [
         (
             "wal_fsync",
@@ -558,8 +628,11 @@ fn encode_meters(out: &mut DescriptorEncoder<'_>, now: &Numbers, meters: &Meters
         Some(&Unit::Bytes),
         MetricType::Histogram,
     )?;
-    HistogramValues::new(&meters.write_bytes.read(), 1.0, 4).encode(family)?;
+    HistogramValues::new(&meters.write_bytes.read(), 1.0, 4).encode(family)
+}
 
+/// Encodes the requests, connections and resumed watches by their results.
+fn encode_requests(out: &mut DescriptorEncoder<'_>, meters: &Meters) -> fmt::Result {
     let help = "Time of each request. The outcome is done, refused (for example no such znode) or trouble (for example no \
                 leader)";
     let mut family =

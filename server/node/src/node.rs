@@ -180,8 +180,6 @@ impl Node {
     ///
     /// Errors: a busy port, an unusable directory: each in one sentence.
     pub async fn bind(options: NodeOptions, seams: Seams) -> Result<Starting, StartError> {
-        let unusable =
-            |what: String| move |error: io::Error| StartError::Unusable(format!("{what}: {error}"));
         let tls =
             Tls::load(&options.tls).map_err(|error| StartError::Unusable(error.to_string()))?;
 
@@ -192,24 +190,8 @@ impl Node {
         let opened = seams.lanes.blocking(move || Directory::open(&*disk, &dir, others)).await;
         let Directory { lock, store, identity } = opened?;
 
-        let clients = seams.net.listen(&options.listen_client).await.map_err(unusable(format!(
-            "client address {} cannot be bound; is the port taken?",
-            options.listen_client
-        )))?;
-        let mut peers = seams.net.listen(&options.listen_peer).await.map_err(unusable(format!(
-            "peer address {} cannot be bound; is the port taken?",
-            options.listen_peer
-        )))?;
-        peers.keep_free(descriptors::reserved_from_peers(&options));
-
-        let old = match options.listen_zookeeper.as_str() {
-            "" => None,
-            address => Some(seams.net.listen(address).await.map_err(unusable(format!(
-                "ZooKeeper address {address} cannot be bound; is the port taken? (listen.zookeeper = \"\" turns this \
-                 port off)"
-            )))?),
-        };
-
+        let Listeners { clients, peers, zookeeper_listener } =
+            Listeners::bind(&options, &seams).await?;
         let address = Member {
             peer: advertised_or_bound(&options.advertise.peer, peers.local_addr()),
             client: advertised_or_bound(&options.advertise.client, clients.local_addr()),
@@ -235,7 +217,7 @@ impl Node {
             seams,
             store,
             address,
-            zookeeper: old.as_ref().map(|listener| listener.local_addr()),
+            zookeeper: zookeeper_listener.as_ref().map(|listener| listener.local_addr()),
             active: ArcSwapOption::empty(),
             meters: Arc::default(),
             tasks: Mutex::new(JoinSet::new()),
@@ -248,78 +230,10 @@ impl Node {
             _lock: lock,
         });
 
-        let failing = Arc::downgrade(&context);
-        let failed = move |why| {
-            if let Some(context) = failing.upgrade() {
-                context.fail(why);
-            }
-        };
-        let audit = context.meters.audit.open(&context.options.audit, failed);
-        audit.map_err(unusable("the audit log can't be written (audit.file)".into()))?;
-
-        let traces =
-            context.meters.traces.start(&context.options.traces, context.address.client.clone());
-        if let Some(exporter) = traces
-            .map_err(|why| StartError::Unusable(format!("traces.endpoint can't be used: {why}")))?
-        {
-            context.spawn(exporter.run());
-        }
-
-        let reserved = descriptors::reserved_from_clients(&context.options);
-        let accepted = listener::connections(
-            clients,
-            context.tls.client(),
-            tls::ApplicationProtocol::Http2,
-            context.meters.clone(),
-            reserved,
-        );
-
-        let socket = context.options.data.join(access::SOCKET);
-        let operators = match context.seams.net.listen_local(&socket).await {
-            Ok(operators) => listener::connections(
-                operators,
-                None,
-                tls::ApplicationProtocol::Http2,
-                context.meters.clone(),
-                0,
-            )
-            .map(|accepted| accepted.map(Accepted::from_admin_socket))
-            .boxed(),
-            Err(error) => {
-                tracing::warn!(
-                    target: LOG_TARGET,
-                    socket = %socket.display(),
-                    %error,
-                    "there is no socket for administration on this machine"
-                );
-                futures::stream::empty().boxed()
-            }
-        };
-
-        let (parted, parting) =
-            listener::part(futures::stream::select(Box::pin(accepted), operators));
-        context.spawn(parting);
-        let shell_of = Arc::downgrade(&context);
-        context.spawn(plain::serve(parted.frames, move || {
-            let context = shell_of.upgrade().ok_or(Code::Closing)?;
-            Ok(context.require_active()?.native.clone())
-        }));
-        context.spawn(admin::service::serve_clients(context.clone(), parted.others));
-
-        if let Some(listener) = old {
-            let limit = context.options.zookeeper.max_client_cnxns;
-            let shell_of = Arc::downgrade(&context);
-            let service = move || Some(shell_of.upgrade()?.active()?.zookeeper.clone());
-            let accepted = listener::connections(
-                listener,
-                context.tls.client(),
-                tls::ApplicationProtocol::ZooKeeper,
-                context.meters.clone(),
-                reserved,
-            );
-            let accepted = accepted
-                .map(|accepted| accepted.map(|one| (one.caller.clone(), Box::new(one) as Stream)));
-            context.spawn(zookeeper::serve(accepted, limit, service));
+        context.start_audit_and_traces()?;
+        context.serve_native(clients).await;
+        if let Some(listener) = zookeeper_listener {
+            context.serve_zookeeper(listener);
         }
 
         if context.tls.is_on() {
@@ -406,6 +320,128 @@ async fn next_sentence(mut sentence: watch::Receiver<Option<String>>) -> String 
         if sentence.changed().await.is_err() {
             return "the node ended".into();
         }
+    }
+}
+
+/// The bound ports of a node.
+struct Listeners {
+    clients: Box<dyn Listener>,
+    peers: Box<dyn Listener>,
+    /// `None` if the ZooKeeper port is turned off.
+    zookeeper_listener: Option<Box<dyn Listener>>,
+}
+
+impl Listeners {
+    async fn bind(options: &NodeOptions, seams: &Seams) -> Result<Self, StartError> {
+        let clients = seams.net.listen(&options.listen_client).await.map_err(unusable(format!(
+            "client address {} cannot be bound; is the port taken?",
+            options.listen_client
+        )))?;
+        let mut peers = seams.net.listen(&options.listen_peer).await.map_err(unusable(format!(
+            "peer address {} cannot be bound; is the port taken?",
+            options.listen_peer
+        )))?;
+        peers.keep_free(descriptors::reserved_from_peers(options));
+
+        let zookeeper_listener = match options.listen_zookeeper.as_str() {
+            "" => None,
+            address => Some(seams.net.listen(address).await.map_err(unusable(format!(
+                "ZooKeeper address {address} cannot be bound; is the port taken? (listen.zookeeper = \"\" turns this \
+                 port off)"
+            )))?),
+        };
+
+        Ok(Self { clients, peers, zookeeper_listener })
+    }
+}
+
+/// Returns the conversion of an I/O error to a [`StartError`] that begins with `what`.
+fn unusable(what: String) -> impl FnOnce(io::Error) -> StartError {
+    move |error| StartError::Unusable(format!("{what}: {error}"))
+}
+
+impl NodeContext {
+    /// Opens the audit log, and starts the export of traces if a collector is set.
+    fn start_audit_and_traces(self: &Arc<Self>) -> Result<(), StartError> {
+        let failing = Arc::downgrade(self);
+        let failed = move |why| {
+            if let Some(context) = failing.upgrade() {
+                context.fail(why);
+            }
+        };
+        let audit = self.meters.audit.open(&self.options.audit, failed);
+        audit.map_err(unusable("the audit log can't be written (audit.file)".into()))?;
+
+        let traces = self.meters.traces.start(&self.options.traces, self.address.client.clone());
+        if let Some(exporter) = traces
+            .map_err(|why| StartError::Unusable(format!("traces.endpoint can't be used: {why}")))?
+        {
+            self.spawn(exporter.run());
+        }
+
+        Ok(())
+    }
+
+    /// Serves plain frames and gRPC on the client port and on the admin socket.
+    async fn serve_native(self: &Arc<Self>, clients: Box<dyn Listener>) {
+        let reserved = descriptors::reserved_from_clients(&self.options);
+        let accepted = listener::connections(
+            clients,
+            self.tls.client(),
+            tls::ApplicationProtocol::Http2,
+            self.meters.clone(),
+            reserved,
+        );
+
+        let socket = self.options.data.join(access::SOCKET);
+        let operators = match self.seams.net.listen_local(&socket).await {
+            Ok(operators) => listener::connections(
+                operators,
+                None,
+                tls::ApplicationProtocol::Http2,
+                self.meters.clone(),
+                0,
+            )
+            .map(|accepted| accepted.map(Accepted::from_admin_socket))
+            .boxed(),
+            Err(error) => {
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    socket = %socket.display(),
+                    %error,
+                    "there is no socket for administration on this machine"
+                );
+                futures::stream::empty().boxed()
+            }
+        };
+
+        let (split, splitting) =
+            listener::part(futures::stream::select(Box::pin(accepted), operators));
+        self.spawn(splitting);
+        let weak = Arc::downgrade(self);
+        self.spawn(plain::serve(split.frames, move || {
+            let context = weak.upgrade().ok_or(Code::Closing)?;
+            Ok(context.require_active()?.native.clone())
+        }));
+        self.spawn(admin::service::serve_clients(self.clone(), split.others));
+    }
+
+    /// Serves the ZooKeeper port.
+    fn serve_zookeeper(self: &Arc<Self>, listener: Box<dyn Listener>) {
+        let reserved = descriptors::reserved_from_clients(&self.options);
+        let limit = self.options.zookeeper.max_client_cnxns;
+        let weak = Arc::downgrade(self);
+        let service = move || Some(weak.upgrade()?.active()?.zookeeper.clone());
+        let accepted = listener::connections(
+            listener,
+            self.tls.client(),
+            tls::ApplicationProtocol::ZooKeeper,
+            self.meters.clone(),
+            reserved,
+        );
+        let accepted = accepted
+            .map(|accepted| accepted.map(|one| (one.caller.clone(), Box::new(one) as Stream)));
+        self.spawn(zookeeper::serve(accepted, limit, service));
     }
 }
 

@@ -11,16 +11,17 @@ use openraft::errors::Fatal;
 use parking_lot::Mutex;
 use quorate_model::NodeId;
 use quorate_seam::{Disk, Random, WorkerKind};
-use quorate_wal::Wal;
+use quorate_wal::{Recovered, Wal};
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::{
-    Consensus, Options, Peers, Timing, driver,
+    Consensus, Options, Peers, SnapshotPolicy, Timing, driver,
     handle::{Handle, Inner},
     log_store::{Log, LogStore},
     membership, network, server,
-    snapshot_store::Store,
+    snapshot_store::{Found, Store},
     snapshots::Snapshots,
     state_machine::{self, ApplyLane, Published, StateMachine},
     status::Leadership,
@@ -90,41 +91,14 @@ pub enum OpenError {
 /// committed is applied; what the cluster has committed since follows (see [`Handle::recovered`]).
 /// A new node waits for [`Handle::initialize`] or for a leader.
 pub async fn open(options: Options) -> Result<Handle, OpenError> {
-    let Options { identity, dir, disk, random, net, timing, snapshots: policy, service, .. } =
-        options;
-    let config = Arc::new(config(timing).map_err(|e| OpenError::Options(e.to_string()))?);
+    let identity = options.identity;
+    let config = Arc::new(config(options.timing).map_err(|e| OpenError::Options(e.to_string()))?);
     if identity.cluster == 0 || identity.id.0 == 0 {
         return Err(OpenError::Options(format!("identity {identity:?}; neither number may be 0")));
     }
 
-    let snapshots = dir.join("snapshots");
-    let log = dir.join("log");
-    let wal_options = quorate_wal::Options {
-        segment_bytes: options.log_segment_bytes,
-        lane: options.log_lane,
-        random: random.clone(),
-        ..quorate_wal::Options::default()
-    };
-
-    // A restart waits only for these two, and neither depends on the other. They do not block the
-    // network's thread.
-    let lane = options.background_lane.clone();
-    let files = disk.clone();
-    let wal_dir = log.clone();
-    let read = move || {
-        lane.both(
-            || Wal::open(files.clone(), &wal_dir, wal_options),
-            || {
-                Store::open(
-                    files.clone(),
-                    snapshots,
-                    identity.cluster,
-                    policy.keep_snapshots,
-                    &lane,
-                )
-            },
-        )
-    };
+    // Reading the files must not block the network's thread.
+    let read = storage_reader(&options);
     let (wal, found) = options.background_lane.blocking(read).await;
 
     let found = found.map_err(|e| match e.kind() {
@@ -135,20 +109,9 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
     store.disk_space().set_log_reserve(options.log_segment_bytes);
 
     let (wal, recovered) = wal.map_err(log_refused)?;
-    if recovered.fresh && options.log_expected {
-        return Err(OpenError::Damaged(format!("the log in {} is missing", log.display())));
-    }
-    if let Some(place) = &recovered.cut {
-        let node = identity.id;
-        tracing::warn!(
-            target: LOG_TARGET,
-            %node,
-            %place,
-            "the last write to the log was interrupted by a crash; the incomplete end, which was never \
-             acknowledged, is removed"
-        );
-    }
+    check_recovered(&recovered, &options)?;
 
+    let Options { random, net, snapshots: policy, service, .. } = options;
     let (closed_tx, closed) = watch::channel(());
     let tail = wal.last().map(|(index, _)| index);
     let log = Arc::new(Log { wal, _closed: closed_tx });
@@ -198,29 +161,6 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
     let lost = watch::Sender::new(0);
     let changes = Arc::default();
     let snapshots = Snapshots::new(raft.clone(), store.clone(), published.clone());
-    let tasks = vec![
-        tokio::spawn(follow(
-            raft.clone(),
-            identity.id,
-            published.clone(),
-            peers.clone(),
-            leadership_tx,
-        )),
-        tokio::spawn(driver::run(
-            raft.clone(),
-            weak.clone(),
-            store.clone(),
-            snapshots.clone(),
-            policy,
-        )),
-        tokio::spawn(snapshots.clone().run()),
-        tokio::spawn(membership::complete_joint_memberships(
-            raft.clone(),
-            identity.id,
-            Arc::clone(&changes),
-        )),
-    ];
-
     let inner = Inner {
         identity,
         raft,
@@ -236,9 +176,89 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
         leadership,
         lost,
         changes,
-        tasks: Mutex::new(tasks),
+        tasks: Mutex::default(),
     };
+    let tasks = spawn_tasks(&inner, leadership_tx, policy);
+    *inner.tasks.lock() = tasks;
     Ok(Handle { inner: Arc::new(inner) })
+}
+
+/// The log and the snapshots, each opened or with its own error.
+type Storage = (Result<(Wal, Recovered), quorate_wal::OpenError>, io::Result<Found>);
+
+/// Returns the blocking work that opens the log and the snapshots. A restart waits only for these
+/// two, and neither depends on the other, so they are opened in parallel.
+fn storage_reader(options: &Options) -> impl FnOnce() -> Storage + Send + use<> {
+    let log_dir = options.dir.join("log");
+    let snapshot_dir = options.dir.join("snapshots");
+    let wal_options = quorate_wal::Options {
+        segment_bytes: options.log_segment_bytes,
+        lane: options.log_lane.clone(),
+        random: options.random.clone(),
+        ..quorate_wal::Options::default()
+    };
+    let workers = options.background_lane.clone();
+    let disk = options.disk.clone();
+    let cluster = options.identity.cluster;
+    let keep = options.snapshots.keep_snapshots;
+
+    move || {
+        workers.both(
+            || Wal::open(disk.clone(), &log_dir, wal_options),
+            || Store::open(disk.clone(), snapshot_dir, cluster, keep, &workers),
+        )
+    }
+}
+
+/// Refuses a log that was deleted, and logs if the torn end of one was removed.
+fn check_recovered(recovered: &Recovered, options: &Options) -> Result<(), OpenError> {
+    if recovered.fresh && options.log_expected {
+        let log = options.dir.join("log");
+        return Err(OpenError::Damaged(format!("the log in {} is missing", log.display())));
+    }
+    if let Some(place) = &recovered.cut {
+        let node = options.identity.id;
+        tracing::warn!(
+            target: LOG_TARGET,
+            %node,
+            %place,
+            "the last write to the log was interrupted by a crash; the incomplete end, which was never \
+             acknowledged, is removed"
+        );
+    }
+
+    Ok(())
+}
+
+/// Starts the tasks that run beside openraft until [`Handle::shutdown`].
+fn spawn_tasks(
+    inner: &Inner,
+    leadership: watch::Sender<Leadership>,
+    policy: SnapshotPolicy,
+) -> Vec<JoinHandle<()>> {
+    let Inner { identity, raft, published, store, snapshots, peers, log, changes, .. } = inner;
+    vec![
+        tokio::spawn(follow(
+            raft.clone(),
+            identity.id,
+            published.clone(),
+            peers.clone(),
+            leadership,
+        )),
+        tokio::spawn(driver::run(
+            raft.clone(),
+            log.clone(),
+            store.clone(),
+            snapshots.clone(),
+            policy,
+        )),
+        tokio::spawn(snapshots.clone().run()),
+        tokio::spawn(membership::complete_joint_memberships(
+            raft.clone(),
+            identity.id,
+            changes.clone(),
+        )),
+    ]
 }
 
 fn refused_to_start(published: &Published, damaged: &[String], fatal: Fatal<Types>) -> OpenError {

@@ -13,10 +13,38 @@ use crate::{
     recipes::signature,
 };
 
+fn fail(reason: String) -> Result<(), ConfigError> {
+    Err(ConfigError(reason))
+}
+
 impl Config {
     /// Checks for contradictions, and for unsafe settings that are not explicitly allowed.
     pub(super) fn check(&self) -> Result<(), ConfigError> {
-        let fail = |text: String| Err(ConfigError(text));
+        self.check_timing()?;
+        if self.cluster.single && !self.cluster.join.is_empty() {
+            return fail(
+                "cluster.single creates a cluster of this one node, but cluster.join lists several; remove one of them"
+                    .into(),
+            );
+        }
+
+        self.tls.check()?;
+        if let Err(why) = log_filter::read(&self.log.level) {
+            return fail(format!("log.level: {why}"));
+        }
+
+        self.check_zookeeper()?;
+        self.check_super_user()?;
+        if let Err(why) = signature::keys(&self.recipes.trusted_keys) {
+            return fail(format!("recipes.trusted_keys: {why}; `quorate recipe keygen` shows one"));
+        }
+
+        self.check_listeners()?;
+        self.check_advertised()
+    }
+
+    /// Checks that the timeouts of consensus fit together.
+    fn check_timing(&self) -> Result<(), ConfigError> {
         let Raft { heartbeat_ms, election_min_ms, election_max_ms, .. } = self.raft;
         if election_min_ms < 2 * heartbeat_ms {
             return fail(format!(
@@ -34,18 +62,11 @@ impl Config {
             ));
         }
 
-        if self.cluster.single && !self.cluster.join.is_empty() {
-            return fail(
-                "cluster.single creates a cluster of this one node, but cluster.join lists several; remove one of them"
-                    .into(),
-            );
-        }
+        Ok(())
+    }
 
-        self.tls.check()?;
-        if let Err(why) = log_filter::read(&self.log.level) {
-            return fail(format!("log.level: {why}"));
-        }
-
+    /// Checks the four-letter words and the session timeouts of the ZooKeeper listener.
+    fn check_zookeeper(&self) -> Result<(), ConfigError> {
         let known = |word: &str| word == "*" || words::WORDS.contains(&word);
         if let Some(word) = self
             .zookeeper
@@ -68,11 +89,16 @@ impl Config {
             ));
         }
 
+        Ok(())
+    }
+
+    /// Checks that the super user is given as a digest, not as a password.
+    fn check_super_user(&self) -> Result<(), ConfigError> {
         let superuser = &self.auth.super_digest;
-        let hashed = |who: &str| {
-            who.split_once(':').is_some_and(|(user, hash)| !user.is_empty() && hash.len() == 28)
+        let is_digest = |text: &str| {
+            text.split_once(':').is_some_and(|(user, hash)| !user.is_empty() && hash.len() == 28)
         };
-        if !superuser.is_empty() && !hashed(superuser) {
+        if !superuser.is_empty() && !is_digest(superuser) {
             return fail(
                 "auth.super_digest is not user:hash, where the hash is the base64 of a SHA-1; `quorate whoami --auth \
                  digest:USER:PASSWORD` shows it"
@@ -80,10 +106,11 @@ impl Config {
             );
         }
 
-        if let Err(why) = signature::keys(&self.recipes.trusted_keys) {
-            return fail(format!("recipes.trusted_keys: {why}; `quorate recipe keygen` shows one"));
-        }
+        Ok(())
+    }
 
+    /// Checks that each listener has its own port, and is encrypted if other machines reach it.
+    fn check_listeners(&self) -> Result<(), ConfigError> {
         let listen = &self.listen;
         let mut listeners = vec![
             ("listen.client", &listen.client),
@@ -96,14 +123,14 @@ impl Config {
 
         for (at, (name, address)) in listeners.iter().enumerate() {
             if !listen.insecure && !is_loopback(address) && !self.encrypted(name) {
-                let section = match *name {
+                let advice = match *name {
                     "listen.peer" => "give it certificates in [tls.peer]",
                     "listen.http" => "set tls.http with certificates in [tls.client]",
                     _ if self.tls.client.is_on() => "leave tls.client.plain_too out",
                     _ => "give it certificates in [tls.client]",
                 };
                 return fail(format!(
-                    "{name} is {address}, which others can reach in plain text; {section} (`quorate cert` makes them), \
+                    "{name} is {address}, which others can reach in plain text; {advice} (`quorate cert` makes them), \
                      listen on 127.0.0.1, or add --insecure if the network is trusted"
                 ));
             }
@@ -117,14 +144,20 @@ impl Config {
             }
         }
 
+        Ok(())
+    }
+
+    /// Checks that a listener on all addresses has an advertised address.
+    fn check_advertised(&self) -> Result<(), ConfigError> {
+        let listen = &self.listen;
         let advertised = [
             ("listen.client", &listen.client, "listen.advertise_client", &listen.advertise_client),
             ("listen.peer", &listen.peer, "listen.advertise_peer", &listen.advertise_peer),
         ];
         for (name, address, key, advertised_address) in advertised {
-            let every =
+            let is_unspecified =
                 address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
-            if every && advertised_address.is_empty() {
+            if is_unspecified && advertised_address.is_empty() {
                 return fail(format!(
                     "{name} is {address}, to which other machines cannot connect; set {key} to a name or address of \
                      this host"

@@ -3,12 +3,13 @@
 //! Not here: logic. Each subsystem has a module of its own.
 
 use std::{
-    sync::{Arc, atomic::AtomicBool},
+    sync::{Arc, Weak, atomic::AtomicBool},
     time::Duration,
 };
 
+use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_model::{Code, NodeId};
+use quorate_model::{Code, NodeId, SessionId};
 use quorate_raft::{self as raft, Peers};
 use tokio::{
     sync::{mpsc, watch},
@@ -45,9 +46,10 @@ use crate::{
         connection_memory,
         deliver::{self, Delivery},
         expiry::Expiry,
+        handle::Connection,
         points::Points,
         queries::Queries,
-        reads::Reads,
+        reads::{Queues, Reads},
         registry::Registry,
         watches::Watches,
     },
@@ -107,79 +109,48 @@ pub struct Neighbours {
     pub fault_margin: i64,
 }
 
+/// The parts of the path of a write that exist before consensus is opened.
+struct WritePath {
+    stamper: Arc<Stamper>,
+    registry: Arc<Registry>,
+    watches: Arc<Mutex<Watches>>,
+    expiry: Arc<Expiry>,
+    points: Arc<Points>,
+    flag_news: watch::Sender<deliver::FlagNews>,
+    delivery: Delivery,
+    channels: Channels,
+}
+
+/// The ends of the write path's channels that its tasks use.
+struct Channels {
+    route_changes: watch::Sender<Route>,
+    routes: watch::Receiver<Route>,
+    /// Admitted commands.
+    queue: mpsc::UnboundedReceiver<Bytes>,
+    /// Sessions whose writes have skipped a number in the log.
+    gaps: mpsc::UnboundedReceiver<SessionId>,
+    /// Connections with something to send.
+    to_wake: mpsc::UnboundedReceiver<Vec<Arc<Connection>>>,
+}
+
 impl NodeContext {
     /// Opens log and state and starts the subsystems, in the order in which a write passes them.
     pub(super) async fn activate(
         self: Arc<Self>,
         mut identity: Identity,
     ) -> Result<(), StartError> {
-        let refused = |error: raft::OpenError| match error {
-            raft::OpenError::Damaged(why) => StartError::Damaged(why),
-            other => StartError::Unusable(other.to_string()),
-        };
         if !identity.opened {
-            let prepared =
-                self.on_disk(|Self { seams: Seams { disk, random, .. }, options, .. }| {
-                    raft::prepare(
-                        disk.clone(),
-                        &options.data,
-                        random.clone(),
-                        options.log_segment_bytes,
-                    )
-                });
-            prepared.await.map_err(refused)?;
-            identity.opened = true;
-            self.save(&identity).await.map_err(|error| {
-                StartError::Unusable(format!("the identity cannot be stored: {error}"))
-            })?;
+            self.create_log(&mut identity).await?;
         }
 
         self.meters.audit.set_node(identity.node.0);
         let closing = self.closing.child_token();
-        let mut tasks = JoinSet::new();
+
         let node = identity.node;
-        let clock = self.seams.clock.clone();
 
-        // Step 5: admitted commands go to the leader.
-        let (route_changes, routes) = watch::channel(Route::default());
-        let (proposer, queue) = Proposer::new(routes.clone(), self.options.outstanding_bytes);
-        let split = self.store.split();
-        if split
-            .map_err(|error| StartError::Unusable(format!("the identity cannot be read: {error}")))?
-            .is_some()
-        {
-            proposer.refuse_writes(Some(Code::DigestSplit));
-        }
-        let ticks = Arc::new(Ticks::new(clock.clone()));
-        let stamper = Arc::new(Stamper::new(clock.clone(), ticks.clone(), &*self.seams.random));
-
-        // Steps 4 and 9: connections and sessions, and the delivery of results.
-        let first = self.seams.random.next_u64() >> 16;
-        let meters = &self.meters;
-        let superuser = self.options.superuser.clone();
-        let (registry, gaps) = Registry::new(
-            node,
-            proposer.clone(),
-            superuser,
-            first,
-            self.options.connections_max,
-            meters.clone(),
-        );
-        let watches = Arc::new(Mutex::new(Watches::new(meters.clone())));
-        let lease = Duration::from_millis(self.options.timing.election_max_ms);
-        let expiry = Arc::new(Expiry::new(clock.clone(), self.options.timing.election_max_ms));
-        let points = Arc::new(Points::default());
-        let (concerned, to_wake) = mpsc::unbounded_channel();
-        let flag_news = watch::Sender::default();
-        let delivery = Delivery::new(
-            registry.clone(),
-            watches.clone(),
-            expiry.clone(),
-            ticks,
-            points.clone(),
-            concerned,
-            flag_news.clone(),
-        );
+        // Steps 4, 5 and 9: admission, the way to the leader, and the delivery of results.
+        let WritePath { stamper, registry, watches, expiry, points, flag_news, delivery, channels } =
+            self.create_write_path(node)?;
 
         // Steps 6 to 8: log, replication, apply.
         let host = engine::host().map_err(StartError::Unusable)?;
@@ -187,42 +158,11 @@ impl NodeContext {
             host.keep_compiled(Arc::new(engine::Compiled::new(self.seams.disk.clone(), dir)));
         }
         let recipes: Arc<dyn quorate_tree::recipe::Recipes> = Arc::new(host);
-        let handle = raft::open(raft::Options {
-            identity: raft::Identity { cluster: identity.cluster, id: node },
-            dir: self.options.data.clone(),
-            disk: self.seams.disk.clone(),
-            random: self.seams.random.clone(),
-            net: self.seams.net.clone(),
-            log_segment_bytes: self.options.log_segment_bytes,
-            log_lane: self.seams.lanes.clone(),
-            apply_lane: self.seams.lanes.clone(),
-            background_lane: self.seams.lanes.clone(),
-            deliver: Box::new(delivery),
-            recipes: recipes.clone(),
-            timing: self.options.timing,
-            snapshots: self.options.snapshots,
-            service: self.service.clone(),
-            meters: meters.clone(),
-            log_expected: true,
-        })
-        .await
-        .map_err(refused)?;
+        let handle = self.open_consensus(&identity, delivery, recipes.clone()).await?;
 
-        let peers = handle.peers();
-        if identity.founder {
-            match handle.initialize(identity.members.iter().cloned().collect()).await {
-                // `Refused`: this founder has restarted, and has created the cluster before.
-                Ok(()) | Err(raft::Error::Refused(_)) => {}
-                Err(error) => {
-                    return Err(StartError::Unusable(format!(
-                        "the cluster cannot be initialised: {error}"
-                    )));
-                }
-            }
-        }
-
-        let contact = Arc::new(Contact::new(clock));
-        let reader = Reader::new(node, handle.clone(), proposer.clone(), contact.clone());
+        let contact = Arc::new(Contact::new(self.seams.clock.clone()));
+        let reader =
+            Reader::new(node, handle.clone(), registry.proposer().clone(), contact.clone());
         let planners = recipes.clone();
         let queries = Queries::spawn(&self.seams.lanes, recipes).map_err(|error| {
             StartError::Unusable(format!("the query thread cannot be started: {error}"))
@@ -231,6 +171,7 @@ impl NodeContext {
         let planner = Planner::spawn(&self.seams.lanes, planners).map_err(|error| {
             StartError::Unusable(format!("the planner's thread cannot be started: {error}"))
         })?;
+        let lease = Duration::from_millis(self.options.timing.election_max_ms);
         let relay = Arc::new(Relay::new(
             node,
             handle.clone(),
@@ -243,18 +184,18 @@ impl NodeContext {
         // Steps 3 and 11: the protocol adapters.
         let services = AdapterServices {
             registry: registry.clone(),
-            reads: reads.clone(),
+            reads,
             watches: watches.clone(),
-            expiry: expiry.clone(),
+            expiry,
             handle: handle.clone(),
             clock: self.seams.clock.clone(),
             random: self.seams.random.clone(),
             closing: closing.clone(),
         };
-        tasks.spawn(self.fail_on_panic(services.clone().close_when_draining()));
+
         let native = Native::new(services.clone());
         let zookeeper = Arc::new(ZooKeeperService::new(
-            services,
+            services.clone(),
             self.options.zookeeper.clone(),
             zookeeper::About {
                 address: self.zookeeper.clone().unwrap_or_default(),
@@ -263,65 +204,12 @@ impl NodeContext {
             Box::new(membership::reconfig::ReconfigForwarder::new(Arc::downgrade(&self))),
         ));
 
-        tasks.spawn(self.fail_on_panic(propose::run(
-            node,
-            handle.clone(),
-            stamper.clone(),
-            routes,
-            queue,
-        )));
-        tasks.spawn(self.fail_on_panic(peer::run_link(
-            node,
-            handle.clone(),
-            peers.clone(),
-            route_changes,
-            relay.clone(),
-        )));
-        tasks.spawn(self.fail_on_panic(relay.clone().run(proposer)));
-        tasks.spawn(self.fail_on_panic(registry.clone().run(gaps, handle.lost())));
-        tasks.spawn(self.fail_on_panic(reads.run(read_queues)));
-        tasks.spawn(self.fail_on_panic(deliver::wake_writers(to_wake)));
-        tasks.spawn(self.fail_on_panic(leader::run(
-            handle.clone(),
-            expiry,
-            stamper.clone(),
-            identity.cluster,
-        )));
-        tasks.spawn(self.fail_on_panic(health::rounds::run(Arc::downgrade(&self))));
-        tasks.spawn(self.fail_on_panic(membership::moving::run(Arc::downgrade(&self))));
-        tasks.spawn(self.fail_on_panic(planning::run(
-            Arc::downgrade(&self),
-            planner,
-            self.options.planning_every,
-        )));
-        if self.options.standard_recipes {
-            tasks.spawn(self.fail_on_panic(admin::recipes::standard(Arc::downgrade(&self))));
-        }
-        tasks.spawn(self.fail_on_panic(connection_memory::run(
-            registry.clone(),
-            watches.clone(),
-            self.options.connection_bytes,
-        )));
-        tasks.spawn(self.fail_on_panic(send_progress(handle.clone(), watches.clone())));
         let flags = Arc::new(Sets::new(&self, reader.clone(), flag_news, closing.clone()));
-        tasks.spawn(self.fail_on_panic(flags.clone().run()));
-        tasks.spawn(self.fail_on_panic(credentials::run(Arc::downgrade(&self), registry.clone())));
-
-        let context = Arc::downgrade(&self);
-        let failing = handle.clone();
-        tasks.spawn(async move {
-            let mut fatal = failing.fatal();
-            let sentence =
-                fatal.wait_for(Option::is_some).await.ok().and_then(|sentence| sentence.clone());
-            if let (Some(context), Some(sentence)) = (context.upgrade(), sentence) {
-                context.fail(sentence);
-            }
-        });
 
         let active = Active {
             identity,
+            peers: handle.peers(),
             handle,
-            peers,
             native,
             zookeeper,
             registry,
@@ -337,11 +225,200 @@ impl NodeContext {
             neighbours: Mutex::default(),
             admission: Admission::default(),
             closing,
-            tasks: Mutex::new(tasks),
+            tasks: Mutex::default(),
         };
+        let mut tasks = JoinSet::new();
+        self.spawn_request_tasks(&mut tasks, &active, services, channels, read_queues);
+        self.spawn_maintenance_tasks(&mut tasks, &active, planner);
+        *active.tasks.lock() = tasks;
+
         self.set_notice(None);
         self.active.store(Some(Arc::new(active)));
         Ok(())
+    }
+
+    /// Creates the log, and records that in the identity: from then on a missing log is damage.
+    async fn create_log(self: &Arc<Self>, identity: &mut Identity) -> Result<(), StartError> {
+        let prepared =
+            self.on_disk(|Self { seams: Seams { disk, random, .. }, options, .. }| {
+                raft::prepare(
+                    disk.clone(),
+                    &options.data,
+                    random.clone(),
+                    options.log_segment_bytes,
+                )
+            });
+        prepared.await.map_err(start_error)?;
+
+        identity.opened = true;
+        self.save(identity).await.map_err(|error| {
+            StartError::Unusable(format!("the identity cannot be stored: {error}"))
+        })
+    }
+
+    /// Creates the parts that consensus needs before it is opened, because it applies entries at once.
+    fn create_write_path(&self, node: NodeId) -> Result<WritePath, StartError> {
+        let clock = &self.seams.clock;
+
+        // Admitted commands go to the leader.
+        let (route_changes, routes) = watch::channel(Route::default());
+        let (proposer, queue) = Proposer::new(routes.clone(), self.options.outstanding_bytes);
+        let split = self.store.split();
+        if split
+            .map_err(|error| StartError::Unusable(format!("the identity cannot be read: {error}")))?
+            .is_some()
+        {
+            proposer.refuse_writes(Some(Code::DigestSplit));
+        }
+        let ticks = Arc::new(Ticks::new(clock.clone()));
+        let stamper = Arc::new(Stamper::new(clock.clone(), ticks.clone(), &*self.seams.random));
+
+        // Connections and sessions, and the delivery of results.
+        let first = self.seams.random.next_u64() >> 16;
+        let meters = &self.meters;
+        let superuser = self.options.superuser.clone();
+        let (registry, gaps) = Registry::new(
+            node,
+            proposer,
+            superuser,
+            first,
+            self.options.connections_max,
+            meters.clone(),
+        );
+        let watches = Arc::new(Mutex::new(Watches::new(meters.clone())));
+        let expiry = Arc::new(Expiry::new(clock.clone(), self.options.timing.election_max_ms));
+        let points = Arc::new(Points::default());
+        let (concerned, to_wake) = mpsc::unbounded_channel();
+        let flag_news = watch::Sender::default();
+        let delivery = Delivery::new(
+            registry.clone(),
+            watches.clone(),
+            expiry.clone(),
+            ticks,
+            points.clone(),
+            concerned,
+            flag_news.clone(),
+        );
+
+        let channels = Channels { route_changes, routes, queue, gaps, to_wake };
+        Ok(WritePath { stamper, registry, watches, expiry, points, flag_news, delivery, channels })
+    }
+
+    /// Opens log and state and starts consensus. A founder also creates the cluster.
+    async fn open_consensus(
+        &self,
+        identity: &Identity,
+        delivery: Delivery,
+        recipes: Arc<dyn quorate_tree::recipe::Recipes>,
+    ) -> Result<raft::Handle, StartError> {
+        let handle = raft::open(raft::Options {
+            identity: raft::Identity { cluster: identity.cluster, id: identity.node },
+            dir: self.options.data.clone(),
+            disk: self.seams.disk.clone(),
+            random: self.seams.random.clone(),
+            net: self.seams.net.clone(),
+            log_segment_bytes: self.options.log_segment_bytes,
+            log_lane: self.seams.lanes.clone(),
+            apply_lane: self.seams.lanes.clone(),
+            background_lane: self.seams.lanes.clone(),
+            deliver: Box::new(delivery),
+            recipes,
+            timing: self.options.timing,
+            snapshots: self.options.snapshots,
+            service: self.service.clone(),
+            meters: self.meters.clone(),
+            log_expected: true,
+        })
+        .await
+        .map_err(start_error)?;
+
+        if identity.founder {
+            match handle.initialize(identity.members.iter().cloned().collect()).await {
+                // `Refused`: this founder has restarted, and has created the cluster before.
+                Ok(()) | Err(raft::Error::Refused(_)) => {}
+                Err(error) => {
+                    return Err(StartError::Unusable(format!(
+                        "the cluster cannot be initialised: {error}"
+                    )));
+                }
+            }
+        }
+
+        Ok(handle)
+    }
+
+    /// Starts the tasks that carry requests to the leader and their results back.
+    fn spawn_request_tasks(
+        self: &Arc<Self>,
+        tasks: &mut JoinSet<()>,
+        active: &Active,
+        services: AdapterServices,
+        channels: Channels,
+        read_queues: Queues,
+    ) {
+        let Active { identity, handle, peers, registry, stamper, relay, .. } = active;
+        let Channels { route_changes, routes, queue, gaps, to_wake } = channels;
+        let node = identity.node;
+        let reads = services.reads.clone();
+        let expiry = services.expiry.clone();
+        tasks.spawn(self.fail_on_panic(services.close_when_draining()));
+
+        let proposing = propose::run(node, handle.clone(), stamper.clone(), routes, queue);
+        tasks.spawn(self.fail_on_panic(proposing));
+        let link =
+            peer::run_link(node, handle.clone(), peers.clone(), route_changes, relay.clone());
+        tasks.spawn(self.fail_on_panic(link));
+        tasks.spawn(self.fail_on_panic(relay.clone().run(registry.proposer().clone())));
+        tasks.spawn(self.fail_on_panic(registry.clone().run(gaps, handle.lost())));
+
+        tasks.spawn(self.fail_on_panic(reads.run(read_queues)));
+        tasks.spawn(self.fail_on_panic(deliver::wake_writers(to_wake)));
+
+        let leading = leader::run(handle.clone(), expiry, stamper.clone(), identity.cluster);
+        tasks.spawn(self.fail_on_panic(leading));
+    }
+
+    /// Starts the periodic checks and the other tasks that no request waits for.
+    fn spawn_maintenance_tasks(
+        self: &Arc<Self>,
+        tasks: &mut JoinSet<()>,
+        active: &Active,
+        planner: Planner,
+    ) {
+        let Active { handle, registry, watches, flags, .. } = active;
+        let context = || Arc::downgrade(self);
+
+        tasks.spawn(self.fail_on_panic(health::rounds::run(context())));
+        tasks.spawn(self.fail_on_panic(membership::moving::run(context())));
+        let plans = planning::run(context(), planner, self.options.planning_every);
+        tasks.spawn(self.fail_on_panic(plans));
+        if self.options.standard_recipes {
+            tasks.spawn(self.fail_on_panic(admin::recipes::standard(context())));
+        }
+
+        let limit = self.options.connection_bytes;
+        let memory_check = connection_memory::run(registry.clone(), watches.clone(), limit);
+        tasks.spawn(self.fail_on_panic(memory_check));
+        tasks.spawn(self.fail_on_panic(send_progress(handle.clone(), watches.clone())));
+        tasks.spawn(self.fail_on_panic(flags.clone().run()));
+        tasks.spawn(self.fail_on_panic(credentials::run(context(), registry.clone())));
+        tasks.spawn(fail_with_consensus(context(), handle.clone()));
+    }
+}
+
+fn start_error(error: raft::OpenError) -> StartError {
+    match error {
+        raft::OpenError::Damaged(why) => StartError::Damaged(why),
+        other => StartError::Unusable(other.to_string()),
+    }
+}
+
+/// Stops the node when consensus reports a fatal error.
+async fn fail_with_consensus(context: Weak<NodeContext>, handle: raft::Handle) {
+    let mut fatal = handle.fatal();
+    let reason = fatal.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+    if let (Some(context), Some(reason)) = (context.upgrade(), reason) {
+        context.fail(reason);
     }
 }
 

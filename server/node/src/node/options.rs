@@ -178,48 +178,16 @@ impl NodeOptions {
 /// Converts the configuration to options.
 impl From<&Config> for NodeOptions {
     fn from(config: &Config) -> Self {
-        let Config {
-            node,
-            listen,
-            cluster,
-            raft: consensus,
-            limits,
-            disk,
-            zookeeper: old,
-            auth,
-            recipes,
-            ..
-        } = config;
-        let mut warnings = Vec::new();
-        let listeners = [
-            ("client", &listen.client),
-            ("peer", &listen.peer),
-            ("zookeeper", &listen.zookeeper),
-            ("http", &listen.http),
-        ];
-        for (name, address) in listeners {
-            if !address.is_empty()
-                && !is_loopback(address)
-                && !config.encrypted(&format!("listen.{name}"))
-            {
-                warnings
-                    .push(format!("insecure: {name} connections on {address} are not encrypted"));
-            }
-        }
+        let Config { node, listen, cluster, raft: consensus, limits, disk, auth, recipes, .. } =
+            config;
+
         Self {
             name: node.name.clone(),
             data: node.data.clone(),
             listen_client: listen.client.clone(),
             listen_peer: listen.peer.clone(),
             listen_zookeeper: listen.zookeeper.clone(),
-            zookeeper: zookeeper::Settings {
-                max_buffer_bytes: old.max_buffer_bytes,
-                max_client_cnxns: old.max_client_cnxns,
-                min_session_timeout_ms: old.min_session_timeout_ms,
-                max_session_timeout_ms: old.max_session_timeout_ms,
-                words: old.words.split(',').map(|word| word.trim().to_owned()).collect(),
-                reconfig_enabled: old.reconfig_enabled,
-            },
+            zookeeper: zookeeper_settings(&config.zookeeper),
             superuser: (!auth.super_digest.is_empty())
                 .then(|| quorate_model::Identity::new("digest", &auth.super_digest)),
             administrators: config.administrators(),
@@ -231,15 +199,7 @@ impl From<&Config> for NodeOptions {
                 endpoint: config.traces.endpoint.clone(),
                 percent: config.traces.percent,
             },
-            audit: audit::Settings {
-                sink: match config.audit.file.as_str() {
-                    "" => audit::Sink::None,
-                    "stderr" => audit::Sink::Stderr,
-                    path => audit::Sink::File(path.into()),
-                },
-                writes: config.audit.writes,
-                required: config.audit.required,
-            },
+            audit: audit_settings(&config.audit),
             advertise: raft::Member {
                 peer: listen.advertise_peer.clone(),
                 client: listen.advertise_client.clone(),
@@ -265,7 +225,7 @@ impl From<&Config> for NodeOptions {
             connections_max: usize::try_from(limits.connections).unwrap_or(usize::MAX),
             connection_bytes: usize::try_from(limits.connection_bytes).unwrap_or(usize::MAX),
             data_bytes_max: limits.data_bytes,
-            warnings,
+            warnings: plain_text_warnings(config),
             join_token: None,
             disk_low_bytes: disk.low_bytes,
             standard_recipes: recipes.standard,
@@ -281,5 +241,49 @@ impl From<&Config> for NodeOptions {
             console: listen.console,
             disk_reserve_bytes: disk.reserve_bytes,
         }
+    }
+}
+
+/// Returns a warning for each listener without TLS that other machines can reach.
+fn plain_text_warnings(config: &Config) -> Vec<String> {
+    let listen = &config.listen;
+    let mut warnings = Vec::new();
+    let listeners = [
+        ("client", &listen.client),
+        ("peer", &listen.peer),
+        ("zookeeper", &listen.zookeeper),
+        ("http", &listen.http),
+    ];
+    for (name, address) in listeners {
+        if !address.is_empty()
+            && !is_loopback(address)
+            && !config.encrypted(&format!("listen.{name}"))
+        {
+            warnings.push(format!("insecure: {name} connections on {address} are not encrypted"));
+        }
+    }
+    warnings
+}
+
+fn zookeeper_settings(section: &config::ZooKeeper) -> zookeeper::Settings {
+    zookeeper::Settings {
+        max_buffer_bytes: section.max_buffer_bytes,
+        max_client_cnxns: section.max_client_cnxns,
+        min_session_timeout_ms: section.min_session_timeout_ms,
+        max_session_timeout_ms: section.max_session_timeout_ms,
+        words: section.words.split(',').map(|word| word.trim().to_owned()).collect(),
+        reconfig_enabled: section.reconfig_enabled,
+    }
+}
+
+fn audit_settings(section: &config::Audit) -> audit::Settings {
+    audit::Settings {
+        sink: match section.file.as_str() {
+            "" => audit::Sink::None,
+            "stderr" => audit::Sink::Stderr,
+            path => audit::Sink::File(path.into()),
+        },
+        writes: section.writes,
+        required: section.required,
     }
 }

@@ -42,18 +42,7 @@ const CHUNK_BYTES: usize = 256 * 1024;
 /// Errors: only while the node closes. A dormant node answers with an empty cluster.
 pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, RequestError> {
     let Some(active) = context.active() else {
-        let mut warnings = context.options().warnings.clone();
-        warnings.extend(context.tls().warnings());
-        warnings.push(
-            context
-                .waits_for()
-                .unwrap_or_else(|| "not initialised: run `quorate cluster init`".into()),
-        );
-        return Ok(v1::StatusReply {
-            warnings,
-            version: env!("CARGO_PKG_VERSION").into(),
-            ..Default::default()
-        });
+        return Ok(dormant_status(context));
     };
 
     let handle = &active.handle;
@@ -123,17 +112,7 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
              can't reach it"
         ));
     }
-    warnings.extend(
-        members.iter().filter(|member| !member.reachable).map(|member| {
-            format!("node {} at {} is not reachable", member.id, member.peer_address)
-        }),
-    );
-    warnings.extend(
-        members
-            .iter()
-            .filter(|member| member.disk_low)
-            .map(|member| format!("node {}: disk space is low", member.id)),
-    );
+    warnings.extend(member_warnings(&members));
     warnings.extend(crate::cluster::health::warnings::of_instances(&instance_problems));
     warnings.extend(crate::cluster::health::warnings::of_releases(&levels));
     warnings.extend(active.alarms.lock().iter().cloned());
@@ -160,6 +139,30 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
         joint: groups.len() > 1,
         fault_margin: Some(margin),
     })
+}
+
+/// Returns the status of a node that belongs to no cluster: it only says what the node waits for.
+fn dormant_status(context: &NodeContext) -> v1::StatusReply {
+    let mut warnings = context.options().warnings.clone();
+    warnings.extend(context.tls().warnings());
+    warnings.push(
+        context.waits_for().unwrap_or_else(|| "not initialised: run `quorate cluster init`".into()),
+    );
+
+    v1::StatusReply { warnings, version: env!("CARGO_PKG_VERSION").into(), ..Default::default() }
+}
+
+/// Returns warnings about the members that can't be reached, then about those with a low disk.
+fn member_warnings(members: &[v1::Member]) -> Vec<String> {
+    let unreachable = members
+        .iter()
+        .filter(|member| !member.reachable)
+        .map(|member| format!("node {} at {} is not reachable", member.id, member.peer_address));
+    let low = members
+        .iter()
+        .filter(|member| member.disk_low)
+        .map(|member| format!("node {}: disk space is low", member.id));
+    unreachable.chain(low).collect()
 }
 
 /// Returns how many voters may still fail before writes stop; negative: they have stopped.

@@ -106,26 +106,9 @@ pub async fn answer(service: &ZooKeeperService, name: &str, permitted: bool) -> 
         "last_snapshot" => {
             json!({"zxid": format!("0x{:x}", service.services.handle.metrics().snapshot)})
         }
-        "leader" => {
-            let facts = service.facts().await;
-            let members = service.services.handle.membership().members;
-            let leader = facts.leader.and_then(|id| members.into_iter().find(|seen| seen.id == id));
-            json!({
-                "is_leader": matches!(facts.mode, "leader" | "standalone"),
-                "leader_id": leader.as_ref().map(|seen| seen.id.0),
-                "leader_ip": leader.map(|seen| seen.member.peer),
-            })
-        }
+        "leader" => leader(service).await,
         "monitor" => monitor(service).await,
-        "observers" => {
-            let members = service.services.handle.membership().members;
-            let peers: Vec<_> = members
-                .into_iter()
-                .filter(|seen| !seen.voter)
-                .map(|seen| seen.member.peer)
-                .collect();
-            json!({"synced_observers": peers.len(), "observers": peers})
-        }
+        "observers" => observers(service),
         "ruok" => json!({}),
         "server_stats" => {
             json!({"version": VERSION, "read_only": false, "server_stats": server_stats(service).await})
@@ -138,23 +121,8 @@ pub async fn answer(service: &ZooKeeperService, name: &str, permitted: bool) -> 
             "connections": if permitted { connections(service) } else { Vec::new() },
             "secure_connections": [],
         }),
-        "voting_view" => {
-            let members = service.services.handle.membership().members;
-            let voters: BTreeMap<String, Value> = members
-                .into_iter()
-                .filter(|seen| seen.voter)
-                .map(|seen| (seen.id.to_string(), json!({"server_addresses": [seen.member.peer]})))
-                .collect();
-            json!({"current_config": voters})
-        }
-        "watch_summary" => {
-            let watches = service.services.watches.lock();
-            json!({
-                "num_connections": watches.connections(),
-                "num_paths": watches.paths(),
-                "num_total_watches": watches.count(),
-            })
-        }
+        "voting_view" => voting_view(service),
+        "watch_summary" => watch_summary(service),
         "watches" => {
             let found: BTreeMap<String, Vec<String>> = words::by_session(service)
                 .into_iter()
@@ -177,6 +145,47 @@ pub async fn answer(service: &ZooKeeperService, name: &str, permitted: bool) -> 
     fields.insert("command".into(), (*known).into());
     fields.entry("error").or_insert(Value::Null);
     Some(answer)
+}
+
+/// Returns whether this node leads, and the id and address of the leader.
+async fn leader(service: &ZooKeeperService) -> Value {
+    let facts = service.facts().await;
+    let members = service.services.handle.membership().members;
+    let leader = facts.leader.and_then(|id| members.into_iter().find(|seen| seen.id == id));
+    json!({
+        "is_leader": matches!(facts.mode, "leader" | "standalone"),
+        "leader_id": leader.as_ref().map(|seen| seen.id.0),
+        "leader_ip": leader.map(|seen| seen.member.peer),
+    })
+}
+
+/// Returns the peer addresses of the learners.
+fn observers(service: &ZooKeeperService) -> Value {
+    let members = service.services.handle.membership().members;
+    let peers: Vec<_> =
+        members.into_iter().filter(|seen| !seen.voter).map(|seen| seen.member.peer).collect();
+    json!({"synced_observers": peers.len(), "observers": peers})
+}
+
+/// Returns the peer addresses of the voters, by id.
+fn voting_view(service: &ZooKeeperService) -> Value {
+    let members = service.services.handle.membership().members;
+    let voters: BTreeMap<String, Value> = members
+        .into_iter()
+        .filter(|seen| seen.voter)
+        .map(|seen| (seen.id.to_string(), json!({"server_addresses": [seen.member.peer]})))
+        .collect();
+    json!({"current_config": voters})
+}
+
+/// Returns the numbers of watches, of their paths and of their connections.
+fn watch_summary(service: &ZooKeeperService) -> Value {
+    let watches = service.services.watches.lock();
+    json!({
+        "num_connections": watches.connections(),
+        "num_paths": watches.paths(),
+        "num_total_watches": watches.count(),
+    })
 }
 
 /// Converts names like `dataDirSize` to `data_dir_size`, and numbers from text.

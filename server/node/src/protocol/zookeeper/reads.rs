@@ -176,15 +176,7 @@ impl Reader<'_> {
                     _ => return Err(Code::MarshallingError.into()),
                 }
             }
-            Request::MultiRead(reads) => {
-                // A write among them ends the list; the results before it are still returned.
-                let results: Vec<_> =
-                    reads.iter().map_while(|read| self.one_of_many(read)).collect();
-                let error =
-                    if results.len() == reads.len() { 0 } else { Code::MarshallingError.number() };
-                let response = Response::Multi(results);
-                codes::put_partial(out, xid, zxid, error, |out| response.encode(out));
-            }
+            Request::MultiRead(reads) => self.multi_read(xid, reads, out),
             Request::WhoAmI => {
                 let who = self.subject.identities.iter().map(client_info).collect();
                 reply(out, Response::Who(who));
@@ -195,25 +187,11 @@ impl Reader<'_> {
                 codes::put_reply(out, xid, zxid, |out| out.put_i32(0));
             }
             Request::CheckWatches { path, kind } => {
-                let watches = self.services.watches.lock();
-                let id = self.connection.id;
-                if !lists(*kind)
-                    .iter()
-                    .any(|(mode, kind)| watches.registered(id, path, *mode, *kind))
-                {
-                    return Err(Code::NoWatcher.into());
-                }
+                self.check_watches(path, *kind)?;
                 codes::put_error(out, xid, zxid, 0);
             }
             Request::RemoveWatches { path, kind } => {
-                let mut watches = self.services.watches.lock();
-                let id = self.connection.id;
-                let removed = lists(*kind)
-                    .iter()
-                    .filter(|(mode, kind)| watches.unregister(id, path, *mode, *kind));
-                if removed.count() == 0 {
-                    return Err(Code::NoWatcher.into());
-                }
+                self.remove_watches(path, *kind)?;
                 codes::put_error(out, xid, zxid, 0);
             }
             Request::SetWatches(request) | Request::SetWatches2(request) => {
@@ -223,6 +201,37 @@ impl Reader<'_> {
             Request::Reconfig { .. } => return Err(Unanswered::Number(RECONFIG_DISABLED)),
             // Other requests are not reads, and are handled elsewhere.
             _ => return Err(Code::Unimplemented.into()),
+        }
+        Ok(())
+    }
+
+    /// Appends the reply to a multi-read.
+    fn multi_read(&self, xid: i32, reads: &[Request], out: &mut BytesMut) {
+        // A write among them ends the list; the results before it are still returned.
+        let results: Vec<_> = reads.iter().map_while(|read| self.one_of_many(read)).collect();
+        let error = if results.len() == reads.len() { 0 } else { Code::MarshallingError.number() };
+        let response = Response::Multi(results);
+        codes::put_partial(out, xid, self.zxid(), error, |out| response.encode(out));
+    }
+
+    /// Checks that the connection has a watch of this `type` on the path.
+    fn check_watches(&self, path: &str, kind: i32) -> Result<(), Unanswered> {
+        let watches = self.services.watches.lock();
+        let id = self.connection.id;
+        if !lists(kind).iter().any(|(mode, kind)| watches.registered(id, path, *mode, *kind)) {
+            return Err(Code::NoWatcher.into());
+        }
+        Ok(())
+    }
+
+    /// Removes the connection's watches of this `type` on the path; there must be one.
+    fn remove_watches(&self, path: &str, kind: i32) -> Result<(), Unanswered> {
+        let mut watches = self.services.watches.lock();
+        let id = self.connection.id;
+        let removed =
+            lists(kind).iter().filter(|(mode, kind)| watches.unregister(id, path, *mode, *kind));
+        if removed.count() == 0 {
+            return Err(Code::NoWatcher.into());
         }
         Ok(())
     }

@@ -104,38 +104,11 @@ impl<'a> Driver<'a> {
         view: &View,
         cx: &mut Context<'_>,
     ) {
-        /// Size of a request's header, in bytes.
-        const HEADER_BYTES: usize = 8;
-        let RequestHeader { xid, op } = header;
+        let xid = header.xid;
         self.received += 1;
         self.last_xid = xid;
 
-        let mut body = frame.clone();
-        body.advance(HEADER_BYTES);
-        let request = match op {
-            // Only valid inside a multi; older releases that may differ are not supported.
-            op::CHECK => Err(DecodeError::Operation(op)),
-            _ => Request::decode(op, &mut Fields::new(&body)),
-        };
-
-        let request = match request {
-            Ok(request) => request,
-            Err(DecodeError::Operation(unknown)) if unknown == op => {
-                return self.queue_up(Slot::Unknown { xid }, view);
-            }
-            // An auth without credentials fails.
-            Err(DecodeError::Null) if op == op::AUTH => {
-                codes::put_error(&mut self.output, xid, 0, Code::AuthFailed.number());
-                return self.end();
-            }
-            // If credentials can't be decoded, the connection is closed.
-            Err(_) if matches!(op, op::AUTH | op::SASL) => return self.end(),
-            Err(_) => {
-                return self
-                    .queue_up(Slot::Error { xid, error: Code::MarshallingError.number() }, view);
-            }
-        };
-
+        let Some(request) = self.decode(&header, &frame, view) else { return };
         match request {
             Request::Ping => {
                 self.service.services.expiry.pinged(self.session, self.connection.id, 0)
@@ -203,6 +176,39 @@ impl<'a> Driver<'a> {
             }
             request => self.queue.push_back(Slot::Read { xid, request, since: Instant::now() }),
         }
+    }
+
+    /// Decodes a request. If that fails, queues the error or ends the connection, and returns `None`.
+    fn decode(&mut self, header: &RequestHeader, frame: &Bytes, view: &View) -> Option<Request> {
+        /// Size of a request's header, in bytes.
+        const HEADER_BYTES: usize = 8;
+
+        let RequestHeader { xid, op } = *header;
+        let mut body = frame.clone();
+        body.advance(HEADER_BYTES);
+        let decoded = match op {
+            // Only valid inside a multi; older releases that may differ are not supported.
+            op::CHECK => Err(DecodeError::Operation(op)),
+            _ => Request::decode(op, &mut Fields::new(&body)),
+        };
+
+        match decoded {
+            Ok(request) => return Some(request),
+            Err(DecodeError::Operation(unknown)) if unknown == op => {
+                self.queue_up(Slot::Unknown { xid }, view);
+            }
+            // An auth without credentials fails.
+            Err(DecodeError::Null) if op == op::AUTH => {
+                codes::put_error(&mut self.output, xid, 0, Code::AuthFailed.number());
+                self.end();
+            }
+            // If credentials can't be decoded, the connection is closed.
+            Err(_) if matches!(op, op::AUTH | op::SASL) => self.end(),
+            Err(_) => {
+                self.queue_up(Slot::Error { xid, error: Code::MarshallingError.number() }, view);
+            }
+        }
+        None
     }
 
     /// Queues a request whose answer is ready as soon as it is at the front.
