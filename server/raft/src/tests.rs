@@ -36,6 +36,8 @@ use crate::{
 };
 
 mod disk_space;
+mod openraft_suite;
+mod power_cuts;
 mod storage;
 
 const CLUSTER: u128 = 0xc1;
@@ -828,106 +830,4 @@ async fn rule_25_an_engine_epoch_that_this_build_cannot_run_stops_the_node() {
         }
     };
     assert!(again.contains(&sentence), "{again}");
-}
-
-/// Three nodes in paused time on simulated disks and network: the leader loses power and comes
-/// back, three times.
-fn simulated(seed: u64) {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .start_paused(true)
-        .build()
-        .unwrap();
-    runtime.block_on(async {
-        let net = SimNet::new(seed);
-        let random: Arc<dyn Random> = Arc::new(SimRandom::new(seed));
-        let world =
-            World { lanes: WorkerKind::task(), random, timing: Timing::default(), ..World::real() };
-        let mut nodes = Vec::new();
-        let disks: Vec<SimDisk> = (1..=3).map(|n| SimDisk::new(seed * 10 + n)).collect();
-        for id in 1..=3 {
-            let host = format!("n{id}");
-            let disk = disks[id as usize - 1].clone();
-            let address = format!("n{id}:2381");
-            nodes.push(
-                Node::start(&world, id, "/data".into(), Arc::new(disk), net.host(&host), &address)
-                    .await,
-            );
-        }
-
-        begin(&nodes).await;
-        for round in 0..3u128 {
-            let now = leader(&nodes).await;
-            write(now, round * 20..round * 20 + 20).await;
-            let at = nodes.iter().position(|n| n.id == now.id).unwrap();
-            disks[at].crash();
-            net.kill_host(&format!("n{}", at + 1));
-            nodes[at].stop().await;
-            let second = leader(&nodes).await;
-            assert_eq!(
-                second.facts().await.2 as u128,
-                round * 20 + 20,
-                "an acknowledged write is gone"
-            );
-            disks[at].restart();
-            nodes[at].restart().await;
-        }
-
-        let last = write(leader(&nodes).await, 1000..1001).await;
-        same_facts(&nodes.iter().collect::<Vec<_>>(), last).await;
-        assert_eq!(nodes[0].facts().await.2, 61);
-    });
-}
-
-#[test]
-fn a_simulated_cluster_loses_nothing_over_power_cuts() {
-    (1..=5).for_each(simulated);
-}
-
-struct Stores;
-
-impl StoreBuilder<Types, LogStore, StateMachine, ()> for Stores {
-    async fn build(&self) -> Result<((), LogStore, StateMachine), openraft::StorageError<Types>> {
-        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
-        disk.create_dir_all("/data".as_ref()).unwrap();
-        let identity = Identity { cluster: CLUSTER, id: NodeId(0) };
-        let published = Published::new(NodeId(1), Arc::default());
-        let store =
-            Store::open(disk.clone(), "/data/snapshots".into(), CLUSTER, 2, &WorkerKind::task())
-                .unwrap()
-                .store;
-        let deliver = Box::new(Recorder::default());
-        let recipes = Arc::new(NoRecipes);
-        let lane = ApplyLane::spawn(
-            &WorkerKind::task(),
-            identity,
-            published.clone(),
-            deliver,
-            recipes,
-            store.clone(),
-        )
-        .unwrap();
-        let options = quorate_wal::Options {
-            lane: WorkerKind::task(),
-            segment_bytes: 1 << 20,
-            ..Default::default()
-        };
-        let (wal, _) = Wal::open(disk, "/data/log".as_ref(), options).unwrap();
-
-        Ok((
-            (),
-            LogStore::new(
-                Arc::new(Log { wal, _closed: watch::Sender::new(()) }),
-                published.clone(),
-            ),
-            StateMachine::new(lane, store, published),
-        ))
-    }
-}
-
-#[tokio::test]
-async fn the_stores_pass_openrafts_suite() {
-    Seeded::scope(1, Suite::<Types, LogStore, StateMachine, Stores, ()>::test_all(Stores))
-        .await
-        .unwrap();
 }
