@@ -10,12 +10,15 @@ pub mod access;
 pub mod audit;
 pub mod auth;
 pub mod config;
+pub mod counters;
 pub mod error;
 pub mod json;
 pub mod listener;
-pub mod meters;
 pub mod partial;
 pub mod printable;
 pub mod tls;
 pub mod traces;
 pub mod warnings;
+
+/// The name of [`counters`] in 0.1.0.
+pub use counters as meters;

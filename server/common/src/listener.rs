@@ -32,7 +32,7 @@ use tonic::transport::server::Connected;
 
 use crate::{
     auth::Caller,
-    meters::{Bound, Meters},
+    counters::{Bound, Meters},
     tls::{self, ApplicationProtocol, Handshakes, Secured, TlsEndpoint},
 };
 

@@ -28,7 +28,7 @@ use quorate_model::{Code, SessionId, Zxid};
 use tokio::{sync::mpsc, time::sleep};
 use tonic::transport::Endpoint;
 
-use crate::meters::Op;
+use crate::counters::Op;
 
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::traces";

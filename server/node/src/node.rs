@@ -31,9 +31,9 @@ use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use quorate_common::{
     access,
+    counters::Meters,
     error::RequestError,
     listener::{self, Accepted},
-    meters::Meters,
     tls::{self, Tls},
 };
 use quorate_model::{Code, NodeId};

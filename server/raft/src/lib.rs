@@ -46,7 +46,7 @@ mod types;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_common::meters::Meters;
+use quorate_common::counters::Meters;
 use quorate_model::NodeId;
 use quorate_seam::{Disk, Net, Random, WorkerKind};
 use quorate_tree::{Applied, State, recipe::Recipes};

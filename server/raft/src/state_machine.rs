@@ -22,7 +22,7 @@ use arc_swap::{ArcSwap, Guard};
 use futures::stream::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use parking_lot::Mutex;
-use quorate_common::meters::Meters;
+use quorate_common::counters::Meters;
 use quorate_model::{NodeId, Zxid};
 use quorate_seam::{Worker, WorkerKind};
 use quorate_tree::command::{Decoder, zxid_of};

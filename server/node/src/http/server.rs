@@ -19,8 +19,8 @@ use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use quorate_common::{
     auth::Caller,
+    counters::{Bound, Meters},
     listener::{self, Accepted},
-    meters::{Bound, Meters},
     tls::{ApplicationProtocol, TlsEndpoint},
 };
 use quorate_seam::SystemListener;

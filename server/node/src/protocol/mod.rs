@@ -11,7 +11,7 @@ pub mod zookeeper;
 use std::{ops::Deref, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use quorate_common::{audit, auth::Caller, error::RequestError, meters::Proto};
+use quorate_common::{audit, auth::Caller, counters::Proto, error::RequestError};
 use quorate_model::{Code, Identity, SessionId, Zxid};
 use quorate_raft as raft;
 use quorate_seam::{Clock, Random};

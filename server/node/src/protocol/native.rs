@@ -21,8 +21,8 @@ use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt, TryStreamExt};
 use quorate_common::{
     auth::{self, Caller},
+    counters::Proto,
     error::RequestError,
-    meters::Proto,
 };
 use quorate_model::{Answer, Code, Event, EventKind, Reply, SessionId, Xid, Zxid, limits};
 use quorate_proto::{

@@ -384,7 +384,7 @@ mod tests {
         replication::propose::Proposer,
         session::{outbox::WatchMessage, watches::Order},
     };
-    use quorate_common::meters::{Meters, Proto};
+    use quorate_common::counters::{Meters, Proto};
 
     /// A client of either protocol watches a znode and creates it; the node receives the entry as
     /// part of a snapshot.

@@ -23,8 +23,8 @@ use quorate_common::{
     access::explain,
     audit,
     auth::Certificate,
+    counters::{Bound, Meters, Op, Outcome, Proto},
     error::RequestError,
-    meters::{Bound, Meters, Op, Outcome, Proto},
     traces::{self, Contexts},
 };
 use quorate_model::{Code, Identity, NodeId, Refusal, SessionId, Write, Zxid, limits};

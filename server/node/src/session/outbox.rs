@@ -19,7 +19,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_common::meters::Meters;
+use quorate_common::counters::Meters;
 use quorate_model::{Answer, CallAnswer, Code, EventKind, Notice, Refusal, Reply, Stat, Zxid};
 use quorate_tree::{Change, Value};
 use tokio::{sync::Notify, time::Instant};

@@ -2,7 +2,7 @@
 //! stands still.
 
 use bytes::Bytes;
-use quorate_common::meters::Proto;
+use quorate_common::counters::Proto;
 use quorate_model::{Acks, Call, NodeId, Reply, Write, Zxid};
 use quorate_tree::{Access, Body, Command, Verdict};
 use tokio::sync::{mpsc, watch};

@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_common::meters::Op;
+use quorate_common::counters::Op;
 use tokio::time::Instant;
 
 use super::pacing::Client;

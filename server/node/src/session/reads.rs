@@ -16,8 +16,8 @@ use std::{
 };
 
 use quorate_common::{
+    counters::{Bound, Op, Outcome},
     error::RequestError,
-    meters::{Bound, Op, Outcome},
 };
 use quorate_model::{Answer, Code, Query, Read, Refusal, Zxid};
 use quorate_tree::{Access, View, access::needs_of_read};

@@ -18,8 +18,8 @@ use std::{
 
 use parking_lot::Mutex;
 use quorate_common::{
+    counters::{Bound, Meters, Proto},
     error::RequestError,
-    meters::{Bound, Meters, Proto},
 };
 use quorate_model::{Code, Identity, NodeId, SessionId};
 use quorate_tree::{Body, Origin, OriginReply};

@@ -17,7 +17,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use quorate_common::{error::RequestError, meters::Meters};
+use quorate_common::{counters::Meters, error::RequestError};
 use quorate_model::{
     Code, EventKind, Stat, WatchKind, WatchMode, Zxid, path::is_under, path::parent_of,
 };
@@ -573,7 +573,7 @@ mod tests {
 
     use super::*;
     use crate::session::outbox::{EVENTS_MAX_BYTES, Out};
-    use quorate_common::meters::Proto;
+    use quorate_common::counters::Proto;
 
     /// A state whose changes are sent to one connection.
     struct Bench {

@@ -156,7 +156,7 @@ mod tests {
 
     use super::*;
     use crate::session::outbox::Out;
-    use quorate_common::meters::Proto;
+    use quorate_common::counters::Proto;
 
     /// The number of the last write that was applied before the session was attached.
     const APPLIED: u64 = 2;

@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_client::{Called, Client, State, WatchItem};
-use quorate_common::meters::Op;
+use quorate_common::counters::Op;
 use quorate_model::{EventKind, PluginId};
 use quorate_sim::{
     cluster::{Cluster, End},

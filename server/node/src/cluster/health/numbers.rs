@@ -1,10 +1,10 @@
 //! [`numbers`]: the state of this node as its metrics report it.
 //!
-//! Not here: their names and formats (`metrics.rs`).
+//! Not here: their names and formats (`metrics/export.rs`).
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use quorate_common::meters::Distribution;
+use quorate_common::counters::Distribution;
 use quorate_tree::recipe::InstanceProblem;
 use tokio::time::Instant;
 

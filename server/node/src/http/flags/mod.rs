@@ -23,7 +23,7 @@ use arc_swap::Guard;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
-use quorate_common::{meters::Meters, tls::TlsEndpoint};
+use quorate_common::{counters::Meters, tls::TlsEndpoint};
 use quorate_flags::{FLAGS_ROOT, FlagSet, Problem};
 use quorate_model::{Acl, Answer, Identity, Read, Zxid};
 use quorate_proto::flagd::SyncFlagsResponse;

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
-use quorate_common::meters::Op;
+use quorate_common::counters::Op;
 use quorate_jute::{
     ClientInfo, MultiResult, Request, Response, SetWatches, WatcherEvent,
     codes::{RECONFIG_DISABLED, SYNC_CONNECTED, add_watch, event, watcher, xid as special},

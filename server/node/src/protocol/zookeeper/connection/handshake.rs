@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 
 use bytes::{Bytes, BytesMut};
-use quorate_common::{auth::Caller, error::RequestError, meters::Proto};
+use quorate_common::{auth::Caller, counters::Proto, error::RequestError};
 use quorate_jute::{
     ConnectRequest, ConnectResponse, begin_frame, codes::PASSWORD_BYTES, end_frame, take_frame,
 };

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_common::{audit, meters::Outcome};
+use quorate_common::{audit, counters::Outcome};
 use quorate_jute::{Request, Response, codes::xid as special};
 use quorate_model::{Code, EventKind, path::parent_of};
 use quorate_tree::{View, config::CONFIG_PATH};

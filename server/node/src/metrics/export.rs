@@ -2,7 +2,7 @@
 //! them.
 //!
 //! Values are collected when `/metrics` is read: from the state of the node ([`Numbers`]) and from
-//! its counters and histograms (`server/common/src/meters.rs`). A node that belongs to no cluster
+//! its counters and histograms (`server/common/src/counters.rs`). A node that belongs to no cluster
 //! yet reports only its process. Labels have a bounded number of values. Not here: how anything is
 //! measured.
 
@@ -17,114 +17,10 @@ use prometheus_client::{
     metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge, info::Info},
     registry::{Registry, Unit},
 };
-use quorate_common::meters::{BUCKETS, Distribution, Meters};
+use quorate_common::counters::{BUCKETS, Distribution, Meters};
 
+use super::{FailingRecipe, Numbers, cpu_seconds, resident_bytes};
 use crate::recipes::partitions::GroupCount;
-
-/// The state of a node, as the metrics report it.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Numbers {
-    /// Whether a leader is known.
-    pub has_leader: bool,
-    /// Whether this node is the leader.
-    pub is_leader: bool,
-    /// Current term.
-    pub term: u64,
-    /// Last log index.
-    pub last_index: u64,
-    /// Last index known to be committed.
-    pub commit_index: u64,
-    /// Last log index applied.
-    pub applied_index: u64,
-    /// Last index in the newest snapshot.
-    pub snapshot_index: u64,
-    /// Age of the newest snapshot in seconds, if there is one.
-    pub snapshot_age_seconds: Option<u64>,
-    /// Bytes of log entries in memory.
-    pub log_bytes: u64,
-    /// On the leader: each follower and the number of entries that it lacks.
-    pub lag: Vec<(u64, u64)>,
-    /// Voters that may fail before writes stop; negative: writes have stopped.
-    pub fault_margin: i64,
-    /// Other members and the seconds that each took for its last answer.
-    pub peers: Vec<(u64, f64)>,
-    /// Bytes on disk of log and snapshots.
-    pub stored_bytes: u64,
-    /// Requests admitted and not yet answered.
-    pub inflight: u64,
-    /// Connections that read their watch events too slowly.
-    pub slow_readers: u64,
-    /// Sessions attached to this node.
-    pub attached: u64,
-    /// Batches synced by the log.
-    pub syncs: u64,
-    /// Duration of the syncs, in us.
-    pub sync_us: Distribution,
-    /// Duration of the longest sync, in seconds.
-    pub sync_max_seconds: f64,
-    /// Bytes written by the log.
-    pub written_bytes: u64,
-    /// zxid of the last change applied.
-    pub zxid: u64,
-    /// Number of znodes.
-    pub znodes: u64,
-    /// Size of their data.
-    pub data_bytes: u64,
-    /// Open sessions in the cluster.
-    pub sessions: u64,
-    /// Ephemeral znodes.
-    pub ephemerals: u64,
-    /// Connections to this node.
-    pub connections: u64,
-    /// Watches on this node, by kind.
-    pub watches: Vec<(&'static str, u64)>,
-    /// Whether this node's disk is low.
-    pub disk_low: bool,
-    /// Listeners with TLS, and when the certificate of each expires, in seconds since 1970.
-    pub certificates: Vec<(&'static str, i64)>,
-    /// Free bytes of the file system.
-    pub disk_free_bytes: Option<u64>,
-    /// Groups that share partitions.
-    pub groups: Vec<GroupCount>,
-    /// Recipe instances that are suspended or degraded.
-    pub failing_recipes: Vec<FailingRecipe>,
-}
-
-/// A recipe instance that doesn't answer calls.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FailingRecipe {
-    /// The name of the instance.
-    pub name: String,
-    /// `suspended` or `degraded`.
-    pub status: &'static str,
-    /// The error code of its hook, or `operator`.
-    pub reason: &'static str,
-}
-
-/// Resident memory of this process in bytes; `None` if the system doesn't report it.
-pub fn resident_bytes() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let pages: u64 = text.split_whitespace().nth(1)?.parse().ok()?;
-    Some(pages * rustix::param::page_size() as u64)
-}
-
-/// The number of open files of this process, and its limit; `None` if the system doesn't report
-/// them.
-pub fn open_files() -> Option<(u64, u64)> {
-    let open = std::fs::read_dir("/proc/self/fd").ok()?.count() as u64;
-    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
-    Some((open, limit.current.unwrap_or(u64::MAX)))
-}
-
-/// CPU time of this process in seconds; `None` if the system doesn't report it.
-fn cpu_seconds() -> Option<f64> {
-    let text = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The second field is the program's name and can contain spaces; it ends with the last
-    // parenthesis.
-    let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
-    let ticks = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
-    Some(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
-}
 
 /// A metric of each group: its name, its help text and how to read its value.
 type GroupGauge = (&'static str, &'static str, fn(&GroupCount) -> u64);
@@ -690,7 +586,7 @@ mod tests {
     use quorate_model::Code;
 
     use super::*;
-    use quorate_common::meters::{Bound, Op, Outcome, Proto};
+    use quorate_common::counters::{Bound, Op, Outcome, Proto};
 
     #[test]
     fn the_older_text_format_keeps_the_types_of_counters() {
