@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use x509_parser::time::ASN1Time;
+use time::OffsetDateTime;
 
 /// Whether a terminal interprets this character instead of showing it; some change the order of
 /// others.
@@ -53,10 +53,10 @@ pub fn json(text: &str) -> Cow<'_, str> {
 
 /// Formats a time in ms since 1970, such as `2026-12-20 16:24:09 UTC`.
 pub fn time(ms: i64) -> String {
-    let Ok(time) = ASN1Time::from_timestamp(ms.div_euclid(1_000)) else {
+    let Ok(time) = OffsetDateTime::from_unix_timestamp(ms.div_euclid(1_000)) else {
         return format!("{ms} ms after 1970");
     };
-    let time = time.to_datetime();
+
     format!("{} {:02}:{:02}:{:02} UTC", time.date(), time.hour(), time.minute(), time.second())
 }
 

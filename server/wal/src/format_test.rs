@@ -6,7 +6,7 @@ use crate::mark::{Acknowledged, encode_identity, encode_slot};
 const SALT: u64 = 0x0123_4567_89ab_cdef;
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
+    hex::encode(bytes)
 }
 
 fn encoded(record: &Record) -> Vec<u8> {

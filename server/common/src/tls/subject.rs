@@ -9,16 +9,16 @@
 //! Source: ZooKeeper server/auth/X509AuthenticationProvider.java `getClientId`; OpenJDK
 //! sun/security/x509/AVA.java `toRFC2253String`.
 
-use std::{fmt::Write, net::IpAddr};
+use std::net::IpAddr;
 
 use quorate_model::NodeId;
+use time::OffsetDateTime;
 use x509_parser::{
     certificate::X509Certificate,
     der_parser::asn1_rs::{Any, Tag},
     extensions::GeneralName,
     oid_registry::Oid,
     prelude::FromDer,
-    time::ASN1Time,
     x509::X509Name,
 };
 
@@ -113,10 +113,10 @@ pub(super) fn member_uri(member: u64) -> String {
 
 /// Formats a time as `2027-01-31 12:00 UTC`.
 pub fn date(seconds: i64) -> String {
-    let Ok(time) = ASN1Time::from_timestamp(seconds) else {
+    let Ok(time) = OffsetDateTime::from_unix_timestamp(seconds) else {
         return format!("{seconds} s after 1970");
     };
-    let time = time.to_datetime();
+
     format!("{} {:02}:{:02} UTC", time.date(), time.hour(), time.minute())
 }
 
@@ -162,7 +162,7 @@ fn written(oid: &Oid<'_>, value: &Any<'_>) -> String {
     let oid = oid.to_id_string();
     match (keyword(&oid), text(value)) {
         (Some(keyword), Some(text)) => format!("{keyword}={}", escaped(&text)),
-        (keyword, _) => format!("{}=#{}", keyword.unwrap_or(&oid), hex(value)),
+        (keyword, _) => format!("{}=#{}", keyword.unwrap_or(&oid), der_in_hex(value)),
     }
 }
 
@@ -206,7 +206,7 @@ fn escaped(text: &str) -> String {
 }
 
 /// Returns the whole DER value, including tag and length, in hex.
-fn hex(value: &Any<'_>) -> String {
+fn der_in_hex(value: &Any<'_>) -> String {
     let head = &value.header;
     let mut bytes = vec![
         (head.class() as u8) << 6 | u8::from(head.constructed()) << 5 | (head.tag().0 & 0x1f) as u8,
@@ -218,8 +218,5 @@ fn hex(value: &Any<'_>) -> String {
         length => bytes.extend([0x82, (length >> 8) as u8, length as u8]),
     }
     bytes.extend_from_slice(value.data);
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    hex::encode(bytes)
 }

@@ -471,12 +471,7 @@ mod tests {
 
     #[test]
     fn a_record_without_a_checksum_is_read_and_gets_one() {
-        let digits = WITHOUT_CHECKSUM
-            .as_bytes()
-            .chunks(2)
-            .map(|pair| std::str::from_utf8(pair).expect("text"));
-        let record: Vec<u8> =
-            digits.map(|pair| u8::from_str_radix(pair, 16).expect("a number")).collect();
+        let record = hex::decode(WITHOUT_CHECKSUM).expect("hex digits");
         let dir = tempfile::tempdir().expect("a directory");
         let store = IdentityStore::open(&SystemDisk, dir.path()).expect("opens");
 

@@ -303,7 +303,7 @@ mod tests {
         };
         let mut out = BytesMut::from(&head.encode()[..]);
         put(&mut out, &entry(8, b"ab"));
-        let hex: String = out.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(&out);
         assert_eq!(
             hex,
             "5152454300000d0a010000000100000000000000000000000000000002000000000000000300000000000000040000000000000005000000\

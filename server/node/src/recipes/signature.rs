@@ -30,7 +30,7 @@ impl PublicKey {
 
 impl std::fmt::Display for PublicKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&hex(&self.0))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -74,7 +74,7 @@ impl Signature {
 
     /// Returns the content of a signature file.
     pub fn to_text(&self) -> String {
-        format!("{FILE_MARK} {} {}\n", self.key, hex(&self.signature))
+        format!("{FILE_MARK} {} {}\n", self.key, hex::encode(self.signature))
     }
 
     /// Parses a signature file.
@@ -152,19 +152,10 @@ fn message(admitted: &Admitted) -> Vec<u8> {
     trust::message(&admitted.author, admitted.plugin, &admitted.descriptor)
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Parses exactly `N` bytes from hex digits.
 fn bytes_of<const N: usize>(text: &str) -> Option<[u8; N]> {
-    if text.len() != 2 * N || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return None;
-    }
     let mut bytes = [0; N];
-    for (at, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&text[2 * at..2 * at + 2], 16).ok()?;
-    }
+    hex::decode_to_slice(text, &mut bytes).ok()?;
     Some(bytes)
 }
 

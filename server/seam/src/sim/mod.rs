@@ -17,18 +17,23 @@ pub use disk::SimDisk;
 pub use mutate::mutated;
 pub use net::SimNet;
 
-use crate::Random;
 use parking_lot::Mutex;
+use rand_xoshiro::{
+    SplitMix64,
+    rand_core::{RngCore, SeedableRng},
+};
+
+use crate::Random;
 
 /// A seeded generator (splitmix64: Steele, Lea, Flood, "Fast splittable pseudorandom number
 /// generators", 2014). Must not be used for secrets.
 #[derive(Debug)]
-pub struct SimRandom(Mutex<u64>);
+pub struct SimRandom(Mutex<SplitMix64>);
 
 impl SimRandom {
     /// Creates a generator. Equal seeds give equal numbers.
     pub fn new(seed: u64) -> SimRandom {
-        SimRandom(Mutex::new(seed))
+        SimRandom(Mutex::new(SplitMix64::seed_from_u64(seed)))
     }
 
     /// Returns a number in `0..n`; 0 if `n` is 0.
@@ -39,12 +44,7 @@ impl SimRandom {
 
 impl Random for SimRandom {
     fn next_u64(&self) -> u64 {
-        let mut state = self.0.lock();
-        *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = *state;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.0.lock().next_u64()
     }
 
     fn fill(&self, buf: &mut [u8]) {

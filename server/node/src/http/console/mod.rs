@@ -66,7 +66,7 @@ struct Console {
 pub(crate) fn router<S: Clone + Send + Sync + 'static>(context: Arc<NodeContext>) -> Router<S> {
     let mut secret = [0; CSRF_BYTES];
     context.seams().random.fill(&mut secret);
-    let csrf: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
+    let csrf = hex::encode(secret);
 
     let has_page = context.options().console;
     let console =

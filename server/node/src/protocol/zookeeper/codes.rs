@@ -442,7 +442,7 @@ mod tests {
         let mut out = BytesMut::new();
         let refusal = Refusal { code: Code::NoNode, step: Some(1) };
         assert!(put_written(&mut out, 7, 9, &form, Err(refusal)));
-        let hex: String = out[20..].iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(&out[20..]);
         assert_eq!(
             hex,
             "ffffffff000000000000000000ffffffff00ffffff9bffffff9bffffffff00fffffffefffffffeffffffff01ffffffff"
