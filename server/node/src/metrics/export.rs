@@ -351,8 +351,10 @@ fn encode_certificates(out: &mut DescriptorEncoder<'_>, now: &Numbers) -> fmt::R
             Some(&Unit::Seconds),
             MetricType::Gauge,
         )?;
-        for (endpoint, ends) in &now.certificates {
-            ConstGauge::new(*ends).encode(family.encode_family(&[("door", *endpoint)])?)?;
+        for (listener, expires) in &now.certificates {
+            // `door` is the label's name in 0.1.0; queries of that time still use it.
+            let labels = [("door", *listener), ("listener", *listener)];
+            ConstGauge::new(*expires).encode(family.encode_family(&labels)?)?;
         }
     }
     Ok(())
@@ -652,7 +654,7 @@ mod tests {
             "quorate_raft_proposals_committed_total 12.0",
             "quorate_raft_proposals_applied_total 11.0",
             "quorate_raft_follower_lag_entries{peer=\"2\"} 7",
-            "quorate_cert_expiry_timestamp_seconds{door=\"peer\"} 1800000000",
+            "quorate_cert_expiry_timestamp_seconds{door=\"peer\",listener=\"peer\"} 1800000000",
             "quorate_wal_fsyncs_total 0.0",
             "quorate_wal_fsync_seconds_count 0",
             "quorate_wal_fsync_max_seconds 0.0",
