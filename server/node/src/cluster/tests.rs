@@ -850,3 +850,27 @@ async fn rule_04_a_log_that_fails_ends_the_node() {
     assert!(failure.contains("log"), "{failure}");
     write.abort();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_leader_names_the_unreachable_voters_while_there_is_no_quorum() {
+    let mut cluster = Cluster::start(3, 0).await;
+    let active = cluster.active(0).expect("is active");
+    let detail = || active.registry.proposer().no_leader().detail;
+    let [second, third] = [1, 2].map(|at| {
+        format!("node {} ({})", cluster.id(at).expect("is active"), cluster.places[at].peer)
+    });
+    let expected =
+        format!("no quorum: {second}, {third} cannot be reached; start the missing nodes");
+
+    cluster.down(1).await;
+    cluster.down(2).await;
+    wait("the missing nodes in the error", || (detail() == expected).then_some(())).await;
+    let deadline = Instant::now() + Duration::from_millis(100);
+    let error = active.reader.barrier(deadline).await.expect_err("there is no quorum");
+    assert_eq!((error.code, error.detail), (Code::NoLeader, expected));
+
+    // One voter is still down, but the other two are a quorum.
+    cluster.up(1).await;
+    wait("the error without nodes", || detail().starts_with("no leader answered").then_some(()))
+        .await;
+}

@@ -164,9 +164,9 @@ impl Proposer {
         self.inner.routes.clone()
     }
 
-    /// Sets which members are unreachable, for [`Proposer::no_leader`].
-    pub fn set_missing(&self, who: String) {
-        *self.inner.missing.lock() = who;
+    /// Sets which voters are unreachable, for [`Proposer::no_leader`]; empty while there is a quorum.
+    pub fn set_missing(&self, missing: String) {
+        *self.inner.missing.lock() = missing;
     }
 
     /// Returns the error for a missing leader. It names the unreachable members.

@@ -71,6 +71,7 @@ pub async fn run(context: Weak<NodeContext>) {
         disk::watch(&context, &active).await;
         let applied = active.handle.zxid().0;
         let statuses = ask_members(&active).await;
+        report_missing_voters(&active, &statuses);
         let mut alarms = Vec::new();
 
         let leaders = leaders_zxid(&active, &statuses);
@@ -198,6 +199,24 @@ async fn ask_members(active: &Active) -> MemberStatuses {
     let fault_margin = fault_margin(&active.handle.voter_groups(), here);
     *active.neighbours.lock() = Neighbours { answered, fault_margin };
     others.into_iter().zip(answers.into_iter().map(|(status, _)| status)).collect()
+}
+
+/// Has `NoLeader` name the voters that didn't answer, if the others are too few for a quorum. While
+/// there is a quorum, the cause of that error is an election, not a missing node.
+fn report_missing_voters(active: &Active, statuses: &MemberStatuses) {
+    let missing: Vec<String> = statuses
+        .iter()
+        .filter(|(seen, status)| seen.voter && status.is_none())
+        .map(|(seen, _)| format!("node {} ({})", seen.id, seen.member.peer))
+        .collect();
+    let has_quorum = active.neighbours.lock().fault_margin >= 0;
+
+    let text = if has_quorum || missing.is_empty() {
+        String::new()
+    } else {
+        format!("{} cannot be reached", missing.join(", "))
+    };
+    active.registry.proposer().set_missing(text);
 }
 
 fn voters(active: &Active) -> (usize, bool) {
