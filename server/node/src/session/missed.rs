@@ -11,6 +11,8 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 use quorate_model::{Zxid, limits::HISTORY_MAX_CHANGES};
 use quorate_tree::{Change, State};
 
+use super::work::count_visits;
+
 /// The index is built after this many changes have been read without it.
 const READ_BEFORE_INDEX: usize = 4 * HISTORY_MAX_CHANGES;
 
@@ -75,6 +77,7 @@ impl MissedChanges {
         };
 
         for change in newer {
+            count_visits(1);
             self.by_path.entry(change.path.clone()).or_default().push(change.clone());
         }
         self.indexed = (state.last_zxid(), u32::MAX);
@@ -91,6 +94,7 @@ impl MissedChanges {
         for (visited, changes) in self.by_path.get(path).into_iter().chain(below).enumerate() {
             let missed =
                 &changes[changes.partition_point(|change| (change.zxid, change.index) <= cursor)..];
+            count_visits(1 + missed.len());
             if visited + found.len() + missed.len() > FOUND_MAX {
                 return None;
             }

@@ -25,4 +25,5 @@ pub mod reads;
 pub mod registry;
 pub mod tokens;
 pub mod watches;
+mod work;
 pub mod writes;

@@ -30,6 +30,7 @@ use super::{
     handle::Connection,
     missed::MissedChanges,
     outbox::{EventDetails, WatchMessage},
+    work::count_visits,
 };
 
 /// Maximum number of watches of one connection; each uses some 300 bytes here.
@@ -310,6 +311,7 @@ impl Watches {
 
         let keys = (connection, 0)..=(connection, u64::MAX);
         for (key, _) in self.armed.extract_if(keys, |_, _| true) {
+            count_visits(1);
             self.behind.remove(&key);
         }
     }
@@ -334,6 +336,7 @@ impl Watches {
         self.meters.events.fetch_add(self.hits.len() as u64, Ordering::Relaxed);
         let mut hits = std::mem::take(&mut self.hits);
         for (watcher, kind) in hits.drain(..) {
+            count_visits(1);
             if watcher.watch == 0 {
                 let Some(connection) = self.whole.get(&watcher.connection) else { continue };
                 let message = WatchMessage::Changed { change: change.clone(), kind, details: None };
@@ -379,6 +382,7 @@ impl Watches {
     /// Sends the watches of a drained connection the changes that they missed.
     pub fn drained(&mut self, state: &State, connection: u64) {
         while let Some(&key) = self.behind.range((connection, 0)..=(connection, u64::MAX)).next() {
+            count_visits(1);
             let armed =
                 self.armed.get_mut(&key).expect("a watch that is removed is no longer behind");
             if !catch_up(state, &mut self.missed, armed) {
@@ -412,6 +416,7 @@ impl Watches {
 
         let mut over = Vec::new();
         for (key, armed) in &mut self.armed {
+            count_visits(1);
             if catch_up(state, &mut self.missed, armed) {
                 add_to_table(&mut self.table, armed, self.delivered);
             } else {
@@ -438,6 +443,7 @@ impl Watches {
 
         let now = state.last_zxid();
         for armed in self.armed.values_mut() {
+            count_visits(1);
             if armed.behind || armed.last_sent.0 >= now || armed.order.mode == WatchMode::OneShot {
                 continue;
             }
@@ -505,6 +511,7 @@ fn catch_up(state: &State, missed: &mut MissedChanges, armed: &mut ActiveWatch) 
     };
 
     for change in missed {
+        count_visits(1);
         let Some(kind) = sees(&armed.order, change) else { continue };
         if !may_receive_event(change, kind, state.access(), &armed.subject.identities) {
             continue;
@@ -572,7 +579,10 @@ mod tests {
     };
 
     use super::*;
-    use crate::session::outbox::{EVENTS_MAX_BYTES, Out};
+    use crate::session::{
+        outbox::{EVENTS_MAX_BYTES, Out},
+        work::visits,
+    };
     use quorate_common::counters::Proto;
 
     /// A state whose changes are sent to one connection.
@@ -694,12 +704,15 @@ mod tests {
         );
     }
 
-    /// Work in proportion to the other watches or to the history would take many minutes here.
+    /// Work in proportion to the other watches or to the history would visit billions of entries.
     #[test]
     fn adding_resuming_and_removing_watches_does_not_grow_with_their_number() {
-        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(120);
-        let in_time =
-            || assert!(std::time::Instant::now() < deadline, "the work grows with the state");
+        // The history is read a few times before it is indexed; then each watch costs a few visits.
+        let before = visits();
+        let budget = 6 * HISTORY_MAX_CHANGES + 4 * WATCHES_PER_CONNECTION_MAX;
+        let within_budget =
+            || assert!(visits() - before <= budget, "the work grows with the state");
+
         let mut bench = Bench::new();
         let start = (bench.state.last_zxid(), u32::MAX);
         (1..=30_000).for_each(|id| bench.make(&format!("/{id}"), CreateMode::Persistent));
@@ -715,9 +728,10 @@ mod tests {
             changed.extend(events.map(|(id, _)| id));
             // Another client disconnects.
             bench.watches.remove_connection(0);
-            in_time();
+            within_budget();
         }
         assert!(changed.into_iter().eq(1..=30_000));
+        assert!(visits() - before >= 30_000, "each change that was sent is counted");
 
         bench.watch(limit + 1, "/more", WatchMode::Persistent);
         assert!(matches!(bench.drain()[..], [(_, WatchMessage::Ended(Code::LimitExceeded))]));
@@ -732,6 +746,7 @@ mod tests {
             (bench.watches.count(), bench.watches.armed.len(), bench.watches.counts.len()),
             (0, 0, 0)
         );
+        within_budget();
     }
 
     #[test]
