@@ -56,9 +56,9 @@ impl Administrators {
     /// Returns the error for a client without this permission. It lists every way to get the
     /// permission.
     pub fn refusal(&self, identities: &[Identity], permission: Permission) -> RequestError {
-        let who = best_identity(identities);
+        let client = best_identity(identities);
         let detail = format!(
-            "{who} has no permission {permission}; somebody with the permission access can give it: `quorate access grant {who} \
+            "{client} has no permission {permission}; a user with the permission access can give it: `quorate access grant {client} \
              {permission}`. The super user (--auth) and the identities under access.admins in the configuration need no grant, \
              and neither do clients on the node's own machine that connect with --endpoints unix:{}",
             self.socket.display()
@@ -70,22 +70,23 @@ impl Administrators {
 /// Returns the identity that describes a client best: the last one that it proved, else its
 /// address.
 fn best_identity(identities: &[Identity]) -> String {
-    let proven =
-        identities.iter().rfind(|who| !matches!(who.scheme.as_str(), "ip" | "world" | "super"));
+    let proven = identities
+        .iter()
+        .rfind(|identity| !matches!(identity.scheme.as_str(), "ip" | "world" | "super"));
     proven.or(identities.first()).map_or_else(|| "world:anyone".into(), without_secret)
 }
 
 /// Returns why a request was refused. `missing` is the grant that it lacks; `None` means that the
 /// ACL of `path` refuses it.
 pub fn explain(identities: &[Identity], missing: Option<&Grant>, path: &str) -> String {
-    let who = best_identity(identities);
+    let client = best_identity(identities);
     match missing {
         Some(Grant { permission, path }) => format!(
-            "{who} has no permission {permission} for {path}; ask an administrator for `quorate access grant {who} \
+            "{client} has no permission {permission} for {path}; ask an administrator for `quorate access grant {client} \
              {permission} {path}`"
         ),
         None => format!(
-            "the ACL of {path} doesn't allow this for {who}; connect with credentials that the ACL names, or have it changed with \
+            "the ACL of {path} doesn't allow this for {client}; connect with credentials that the ACL names, or have it changed with \
              `quorate acl set`"
         ),
     }
@@ -104,14 +105,14 @@ mod tests {
 
     #[test]
     fn administration_without_a_grant_needs_a_listed_identity_the_super_user_or_the_socket() {
-        let who = administrators();
+        let client = administrators();
         let x509 = |subject: &str| [Identity::new("x509", subject)];
         let superuser = [of_credential("digest", b"super:secret").expect("well-formed")];
-        assert!(who.include(&Caller::default(), &x509("CN=ops,O=Example")));
-        assert!(!who.include(&Caller::default(), &x509("CN=billing")));
-        assert!(who.include(&Caller::default(), &superuser));
-        assert!(who.include(&Caller { operator: true, ..Caller::default() }, &[]));
-        assert!(Administrators { everybody: true, ..who }.include(&Caller::default(), &[]));
+        assert!(client.include(&Caller::default(), &x509("CN=ops,O=Example")));
+        assert!(!client.include(&Caller::default(), &x509("CN=billing")));
+        assert!(client.include(&Caller::default(), &superuser));
+        assert!(client.include(&Caller { operator: true, ..Caller::default() }, &[]));
+        assert!(Administrators { everybody: true, ..client }.include(&Caller::default(), &[]));
     }
 
     #[test]

@@ -123,7 +123,7 @@ pub struct Audit {
 struct File {
     lines: SyncSender<Arc<str>>,
     /// Why the last entry could not be written; `None` if it was.
-    trouble: Arc<Mutex<Option<String>>>,
+    write_error: Arc<Mutex<Option<String>>>,
 }
 
 impl Default for Audit {
@@ -170,10 +170,10 @@ impl Audit {
 
         write(&settings.sink, &[])?;
         let (lines, waiting) = sync_channel(WAITING_MAX);
-        let trouble = Arc::<Mutex<Option<String>>>::default();
+        let write_error = Arc::<Mutex<Option<String>>>::default();
         let sink = settings.sink.clone();
         let required = settings.required;
-        let noted = trouble.clone();
+        let noted = write_error.clone();
 
         thread::Builder::new().name("audit".into()).spawn(move || {
             write_all(&sink, &waiting, |why| {
@@ -188,7 +188,7 @@ impl Audit {
         })?;
 
         // This can't fail: the node opens its log only once.
-        let _ = self.file.set(File { lines, trouble });
+        let _ = self.file.set(File { lines, write_error });
         Ok(())
     }
 
@@ -203,8 +203,14 @@ impl Audit {
     }
 
     /// Returns why the log can't be written, as a notice for operators.
+    pub fn write_error(&self) -> Option<String> {
+        self.file.get().and_then(|file| file.write_error.lock().clone())
+    }
+
+    /// The name of [`Self::write_error`] in 0.1.0.
+    #[deprecated(since = "0.2.0", note = "renamed to `write_error`")]
     pub fn trouble(&self) -> Option<String> {
-        self.file.get().and_then(|file| file.trouble.lock().clone())
+        self.write_error()
     }
 
     /// Logs an entry.
@@ -242,7 +248,7 @@ impl Audit {
             let why = format!(
                 "more than {WAITING_MAX} entries of the audit log wait to be written: some are lost"
             );
-            *file.trouble.lock() = Some(why);
+            *file.write_error.lock() = Some(why);
         }
     }
 
@@ -341,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_may_be_renamed_and_a_node_hears_when_it_cannot_be_written() {
+    fn a_file_may_be_renamed_and_a_failed_write_is_reported() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("audit.log");
         let renamed = dir.path().join("audit.log.1");
@@ -366,9 +372,9 @@ mod tests {
         fs::remove_file(&path).expect("there");
         fs::create_dir(&path).expect("free");
         audit.log(entry(&[], "/third"));
-        let why = failures.recv_timeout(Duration::from_secs(20)).expect("the node hears of it");
+        let why = failures.recv_timeout(Duration::from_secs(20)).expect("the node is notified");
         assert!(why.contains("audit.log") && why.contains("audit.required"), "{why}");
-        eventually("it is shown", || audit.trouble().is_some());
+        eventually("it is shown", || audit.write_error().is_some());
 
         let nowhere =
             Settings { sink: Sink::File(dir.path().join("no/such/audit.log")), ..settings };

@@ -209,14 +209,14 @@ mod tests {
     fn zookeepers_rules_are_laxer() {
         let caller = Caller { address: "10.0.0.1:5".into(), ..Caller::default() };
         let of = |scheme: &str, auth: &[u8]| {
-            of_zookeeper(scheme, auth, &caller).map_err(|trouble| trouble.code)
+            of_zookeeper(scheme, auth, &caller).map_err(|error| error.code)
         };
         assert_eq!(
             of("digest", b"super:admin"),
             of_credential("digest", b"super:admin").map_err(|t| t.code)
         );
         assert_eq!(
-            of("digest", b"nobody").map(|who| who.id),
+            of("digest", b"nobody").map(|identity| identity.id),
             Ok("nobody:Nl7BemdfMnO8FsdHYa2D8s8HxZo=".into())
         );
         assert_eq!(of("ip", b"ignored"), Ok(Identity::new("ip", "10.0.0.1")));
@@ -252,7 +252,7 @@ mod tests {
             .collect::<Vec<_>>();
         assert_eq!(names, ["ip:10.0.0.1", "x509:CN=app,O=Example"]);
         for unfit in [String::new(), "x".repeat(limits::ACL_ID_MAX_BYTES + 1)] {
-            assert_eq!(with(&unfit).map_err(|trouble| trouble.code), Err(Code::AuthFailed));
+            assert_eq!(with(&unfit).map_err(|error| error.code), Err(Code::AuthFailed));
         }
     }
 

@@ -196,7 +196,7 @@ impl From<&Read> for Op {
 kinds! {
     /// The outcome of a request: done, refused by the state machine, or failed for an operational
     /// reason.
-    Outcome { Done = "done", Refused = "refused", RequestError = "trouble", }
+    Outcome { Done = "done", Refused = "refused", Trouble = "trouble", }
 }
 
 kinds! {
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn the_replay_of_a_log_is_told_from_its_snapshot_on() {
+    fn the_replay_of_a_log_is_measured_from_its_snapshot_on() {
         let replay = LogReplay::default();
         assert_eq!(replay.percent(), None);
         replay.begin(100, 300);
@@ -443,7 +443,7 @@ mod tests {
         meters.request(
             Proto::ZooKeeper,
             Op::from(&Read::Sync),
-            Outcome::RequestError,
+            Outcome::Trouble,
             Some(Code::NoLeader),
             Duration::ZERO,
         );

@@ -1,5 +1,5 @@
 //! [`connections`]: accepts client connections, enforces the limits that apply before there is a request, and does the
-//! TLS handshake if the listener has a certificate. [`part`]: splits the connections of a port that
+//! TLS handshake if the listener has a certificate. [`split_by_protocol`]: splits the connections of a port that
 //! serves two protocols.
 //!
 //! A TLS handshake runs beside the accept loop and may take ten seconds. So may the first byte and
@@ -46,7 +46,7 @@ const PREFACE_BYTES: usize = 24;
 const PREFACE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Maximum number of split connections that wait for their server.
-const PARTED_MAX: usize = 64;
+const BACKLOG_MAX: usize = 64;
 
 /// Connections of one source address: one careless client must not keep all others out.
 const PER_SOURCE_MAX: usize = 1_000;
@@ -64,17 +64,17 @@ pub struct Accepted {
     /// A byte that was read to detect the protocol; the next read returns it again.
     first: Option<u8>,
     preface: Option<(usize, Pin<Box<Sleep>>)>,
-    _place: Place,
+    _place: SourceSlot,
 }
 
 /// Counts a connection for its source until it is dropped.
-struct Place {
+struct SourceSlot {
     source: String,
     sources: Sources,
 }
 
 impl Accepted {
-    fn new(Secured { stream, certificate }: Secured, address: String, place: Place) -> Self {
+    fn new(Secured { stream, certificate }: Secured, address: String, place: SourceSlot) -> Self {
         Self {
             io: stream,
             caller: Caller { address, certificate, operator: false },
@@ -157,13 +157,13 @@ pub struct SplitConnections {
 
 /// Splits connections by protocol. The returned future does the work and runs until the listener is
 /// dropped.
-pub fn part(
+pub fn split_by_protocol(
     accepted: impl futures::Stream<Item = io::Result<Accepted>>,
 ) -> (SplitConnections, impl Future<Output = ()>) {
-    let (to_frames, frames) = mpsc::channel::<(Caller, Stream)>(PARTED_MAX);
-    let (to_others, others) = mpsc::channel(PARTED_MAX);
+    let (to_frames, frames) = mpsc::channel::<(Caller, Stream)>(BACKLOG_MAX);
+    let (to_others, others) = mpsc::channel(BACKLOG_MAX);
 
-    let parting = async move {
+    let splitting = async move {
         let mut accepted = pin!(accepted);
         let mut waiting = JoinSet::new();
         loop {
@@ -201,12 +201,20 @@ pub fn part(
             frames: ReceiverStream::new(frames),
             others: ReceiverStream::new(others),
         },
-        parting,
+        splitting,
     )
 }
 
+/// The name of [`split_by_protocol`] in 0.1.0.
+#[deprecated(since = "0.2.0", note = "renamed to `split_by_protocol`")]
+pub fn part(
+    accepted: impl futures::Stream<Item = io::Result<Accepted>>,
+) -> (SplitConnections, impl Future<Output = ()>) {
+    split_by_protocol(accepted)
+}
+
 /// Counts a connection from this address. Returns `None` if its source has too many.
-fn admit(sources: &Sources, address: &str) -> Option<Place> {
+fn admit(sources: &Sources, address: &str) -> Option<SourceSlot> {
     let source = crate::auth::of_address(address).id;
     let mut counts = sources.lock();
     let count = counts.entry(source.clone()).or_default();
@@ -216,10 +224,10 @@ fn admit(sources: &Sources, address: &str) -> Option<Place> {
         return None;
     }
     *count += 1;
-    Some(Place { source, sources: sources.clone() })
+    Some(SourceSlot { source, sources: sources.clone() })
 }
 
-impl Drop for Place {
+impl Drop for SourceSlot {
     fn drop(&mut self) {
         let mut sources = self.sources.lock();
         if let Some(count) = sources.get_mut(&self.source) {

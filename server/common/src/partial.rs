@@ -245,6 +245,6 @@ mod tests {
         }
         tokio::time::sleep(STALE).await;
         assert_eq!(more(&mut account.begin(60), 60), GOES_ON);
-        assert_eq!(more(&mut good, 20), GOES_ON, "nobody waits: a slow client has its time");
+        assert_eq!(more(&mut good, 20), GOES_ON, "no frame waits, so a slow client is not dropped");
     }
 }

@@ -10,13 +10,13 @@ use time::OffsetDateTime;
 
 /// Whether a terminal interprets this character instead of showing it; some change the order of
 /// others.
-fn is_obeyed(letter: char) -> bool {
+fn is_interpreted(letter: char) -> bool {
     letter.is_control()
         || matches!(letter, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 fn escaped(text: &str, is_kept: fn(char) -> bool) -> Cow<'_, str> {
-    let is_unsafe = |letter: char| is_obeyed(letter) && !is_kept(letter);
+    let is_unsafe = |letter: char| is_interpreted(letter) && !is_kept(letter);
     if !text.contains(is_unsafe) {
         return text.into();
     }
@@ -41,7 +41,7 @@ pub fn line(text: &str) -> Cow<'_, str> {
 /// Escapes the remaining control characters in JSON as JSON does: its writers only escape those
 /// below U+0020.
 pub fn json(text: &str) -> Cow<'_, str> {
-    let is_unsafe = |letter: char| is_obeyed(letter) && letter != '\n';
+    let is_unsafe = |letter: char| is_interpreted(letter) && letter != '\n';
     if !text.contains(is_unsafe) {
         return text.into();
     }
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_terminal_obeys_is_shown_instead() {
+    fn what_a_terminal_interprets_is_escaped() {
         let title = "a\u{1b}]0;owned\u{7}b\nc\u{202e}d\u{9b}1m";
         assert_eq!(lines(title), "a\\u{1b}]0;owned\\u{7}b\nc\\u{202e}d\\u{9b}1m");
         assert_eq!(line("a\tb\r\n"), "a\\tb\\r\\n");

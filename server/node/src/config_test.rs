@@ -229,7 +229,7 @@ fn certificates_make_other_addresses_safe() {
 }
 
 #[test]
-fn defaults_are_those_of_the_rooms() {
+fn defaults_are_those_of_the_modules() {
     let options = NodeOptions::from(&Layers::default().load().expect("defaults"));
     assert_eq!(
         (options.timing, options.snapshots),
@@ -290,7 +290,7 @@ fn contradictions_are_refused() {
         NodeOptions::from(&flags(&[("auth.super_digest", digest)]).load().expect("a hash"))
             .superuser;
     assert_eq!(
-        superuser.map(|who| who.to_string()).as_deref(),
+        superuser.map(|identity| identity.to_string()).as_deref(),
         Some("digest:super:lK75jTNcA+U9vtVEw5vB51mj/w4=")
     );
     assert!(
@@ -315,8 +315,8 @@ fn damaged_files_are_loaded_or_refused_with_a_sentence() {
             let bytes = quorate_seam::sim::mutated(good.as_bytes(), &random);
             let text = String::from_utf8_lossy(&bytes).into_owned();
             if let Err(error) = file(&text).load() {
-                let sentence = error.to_string();
-                assert!(!sentence.is_empty() && sentence.len() < 1_000, "{text:?}: {sentence}");
+                let reason = error.to_string();
+                assert!(!reason.is_empty() && reason.len() < 1_000, "{text:?}: {reason}");
             }
         }
     }

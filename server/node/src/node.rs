@@ -97,7 +97,7 @@ pub struct NodeContext {
     fatal: watch::Sender<Option<String>>,
     removed: watch::Sender<Option<String>>,
     notice: Mutex<Option<String>>,
-    becoming: tokio::sync::Mutex<()>,
+    identity_lock: tokio::sync::Mutex<()>,
     /// Whether the node is still reading its data.
     starting: AtomicBool,
     _lock: LockGuard,
@@ -109,7 +109,7 @@ pub type Shell = NodeContext;
 
 impl fmt::Debug for NodeContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Shell").field("address", &self.address).finish_non_exhaustive()
+        f.debug_struct("NodeContext").field("address", &self.address).finish_non_exhaustive()
     }
 }
 
@@ -202,7 +202,7 @@ impl Node {
                 raft::Identity { cluster: identity.cluster, id: identity.node }
             });
         if let Some(identity) = identity.as_ref().filter(|identity| identity.lost.is_none()) {
-            certified(&tls, identity.node).map_err(StartError::Unusable)?;
+            check_peer_certificate(&tls, identity.node).map_err(StartError::Unusable)?;
         }
 
         let context = Arc::new_cyclic(|context: &std::sync::Weak<NodeContext>| NodeContext {
@@ -225,7 +225,7 @@ impl Node {
             fatal: watch::Sender::new(None),
             removed: watch::Sender::new(None),
             notice: Mutex::default(),
-            becoming: tokio::sync::Mutex::default(),
+            identity_lock: tokio::sync::Mutex::default(),
             starting: AtomicBool::new(identity.is_some()),
             _lock: lock,
         });
@@ -257,12 +257,12 @@ impl Node {
     /// Resolves with a sentence when the node must not go on: the process then exits with a
     /// failure.
     pub async fn failed(&self) -> String {
-        next_sentence(self.context.fatal.subscribe()).await
+        wait_for_reason(self.context.fatal.subscribe()).await
     }
 
     /// Resolves with a sentence when the cluster has removed this node: it may then be drained.
     pub async fn removed(&self) -> String {
-        next_sentence(self.context.removed.subscribe()).await
+        wait_for_reason(self.context.removed.subscribe()).await
     }
 
     /// Stops the node cleanly: it hands leadership over, sends clients to other nodes, and flushes
@@ -312,12 +312,12 @@ impl Drop for Node {
     }
 }
 
-async fn next_sentence(mut sentence: watch::Receiver<Option<String>>) -> String {
+async fn wait_for_reason(mut reason: watch::Receiver<Option<String>>) -> String {
     loop {
-        if let Some(sentence) = sentence.borrow_and_update().clone() {
-            return sentence;
+        if let Some(reason) = reason.borrow_and_update().clone() {
+            return reason;
         }
-        if sentence.changed().await.is_err() {
+        if reason.changed().await.is_err() {
             return "the node ended".into();
         }
     }
@@ -416,7 +416,7 @@ impl NodeContext {
         };
 
         let (split, splitting) =
-            listener::part(futures::stream::select(Box::pin(accepted), operators));
+            listener::split_by_protocol(futures::stream::select(Box::pin(accepted), operators));
         self.spawn(splitting);
         let weak = Arc::downgrade(self);
         self.spawn(plain::serve(split.frames, move || {
@@ -456,7 +456,7 @@ enum Withdrawal {
 
 /// Checks that the other nodes will accept this node's certificate for that member. The error says
 /// why not.
-fn certified(tls: &Tls, node: NodeId) -> Result<(), String> {
+fn check_peer_certificate(tls: &Tls, node: NodeId) -> Result<(), String> {
     let Some(certificate) = tls.peer().map(|endpoint| endpoint.certificate()) else {
         return Ok(());
     };
@@ -586,7 +586,7 @@ impl NodeContext {
     /// Errors: disk I/O; `BadArguments` if the node's certificate is for another member. Then
     /// nothing was promised.
     pub async fn promise(self: &Arc<Self>, identity: Identity) -> Result<(), RequestError> {
-        certified(&self.tls, identity.node)
+        check_peer_certificate(&self.tls, identity.node)
             .map_err(|why| RequestError::new(Code::BadArguments, why))?;
         self.save(&identity).await.map_err(|error| {
             RequestError::new(
@@ -606,19 +606,25 @@ impl NodeContext {
     }
 
     /// Sets why the node waits; logged if the sentence is new.
-    pub fn set_notice(&self, sentence: Option<String>) {
+    pub fn set_notice(&self, reason: Option<String>) {
         let mut notice = self.notice.lock();
-        if *notice != sentence {
-            if let Some(sentence) = &sentence {
-                tracing::warn!(target: LOG_TARGET, "{sentence}");
+        if *notice != reason {
+            if let Some(reason) = &reason {
+                tracing::warn!(target: LOG_TARGET, "{reason}");
             }
-            *notice = sentence;
+            *notice = reason;
         }
     }
 
     /// Locked while this node takes or gives up an identity, so that two promises cannot overlap.
+    pub fn identity_lock(&self) -> &tokio::sync::Mutex<()> {
+        &self.identity_lock
+    }
+
+    /// The name of [`Self::identity_lock`] in 0.1.0.
+    #[deprecated(since = "0.2.0", note = "renamed to `identity_lock`")]
     pub fn becoming(&self) -> &tokio::sync::Mutex<()> {
-        &self.becoming
+        self.identity_lock()
     }
 
     /// Runs work that must not be left half done, even if the caller stops waiting. Only the end of
@@ -668,13 +674,13 @@ impl NodeContext {
     /// Errors: all that is not damage; damage of a node that knows no other member.
     async fn resume(self: Arc<Self>, identity: Identity) -> Result<(), StartError> {
         if identity.lost.is_some() {
-            return self.lose(identity).await;
+            return self.set_data_aside(identity).await;
         }
         match self.clone().activate(identity.clone()).await {
             Err(StartError::Damaged(why))
                 if identity.members.iter().any(|(node, _)| *node != identity.node) =>
             {
-                self.lose(Identity { lost: Some(why), ..identity }).await
+                self.set_data_aside(Identity { lost: Some(why), ..identity }).await
             }
             Err(StartError::Damaged(why)) => Err(StartError::Damaged(format!(
                 "{why}; it has no other member to ask: `quorate snapshot restore` makes a new cluster from a backup"
@@ -685,12 +691,12 @@ impl NodeContext {
 
     /// Marks the identity as lost, then sets the files aside: in this order, so that no crash
     /// leaves a node that votes without its log.
-    async fn lose(self: &Arc<Self>, identity: Identity) -> Result<(), StartError> {
+    async fn set_data_aside(self: &Arc<Self>, identity: Identity) -> Result<(), StartError> {
         let unusable = |error: io::Error| {
             StartError::Unusable(format!(
                 "node {} lost its data ({}), and what is left in {} cannot be set aside: {error}",
                 identity.node,
-                identity.lost.as_deref().unwrap_or("nobody noted why"),
+                identity.lost.as_deref().unwrap_or("no reason was stored"),
                 self.options.data.display()
             ))
         };
@@ -720,8 +726,8 @@ impl NodeContext {
     }
 
     /// Reports that the cluster has removed this node.
-    pub fn leave(&self, sentence: String) {
-        self.removed.send_replace(Some(sentence));
+    pub fn leave(&self, reason: String) {
+        self.removed.send_replace(Some(reason));
     }
 
     /// Stops the services and gives the identity up, because this node's state differs from that of
@@ -738,7 +744,7 @@ impl NodeContext {
     }
 
     async fn withdraw(self: &Arc<Self>, why: String, reason: Withdrawal) {
-        let _becoming = self.becoming.lock().await;
+        let _identity_lock = self.identity_lock.lock().await;
         let Some(active) = self.active.swap(None) else { return };
 
         active.closing.cancel();
@@ -754,7 +760,7 @@ impl NodeContext {
         // The identity on disk has the latest members.
         let stored = self.identity().ok().flatten().unwrap_or_else(|| active.identity.clone());
         let lost = Identity { lost: Some(why.clone()), mismatches, ..stored };
-        if let Err(error) = self.lose(lost).await {
+        if let Err(error) = self.set_data_aside(lost).await {
             self.fail(error.to_string());
         } else if differs && mismatches > 1 {
             self.fail(format!(
@@ -837,11 +843,11 @@ impl NodeContext {
     }
 
     /// Stops the node: the process exits with this sentence.
-    pub fn fail(&self, sentence: String) {
+    pub fn fail(&self, reason: String) {
         self.fatal.send_if_modified(|fatal| {
             let first = fatal.is_none();
             if first {
-                *fatal = Some(sentence);
+                *fatal = Some(reason);
             }
             first
         });
@@ -853,7 +859,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zookeepers_clients_are_told_where_they_reach_it() {
+    fn zookeepers_clients_get_an_address_that_they_can_reach() {
         assert_eq!(reachable_address("", "127.0.0.1:2181", "db1:2381"), "127.0.0.1:2181");
         assert_eq!(reachable_address("", "0.0.0.0:2181", "db1:2381"), "db1:2181");
         assert_eq!(reachable_address("", "[::]:2181", "[fd00::1]:2381"), "[fd00::1]:2181");

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_events_make_room_and_warnings_stay() {
+    fn old_events_are_dropped_and_warnings_stay() {
         static LOG: RecentLog = RecentLog { all: Lines::new(), warnings: Lines::new() };
         let log = &LOG;
         EventWriter { log, is_warning: true }.write_all(b"disk is slow\n").expect("in memory");

@@ -24,10 +24,10 @@ pub use quorate_common::tls::testing::Certificates;
 
 /// An election on a busy machine takes seconds; if a test waits longer than this, it has found a
 /// bug.
-const PATIENCE: Duration = Duration::from_secs(30);
+const DEADLINE: Duration = Duration::from_secs(30);
 
 /// The first start compiles all standard recipes, which takes a busy machine long.
-const RECIPES_PATIENCE: Duration = Duration::from_secs(120);
+const RECIPES_DEADLINE: Duration = Duration::from_secs(120);
 
 /// Large enough for the largest command, and fast to create: a node writes its first segments
 /// before it answers.
@@ -195,7 +195,7 @@ impl LocalCluster {
     /// Errors: they are not within two minutes.
     pub async fn standard_recipes(&self) -> Result<()> {
         Ok(quorate_client::admin::Admin::new(&self.target())?
-            .timeout(RECIPES_PATIENCE)
+            .timeout(RECIPES_DEADLINE)
             .standard_recipes()
             .await?)
     }
@@ -204,7 +204,7 @@ impl LocalCluster {
     ///
     /// Errors: there is none within 30 s.
     pub async fn leader(&self) -> Result<usize> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + DEADLINE;
         while Instant::now() < deadline {
             for (at, node) in self.nodes.iter().enumerate() {
                 let active = node.as_ref().and_then(|node| node.context().active());
@@ -214,7 +214,7 @@ impl LocalCluster {
             }
             sleep(Duration::from_millis(10)).await;
         }
-        Err(anyhow!("no leader within {} s", PATIENCE.as_secs()))
+        Err(anyhow!("no leader within {} s", DEADLINE.as_secs()))
     }
 }
 

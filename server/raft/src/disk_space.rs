@@ -78,14 +78,14 @@ impl DiskSpace {
         }
 
         let mib = |bytes: u64| bytes.div_ceil(1 << 20);
-        let sentence = format!(
-            "no room for a snapshot that takes {} MiB more: {} MiB are free, and the log needs {} MiB of them; delete \
+        let reason = format!(
+            "no space for a snapshot that takes {} MiB more: {} MiB are free, and the log needs {} MiB of them; delete \
              znodes, or free space on the disk of this node",
             mib(bytes),
             mib(free),
             mib(for_log)
         );
-        Err(io::Error::new(io::ErrorKind::StorageFull, sentence))
+        Err(io::Error::new(io::ErrorKind::StorageFull, reason))
     }
 
     /// Records whether there was enough space for a snapshot that another node offered.
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_leaves_the_log_its_room() {
+    fn a_snapshot_leaves_the_log_its_space() {
         let disk = SimDisk::new(1);
         disk.set_capacity(1000);
         let space = DiskSpace::new(Arc::new(disk), "/".into());
@@ -117,7 +117,7 @@ mod tests {
         let refused = space.check(701).expect_err("would take what the log needs");
         assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
         space.set_low(true);
-        space.check(900).expect("it makes room for the log, which hardly grows");
+        space.check(900).expect("it frees space for the log, which hardly grows");
     }
 
     #[tokio::test(start_paused = true)]

@@ -212,7 +212,7 @@ mod tests {
     };
 
     #[test]
-    fn snapshot_is_due_by_entries_or_bytes_but_never_without_news() {
+    fn snapshot_is_due_by_entries_or_bytes_but_never_without_new_entries() {
         assert!(!snapshot_is_due(FACTS, POLICY));
         assert!(snapshot_is_due(Facts { applied: 550, ..FACTS }, POLICY));
         assert!(snapshot_is_due(Facts { fresh_bytes: 1100, ..FACTS }, POLICY));

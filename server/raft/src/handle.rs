@@ -27,7 +27,7 @@ use crate::{
     recorded::{RECORD_TRIES, Recorded, entries_of},
     snapshot_store::{SnapshotFile, Store},
     snapshots::Snapshots,
-    state_machine::{ApplyLane, Published},
+    state_machine::{ApplyWorker, Published},
     status::{Leadership, Metrics},
     types::{self, Report, Types},
 };
@@ -35,7 +35,7 @@ use crate::{
 pub(super) struct Inner {
     pub(super) identity: Identity,
     pub(super) raft: Consensus,
-    pub(super) lane: ApplyLane,
+    pub(super) apply_worker: ApplyWorker,
     pub(super) published: Arc<Published>,
     pub(super) store: Store,
     pub(super) snapshots: Arc<Snapshots>,
@@ -96,18 +96,18 @@ impl Handle {
     /// Returns a view of the state at `zxid` or later. `None`: there is none yet; wait for
     /// [`Handle::viewed`] to change.
     pub fn view(&self, zxid: Zxid) -> Option<Guard<Arc<View>>> {
-        self.inner.lane.view(zxid)
+        self.inner.apply_worker.view(zxid)
     }
 
     /// Returns the newest view. It may be old: compare its zxid with [`Handle::zxid`].
     pub fn newest_view(&self) -> Guard<Arc<View>> {
-        self.inner.lane.newest_view()
+        self.inner.apply_worker.newest_view()
     }
 
     /// Returns the zxid of the newest view, and its changes. Views are created only when a reader
     /// requests one.
     pub fn viewed(&self) -> watch::Receiver<Zxid> {
-        self.inner.lane.viewed()
+        self.inner.apply_worker.viewed()
     }
 
     /// Requests a view of the entries that are applied next.
@@ -133,7 +133,7 @@ impl Handle {
 
     /// Runs `f` on the apply thread between two batches; never if the node is stopping.
     pub fn on_state(&self, f: Box<dyn FnOnce(&State) + Send>) {
-        self.inner.lane.on_state(f);
+        self.inner.apply_worker.on_state(f);
     }
 
     /// Returns the feature level of what this node has applied. The cluster's level may be higher,
@@ -258,7 +258,7 @@ impl Handle {
         }
 
         // Rare: the answers that openraft counted as the quorum are older than the read
-        // (`heard.rs`). Wait for the next heartbeat.
+        // (`acknowledgements.rs`). Wait for the next heartbeat.
         let limit = self.longest_election();
         let mut leadership = self.leadership();
         tokio::select! { biased;
@@ -397,13 +397,13 @@ impl Handle {
     /// Changes the state without a log entry, as a bug or broken memory would.
     #[cfg(feature = "testing")]
     pub fn tamper(&self, f: Box<dyn FnOnce(&mut State) + Send>) {
-        self.inner.lane.tamper(f);
+        self.inner.apply_worker.tamper(f);
     }
 
     /// Stops this node because of an error that another module found (a digest that differs from
     /// the majority's).
-    pub fn fail(&self, sentence: String) {
-        self.inner.published.fail(sentence);
+    pub fn fail(&self, reason: String) {
+        self.inner.published.fail(reason);
     }
 
     /// Stops consensus and waits until the log is closed, 5 s at most. Idempotent.

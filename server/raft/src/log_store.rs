@@ -172,7 +172,7 @@ impl RaftLogStorage<Types> for LogStore {
             payload: codec::entry_bytes(&e),
         };
 
-        // Not the log itself: it must not be dropped on its own lane.
+        // Not the log itself: it must not be dropped on its own worker.
         let published = self.published.clone();
         let started = Instant::now();
         let done = Box::new(move |result| {

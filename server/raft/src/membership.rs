@@ -107,10 +107,14 @@ impl Handle {
         new: BTreeSet<NodeId>,
         expected: Option<u64>,
     ) -> Result<u64, Error> {
-        let come = (!new.is_empty()).then_some(ChangeMembers::AddVoterIds(new));
-        let go = (!old.is_empty()).then_some(ChangeMembers::RemoveVoters(old));
-        self.change(ChangeMembers::Batch(come.into_iter().chain(go).collect()), false, expected)
-            .await
+        let added = (!new.is_empty()).then_some(ChangeMembers::AddVoterIds(new));
+        let removed = (!old.is_empty()).then_some(ChangeMembers::RemoveVoters(old));
+        self.change(
+            ChangeMembers::Batch(added.into_iter().chain(removed).collect()),
+            false,
+            expected,
+        )
+        .await
     }
 
     async fn change(

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     Error, Handle, Member,
-    tests::{Node, PATIENCE, World, cluster, leader, write},
+    tests::{DEADLINE, Node, World, cluster, leader, write},
 };
 
 /// The system's TCP, which also counts refused connections.
@@ -77,7 +77,7 @@ async fn wait_for_members(handle: &Handle, voters: &[u64], learners: &[u64]) {
     };
 
     let mut server = handle.inner.raft.server_metrics();
-    let waited = timeout(PATIENCE, async {
+    let waited = timeout(DEADLINE, async {
         use openraft::async_runtime::WatchReceiver;
         loop {
             server.borrow_and_update();
@@ -152,7 +152,7 @@ async fn a_transfer_that_fails_leaves_a_cluster_that_elects_again() {
 
     let mut leadership = first.handle().leadership();
     let again =
-        timeout(PATIENCE, leadership.wait_for(|now| now.is_leader && now.term > term)).await;
+        timeout(DEADLINE, leadership.wait_for(|now| now.is_leader && now.term > term)).await;
     again.expect("it leads again").unwrap();
     write(&first, 10..20).await;
 }

@@ -452,7 +452,7 @@ fn timeout_error(peer: String, limit: Duration) -> PeerError {
 
 fn failed(peer: &str, status: &Status) -> PeerError {
     let peer = peer.to_owned();
-    let reason = sentence(status);
+    let reason = root_cause(status);
     match status.code() {
         tonic::Code::Unavailable
         | tonic::Code::Unknown
@@ -464,7 +464,7 @@ fn failed(peer: &str, status: &Status) -> PeerError {
 
 /// Returns the innermost cause: tonic's own message for a refused connection is only "transport
 /// error".
-fn sentence(status: &Status) -> String {
+fn root_cause(status: &Status) -> String {
     let mut cause: &dyn std::error::Error = status;
     while let Some(next) = cause.source() {
         cause = next;

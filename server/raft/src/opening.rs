@@ -23,7 +23,7 @@ use crate::{
     membership, network, server,
     snapshot_store::{Found, Store},
     snapshots::Snapshots,
-    state_machine::{self, ApplyLane, Published, StateMachine},
+    state_machine::{self, ApplyWorker, Published, StateMachine},
     status::Leadership,
     types::{Seeded, Types},
 };
@@ -122,7 +122,7 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
     let published = Published::new(identity.id, options.meters);
     let deliver = options.deliver;
     let recipes = options.recipes;
-    let lane = ApplyLane::spawn(
+    let apply_worker = ApplyWorker::spawn(
         &options.apply_lane,
         identity,
         published.clone(),
@@ -133,7 +133,7 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
 
     let peers = Peers::new(identity, net, service.tls_endpoint());
     let log = LogStore::new(log, published.clone());
-    let machine = StateMachine::new(lane.clone(), store.clone(), published.clone());
+    let machine = StateMachine::new(apply_worker.clone(), store.clone(), published.clone());
     let factory = network::Factory { peers: peers.clone() };
     let raft = Seeded::scope(
         random.next_u64(),
@@ -146,8 +146,8 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
     };
 
     published.open.store(true, Relaxed);
-    for sentence in found.damaged {
-        tracing::error!(target: LOG_TARGET, "{sentence}; an older snapshot and the log were sufficient");
+    for reason in found.damaged {
+        tracing::error!(target: LOG_TARGET, "{reason}; an older snapshot and the log were sufficient");
     }
 
     service.attach(server::Node::new(
@@ -164,7 +164,7 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
     let inner = Inner {
         identity,
         raft,
-        lane,
+        apply_worker,
         published,
         store,
         snapshots,

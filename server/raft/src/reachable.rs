@@ -2,7 +2,7 @@
 //! again, however often replication tries in between.
 //!
 //! Not here: when a peer is tried (openraft's backoff), and which peers count as alive
-//! (`heard.rs`).
+//! (`acknowledgements.rs`).
 
 use std::collections::BTreeMap;
 

@@ -70,7 +70,7 @@ const ELECTION_TURN: Duration = Duration::from_millis(25);
 const GREETING_LIMIT: Duration = Duration::from_secs(10);
 
 /// Maximum number of gRPC connections that wait to be accepted.
-const PARTED_MAX: usize = 64;
+const BACKLOG_MAX: usize = 64;
 
 /// Requests on the peer port that are not for consensus.
 pub trait PeerHandler: Send + Sync + 'static {
@@ -171,7 +171,7 @@ impl PeerService {
             .clone()
             .map(|tls_endpoint| Handshakes::new(tls_endpoint, ApplicationProtocol::Http2));
 
-        let (calls, incoming) = mpsc::channel(PARTED_MAX);
+        let (calls, incoming) = mpsc::channel(BACKLOG_MAX);
         let service = PeerServer::new(self.clone())
             .max_decoding_message_size(MESSAGE_MAX_BYTES)
             .max_encoding_message_size(MESSAGE_MAX_BYTES);
@@ -185,7 +185,7 @@ impl PeerService {
             loop {
                 let accepted = tokio::select! { biased;
                     Some((secured, ())) = tls::next(&mut handshakes) => {
-                        tokio::spawn(self.clone().part(Incoming::new(secured, &cut), calls.clone()));
+                        tokio::spawn(self.clone().dispatch(Incoming::new(secured, &cut), calls.clone()));
                         continue;
                     }
                     accepted = listener.accept() => accepted,
@@ -197,7 +197,9 @@ impl PeerService {
                     }
                     (Ok((stream, _)), None) => {
                         let plain = Secured { stream, certificate: None };
-                        tokio::spawn(self.clone().part(Incoming::new(plain, &cut), calls.clone()));
+                        tokio::spawn(
+                            self.clone().dispatch(Incoming::new(plain, &cut), calls.clone()),
+                        );
                     }
                     (Err(error), _) if error.kind() == io::ErrorKind::QuotaExceeded => {
                         tracing::warn!(
@@ -225,7 +227,7 @@ impl PeerService {
     }
 
     /// Serves a connection if it is a line; otherwise passes it to the gRPC server.
-    async fn part(self, mut incoming: Incoming, calls: mpsc::Sender<Incoming>) {
+    async fn dispatch(self, mut incoming: Incoming, calls: mpsc::Sender<Incoming>) {
         // Nodes connect without sending anything to check whether the port is open
         // (`Peers::refuses`).
         let Ok(Ok(first)) = timeout(GREETING_LIMIT, incoming.read_u8()).await else { return };

@@ -9,7 +9,7 @@
 //! before that, writing or receiving stops, and the file is removed.
 //!
 //! Not here: the bytes inside (core/tree `snapshot`), when to take one (`driver.rs`). All file work
-//! is done on two lanes of its own: one writes snapshots, which takes long, the other reads and
+//! is done on two workers of its own: one writes snapshots, which takes long, the other reads and
 //! writes chunks, which is fast.
 
 use std::io::{self, Read, Write};
@@ -40,22 +40,22 @@ pub(super) const CHUNK_BYTES: usize = 256 * 1024;
 /// A file being written is made durable in steps of this size.
 const SYNC_EVERY_BYTES: u64 = 1024 * 1024;
 
-const LANE_STACK_BYTES: usize = 2 * 1024 * 1024;
+const WORKER_STACK_BYTES: usize = 2 * 1024 * 1024;
 
 type Task = Box<dyn FnOnce() + Send>;
 
-/// A lane for closures whose results are awaited.
+/// A worker for closures whose results are awaited.
 pub(super) struct Background(Worker<Task>);
 
 impl Background {
     pub(super) fn spawn(kind: &WorkerKind, name: &str) -> io::Result<Self> {
-        Worker::spawn(kind, name, LANE_STACK_BYTES, |tasks: &mut Vec<Task>| {
+        Worker::spawn(kind, name, WORKER_STACK_BYTES, |tasks: &mut Vec<Task>| {
             tasks.drain(..).for_each(|task| task())
         })
         .map(Background)
     }
 
-    /// Runs `work` on the lane. Errors: those of `work`, or that the lane has ended.
+    /// Runs `work` on the worker. Errors: those of `work`, or that the worker has ended.
     async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -67,7 +67,7 @@ impl Background {
         result.await.unwrap_or_else(|_| Err(io::Error::other("the snapshot worker has ended")))
     }
 
-    /// Runs `work` on the lane at a later time; does nothing if the lane has ended.
+    /// Runs `work` on the worker at a later time; does nothing if the worker has ended.
     pub(super) fn start(&self, work: impl FnOnce() + Send + 'static) {
         let _ = self.0.send(Box::new(work));
     }
@@ -154,7 +154,7 @@ impl Store {
         dir: PathBuf,
         cluster: u128,
         keep: usize,
-        lane: &WorkerKind,
+        workers: &WorkerKind,
     ) -> io::Result<Found> {
         // The directory's own name must be durable before the log purges anything that a snapshot
         // covers.
@@ -180,11 +180,11 @@ impl Store {
             if newest_of.is_none() {
                 match read(&file) {
                     Ok((found, ..)) if found != cluster => {
-                        let sentence = format!(
+                        let reason = format!(
                             "{} belongs to cluster {found:032x}, this node to cluster {cluster:032x}; give the node its own data directory",
                             path.display()
                         );
-                        return Err(io::Error::new(io::ErrorKind::InvalidData, sentence));
+                        return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
                     }
                     Ok((_, meta, state)) if meta.last_log_id == Some(last) => {
                         newest_of = Some((last, meta, state))
@@ -212,8 +212,8 @@ impl Store {
         }
 
         disk.sync_dir(&dir)?;
-        let build = Background::spawn(lane, "snapshot-build")?;
-        let files = Background::spawn(lane, "snapshot-files")?;
+        let build = Background::spawn(workers, "snapshot-build")?;
+        let files = Background::spawn(workers, "snapshot-files")?;
 
         let (meta, loaded) = newest_of
             .map_or_else(Default::default, |(last, meta, state)| (meta, Some((last, state))));
@@ -249,7 +249,7 @@ impl Store {
         self.shared.snapshots.lock().0.clone()
     }
 
-    /// Drops a large value on the background lane, so that the caller does not wait for it.
+    /// Drops a large value on the background worker, so that the caller does not wait for it.
     pub(super) fn drop_later<T: Send + 'static>(&self, large: T) {
         self.shared.build.start(move || drop(large));
     }
@@ -421,7 +421,7 @@ impl Store {
     }
 
     /// Removes the snapshots before the newest, and then runs `more`, both later on the background
-    /// lane.
+    /// worker.
     pub(super) fn remove_older(&self, more: impl FnOnce() -> io::Result<()> + Send + 'static) {
         let shared = self.shared.clone();
         self.shared.files.start(move || {
@@ -573,8 +573,8 @@ impl Incoming {
         let at = self.at;
         let end = self.at + chunk.len() as u64;
         if end > self.offer.length {
-            let sentence = format!("{end} bytes arrived of a snapshot of {}", self.offer.length);
-            return Err(io::Error::new(io::ErrorKind::InvalidData, sentence));
+            let reason = format!("{end} bytes arrived of a snapshot of {}", self.offer.length);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
 
         let sync = end - self.synced >= SYNC_EVERY_BYTES;
@@ -618,8 +618,8 @@ impl Incoming {
     pub(super) async fn finish(self) -> io::Result<SnapshotFile> {
         let Incoming { store, path, file, offer, at, .. } = self;
         if at < offer.length {
-            let sentence = format!("only {at} of {} bytes arrived", offer.length);
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, sentence));
+            let reason = format!("only {at} of {} bytes arrived", offer.length);
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason));
         }
 
         let shared = store.shared.clone();
@@ -726,7 +726,7 @@ pub(super) fn newest_in(disk: &dyn Disk, dir: &Path) -> io::Result<Option<(LogId
 }
 
 fn verify(file: &Arc<dyn File>, offer: &Offer, cluster: u128) -> io::Result<(SnapshotMeta, State)> {
-    let bad = |sentence: String| Err(io::Error::new(io::ErrorKind::InvalidData, sentence));
+    let bad = |reason: String| Err(io::Error::new(io::ErrorKind::InvalidData, reason));
     if hash_of(file)? != offer.hash {
         return bad("the received snapshot is not the one that was offered".into());
     }

@@ -2,12 +2,12 @@
 //! [`Applied`](quorate_tree::Applied), to [`Deliver`].
 //!
 //! Guarantees: the runtime never waits for apply (rules.md 10). A chunk of entries is one job of
-//! the lane, and the applied index is published once per chunk, after `Deliver::applied` of each
+//! the worker, and the applied index is published once per chunk, after `Deliver::applied` of each
 //! entry and before `Deliver::published`. If a reader has requested a view since the last one, a
 //! new view is published before that index; otherwise one is created when a reader requests it,
 //! between two chunks. An unused view would still cost each later write a copy of what it changes.
 //! An entry that does not decode stops the node. A snapshot is written from a clone of the state,
-//! on another lane.
+//! on another worker.
 //!
 //! Not here: sessions, watches (behind `Deliver`), the meaning of commands (core/tree).
 
@@ -47,7 +47,7 @@ const CHUNK_ENTRIES: usize = 1024;
 /// Recipes run, and may recurse, on this thread (rules.md 10).
 pub(super) const STACK_BYTES: usize = 32 * 1024 * 1024;
 
-/// What the apply lane publishes for other threads.
+/// What the apply worker publishes for other threads.
 pub(super) struct Published {
     view: ArcSwap<View>,
     /// The zxid of `view`, for readers that wait for a newer one.
@@ -55,7 +55,7 @@ pub(super) struct Published {
     /// Whether a reader has requested a view since the last one.
     view_requested: AtomicBool,
     /// Whether a job that creates a view between two chunks is queued.
-    ordered: AtomicBool,
+    view_queued: AtomicBool,
     /// The zxid of the last entry that was applied and delivered.
     zxid: AtomicU64,
     /// Whether the node has finished starting: everything known to be committed at its start is
@@ -96,7 +96,7 @@ impl Published {
             view: ArcSwap::from_pointee(State::new().view()),
             viewed: watch::Sender::new(Zxid(0)),
             view_requested: AtomicBool::new(false),
-            ordered: AtomicBool::new(false),
+            view_queued: AtomicBool::new(false),
             zxid: AtomicU64::new(0),
             open: AtomicBool::new(false),
             conflict: AtomicBool::new(false),
@@ -124,7 +124,7 @@ impl Published {
         }
     }
 
-    fn show(&self, state: &State) {
+    fn publish_view(&self, state: &State) {
         self.view.store(Arc::new(state.view()));
         self.viewed.send_replace(state.last_zxid());
     }
@@ -163,12 +163,12 @@ impl Published {
 
     /// Stops the node. Only the first sentence is kept, because later failures are its
     /// consequences.
-    pub(super) fn fail(&self, sentence: String) {
+    pub(super) fn fail(&self, reason: String) {
         self.fatal.send_if_modified(|fatal| {
             let first = fatal.is_none();
             if first {
-                tracing::error!(target: LOG_TARGET, node = %self.node, reason = %sentence, "this node must stop");
-                *fatal = Some(sentence);
+                tracing::error!(target: LOG_TARGET, node = %self.node, reason = %reason, "this node must stop");
+                *fatal = Some(reason);
             }
             first
         });
@@ -189,7 +189,7 @@ pub(super) enum Job {
     },
     OnState(OnState),
     /// Create a view of the current state, between two chunks.
-    Show,
+    PublishView,
     #[cfg(feature = "testing")]
     Tamper(Box<dyn FnOnce(&mut State) + Send>),
     Freeze(oneshot::Sender<State>),
@@ -200,15 +200,15 @@ pub(super) enum Job {
     },
 }
 
-/// Passes jobs to the apply lane. Cheap to clone.
+/// Passes jobs to the apply worker. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct ApplyLane {
+pub(super) struct ApplyWorker {
     jobs: Arc<Worker<Job>>,
     published: Arc<Published>,
 }
 
-impl ApplyLane {
-    /// Starts the apply lane.
+impl ApplyWorker {
+    /// Starts the apply worker.
     ///
     /// Errors: the system can't start a thread.
     pub(super) fn spawn(
@@ -219,7 +219,7 @@ impl ApplyLane {
         recipes: Arc<dyn Recipes>,
         store: Store,
     ) -> io::Result<Self> {
-        let mut worker = Applier {
+        let mut applier = Applier {
             state: State::new(),
             decoder: Decoder::default(),
             identity,
@@ -229,14 +229,14 @@ impl ApplyLane {
             store,
         };
 
-        let lane = Worker::spawn(kind, "apply", STACK_BYTES, move |jobs: &mut Vec<Job>| {
-            jobs.drain(..).for_each(|job| worker.run(job));
+        let worker = Worker::spawn(kind, "apply", STACK_BYTES, move |jobs: &mut Vec<Job>| {
+            jobs.drain(..).for_each(|job| applier.run(job));
         })?;
-        Ok(Self { jobs: Arc::new(lane), published })
+        Ok(Self { jobs: Arc::new(worker), published })
     }
 
     /// Returns a view that shows `zxid`. `None`: one is created as soon as that is applied, see
-    /// [`ApplyLane::viewed`].
+    /// [`ApplyWorker::viewed`].
     pub(super) fn view(&self, zxid: Zxid) -> Option<Guard<Arc<View>>> {
         let published = &*self.published;
         published.request_view();
@@ -245,9 +245,9 @@ impl ApplyLane {
             return Some(view);
         }
         // The current chunk may have started before the request. One job is enough for all readers;
-        // the lane clears the flag before it reads the state.
-        if !published.ordered.swap(true, Ordering::AcqRel) {
-            let _ = self.jobs.send(Job::Show);
+        // the worker clears the flag before it reads the state.
+        if !published.view_queued.swap(true, Ordering::AcqRel) {
+            let _ = self.jobs.send(Job::PublishView);
         }
         None
     }
@@ -279,7 +279,7 @@ impl ApplyLane {
     }
 }
 
-/// The data of the apply lane.
+/// The data of the apply worker.
 struct Applier {
     state: State,
     decoder: Decoder,
@@ -297,16 +297,16 @@ impl Applier {
                 let result = self.apply(entries);
                 match &result {
                     Ok(()) => waiting.into_iter().for_each(|responder| responder.send(())),
-                    Err(sentence) => self.published.fail(sentence.clone()),
+                    Err(reason) => self.published.fail(reason.clone()),
                 }
                 // The receiver may be gone: under little load, it doesn't wait for the result.
                 let _ = done.send(result);
             }
             Job::OnState(f) => f(&self.state),
-            Job::Show => {
-                self.published.ordered.store(false, Ordering::Release);
+            Job::PublishView => {
+                self.published.view_queued.store(false, Ordering::Release);
                 if *self.published.viewed.borrow() < self.state.last_zxid() {
-                    self.published.show(&self.state);
+                    self.published.publish_view(&self.state);
                 }
                 // Readers that wait for a view are woken as after a chunk.
                 self.deliver.published(&self.state);
@@ -317,9 +317,9 @@ impl Applier {
                 let _ = done.send(self.state.clone());
             }
             Job::Install { state, last, done } => {
-                if let Err(sentence) = check_versions(&state, &*self.recipes) {
-                    self.published.fail(sentence.clone());
-                    let _ = done.send(Err(sentence));
+                if let Err(reason) = check_versions(&state, &*self.recipes) {
+                    self.published.fail(reason.clone());
+                    let _ = done.send(Err(reason));
                     return;
                 }
 
@@ -343,7 +343,7 @@ impl Applier {
             if let EntryPayload::Normal(Payload(data)) = &entry.payload {
                 bytes += data.len() as u64;
             }
-            // After a panic the state is incomplete. So the panic goes on and ends the lane, and
+            // After a panic the state is incomplete. So the panic goes on and ends the worker, and
             // nothing reads the state.
             match catch_unwind(AssertUnwindSafe(|| self.apply_entry(&entry))) {
                 Ok(result) => result?,
@@ -385,7 +385,7 @@ impl Applier {
 
     fn publish(&mut self, last: LogId) {
         if self.published.view_requested.swap(false, Ordering::Relaxed) {
-            self.published.show(&self.state);
+            self.published.publish_view(&self.state);
         }
         let stats = self.state.stats();
         self.published.znodes.store(stats.znodes as u64, Ordering::Relaxed);
@@ -467,22 +467,22 @@ pub(super) fn step(
     Ok(None)
 }
 
-/// openraft's interface to the apply lane.
+/// openraft's interface to the apply worker.
 pub(super) struct StateMachine {
-    lane: ApplyLane,
+    apply_worker: ApplyWorker,
     store: Store,
     published: Arc<Published>,
-    /// The last entry that was passed to the lane.
+    /// The last entry that was passed to the worker.
     applied: Option<LogId>,
     membership: StoredMembership,
-    /// The result of the last chunk that was passed to the lane.
+    /// The result of the last chunk that was passed to the worker.
     under_way: Option<oneshot::Receiver<Result<(), String>>>,
 }
 
 impl StateMachine {
-    pub(super) fn new(lane: ApplyLane, store: Store, published: Arc<Published>) -> Self {
+    pub(super) fn new(apply_worker: ApplyWorker, store: Store, published: Arc<Published>) -> Self {
         Self {
-            lane,
+            apply_worker,
             store,
             published,
             applied: None,
@@ -491,12 +491,12 @@ impl StateMachine {
         }
     }
 
-    /// Returns a copy of the state after everything that was passed to the lane so far, and the
+    /// Returns a copy of the state after everything that was passed to the worker so far, and the
     /// metadata for a snapshot of it.
     ///
-    /// Errors: the lane has ended.
+    /// Errors: the worker has ended.
     pub(super) async fn freeze(&mut self) -> io::Result<(State, SnapshotMeta)> {
-        let state = self.lane.run_job(Job::Freeze).await?;
+        let state = self.apply_worker.run_job(Job::Freeze).await?;
         Ok((
             state,
             SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() },
@@ -504,7 +504,7 @@ impl StateMachine {
     }
 
     /// Stores the result of the current chunk for later, and waits for the one before it.
-    async fn through(
+    async fn wait_for_previous(
         &mut self,
         next: Option<oneshot::Receiver<Result<(), String>>>,
     ) -> io::Result<()> {
@@ -528,8 +528,8 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     /// Returns when all but the last chunk are applied; during the node's start, when all are. To
-    /// learn whether an entry is applied, ask the lane or [`Published`]. So a single entry needs no
-    /// way back from the lane to the runtime, and under load the lane always has its next chunk.
+    /// learn whether an entry is applied, ask the worker or [`Published`]. So a single entry needs no
+    /// way back from the worker to the runtime, and under load the worker always has its next chunk.
     async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + openraft::OptionalSend,
@@ -549,11 +549,18 @@ impl RaftStateMachine<Types> for StateMachine {
             }
 
             let (done, outcome) = oneshot::channel();
-            self.lane.jobs.send(Job::Apply { entries, waiting, done }).map_err(|_| ended())?;
-            self.through(Some(outcome)).await?;
+            self.apply_worker
+                .jobs
+                .send(Job::Apply { entries, waiting, done })
+                .map_err(|_| ended())?;
+            self.wait_for_previous(Some(outcome)).await?;
         }
 
-        if self.published.open.load(Ordering::Relaxed) { Ok(()) } else { self.through(None).await }
+        if self.published.open.load(Ordering::Relaxed) {
+            Ok(())
+        } else {
+            self.wait_for_previous(None).await
+        }
     }
 
     /// openraft asks for one only after a snapshot was written (`snapshots.rs`): if openraft wrote
@@ -585,7 +592,7 @@ impl RaftStateMachine<Types> for StateMachine {
         self.store.adopt(&snapshot).await?;
         let state = Box::new(self.store.load(&snapshot).await?);
         let zxid = state.last_zxid();
-        self.lane
+        self.apply_worker
             .run_job(|done| Job::Install { state, last, done })
             .await?
             .map_err(io::Error::other)?;

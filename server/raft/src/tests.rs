@@ -31,7 +31,7 @@ use crate::{
     handle::Inner,
     log_store::{Log, LogStore},
     snapshot_store::Store,
-    state_machine::{ApplyLane, Published, StateMachine},
+    state_machine::{ApplyWorker, Published, StateMachine},
     types::{AppendRequest, Seeded, Types},
 };
 
@@ -41,7 +41,7 @@ mod power_cuts;
 mod storage;
 
 const CLUSTER: u128 = 0xc1;
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Records the zxids that were applied, and how often a snapshot replaced the state before it was
 /// visible to readers.
@@ -148,7 +148,7 @@ impl Node {
     }
 
     fn options(&self, service: PeerService) -> Options {
-        let lane = || self.world.lanes.clone();
+        let workers = || self.world.lanes.clone();
         Options {
             identity: Identity { cluster: CLUSTER, id: self.id },
             dir: self.dir.clone(),
@@ -156,9 +156,9 @@ impl Node {
             random: self.world.random.clone(),
             net: self.net.clone(),
             log_segment_bytes: 1 << 20,
-            log_lane: lane(),
-            apply_lane: lane(),
-            background_lane: lane(),
+            log_lane: workers(),
+            apply_lane: workers(),
+            background_lane: workers(),
             deliver: Box::new(self.recorder.clone()),
             recipes: Arc::new(NoRecipes),
             timing: self.world.timing,
@@ -204,7 +204,7 @@ impl Node {
 
     pub(super) async fn wait_applied(&self, index: u64) {
         let mut applied = self.handle().applied();
-        let waited = timeout(PATIENCE, applied.wait_for(|&a| a >= index)).await;
+        let waited = timeout(DEADLINE, applied.wait_for(|&a| a >= index)).await;
         assert!(
             waited.is_ok(),
             "node {} did not apply {index}: {:?}",
@@ -229,7 +229,7 @@ pub(super) async fn leader<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> &'a
         Box::pin(async move { leadership.wait_for(|l| l.is_leader).await.map(drop) })
     });
     let (won, at, _) =
-        timeout(PATIENCE, futures::future::select_all(waits)).await.expect("nobody leads");
+        timeout(DEADLINE, futures::future::select_all(waits)).await.expect("no leader was elected");
     won.unwrap();
     nodes[at]
 }
@@ -303,10 +303,10 @@ async fn three_nodes_elect_replicate_and_apply() {
                 if let Some(view) = node.handle().view(Zxid(last)) {
                     return view.zxid();
                 }
-                viewed.changed().await.expect("the lane lives");
+                viewed.changed().await.expect("the apply worker runs");
             }
         };
-        assert_eq!(timeout(PATIENCE, published).await.expect("a view is made"), Zxid(last));
+        assert_eq!(timeout(DEADLINE, published).await.expect("a view is made"), Zxid(last));
         assert_eq!(node.handle().client_addresses(), ["client-1", "client-2", "client-3"]);
 
         let read = node.handle().read_index().await;
@@ -322,12 +322,12 @@ async fn three_nodes_elect_replicate_and_apply() {
     let mut lost = first.handle().lost();
     lost.borrow_and_update();
     first.handle().propose(vec![open_session(1000)], term + 1);
-    timeout(PATIENCE, lost.changed()).await.unwrap().unwrap();
+    timeout(DEADLINE, lost.changed()).await.unwrap().unwrap();
     assert_eq!(first.facts().await.2, 500);
 }
 
 #[tokio::test]
-async fn calls_and_forwards_reach_the_handler_and_strangers_are_refused() {
+async fn calls_and_forwards_reach_the_handler_and_foreign_nodes_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::real();
     let nodes = cluster(&world, 2, dir.path()).await;
@@ -393,7 +393,7 @@ async fn a_line_that_begins_with_nonsense_is_closed_and_others_go_on() {
     let too_large = vec![0, 0xff, 0xff, 0xff, 0xff];
     let no_hello = frames(network::frame(network::kind::APPEND, Bytes::from_static(b"?")));
     let unknown = frames(network::frame(77, Bytes::new()));
-    for (begins, sentence) in
+    for (begins, reason) in
         [(too_large, ""), (no_hello, "hello"), (unknown, "does not know lines of kind 77")]
     {
         let mut stream = SystemNet.connect(&nodes[1].address).await.unwrap();
@@ -401,10 +401,10 @@ async fn a_line_that_begins_with_nonsense_is_closed_and_others_go_on() {
         let mut received = Vec::new();
         // The connection may be reset because the peer did not read everything; it is closed in any
         // case.
-        let _ = timeout(PATIENCE, stream.read_to_end(&mut received)).await.unwrap();
+        let _ = timeout(DEADLINE, stream.read_to_end(&mut received)).await.unwrap();
         let received = String::from_utf8_lossy(&received);
         assert!(
-            received.contains(sentence) && received.is_empty() == sentence.is_empty(),
+            received.contains(reason) && received.is_empty() == reason.is_empty(),
             "{received}"
         );
     }
@@ -439,8 +439,8 @@ async fn a_commit_alone_is_not_answered_unless_it_is_refused() {
 
     let matched = |index: u64| Some(Ok(Ok(Some(types::log_id(5, index)))));
     append(5, 0..2, None);
-    let mut replies = connection.stream_append(input, RPCOption::new(PATIENCE)).await.unwrap();
-    assert_eq!(timeout(PATIENCE, replies.next()).await.unwrap(), matched(1));
+    let mut replies = connection.stream_append(input, RPCOption::new(DEADLINE)).await.unwrap();
+    assert_eq!(timeout(DEADLINE, replies.next()).await.unwrap(), matched(1));
 
     append(5, 2..2, Some(1));
     tokio::select! { biased;
@@ -450,13 +450,13 @@ async fn a_commit_alone_is_not_answered_unless_it_is_refused() {
 
     append(5, 2..3, Some(1));
     assert_eq!(
-        timeout(PATIENCE, replies.next()).await.unwrap(),
+        timeout(DEADLINE, replies.next()).await.unwrap(),
         matched(2),
         "and nothing before it"
     );
 
     append(4, 3..3, Some(1));
-    let refused = timeout(PATIENCE, replies.next()).await.unwrap();
+    let refused = timeout(DEADLINE, replies.next()).await.unwrap();
     assert!(matches!(refused, Some(Ok(Err(types::AppendError::HigherVote(_))))), "{refused:?}");
 }
 
@@ -473,10 +473,10 @@ async fn data_of_another_cluster_is_refused() {
         node.stop().await;
         let mut options = node.options(PeerService::new(Arc::new(Echo), None));
         options.identity.cluster = 0xbad;
-        let sentence = open(options).await.err().unwrap();
-        assert!(matches!(sentence, OpenError::WrongCluster(_)), "{sentence:?}");
-        let sentence = sentence.to_string();
-        assert!(sentence.contains("000000c1") && sentence.contains("00000bad"), "{sentence}");
+        let reason = open(options).await.err().unwrap();
+        assert!(matches!(reason, OpenError::WrongCluster(_)), "{reason:?}");
+        let reason = reason.to_string();
+        assert!(reason.contains("000000c1") && reason.contains("00000bad"), "{reason}");
     }
 }
 
@@ -497,7 +497,7 @@ async fn a_restarted_node_has_exactly_what_was_acknowledged() {
     now.wait_applied(last).await;
     assert_eq!(now.facts().await.2, facts.2);
     for node in &nodes {
-        timeout(PATIENCE, node.handle().recovered()).await.unwrap().unwrap();
+        timeout(DEADLINE, node.handle().recovered()).await.unwrap().unwrap();
         assert_eq!(node.facts().await.2, 100);
         let applied: BTreeSet<Zxid> = node.recorder.0.lock().0.iter().copied().collect();
         assert_eq!(applied.len(), 101, "each command was applied once again");
@@ -520,7 +520,7 @@ async fn a_follower_that_was_away_catches_up() {
     assert_eq!(
         leader(&nodes).await.id,
         first,
-        "pre-vote keeps who comes back from unseating the leader"
+        "pre-vote keeps a returning node from replacing the leader"
     );
 }
 
@@ -576,7 +576,7 @@ async fn a_refusal_at_an_outdated_address_of_the_leader_starts_no_election() {
         };
         let mut connection = factory.new_client(NodeId(2), &node.member()).await;
         let input = futures::stream::iter([request]).chain(futures::stream::pending());
-        let mut replies = connection.stream_append(input, RPCOption::new(PATIENCE)).await.unwrap();
+        let mut replies = connection.stream_append(input, RPCOption::new(DEADLINE)).await.unwrap();
         assert_eq!(replies.next().await, Some(Ok(Ok(Some(types::log_id(5, index))))));
         drop(replies);
         drop(connection);
@@ -690,9 +690,9 @@ async fn a_command_that_does_not_decode_stops_the_node() {
     let refused = nodes[0].handle().propose_wait(Bytes::from_static(b"\xf0")).await;
     assert!(matches!(refused, Err(Error::Refused(_))), "{refused:?}");
     let _ = nodes[0].handle().propose_wait(Bytes::from_static(b"\x01 no command")).await;
-    let sentence =
-        timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
-    assert!(sentence.contains("cannot be applied"), "{sentence}");
+    let reason =
+        timeout(DEADLINE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    assert!(reason.contains("cannot be applied"), "{reason}");
 }
 
 #[tokio::test]
@@ -725,10 +725,10 @@ async fn an_entry_that_stops_the_node_is_named_and_can_be_left_out() {
     handle.propose(vec![encode(activate).encode()], handle.leadership().borrow().term);
 
     let mut fatal = handle.fatal();
-    let sentence =
-        timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    let reason =
+        timeout(DEADLINE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
     let advice = format!("--stop-before {stopping}");
-    assert!(sentence.contains("no engine") && sentence.contains(&advice), "{sentence}");
+    assert!(reason.contains("no engine") && reason.contains(&advice), "{reason}");
     drop(handle);
     nodes[0].stop().await;
 
@@ -785,13 +785,13 @@ async fn rule_05_a_feature_level_that_this_build_does_not_know_stops_the_node() 
     nodes[0].handle().propose_wait(raise(FEATURE_LEVEL_LATEST)).await.unwrap();
     let mut fatal = nodes[0].handle().fatal();
     let _ = nodes[0].handle().propose_wait(raise(FEATURE_LEVEL_LATEST + 1)).await;
-    let sentence =
-        timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    let reason =
+        timeout(DEADLINE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
     let expected = format!(
         "asks for feature level {}, this build runs 1 to {FEATURE_LEVEL_LATEST}; start this node with",
         FEATURE_LEVEL_LATEST + 1
     );
-    assert!(sentence.contains(&expected), "{sentence}");
+    assert!(reason.contains(&expected), "{reason}");
     nodes[0].stop().await;
 }
 
@@ -808,11 +808,11 @@ async fn rule_25_an_engine_epoch_that_this_build_cannot_run_stops_the_node() {
     nodes[0].handle().propose_wait(order(1)).await.unwrap();
     let mut fatal = nodes[0].handle().fatal();
     let _ = nodes[0].handle().propose_wait(order(2)).await;
-    let sentence =
-        timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    let reason =
+        timeout(DEADLINE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
     assert!(
-        sentence.contains("engine epoch 2, this build runs 1 to 1; start this node with a version"),
-        "{sentence}"
+        reason.contains("engine epoch 2, this build runs 1 to 1; start this node with a version"),
+        "{reason}"
     );
 
     // The command is in the log, so the next start stops as well.
@@ -821,7 +821,7 @@ async fn rule_25_an_engine_epoch_that_this_build_cannot_run_stops_the_node() {
         Err(refused) => refused.to_string(),
         Ok(handle) => {
             let mut fatal = handle.fatal();
-            timeout(PATIENCE, fatal.wait_for(Option::is_some))
+            timeout(DEADLINE, fatal.wait_for(Option::is_some))
                 .await
                 .unwrap()
                 .unwrap()
@@ -829,5 +829,5 @@ async fn rule_25_an_engine_epoch_that_this_build_cannot_run_stops_the_node() {
                 .unwrap()
         }
     };
-    assert!(again.contains(&sentence), "{again}");
+    assert!(again.contains(&reason), "{again}");
 }

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shortage_is_told_from_a_broken_device() {
+    fn a_shortage_is_distinguished_from_a_broken_device() {
         let shortages = [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::NOSPC, Errno::DQUOT];
         assert!(shortages.into_iter().all(|errno| is_shortage(&errno.into())));
         let others = [Errno::IO, Errno::ROFS, Errno::ACCESS, Errno::NOENT];

@@ -1,9 +1,9 @@
-//! A lane: one worker that handles the jobs of a queue in order. It is a thread in the server, and
+//! [`Worker`]: handles the jobs of a queue in order. It is a thread in the server, and
 //! a task in a simulation.
 //!
 //! Guarantees: jobs are handled in the order in which they were sent; all waiting jobs are passed
 //! at once, at most 4096, so that a group commit happens without further code; the worker handles
-//! every job that was sent before the lane was dropped. Not here: a limit of the queue (the senders
+//! every job that was sent before it was dropped. Not here: a limit of the queue (the senders
 //! have their own), priorities, waiting for more jobs, replies.
 
 use std::fmt;
@@ -17,7 +17,7 @@ use std::time::Duration;
 /// 1024 open requests cause.
 const JOBS_MAX: usize = 4096;
 
-/// Whether a lane is a thread or a task.
+/// Whether a worker is a thread or a task.
 #[derive(Clone, Default)]
 pub enum WorkerKind {
     /// A std thread that blocks on the queue.
@@ -37,7 +37,7 @@ impl WorkerKind {
         WorkerKind::Task { delay: Arc::new(|| Duration::ZERO) }
     }
 
-    /// Runs two functions and waits for both: in parallel if lanes are threads, one after the other
+    /// Runs two functions and waits for both: in parallel if workers are threads, one after the other
     /// in a simulation, which must not depend on the system's scheduler. If one of them panics,
     /// this call panics.
     pub fn both<A: Send, B>(
@@ -56,7 +56,7 @@ impl WorkerKind {
     }
 
     /// Runs blocking work while the caller's thread continues with other tasks: on a thread that
-    /// may block, or, in a simulation, after the lane's delay. Work that has begun is finished even
+    /// may block, or, in a simulation, after the worker's delay. Work that has begun is finished even
     /// if the caller stops waiting for it. If it panics, this call panics.
     pub async fn blocking<T: Send + 'static>(
         &self,
@@ -174,7 +174,7 @@ impl<J: Send + 'static> Worker<J> {
         }
     }
 
-    /// Ends the lane: the worker finishes the queued jobs, and this call waits for it if it is a
+    /// Closes the queue: the worker finishes the queued jobs, and this call waits for it if it is a
     /// thread. A task ends later by itself. If the last owner is dropped inside a job, the thread
     /// does not wait for itself.
     pub fn join(self) {
@@ -191,7 +191,7 @@ impl<J: Send + 'static> Worker<J> {
 
 impl<J> fmt::Debug for Worker<J> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Lane")
+        f.debug_struct("Worker")
             .field("thread", &self.thread.as_ref().map(|t| t.thread().name().map(str::to_owned)))
             .finish()
     }
@@ -228,30 +228,30 @@ mod tests {
     fn thread_works_everything_in_order_then_ends() {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let sink = seen.clone();
-        let lane =
+        let worker =
             Worker::spawn(&WorkerKind::Thread, "test", 256 << 10, move |jobs: &mut Vec<u32>| {
                 assert!(jobs.len() <= JOBS_MAX);
                 sink.lock().append(jobs);
             })
             .unwrap();
-        (0..10_000).for_each(|n| lane.send(n).unwrap());
-        lane.join();
+        (0..10_000).for_each(|n| worker.send(n).unwrap());
+        worker.join();
         assert_eq!(*seen.lock(), (0..10_000).collect::<Vec<_>>());
     }
 
     #[test]
-    fn thread_panic_closes_the_lane() {
-        let lane =
+    fn thread_panic_closes_the_queue() {
+        let worker =
             Worker::spawn(&WorkerKind::Thread, "test-panic", 256 << 10, |_: &mut Vec<u32>| {
                 panic!("on purpose")
             })
             .unwrap();
         let deadline = std::time::Instant::now() + Duration::from_secs(10);
-        while lane.send(1).is_ok() {
+        while worker.send(1).is_ok() {
             assert!(std::time::Instant::now() < deadline, "sends still succeed");
             thread::yield_now();
         }
-        assert_eq!(lane.send(7).unwrap_err().0, 7);
+        assert_eq!(worker.send(7).unwrap_err().0, 7);
     }
 
     #[tokio::test(start_paused = true)]
@@ -260,14 +260,14 @@ mod tests {
         let sink = rounds.clone();
         let start = tokio::time::Instant::now();
         let kind = WorkerKind::Task { delay: Arc::new(|| Duration::from_millis(40)) };
-        let lane = Worker::spawn(&kind, "test", 0, move |jobs: &mut Vec<u32>| {
+        let worker = Worker::spawn(&kind, "test", 0, move |jobs: &mut Vec<u32>| {
             sink.lock().push((start.elapsed().as_millis(), std::mem::take(jobs)));
         })
         .unwrap();
-        (0..3).for_each(|n| lane.send(n).unwrap());
+        (0..3).for_each(|n| worker.send(n).unwrap());
         tokio::time::sleep(Duration::from_millis(50)).await;
-        lane.send(3).unwrap();
-        lane.join();
+        worker.send(3).unwrap();
+        worker.join();
         tokio::time::sleep(Duration::from_millis(50)).await;
         assert_eq!(*rounds.lock(), [(40, vec![0, 1, 2]), (90, vec![3])]);
     }

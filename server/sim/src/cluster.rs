@@ -37,7 +37,7 @@ use tokio::time::{Instant, sleep, timeout};
 const DATA: &str = "/data";
 
 /// Maximum simulated time in which a healthy cluster elects a leader.
-const PATIENCE: Duration = Duration::from_secs(30);
+const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Duration of a sync on a healthy disk.
 const SYNC: Duration = Duration::from_millis(1);
@@ -152,7 +152,7 @@ impl Cluster {
         let context =
             self.slots[0].running.lock().as_ref().map(|running| running.node.context().clone());
         let context = context.ok_or("node 0 is down")?;
-        init::init(&context, false).await.map_err(|trouble| trouble.to_string())?;
+        init::init(&context, false).await.map_err(|error| error.to_string())?;
         self.wait_leader().await
     }
 
@@ -160,10 +160,10 @@ impl Cluster {
     ///
     /// Errors: there is none within 30 simulated seconds.
     pub async fn wait_leader(&self) -> Result<(), String> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + DEADLINE;
         while self.leader().is_none() {
             if Instant::now() >= deadline {
-                return Err(format!("no leader within {} s", PATIENCE.as_secs()));
+                return Err(format!("no leader within {} s", DEADLINE.as_secs()));
             }
             sleep(Duration::from_millis(20)).await;
         }
@@ -286,16 +286,16 @@ impl Cluster {
             }
             Err(error) => {
                 net.open.store(false, Ordering::Relaxed);
-                let sentence = format!("{} refuses to start: {error}", slot.name);
+                let message = format!("{} refuses to start: {error}", slot.name);
                 if slot.excused.load(Ordering::Relaxed) {
                     // The armed fault occurred while the node opened its files; the next start has
                     // a healthy disk.
                     slot.disk.restart();
                     slot.disk.kill();
                 } else {
-                    self.complaints.lock().push(sentence.clone());
+                    self.complaints.lock().push(message.clone());
                 }
-                Err(sentence)
+                Err(message)
             }
         }
     }
@@ -361,11 +361,11 @@ impl Cluster {
                 .lock()
                 .as_ref()
                 .and_then(|running| running.node.failed().now_or_never());
-            let Some(sentence) = failed else { continue };
+            let Some(message) = failed else { continue };
 
             let excused = slot.excused.load(Ordering::Relaxed);
             if !excused {
-                self.complaints.lock().push(format!("{} stopped by itself: {sentence}", slot.name));
+                self.complaints.lock().push(format!("{} stopped by itself: {message}", slot.name));
             }
 
             let cluster = self.clone();
@@ -385,12 +385,12 @@ impl Cluster {
     /// Errors: a node does not start within 30 simulated seconds.
     pub async fn start_all(&self) -> Result<(), String> {
         for at in 0..self.len() {
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + DEADLINE;
             while !self.is_up(at) {
-                if let Err(sentence) = self.start(at).await
+                if let Err(message) = self.start(at).await
                     && Instant::now() >= deadline
                 {
-                    return Err(sentence);
+                    return Err(message);
                 }
                 sleep(Duration::from_millis(50)).await;
             }

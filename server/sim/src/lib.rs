@@ -41,7 +41,7 @@ use crate::{
 };
 
 /// Time between two observations of the nodes.
-const LOOK: Duration = Duration::from_millis(20);
+const OBSERVE_EVERY: Duration = Duration::from_millis(20);
 
 /// Maximum simulated time until a write succeeds after all faults are removed: restart, elections
 /// with retries, and the client's reconnect.
@@ -97,7 +97,7 @@ pub fn simulate(plan: &Plan) -> Verdict {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     let runtime = runtime.expect("a runtime without I/O needs nothing of the system");
-    let (run, nodes, simulated) = runtime.block_on(play(plan));
+    let (run, nodes, simulated) = runtime.block_on(run_phases(plan));
     // Stops all tasks that are still running.
     drop(runtime);
 
@@ -115,7 +115,7 @@ pub fn simulate(plan: &Plan) -> Verdict {
     Verdict { violations, trace: run.trace(), summary, faults: run.faults }
 }
 
-async fn play(plan: &Plan) -> (Run, usize, Duration) {
+async fn run_phases(plan: &Plan) -> (Run, usize, Duration) {
     let begun = Instant::now();
     let cluster = Arc::new(Cluster::new(plan.seed, plan.nodes()));
     let oracle = Arc::new(Oracle::default());
@@ -132,8 +132,8 @@ async fn play(plan: &Plan) -> (Run, usize, Duration) {
     }
 
     let observer = tokio::spawn(observe_nodes(world.clone()));
-    if let Err(sentence) = prepare_cluster(&world, plan).await {
-        oracle.stuck(format!("birth: {sentence}"));
+    if let Err(message) = prepare_cluster(&world, plan).await {
+        oracle.stuck(format!("creating the cluster: {message}"));
     } else {
         load(&world, plan).await;
     }
@@ -196,8 +196,8 @@ async fn load(world: &Arc<World>, plan: &Plan) {
     oracle.note("everything heals".into());
     cluster.heal();
     let healed = Instant::now();
-    if let Err(sentence) = cluster.start_all().await {
-        oracle.stuck(sentence);
+    if let Err(message) = cluster.start_all().await {
+        oracle.stuck(message);
         return;
     }
 
@@ -223,8 +223,8 @@ async fn load(world: &Arc<World>, plan: &Plan) {
     *world.last.lock() = Some((last, Instant::now()));
 
     while let Some(ended) = watchers.join_next().await {
-        if let Ok(Err(sentence)) = ended {
-            oracle.stuck(sentence);
+        if let Ok(Err(message)) = ended {
+            oracle.stuck(message);
         }
     }
     wait_until_settled(world, last).await;
@@ -272,12 +272,12 @@ async fn wait_until_settled(world: &Arc<World>, last: Zxid) {
         }
 
         if Instant::now() >= deadline {
-            let stands: Vec<String> =
+            let positions: Vec<String> =
                 finals.iter().map(|at| format!("n{} at {}", at.node, at.zxid)).collect();
             return oracle.stuck(format!(
                 "{} s after the last write: {sessions} sessions remain, counted over all nodes; {}",
                 (LIVENESS + EXPIRY).as_secs(),
-                stands.join(", ")
+                positions.join(", ")
             ));
         }
         sleep(Duration::from_millis(100)).await;
@@ -299,7 +299,7 @@ async fn read_state<T: Send + 'static>(
 async fn observe_nodes(world: Arc<World>) {
     let mut gathered = 0;
     loop {
-        sleep(LOOK).await;
+        sleep(OBSERVE_EVERY).await;
         world.cluster.restart_exited().await;
 
         let mut ahead = 0;

@@ -201,8 +201,14 @@ impl Oracle {
     }
 
     /// Records that a client ends its session itself.
-    pub fn let_go(&self, number: usize) {
+    pub fn release_session(&self, number: usize) {
         self.clients.lock().remove(&number);
+    }
+
+    /// The name of [`Self::release_session`] in 0.1.0.
+    #[deprecated(since = "0.2.0", note = "renamed to `release_session`")]
+    pub fn let_go(&self, number: usize) {
+        self.release_session(number)
     }
 
     /// Sets by how many per cent clocks may differ: a client may rely on its session that much too
@@ -227,7 +233,7 @@ impl Oracle {
         self.seen.lock().leaders.entry(term).or_default().insert(node);
     }
 
-    /// Observes a node's state, on its apply lane.
+    /// Observes a node's state, on its apply worker.
     pub fn observe_state(&self, node: usize, state: &State) {
         let zxid = state.last_zxid();
         self.seen.lock().digests.entry(zxid).or_default().insert(state.digest().to_string(), node);
@@ -303,7 +309,7 @@ impl Oracle {
             })
     }
 
-    /// Records the state of a node at the end, on its apply lane.
+    /// Records the state of a node at the end, on its apply worker.
     pub fn finish(&self, node: usize, state: &State) {
         let zxid = state.last_zxid();
         let digest = state.digest().to_string();
@@ -426,8 +432,8 @@ impl Replay {
             }
         }
 
-        if let Err(sentence) = replay.state.invariants() {
-            replay.broken.push(sentence);
+        if let Err(message) = replay.state.invariants() {
+            replay.broken.push(message);
         }
         replay
     }
@@ -468,8 +474,8 @@ impl Replay {
             self.writes.insert(zxid, (session, write, result));
         }
 
-        for news in applied.sessions {
-            if let SessionNews::Ended { session, .. } = news
+        for change in applied.sessions {
+            if let SessionNews::Ended { session, .. } = change
                 && self.state.ephemerals_of(session) > 0
             {
                 self.broken.push(format!("session {session} ended at {zxid} and left ephemerals"));
@@ -477,9 +483,9 @@ impl Replay {
         }
 
         if index.is_multiple_of(64)
-            && let Err(sentence) = self.state.invariants()
+            && let Err(message) = self.state.invariants()
         {
-            self.broken.push(format!("after entry {index}: {sentence}"));
+            self.broken.push(format!("after entry {index}: {message}"));
         }
     }
 }

@@ -182,7 +182,7 @@ pub async fn work(world: Arc<World>, number: usize) {
         worker.step(&host, timeout).await;
         sleep(Duration::from_millis(worker.random.below(40))).await;
     }
-    worker.world.oracle.let_go(number);
+    worker.world.oracle.release_session(number);
     worker.client.close().await;
 }
 
@@ -321,7 +321,7 @@ impl Worker {
                 }
             }
             _ => {
-                self.world.oracle.let_go(self.number);
+                self.world.oracle.release_session(self.number);
                 self.client.close().await;
                 self.created.retain(|path| !path.starts_with(MEMBERS));
                 self.incarnation += 1;
@@ -400,7 +400,7 @@ pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
             };
             let armed = watching.await;
             let Ok(mut watch) = armed else {
-                if is_over(&world, position) {
+                if has_received_all(&world, position) {
                     return Ok(());
                 }
                 if is_late(&world) {
@@ -417,7 +417,7 @@ pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
             let leave = Instant::now() + Duration::from_millis(500 + random.below(6_000));
 
             loop {
-                if is_over(&world, position) {
+                if has_received_all(&world, position) {
                     return Ok(());
                 }
                 let ending = world.last.lock().is_some();
@@ -447,7 +447,7 @@ pub async fn listen(world: Arc<World>, number: usize) -> Result<(), String> {
     }
 }
 
-fn is_over(world: &World, position: Option<(Zxid, u32)>) -> bool {
+fn has_received_all(world: &World, position: Option<(Zxid, u32)>) -> bool {
     world.last.lock().is_some_and(|(last, _)| position.is_some_and(|(zxid, _)| zxid >= last))
 }
 

@@ -11,9 +11,8 @@ fn found(within: u64, property: &str, plan: impl Fn(u64) -> Plan) {
     let mut others = Vec::new();
     for seed in 0..within {
         let violations = simulate(&plan(seed)).violations;
-        if let Some(sentence) = violations.iter().find(|violation| violation.starts_with(property))
-        {
-            println!("seed {seed}: {sentence}");
+        if let Some(message) = violations.iter().find(|violation| violation.starts_with(property)) {
+            println!("seed {seed}: {message}");
             return;
         }
         others.extend(violations);

@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_sort_as_numbers_and_strangers_are_not_segments() {
+    fn names_sort_as_numbers_and_other_files_are_not_segments() {
         let dir = Path::new("/wal");
         assert_eq!(path_of(dir, 7).to_str(), Some("/wal/00000000000000000007.wal"));
         assert_eq!(sequence_of(&path_of(dir, u64::MAX)), Some(u64::MAX));

@@ -1,4 +1,4 @@
-//! Data shared by the callers and the log lane: the tail in memory, the first failure, the
+//! Data shared by the callers and the log worker: the tail in memory, the first failure, the
 //! counters.
 //!
 //! Guarantees: the first failure is kept, and every caller gets it. Not here: files, order.
@@ -41,7 +41,7 @@ pub(crate) struct Shared {
     pub(crate) tail: RwLock<Tail>,
     failed: OnceLock<(io::ErrorKind, String)>,
     waits: Mutex<Option<String>>,
-    /// Set when the log is dropped: the lane then stops waiting for resources.
+    /// Set when the log is dropped: the worker then stops waiting for resources.
     pub(crate) closing: AtomicBool,
     pub(crate) segments: AtomicU64,
     /// Size of the old segments that wait to be reused, in bytes.
@@ -72,7 +72,7 @@ impl Shared {
         self.failed.get().map(|(_, what)| what.clone())
     }
 
-    /// Stores the resource that the log lane waits for; `None` when it continues.
+    /// Stores the resource that the log worker waits for; `None` when it continues.
     pub(crate) fn wait_for(&self, shortage: Option<&io::Error>) {
         let mut waits = self.waits.lock();
         if waits.is_some() != shortage.is_some() {

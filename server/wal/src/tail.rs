@@ -299,17 +299,17 @@ impl Tail {
         };
         let end = start + self.lengths.range(start..end).take_while(fits).count();
 
-        let let_go = self.lengths.len() - self.entries.len();
+        let evicted = self.lengths.len() - self.entries.len();
         let newer = self
             .entries
-            .range(start.max(let_go) - let_go..end.max(let_go) - let_go)
+            .range(start.max(evicted) - evicted..end.max(evicted) - evicted)
             .cloned()
             .collect();
 
         let mut older = Vec::new();
-        if start < let_go {
+        if start < evicted {
             let from = first + start as u64;
-            let to = first + end.min(let_go) as u64 - 1;
+            let to = first + end.min(evicted) as u64 - 1;
             let places = self.written.range(self.written.partition_point(|w| w.last < from)..);
             let places = places.take_while(|w| w.first <= to);
             older.extend(places.map(|w| (w.first.max(from)..=w.last.min(to), w.at.clone())));
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_gives_the_room_back_and_keeps_the_rest() {
+    fn a_purge_frees_memory_and_keeps_the_rest() {
         let count = 16 * CAPACITY_MIN as u64;
         let records: Vec<Record> = (0..count).map(entry).collect();
         let mut t = tail(&records);
@@ -447,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_lets_go_of_the_oldest_written_entries_beyond_the_bound() {
+    fn memory_evicts_the_oldest_written_entries_beyond_the_bound() {
         let records: Vec<Record> = (1..=9).map(entry).collect();
         let mut t = Tail::from_head(Marks::default(), 4 * (10 + ENTRY_BYTES));
         records.iter().for_each(|r| drop(t.apply(r).unwrap()));

@@ -2,7 +2,7 @@
 //! entries, from disk.
 //!
 //! Guarantees: the effect of a call is readable when it returns, and durable when its callback gets
-//! Ok; callbacks run on the log lane, in the order of the calls; a read shows the log at one
+//! Ok; callbacks run on the log worker, in the order of the calls; a read shows the log at one
 //! moment, and no lock is held while it waits for the disk. There is no async API, and a callback
 //! that blocks stops the log.
 
@@ -25,7 +25,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Called once: on the log lane, with Ok after the fdatasync that covers the call, or with the
+/// Called once: on the log worker, with Ok after the fdatasync that covers the call, or with the
 /// error that stopped the log; or at once, on the caller's thread, if the call was refused.
 pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
@@ -39,7 +39,7 @@ pub struct Options {
     /// by default. The oldest are removed first; those that are not written stay in any case. In
     /// addition, the last batch that was read back in part stays until the next purge.
     pub memory_bytes: u64,
-    /// Whether the log lane and the lane that prepares segments are threads or tasks.
+    /// Whether the log worker and the worker that prepares segments are threads or tasks.
     pub lane: WorkerKind,
     /// Source of the secret salt of a new log.
     pub random: Arc<dyn Random>,
@@ -70,13 +70,13 @@ pub struct Recovered {
     pub cut: Option<Place>,
 }
 
-/// An open log. Dropping it writes the pending marks and waits for the log lane.
+/// An open log. Dropping it writes the pending marks and waits for the log worker.
 pub struct Wal {
     shared: Arc<Shared>,
-    /// Locked for each change, so that memory and lane see the same order. Contains the marks and
+    /// Locked for each change, so that memory and worker see the same order. Contains the marks and
     /// purges that are written with the next job.
     order: Mutex<Vec<Record>>,
-    lane: Option<Worker<Job>>,
+    worker: Option<Worker<Job>>,
     spares: Arc<Mutex<Spares>>,
     reader: Reader,
     max_payload: usize,
@@ -137,16 +137,22 @@ impl Wal {
         let position = (scan.tail.marks.clone(), scan.next_batch, scan.end);
         *shared.tail.write() = scan.tail;
 
-        let lane = (&options.lane, lock);
-        let mut writer = Writer::new(shared.clone(), mark, spares, scan.segments, position, lane)?;
+        let mut writer = Writer::new(
+            shared.clone(),
+            mark,
+            spares,
+            scan.segments,
+            position,
+            (&options.lane, lock),
+        )?;
         writer.begin(scan.last_unit)?;
         let spares = writer.spares.clone();
-        let lane = Worker::spawn(&options.lane, "wal", STACK, move |jobs| writer.work(jobs))?;
+        let worker = Worker::spawn(&options.lane, "wal", STACK, move |jobs| writer.work(jobs))?;
 
         let max_payload = options.segment_bytes as usize - BLOCK as usize - FRAME - RECORD;
         let order = Mutex::default();
         let reader = Reader::default();
-        let wal = Wal { shared, order, lane: Some(lane), spares, reader, max_payload };
+        let wal = Wal { shared, order, worker: Some(worker), spares, reader, max_payload };
         Ok((wal, recovered))
     }
 
@@ -361,7 +367,7 @@ impl Wal {
         applied.map(drop).map_err(|what| io::Error::new(io::ErrorKind::InvalidInput, what))
     }
 
-    /// Called under the order lock. If the lane has ended (it panicked), the log fails.
+    /// Called under the order lock. If the worker has ended (it panicked), the log fails.
     fn send(
         &self,
         queued: &mut Vec<Record>,
@@ -372,9 +378,9 @@ impl Wal {
         let mut before = std::mem::take(queued);
         before.extend(record);
         let job = Job { before, entries, done: Some(done) };
-        let lane = self.lane.as_ref().expect("taken only by drop");
-        if let Err(closed) = lane.send(job) {
-            self.shared.fail(&io::Error::other("the log lane has ended"));
+        let worker = self.worker.as_ref().expect("taken only by drop");
+        if let Err(closed) = worker.send(job) {
+            self.shared.fail(&io::Error::other("the log worker has ended"));
             if let Some(done) = closed.0.done {
                 done(self.shared.verdict());
             }
@@ -395,14 +401,14 @@ impl fmt::Debug for Wal {
 
 impl Drop for Wal {
     fn drop(&mut self) {
-        // If the process should exit while its disk is full, the lane must not wait for space.
+        // If the process should exit while its disk is full, the worker must not wait for space.
         self.shared.closing.store(true, Relaxed);
         let before = std::mem::take(self.order.get_mut());
-        if let Some(lane) = self.lane.take() {
-            // If the lane has ended, the marks can't be written, and its failure was already
+        if let Some(worker) = self.worker.take() {
+            // If the worker has ended, the marks can't be written, and its failure was already
             // reported.
-            let _ = lane.send(Job { before, entries: Vec::new(), done: None });
-            lane.join();
+            let _ = worker.send(Job { before, entries: Vec::new(), done: None });
+            worker.join();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The log lane: takes the queued jobs, writes them as one batch, syncs once, and runs the
+//! The log worker: takes the queued jobs, writes them as one batch, syncs once, and runs the
 //! callbacks in order.
 //!
 //! Guarantees: one write and one fdatasync per batch (a batch above 4 MiB or at a segment's end is
@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 /// Maximum size of one batch, in bytes: limits the buffer, and the time until the first callback of
 /// a long queue runs.
 const BATCH: usize = 4 << 20;
-/// Stack size of the lanes' threads: callbacks of the caller run there, too.
+/// Stack size of the workers' threads: callbacks of the caller run there, too.
 pub(crate) const STACK: usize = 1 << 20;
 
 /// Pause between two attempts, while the system has no space or no file descriptor for the next
@@ -39,7 +39,7 @@ const TRY_AGAIN: Duration = Duration::from_millis(50);
 /// program can free resources.
 const TRIES_MAX: u32 = 6000;
 
-/// A job that a call sends to the log lane.
+/// A job that a call sends to the log worker.
 pub(crate) struct Job {
     /// Records that are written before the entries.
     pub(crate) before: Vec<Record>,
@@ -47,7 +47,7 @@ pub(crate) struct Job {
     pub(crate) done: Option<Done>,
 }
 
-/// A job that the log lane sends to the spare lane.
+/// A job that the log worker sends to the spare worker.
 enum SpareJob {
     Prepare(u64),
     Retire(PathBuf),
@@ -73,7 +73,7 @@ pub(crate) struct Writer {
     seed: Seed,
     /// Callbacks of jobs whose records are all encoded or written.
     waiting: Vec<Done>,
-    chores: Option<Worker<SpareJob>>,
+    spare_worker: Option<Worker<SpareJob>>,
     /// Maximum number of attempts to get a segment when a resource is missing.
     tries: u32,
     /// The last field, so that the lock is released when nothing uses the directory any more.
@@ -87,36 +87,36 @@ impl Writer {
         spares: Spares,
         segments: Vec<Segment>,
         position: (Marks, u64, u64),
-        lane: (&WorkerKind, LockGuard),
+        (kind, lock): (&WorkerKind, LockGuard),
     ) -> io::Result<Writer> {
         let (marks, next_batch, start) = position;
         let spares = Arc::new(Mutex::new(spares));
-        let its_spares = spares.clone();
-        let its_shared = shared.clone();
-        let its_mark = mark.clone();
+        let worker_spares = spares.clone();
+        let worker_shared = shared.clone();
+        let worker_mark = mark.clone();
 
-        let work = move |chores: &mut Vec<SpareJob>| {
-            for chore in chores.drain(..) {
-                let done = match chore {
-                    SpareJob::Retire(path) => its_spares.lock().retire(path),
+        let work = move |jobs: &mut Vec<SpareJob>| {
+            for job in jobs.drain(..) {
+                let done = match job {
+                    SpareJob::Retire(path) => worker_spares.lock().retire(path),
                     // The mark is synced, too: then after a power cut it is at most one segment
                     // behind.
                     SpareJob::Prepare(sequence) => {
-                        its_mark.sync().and_then(|()| its_spares.lock().prepare(sequence))
+                        worker_mark.sync().and_then(|()| worker_spares.lock().prepare(sequence))
                     }
                 };
                 match done {
-                    // The segment is not needed yet: the log lane tries again when it is.
+                    // The segment is not needed yet: the log worker tries again when it is.
                     Err(e) if is_shortage(&e) => {}
-                    Err(e) => its_shared.fail(&e),
+                    Err(e) => worker_shared.fail(&e),
                     Ok(()) => {}
                 }
             }
         };
 
-        let chores = Some(Worker::spawn(lane.0, "wal-spare", STACK, work)?);
-        // In a simulation the lane is a task, which must not block its thread by sleeping.
-        let tries = if matches!(lane.0, WorkerKind::Thread) { TRIES_MAX } else { 1 };
+        let spare_worker = Some(Worker::spawn(kind, "wal-spare", STACK, work)?);
+        // In a simulation the worker is a task, which must not block its thread by sleeping.
+        let tries = if matches!(kind, WorkerKind::Thread) { TRIES_MAX } else { 1 };
 
         let seed = segments.last().map_or(Seed::new(0, 0), |s| Seed::new(mark.salt, s.sequence));
         let segments = VecDeque::from(segments);
@@ -125,11 +125,24 @@ impl Writer {
         let records = 0;
         let outcome = Outcome::default();
         let waiting = Vec::new();
-        let _lock = lane.1;
-        #[rustfmt::skip]
+        let _lock = lock;
         let writer = Writer {
-            shared, mark, spares, segments, marks, next_batch, start, unit, frame_at, records, outcome, seed, waiting,
-            chores, tries, _lock,
+            shared,
+            mark,
+            spares,
+            segments,
+            marks,
+            next_batch,
+            start,
+            unit,
+            frame_at,
+            records,
+            outcome,
+            seed,
+            waiting,
+            spare_worker,
+            tries,
+            _lock,
         };
         Ok(writer)
     }
@@ -159,7 +172,7 @@ impl Writer {
 
         self.retire();
         let next = self.segments.back().map_or(1, |s| s.sequence + 1);
-        self.chore(SpareJob::Prepare(next));
+        self.send_to_spare_worker(SpareJob::Prepare(next));
         self.tries = tries;
         Ok(())
     }
@@ -270,7 +283,7 @@ impl Writer {
 
     /// Writes and syncs the unit, then runs the callbacks of all jobs that are completely written.
     fn commit(&mut self) -> io::Result<()> {
-        // A failure of the spare lane stops this lane, too.
+        // A failure of the spare worker stops this worker, too.
         self.shared.verdict()?;
 
         let body = &self.unit[self.frame_at + FRAME..];
@@ -316,10 +329,10 @@ impl Writer {
         drop(removed);
 
         if let Some(sequence) = begun {
-            // The mark that the spare lane syncs next names this segment, so that its loss can be
+            // The mark that the spare worker syncs next names this segment, so that its loss can be
             // detected.
             self.note_acknowledged()?;
-            self.chore(SpareJob::Prepare(sequence + 1));
+            self.send_to_spare_worker(SpareJob::Prepare(sequence + 1));
         }
         self.retire();
         Ok(())
@@ -335,30 +348,30 @@ impl Writer {
         let purged = self.marks.purged_index();
         while self.segments.len() > 1 && self.segments[1].last_before <= purged {
             if let Some(old) = self.segments.pop_front() {
-                self.chore(SpareJob::Retire(old.path));
+                self.send_to_spare_worker(SpareJob::Retire(old.path));
             }
         }
         self.shared.segments.store(self.segments.len() as u64, Relaxed);
     }
 
-    fn chore(&self, chore: SpareJob) {
-        if let Some(lane) = &self.chores {
-            // If the spare lane has panicked, the log lane prepares the segment itself when it
+    fn send_to_spare_worker(&self, job: SpareJob) {
+        if let Some(worker) = &self.spare_worker {
+            // If the spare worker has panicked, the log worker prepares the segment itself when it
             // changes to it.
-            let _ = lane.send(chore);
+            let _ = worker.send(job);
         }
     }
 }
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        if let Some(chores) = self.chores.take() {
-            chores.join();
+        if let Some(worker) = self.spare_worker.take() {
+            worker.join();
         }
         if std::thread::panicking() {
-            // A callback of the caller has panicked on this lane. Queued jobs are never answered,
+            // A callback of the caller has panicked on this worker. Queued jobs are never answered,
             // so store the reason.
-            self.shared.fail(&io::Error::other("the log lane panicked"));
+            self.shared.fail(&io::Error::other("the log worker panicked"));
         }
         if self.shared.verdict().is_ok() {
             // When the log is closed, the mark becomes exact; if that fails, an older one is

@@ -37,7 +37,7 @@ pub(super) struct Pair {
 
 /// A hash of the files' contents, to detect changes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Print([u8; 32]);
+pub(super) struct Fingerprint([u8; 32]);
 
 /// Returns the current time, in seconds since 1970.
 pub(super) fn now() -> i64 {
@@ -56,13 +56,13 @@ pub(super) fn read(name: &str, path: &Path) -> Result<Vec<u8>, TlsError> {
 }
 
 /// Returns the hash of several files' contents.
-pub(super) fn print(contents: &[&[u8]]) -> Print {
+pub(super) fn fingerprint(contents: &[&[u8]]) -> Fingerprint {
     let mut hash = Sha256::new();
     for content in contents {
         hash.update((content.len() as u64).to_be_bytes());
         hash.update(content);
     }
-    Print(hash.finalize().into())
+    Fingerprint(hash.finalize().into())
 }
 
 /// Returns a warning if other users than the owner may read a key.

@@ -143,7 +143,7 @@ pub struct TlsEndpoint {
     /// How often new files were loaded.
     generation: AtomicU64,
     /// Why changed files were not loaded, if they are invalid.
-    trouble: Mutex<Option<String>>,
+    reload_error: Mutex<Option<String>>,
     /// The last value of [`WARN_DAYS`] that was logged.
     warned: AtomicI64,
 }
@@ -154,7 +154,7 @@ enum Files {
 }
 
 struct Loaded {
-    print: files::Print,
+    fingerprint: files::Fingerprint,
     certificate: Certificate,
     http2: Arc<ServerConfig>,
     http1: Arc<ServerConfig>,
@@ -163,7 +163,7 @@ struct Loaded {
     clients: Option<Arc<dyn ClientCertVerifier>>,
     /// Hashes of the chains that `clients` has accepted, so that a request needs no verification of
     /// signatures.
-    trusted: Mutex<BTreeSet<files::Print>>,
+    trusted: Mutex<BTreeSet<files::Fingerprint>>,
     /// The configuration for connections to other nodes; only for peers.
     dial: Option<Arc<ClientConfig>>,
     key_warning: Option<String>,
@@ -349,7 +349,7 @@ impl Files {
         };
 
         Ok(Loaded {
-            print: files::print(&[cert, key, ca, crl]),
+            fingerprint: files::fingerprint(&[cert, key, ca, crl]),
             certificate: pair.facts,
             http2: with_protocol(b"h2"),
             http1: with_protocol(b"http/1.1"),
@@ -369,7 +369,7 @@ impl TlsEndpoint {
             files,
             loaded: ArcSwap::from_pointee(loaded),
             generation: AtomicU64::new(0),
-            trouble: Mutex::default(),
+            reload_error: Mutex::default(),
             warned: AtomicI64::new(i64::MAX),
         };
         for warning in endpoint.warnings(files::now()) {
@@ -393,8 +393,9 @@ impl TlsEndpoint {
         let (Some(verifier), [own, others @ ..]) = (&loaded.clients, &*certificate.chain) else {
             return Ok(());
         };
-        let print = files::print(&certificate.chain.iter().map(Vec::as_slice).collect::<Vec<_>>());
-        if files::now() < certificate.not_after && loaded.trusted.lock().contains(&print) {
+        let fingerprint =
+            files::fingerprint(&certificate.chain.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        if files::now() < certificate.not_after && loaded.trusted.lock().contains(&fingerprint) {
             return Ok(());
         }
 
@@ -409,7 +410,7 @@ impl TlsEndpoint {
         if trusted.len() >= TRUSTED_MAX {
             trusted.clear();
         }
-        trusted.insert(print);
+        trusted.insert(fingerprint);
         Ok(())
     }
 
@@ -420,15 +421,15 @@ impl TlsEndpoint {
 
     fn reload(&self) {
         let fresh = self.files.read().and_then(|contents| {
-            let print = files::print(&contents.each_ref().map(Vec::as_slice));
-            if print == self.loaded.load().print {
+            let fingerprint = files::fingerprint(&contents.each_ref().map(Vec::as_slice));
+            if fingerprint == self.loaded.load().fingerprint {
                 Ok(None)
             } else {
                 self.files.load(&contents).map(Some)
             }
         });
 
-        let trouble = match fresh {
+        let reload_error = match fresh {
             Ok(None) => None,
             Ok(Some(loaded)) => {
                 let until = date(loaded.certificate.not_after);
@@ -449,13 +450,13 @@ impl TlsEndpoint {
             }
         };
 
-        let mut before = self.trouble.lock();
-        if let Some(text) = &trouble
+        let mut before = self.reload_error.lock();
+        if let Some(text) = &reload_error
             && before.as_ref() != Some(text)
         {
             tracing::warn!(target: LOG_TARGET, "{text}");
         }
-        *before = trouble;
+        *before = reload_error;
         drop(before);
         self.log_expiry();
     }
@@ -479,7 +480,7 @@ impl TlsEndpoint {
         let path = self.files.paths()[0].display();
         match loaded.certificate.days_left(now) {
             left if left < 0 => Some(format!(
-                "the certificate {path} expired on {ends}: nobody accepts it; renew it"
+                "the certificate {path} expired on {ends}: no client or peer accepts it; renew it"
             )),
             left if left < WARN_DAYS[0] => Some(format!(
                 "the certificate {path} expires in {left} days, on {ends}; write a new one there, it is taken without a \
@@ -491,7 +492,11 @@ impl TlsEndpoint {
 
     fn warnings(&self, now: i64) -> Vec<String> {
         let key = self.loaded.load().key_warning.clone();
-        self.expiry_warning(now).into_iter().chain(key).chain(self.trouble.lock().clone()).collect()
+        self.expiry_warning(now)
+            .into_iter()
+            .chain(key)
+            .chain(self.reload_error.lock().clone())
+            .collect()
     }
 
     /// Does the handshake on an accepted connection. Has no deadline of its own; [`Handshakes`] has
@@ -657,7 +662,7 @@ impl<T: Send + 'static> Handshakes<T> {
                         %peer,
                         endpoint = endpoint.files.name(),
                         reason = %error,
-                        "not let in"
+                        "TLS handshake failed"
                     );
                 }
                 Ok(Err(error)) => {
@@ -666,7 +671,7 @@ impl<T: Send + 'static> Handshakes<T> {
                         %peer,
                         endpoint = endpoint.files.name(),
                         reason = %error,
-                        "not let in"
+                        "TLS handshake failed"
                     )
                 }
                 Err(_) => {

@@ -232,7 +232,7 @@ async fn peers_trust_only_their_ca_and_the_member_that_they_expect() {
     let two = endpoint(&made, 2);
     let stranger = endpoint(&other, 2);
     let (accepted, dialled) = meet(&one, &two, Some(1)).await;
-    assert_eq!(accepted.expect("is let in").certificate.expect("was shown").members, [2]);
+    assert_eq!(accepted.expect("is accepted").certificate.expect("was shown").members, [2]);
     assert_eq!(dialled.expect("is trusted").members, [1]);
     assert!(meet(&one, &two, None).await.1.is_ok(), "by its host's name");
 
@@ -251,7 +251,7 @@ async fn peers_trust_only_their_ca_and_the_member_that_they_expect() {
 }
 
 #[tokio::test]
-async fn plain_text_is_answered_with_an_alert_or_let_in() {
+async fn plain_text_is_answered_with_an_alert_or_accepted() {
     let made = Certificates::new();
     let mut config = made.node(1);
 
@@ -262,12 +262,12 @@ async fn plain_text_is_answered_with_an_alert_or_let_in() {
             [ApplicationProtocol::Http2, ApplicationProtocol::ZooKeeper, ApplicationProtocol::Http1]
         {
             let (mut client, server) = tokio::io::duplex(1 << 10);
-            client.write_all(b"ruok").await.expect("room");
+            client.write_all(b"ruok").await.expect("fits");
             client.shutdown().await.expect("is open");
 
             let accepted = endpoint.accept(Box::new(server), protocol).await;
             if plain_too && protocol != ApplicationProtocol::Http1 {
-                let mut secured = accepted.expect("is let in");
+                let mut secured = accepted.expect("is accepted");
                 let mut received = [0; 4];
                 secured.stream.read_exact(&mut received).await.expect("all of it");
                 assert_eq!((&received, secured.certificate), (b"ruok", None));

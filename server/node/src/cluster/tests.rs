@@ -39,7 +39,7 @@ use crate::{
     replication::{leader::read_state, peer::ToLeader},
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_secs(60);
 
 fn seams(disk: Arc<dyn Disk>) -> Seams {
     Seams {
@@ -83,7 +83,7 @@ impl Cluster {
         }
         init::init(cluster.node(0).context(), false).await.expect("initialises");
         cluster.leader().await;
-        // A majority elects the leader, so the other nodes may not have heard of it yet.
+        // A majority elects the leader, so the other nodes may not know it yet.
         let has_joined = |active: Arc<Active>| {
             active.peers.members().len() == count
                 && active.handle.leadership().borrow().leader.is_some()
@@ -121,7 +121,7 @@ impl Cluster {
     }
 
     async fn up_with(&mut self, at: usize, options: NodeOptions) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + DEADLINE;
         let node = loop {
             match Node::start(options.clone(), seams(self.places[at].disk.clone())).await {
                 Ok(node) => break node,
@@ -209,12 +209,12 @@ fn create(path: &str) -> Write {
 }
 
 async fn wait<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + DEADLINE;
     loop {
         if let Some(found) = found() {
             return found;
         }
-        assert!(Instant::now() < deadline, "{what} did not come within {PATIENCE:?}");
+        assert!(Instant::now() < deadline, "{what} did not come within {DEADLINE:?}");
         sleep(Duration::from_millis(20)).await;
     }
 }
@@ -225,7 +225,7 @@ const OLDER_LOCK: &[u8] = include_bytes!("../../../../plugins/sim/broken-lock/br
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rule_24_a_newer_build_changes_no_standard_recipe_by_itself() {
     let mut cluster = Cluster::start(1, 0).await;
-    let active = wait("rooms", || cluster.active(0).filter(|_| cluster.leads(0))).await;
+    let active = wait("an active node", || cluster.active(0).filter(|_| cluster.leads(0))).await;
     let older = recipes::admit(Bytes::from_static(OLDER_LOCK)).await.expect("admitted");
     recipes::install(&active, &older, &Bytes::new()).await.expect("logged");
     let activate = |plugin| RecipeCommand::Activate {
@@ -235,19 +235,21 @@ async fn rule_24_a_newer_build_changes_no_standard_recipe_by_itself() {
         new: false,
     };
 
-    recipes::order(&active, activate(older.plugin)).await.expect("made");
-    recipes::order(&active, RecipeCommand::SetEpoch { epoch: 1 }).await.expect("all are there");
+    recipes::propose_command(&active, activate(older.plugin)).await.expect("made");
+    recipes::propose_command(&active, RecipeCommand::SetEpoch { epoch: 1 })
+        .await
+        .expect("all are there");
     drop(active);
     cluster.down(0).await;
 
     // This build contains another lock, and all the other recipes.
     let options = NodeOptions { standard_recipes: true, ..cluster.options(0) };
     cluster.up_with(0, options).await;
-    let active = wait("rooms", || cluster.active(0).filter(|_| cluster.leads(0))).await;
+    let active = wait("an active node", || cluster.active(0).filter(|_| cluster.leads(0))).await;
 
     // The task ends when it has found that there is nothing to do.
     let looked = recipes::standard(Arc::downgrade(cluster.node(0).context()));
-    tokio::time::timeout(PATIENCE, looked).await.expect("it looks");
+    tokio::time::timeout(DEADLINE, looked).await.expect("it looks");
     let target = format!("quorate://{}", cluster.node(0).context().address().client);
     let admin = quorate_client::admin::Admin::new(&target).expect("well formed");
     let listed = admin.list_recipes(None).await.expect("listed");
@@ -263,7 +265,7 @@ async fn rule_24_a_newer_build_changes_no_standard_recipe_by_itself() {
 
     // The component changes only when an operator activates another one.
     recipes::install(&active, &newer, &Bytes::new()).await.expect("logged");
-    recipes::order(&active, activate(newer.plugin)).await.expect("activated");
+    recipes::propose_command(&active, activate(newer.plugin)).await.expect("activated");
     let listed = admin.list_recipes(None).await.expect("listed");
     assert_eq!(
         (listed.instances[0].plugin.as_str(), listed.instances[0].shipped.as_str()),
@@ -285,10 +287,10 @@ async fn a_component_that_went_past_its_node_s_check_is_refused_where_it_is_appl
         cluster.up_with(at, options).await;
     }
 
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + DEADLINE;
     // The leader adds the keys to the state when all configurations have them.
     for at in 0..3 {
-        let active = wait("rooms", || cluster.active(at)).await;
+        let active = wait("an active node", || cluster.active(at)).await;
         while read_state(&active.handle, |state| state.trusted_keys()).await
             != Some(vec![key.bytes()])
         {
@@ -303,7 +305,7 @@ async fn a_component_that_went_past_its_node_s_check_is_refused_where_it_is_appl
     for signature in [Vec::new(), of_stranger] {
         let refused = recipes::install(&active, &admitted, &signature.into())
             .await
-            .expect_err("nobody trusts it");
+            .expect_err("no node trusts it");
         assert_eq!(refused.code, Code::PluginRefused, "{refused}");
     }
     assert_eq!(read_state(&active.handle, |state| state.view().plugins().count()).await, Some(0));
@@ -360,7 +362,7 @@ async fn rule_01_a_wiped_voter_is_a_new_node() {
     let fresh = wait("a new id for B", || cluster.id(b)).await;
     assert_ne!(fresh, old);
 
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + DEADLINE;
     loop {
         let voters = cluster.voters().await;
         if voters.len() == 3 && voters.contains(&fresh) && !voters.contains(&old) {
@@ -403,15 +405,15 @@ async fn rule_01_a_node_without_its_log_is_replaced_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rule_06_a_cluster_is_born_of_fresh_nodes_with_one_list() {
+async fn rule_06_a_cluster_is_created_from_empty_nodes_with_one_list() {
     let mut cluster = Cluster::places(3, 1, |_| Arc::new(SystemDisk));
     let refused = async |cluster: &Cluster, at: usize, expected: &[&str]| {
-        let trouble =
+        let error =
             init::init(cluster.node(at).context(), false).await.expect_err("must be refused");
-        assert_eq!(trouble.code, Code::BadArguments, "{trouble}");
+        assert_eq!(error.code, Code::BadArguments, "{error}");
         assert!(
-            expected.iter().all(|text| trouble.detail.contains(text)),
-            "not {expected:?}: {trouble}"
+            expected.iter().all(|text| error.detail.contains(text)),
+            "not {expected:?}: {error}"
         );
     };
 
@@ -515,13 +517,13 @@ async fn members_are_added_promoted_replaced_and_removed_from_any_node() {
     assert!(again.detail.contains("already"), "{again}");
     carry_out(&context(&cluster, 1), add(2, false))
         .await
-        .expect("adds a learner, told to a follower");
+        .expect("adds a learner, through a follower");
     let third = wait("an id", || cluster.id(2)).await;
     assert_eq!(cluster.voters().await, [first, second]);
 
     carry_out(&context(&cluster, 2), MembershipChange::Promote(third))
         .await
-        .expect("promotes, told to the learner");
+        .expect("promotes, through the learner");
     assert_eq!(cluster.voters().await.len(), 3);
 
     carry_out(&context(&cluster, 0), MembershipChange::Transfer(second)).await.expect("hands over");
@@ -552,7 +554,7 @@ async fn members_are_added_promoted_replaced_and_removed_from_any_node() {
 
     let refused = carry_out(&context(&cluster, 0), MembershipChange::Promote(NodeId(99)))
         .await
-        .expect_err("nobody");
+        .expect_err("is no member");
     assert!(refused.detail.contains("the members are"), "{refused}");
 }
 
@@ -574,7 +576,7 @@ async fn adding_a_voter_again_promotes_the_learner_that_an_earlier_attempt_has_l
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_has_not_heard_from_all_yet_waits_for_them() {
+async fn a_new_leader_waits_for_the_voters_that_have_not_answered_yet() {
     let disks: Vec<FaultyDisk> = (0..3).map(|_| FaultyDisk::default()).collect();
     let cluster = Cluster::on(3, 0, |at| Arc::new(disks[at].clone())).await;
     let old = cluster.leader().await;
@@ -603,9 +605,9 @@ async fn a_removed_member_finds_out_also_after_a_restart() {
         .await
         .expect("removes");
     for _ in 0..2 {
-        let reason = tokio::time::timeout(PATIENCE, cluster.node(removed).removed())
+        let reason = tokio::time::timeout(DEADLINE, cluster.node(removed).removed())
             .await
-            .expect("hears of it");
+            .expect("is notified");
         assert!(reason.contains(&format!("node {id} is no member")), "{reason}");
         cluster.down(removed).await;
         cluster.up(removed).await;
@@ -629,10 +631,10 @@ async fn rule_03_what_a_peer_forwards_and_is_no_command_is_dropped() {
         .expect("takes words");
 
     // The barrier is answered, so the messages before it were handled.
-    tokio::time::timeout(PATIENCE, answers.next())
+    tokio::time::timeout(DEADLINE, answers.next())
         .await
         .expect("in time")
-        .expect("the line lives on");
+        .expect("the connection stays open");
     cluster.write(leader, "/a").await;
     assert!(cluster.reads((leader + 1) % 3, "/a").await);
 }
@@ -689,7 +691,9 @@ async fn a_join_that_failed_leaves_an_empty_node() {
     };
     let context = cluster.node(1).context().clone();
 
-    crate::cluster::membership::joining::join(&context, join).await.expect("is told to join");
+    crate::cluster::membership::joining::join(&context, join)
+        .await
+        .expect("accepts the request to join");
     assert_eq!(cluster.id(1), Some(NodeId(77)));
     wait("it to withdraw", || cluster.active(1).is_none().then_some(())).await;
     let info = wait("it to be empty again", || {
@@ -713,16 +717,16 @@ fn tamper(active: &Active) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rule_26_an_odd_node_is_taken_in_anew_and_stops_the_second_time() {
+async fn rule_26_a_diverged_node_rejoins_and_stops_the_second_time() {
     let cluster = Cluster::start(3, 0).await;
     cluster.write(0, "/before").await;
 
     // The leader's state is changed, so it has to hand over first.
     let outvoted = cluster.leader().await;
     let old = cluster.id(outvoted).expect("has an id");
-    let well = (outvoted + 1) % 3;
+    let healthy = (outvoted + 1) % 3;
     tamper(&cluster.active(outvoted).expect("active"));
-    cluster.write(well, "/after").await;
+    cluster.write(healthy, "/after").await;
     let fresh = wait("a new id", || cluster.id(outvoted).filter(|id| *id != old)).await;
     wait("its vote", || {
         cluster
@@ -741,9 +745,9 @@ async fn rule_26_an_odd_node_is_taken_in_anew_and_stops_the_second_time() {
     );
 
     tamper(&cluster.active(outvoted).expect("active"));
-    cluster.write(well, "/again").await;
+    cluster.write(healthy, "/again").await;
     let failure =
-        tokio::time::timeout(PATIENCE, cluster.node(outvoted).failed()).await.expect("stops");
+        tokio::time::timeout(DEADLINE, cluster.node(outvoted).failed()).await.expect("stops");
     assert!(failure.contains("was replaced before"), "{failure}");
 }
 
@@ -772,7 +776,7 @@ async fn rule_26_without_a_majority_writes_stop() {
             .active(at)
             .is_some_and(|active| active.registry.proposer().write_refusal().is_some())
     };
-    assert!(refuses_writes(leader), "held before it has heard of anybody");
+    assert!(refuses_writes(leader), "refused before any member has answered");
 
     wait("still held after a comparison", || {
         (refuses_writes(0) && refuses_writes(1) && alarmed_at(&cluster, leader)).then_some(())
@@ -798,7 +802,7 @@ fn alarmed_at(cluster: &Cluster, at: usize) -> bool {
 
 /// Writes until it is refused with a code.
 async fn refusal(client: &Client, code: Code) -> String {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + DEADLINE;
     for number in 0.. {
         match client.submit_write(create(&format!("/n{number}"))).await {
             Err(error) if error.code() == code => return error.to_string(),
@@ -827,7 +831,7 @@ async fn rule_04_writes_are_refused_while_a_majority_is_low_and_come_back() {
     refusal(&client, Code::DiskLow).await;
     let delete = Write::Delete { path: "/old".into(), version: -1 };
 
-    client.submit_write(delete).await.expect("a delete makes room");
+    client.submit_write(delete).await.expect("a delete frees space");
     assert!(cluster.reads(0, "/one-low").await, "reads go on");
     disks[1].free.store(1 << 40, Ordering::Relaxed);
     wait("writes", || {
@@ -846,7 +850,7 @@ async fn rule_04_a_log_that_fails_ends_the_node() {
     client.submit_write(create("/good")).await.expect("writes");
     disk.broken.store(true, Ordering::Relaxed);
     let write = tokio::spawn(async move { client.submit_write(create("/lost")).await });
-    let failure = tokio::time::timeout(PATIENCE, cluster.node(0).failed()).await.expect("ends");
+    let failure = tokio::time::timeout(DEADLINE, cluster.node(0).failed()).await.expect("ends");
     assert!(failure.contains("log"), "{failure}");
     write.abort();
 }

@@ -185,8 +185,8 @@ pub struct Refused {
 }
 
 impl From<RequestError> for Refused {
-    fn from(trouble: RequestError) -> Self {
-        Self { code: trouble.code.number(), detail: trouble.detail }
+    fn from(error: RequestError) -> Self {
+        Self { code: error.code.number(), detail: error.detail }
     }
 }
 

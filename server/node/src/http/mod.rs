@@ -89,7 +89,7 @@ fn router(context: Arc<NodeContext>, names: Vec<String>) -> Router {
     let service = HttpService { context: context.clone(), names: names.into() };
     // Probes and Prometheus may use any name of the node. These answers hold nothing that a web
     // page could use.
-    let for_machines = Router::new()
+    let probes = Router::new()
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics_text))
@@ -111,7 +111,7 @@ fn router(context: Arc<NodeContext>, names: Vec<String>) -> Router {
         .layer(middleware::from_fn_with_state(service.clone(), check_host))
         .layer(middleware::from_fn(console::protect))
         .with_state(service)
-        .merge(for_machines)
+        .merge(probes)
 }
 
 /// Replaces the connection's caller by that of the request, which may be a proxy's client.
@@ -132,11 +132,11 @@ async fn check_certificate(
     request: Request,
     next: Next,
 ) -> Response {
-    let Err(trouble) = admin::access::check_certificate(&service.context, &caller) else {
+    let Err(error) = admin::access::check_certificate(&service.context, &caller) else {
         return next.run(request).await;
     };
-    log_refusal(&service, &caller, &caller.identities().unwrap_or_default(), "", trouble.code);
-    ([(header::CONNECTION, "close")], refuse(trouble)).into_response()
+    log_refusal(&service, &caller, &caller.identities().unwrap_or_default(), "", error.code);
+    ([(header::CONNECTION, "close")], refuse(error)).into_response()
 }
 
 async fn check_host(State(service): State<HttpService>, request: Request, next: Next) -> Response {
@@ -162,13 +162,13 @@ fn is_own_host(host: &str, names: &[String]) -> bool {
     };
     let name = name.trim_matches(['[', ']']);
 
-    let is_it = |known: &str| {
+    let matches = |known: &str| {
         known.eq_ignore_ascii_case(name)
             || known.split_once('.').is_some_and(|(host, _)| host.eq_ignore_ascii_case(name))
     };
     name.eq_ignore_ascii_case("localhost")
         || name.parse::<std::net::IpAddr>().is_ok()
-        || names.iter().any(|known| is_it(known.trim_matches(['[', ']'])))
+        || names.iter().any(|known| matches(known.trim_matches(['[', ']'])))
 }
 
 #[derive(Deserialize)]
@@ -229,13 +229,13 @@ async fn command(
     Path(name): Path<String>,
 ) -> Response {
     let permitted = match admin::access::requester(&service.context, &caller, &headers).await {
-        Ok(who) => admin::access::permit(&service.context, &who, Permission::Sessions).await,
-        Err(trouble) => Err(trouble),
+        Ok(sender) => admin::access::permit(&service.context, &sender, Permission::Sessions).await,
+        Err(error) => Err(error),
     };
-    if let Err(trouble) = &permitted
+    if let Err(error) = &permitted
         && zookeeper::commands::is_private(&name)
     {
-        let error = json!({"command": name, "error": trouble.to_string()});
+        let error = json!({"command": name, "error": error.to_string()});
         return (StatusCode::FORBIDDEN, Json(error)).into_response();
     }
 
@@ -282,7 +282,7 @@ async fn index(State(service): State<HttpService>, headers: HeaderMap) -> Respon
         Ok(status) if status.healthy => format!("in service, node {} leads", status.leader),
         Ok(status) if status.warnings.is_empty() => "not in service".into(),
         Ok(status) => format!("not in service: {}", status.warnings.join("; ")),
-        Err(trouble) => trouble.to_string(),
+        Err(error) => error.to_string(),
     };
 
     let paths = "/v1/status\n/readyz?verbose\n/metrics\n/commands\n";
@@ -304,7 +304,7 @@ async fn status(State(service): State<HttpService>) -> Response {
             }
             Json(value).into_response()
         }
-        Err(trouble) => refuse(trouble),
+        Err(error) => refuse(error),
     }
 }
 
@@ -331,7 +331,7 @@ async fn znode(
             let body = json!({"path": path, "data": value, "encoding": encoding, "stat": stat(&about), "zxid": id(zxid)});
             Json(body).into_response()
         }
-        other => refuse(unfit(other)),
+        other => refuse(unexpected_answer(other)),
     }
 }
 
@@ -361,7 +361,7 @@ async fn children(
             }
             Json(body).into_response()
         }
-        other => refuse(unfit(other)),
+        other => refuse(unexpected_answer(other)),
     }
 }
 
@@ -374,15 +374,15 @@ async fn read(
     read: Read,
 ) -> Result<(Answer, u64), RequestError> {
     let active = service.context.require_active()?;
-    let who = admin::access::requester(&service.context, &caller, &headers).await;
-    let who = who.inspect_err(|trouble| {
-        log_refusal(service, &caller, &caller.identities().unwrap_or_default(), "", trouble.code)
+    let sender = admin::access::requester(&service.context, &caller, &headers).await;
+    let sender = sender.inspect_err(|error| {
+        log_refusal(service, &caller, &caller.identities().unwrap_or_default(), "", error.code)
     })?;
 
     if !query.local.unwrap_or(false) {
         active.reader.barrier(Instant::now() + READ_DEADLINE).await?;
     }
-    let subject = Subject { session: None, identities: who.identities.clone() };
+    let subject = Subject { session: None, identities: sender.identities.clone() };
     let view = active.reader.view(Instant::now() + READ_DEADLINE).await?;
 
     let path = query.path.as_deref().unwrap_or("/");
@@ -391,9 +391,9 @@ async fn read(
         if code != Code::NoAuth {
             return RequestError::new(code, format!("{path}: {}", code.text()));
         }
-        log_refusal(service, &caller, &who.identities, path, code);
-        let missing = view.access().missing(&who.identities, &needs_of_read(&read));
-        RequestError::new(code, explain(&who.identities, missing.as_ref(), path))
+        log_refusal(service, &caller, &sender.identities, path, code);
+        let missing = view.access().missing(&sender.identities, &needs_of_read(&read));
+        RequestError::new(code, explain(&sender.identities, missing.as_ref(), path))
     })
 }
 
@@ -413,7 +413,7 @@ fn log_refusal(
     service.context.meters().audit.log(entry);
 }
 
-fn unfit(result: Result<(Answer, u64), RequestError>) -> RequestError {
+fn unexpected_answer(result: Result<(Answer, u64), RequestError>) -> RequestError {
     result.err().unwrap_or_else(|| {
         RequestError::new(
             Code::DataInconsistency,
@@ -445,9 +445,9 @@ fn http_status(code: Code) -> StatusCode {
 }
 
 /// Returns the response for a request that was not carried out.
-pub(crate) fn refuse(trouble: RequestError) -> Response {
-    let body = json!({"error": {"code": trouble.code.name(), "number": trouble.code.number(), "detail": trouble.detail}});
-    (http_status(trouble.code), Json(body)).into_response()
+pub(crate) fn refuse(error: RequestError) -> Response {
+    let body = json!({"error": {"code": error.code.name(), "number": error.code.number(), "detail": error.detail}});
+    (http_status(error.code), Json(body)).into_response()
 }
 
 #[cfg(test)]

@@ -211,15 +211,15 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(40);
+    const DEADLINE: Duration = Duration::from_secs(40);
 
     #[tokio::test]
     async fn a_connection_without_a_request_is_closed_and_others_are_answered() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("bound");
         let port = Port { listener, tls_endpoint: None, meters: Arc::default(), reserved: 0 };
-        let app =
-            Router::new().route("/who", get(async |ConnectInfo(who): ConnectInfo<String>| who));
+        let app = Router::new()
+            .route("/who", get(async |ConnectInfo(sender): ConnectInfo<String>| sender));
         let closing = CancellationToken::new();
         let serving = tokio::spawn(serve(port, app, closing.clone(), |caller| caller.address));
         let connect = || async { TcpStream::connect(address).await.expect("connects") };
@@ -234,7 +234,7 @@ mod tests {
             let mut answer = Vec::new();
             while !answer.ends_with(own.as_bytes()) {
                 assert!(
-                    timeout(PATIENCE, good.read_buf(&mut answer))
+                    timeout(DEADLINE, good.read_buf(&mut answer))
                         .await
                         .expect("in time")
                         .expect("reads")
@@ -246,11 +246,11 @@ mod tests {
         let mut rest = Vec::new();
         for idle in [&mut silent, &mut half, &mut good] {
             let ended =
-                timeout(PATIENCE, idle.read_to_end(&mut rest)).await.expect("closed in time");
+                timeout(DEADLINE, idle.read_to_end(&mut rest)).await.expect("closed in time");
             ended.expect("closed with a word, if any");
         }
 
         closing.cancel();
-        timeout(PATIENCE, serving).await.expect("ends").expect("ran").expect("served");
+        timeout(DEADLINE, serving).await.expect("ends").expect("ran").expect("served");
     }
 }

@@ -116,7 +116,7 @@ struct WritePath {
     watches: Arc<Mutex<Watches>>,
     expiry: Arc<Expiry>,
     points: Arc<Points>,
-    flag_news: watch::Sender<deliver::FlagNews>,
+    flag_changes: watch::Sender<deliver::FlagChanges>,
     delivery: Delivery,
     channels: Channels,
 }
@@ -149,8 +149,16 @@ impl NodeContext {
         let node = identity.node;
 
         // Steps 4, 5 and 9: admission, the way to the leader, and the delivery of results.
-        let WritePath { stamper, registry, watches, expiry, points, flag_news, delivery, channels } =
-            self.create_write_path(node)?;
+        let WritePath {
+            stamper,
+            registry,
+            watches,
+            expiry,
+            points,
+            flag_changes,
+            delivery,
+            channels,
+        } = self.create_write_path(node)?;
 
         // Steps 6 to 8: log, replication, apply.
         let host = engine::host().map_err(StartError::Unusable)?;
@@ -204,7 +212,7 @@ impl NodeContext {
             Box::new(membership::reconfig::ReconfigForwarder::new(Arc::downgrade(&self))),
         ));
 
-        let flags = Arc::new(Sets::new(&self, reader.clone(), flag_news, closing.clone()));
+        let flags = Arc::new(Sets::new(&self, reader.clone(), flag_changes, closing.clone()));
 
         let active = Active {
             identity,
@@ -289,7 +297,7 @@ impl NodeContext {
         let expiry = Arc::new(Expiry::new(clock.clone(), self.options.timing.election_max_ms));
         let points = Arc::new(Points::default());
         let (concerned, to_wake) = mpsc::unbounded_channel();
-        let flag_news = watch::Sender::default();
+        let flag_changes = watch::Sender::default();
         let delivery = Delivery::new(
             registry.clone(),
             watches.clone(),
@@ -297,11 +305,20 @@ impl NodeContext {
             ticks,
             points.clone(),
             concerned,
-            flag_news.clone(),
+            flag_changes.clone(),
         );
 
         let channels = Channels { route_changes, routes, queue, gaps, to_wake };
-        Ok(WritePath { stamper, registry, watches, expiry, points, flag_news, delivery, channels })
+        Ok(WritePath {
+            stamper,
+            registry,
+            watches,
+            expiry,
+            points,
+            flag_changes,
+            delivery,
+            channels,
+        })
     }
 
     /// Opens log and state and starts consensus. A founder also creates the cluster.

@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_and_strangers_are_refused() {
+    fn damaged_and_foreign_data_are_refused() {
         let dir = tempfile::tempdir().expect("a folder");
         let file = backup(dir.path());
         let mut bytes = fs::read(&file).expect("a file");

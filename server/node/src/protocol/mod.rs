@@ -73,7 +73,7 @@ impl AdapterServices {
         let connection =
             self.registry.connect(proto, caller.address.clone(), client, identities)?;
         if let Some(certificate) = &caller.certificate {
-            connection.show(certificate);
+            connection.set_certificate(certificate);
         }
         let registered = RegisteredConnection { services: self.clone(), connection };
 
@@ -96,12 +96,12 @@ impl AdapterServices {
     ) -> Result<(), RequestError> {
         let secret_hash = hash_secret(secret)?;
         let make = |origin| Command::Open(OpenSession { nonce, secret_hash, timeout_ms, origin });
-        self.through_the_log(connection, make).await
+        self.propose_and_attach(connection, make).await
     }
 
     /// Proposes a command that opens or attaches a session. It fails early if this node is out of
     /// service and no election ends that in time: the client can then connect to another node.
-    async fn through_the_log(
+    async fn propose_and_attach(
         &self,
         connection: &Arc<Connection>,
         make: impl Fn(Origin) -> Command,
@@ -130,17 +130,17 @@ impl AdapterServices {
     ) -> Result<(), RequestError> {
         let secret_hash = hash_secret(secret)?;
         let make = |origin| Command::Attach(vec![Attach { session, secret_hash, origin }]);
-        self.through_the_log(connection, make).await
+        self.propose_and_attach(connection, make).await
     }
 }
 
 impl AdapterServices {
     /// Writes a connection that was refused for its credentials to the audit log.
-    fn refused(&self, caller: &Caller, trouble: &RequestError) {
-        if trouble.code == Code::AuthFailed {
+    fn refused(&self, caller: &Caller, error: &RequestError) {
+        if error.code == Code::AuthFailed {
             let identities = caller.identities().unwrap_or_default();
             let event = audit::Event::AuthFailed;
-            let refused = Some(trouble.code);
+            let refused = Some(error.code);
             let address = &*caller.address;
             let action = "connect";
             let zxid = Zxid(0);

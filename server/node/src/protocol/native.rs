@@ -43,7 +43,7 @@ use crate::session::{
     handle::Connection,
     outbox::{Nodes, Out, WatchMessage},
     reads, tokens,
-    watches::Order,
+    watches::WatchSpec,
     writes,
 };
 
@@ -204,8 +204,8 @@ impl Native {
             };
             match frame {
                 Ok(Some(frame)) => {
-                    if let Err(trouble) = self.handle_frame(&connection, frame.into()) {
-                        connection.outbox.close(trouble.code, trouble.detail);
+                    if let Err(error) = self.handle_frame(&connection, frame.into()) {
+                        connection.outbox.close(error.code, error.detail);
                         break;
                     }
                     connection.outbox.wake();
@@ -234,7 +234,7 @@ impl Native {
     ) -> (Option<RegisteredConnection>, Outgoing) {
         let welcomed = match hello {
             Ok(hello) => self.welcome(caller, hello).await,
-            Err(trouble) => Err(trouble),
+            Err(error) => Err(error),
         };
 
         match welcomed {
@@ -243,14 +243,14 @@ impl Native {
                     Outgoing::new(connection.clone(), self.services.clone(), Some(welcome));
                 (Some(connection), outgoing)
             }
-            Err(trouble) => {
+            Err(error) => {
                 let peer = caller.address.clone();
                 let registry = &self.services.registry;
                 let node = registry.node();
-                let code = trouble.code.name();
-                tracing::warn!(target: LOG_TARGET, %node, peer, code, detail = %trouble, "connection refused");
-                registry.meters().refuse_connection(trouble.code);
-                self.services.refused(caller, &trouble);
+                let code = error.code.name();
+                tracing::warn!(target: LOG_TARGET, %node, peer, code, detail = %error, "connection refused");
+                registry.meters().refuse_connection(error.code);
+                self.services.refused(caller, &error);
 
                 let meters = registry.meters().clone();
                 let refused = Connection::new(
@@ -263,7 +263,7 @@ impl Native {
                     meters,
                 );
                 let closed_connection = Arc::new(refused);
-                closed_connection.outbox.close(trouble.code, trouble.detail);
+                closed_connection.outbox.close(error.code, error.detail);
                 (None, Outgoing::new(closed_connection, self.services.clone(), None))
             }
         }
@@ -281,7 +281,7 @@ impl Native {
         let Requested { first_requests, rest: frame } = frame;
         let services = &self.services;
         let now = Instant::now();
-        if connection.is_over(services.clock.wall_ms()) {
+        if connection.is_expired(services.clock.wall_ms()) {
             return Err(expired());
         }
         if frame.hello.is_some() {
@@ -310,10 +310,10 @@ impl Native {
         requests.writes.flush();
         added?;
 
-        for order in frame.watches {
-            let order = convert::Order::try_from(order)
+        for spec in frame.watches {
+            let spec = convert::Order::try_from(spec)
                 .map_err(|m| RequestError::new(m.code(), m.to_string()))?;
-            self.watch(connection, order);
+            self.watch(connection, spec);
         }
         for watch in frame.unwatch {
             let watches = services.watches.clone();
@@ -323,37 +323,37 @@ impl Native {
         Ok(())
     }
 
-    fn watch(&self, connection: &Arc<Connection>, order: convert::Order) {
-        let order = Order {
-            id: order.id,
-            path: order.path.into(),
-            mode: order.mode,
-            kind: order.kind,
-            after: order.from.map(|(zxid, index)| (zxid, index.unwrap_or(u32::MAX))),
-            acl_events: order.acl_events,
-            with_values: order.with_values,
+    fn watch(&self, connection: &Arc<Connection>, spec: convert::Order) {
+        let spec = WatchSpec {
+            id: spec.id,
+            path: spec.path.into(),
+            mode: spec.mode,
+            kind: spec.kind,
+            after: spec.from.map(|(zxid, index)| (zxid, index.unwrap_or(u32::MAX))),
+            acl_events: spec.acl_events,
+            with_values: spec.with_values,
         };
 
         let watches = self.services.watches.clone();
         let connection = connection.clone();
         let handle = self.services.handle.clone();
-        let arm = move |handle: &raft::Handle, order: Order| {
+        let arm = move |handle: &raft::Handle, spec: WatchSpec| {
             handle.on_state(Box::new(move |state| {
-                watches.lock().add(state, &connection, order);
+                watches.lock().add(state, &connection, spec);
                 connection.wake();
             }));
         };
 
-        match order.after {
+        match spec.after {
             Some((after, _)) if after > handle.zxid() => {
                 // The client has seen a newer state than this node's: wait for it. If it does not
                 // arrive, adding the watch fails with `Behind`.
                 tokio::spawn(async move {
                     let _ = reach(&handle, after, Instant::now() + CATCH_UP_DEADLINE).await;
-                    arm(&handle, order);
+                    arm(&handle, spec);
                 });
             }
-            _ => arm(&handle, order),
+            _ => arm(&handle, spec),
         }
     }
 }

@@ -177,7 +177,7 @@ mod tests {
         std::fs::write(&strange, "mine").expect("it is written");
         compiled.retain("-1.compiled");
         assert_eq!(compiled.load(&name(2)), None);
-        assert!(strange.exists(), "a file of somebody else's is left alone");
+        assert!(strange.exists(), "another program's file is left alone");
         compiled.remove(&name(1));
         compiled.remove(&name(1));
         assert_eq!(compiled.load(&name(1)), None);

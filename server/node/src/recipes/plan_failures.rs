@@ -33,9 +33,9 @@ struct Failure {
 }
 
 /// Returns why a plan has failed, with the next step if there is a usual one.
-pub(crate) fn reason_of(trouble: &RequestError) -> String {
-    let detail = if trouble.detail.is_empty() { trouble.code.text() } else { &trouble.detail };
-    match trouble.code {
+pub(crate) fn reason_of(error: &RequestError) -> String {
+    let detail = if error.detail.is_empty() { error.code.text() } else { &error.detail };
+    match error.code {
         Code::OutOfFuel | Code::Trapped | Code::LimitExceeded => format!(
             "{detail}; the group may be too large for this version of the recipe: activate the newest one \
              (docs/recipes/upgrade.md), or delete resources"

@@ -27,7 +27,7 @@ use tokio::{
 
 use super::plan_failures::{GroupKey, reason_of};
 use crate::{
-    cluster::admin::recipes::order,
+    cluster::admin::recipes::propose_command,
     node::{Active, NodeContext},
     recipes::{engine::STACK_BYTES, partitions::AssignmentLayout},
     replication::leader::read_state,
@@ -174,7 +174,7 @@ impl Planner {
     ///
     /// Errors: the system can't start one.
     pub fn spawn(kind: &WorkerKind, recipes: Arc<dyn Recipes>) -> std::io::Result<Self> {
-        let lane = Worker::spawn(kind, "planner", STACK_BYTES, move |jobs: &mut Vec<Job>| {
+        let worker = Worker::spawn(kind, "planner", STACK_BYTES, move |jobs: &mut Vec<Job>| {
             for Job { view, instance, args, reply } in jobs.drain(..) {
                 let answer = view.plan(&*recipes, &instance, args);
                 // The receiver is gone if the node closes.
@@ -183,7 +183,7 @@ impl Planner {
                 );
             }
         })?;
-        Ok(Self(lane))
+        Ok(Self(worker))
     }
 
     async fn plan(&self, view: View, instance: &str, name: &str) -> Result<Bytes, RequestError> {
@@ -249,10 +249,10 @@ fn wanted_plans(view: &View) -> BTreeMap<GroupKey, Zxid> {
         .collect()
 }
 
-/// Records the result of a plan for the status and the metrics, and logs it if it is news.
-fn report(active: &Active, key: &GroupKey, trouble: Option<RequestError>, extent: Extent) {
+/// Records the result of a plan for the status and the metrics, and logs it if it has changed.
+fn report(active: &Active, key: &GroupKey, error: Option<RequestError>, extent: Extent) {
     let node = active.identity.node;
-    match trouble.as_ref().map(reason_of) {
+    match error.as_ref().map(reason_of) {
         Some(reason) if active.plan_failures.record(key, &reason) => {
             tracing::warn!(
                 target: LOG_TARGET,
@@ -292,7 +292,8 @@ async fn carry_out(
     let mut moves = 0;
     for args in pieces(&plan)? {
         moves += LAYOUT.moves(&args);
-        order(active, RecipeCommand::Propose { instance: instance.clone(), args }).await?;
+        propose_command(active, RecipeCommand::Propose { instance: instance.clone(), args })
+            .await?;
 
         if extent == Extent::Urgent {
             break;
@@ -355,7 +356,7 @@ mod tests {
     #[test]
     fn a_plan_is_taken_apart_or_refused() {
         let plan = Bytes::from_static(b"\x02\0\0\0ab\0\0\0\0\x01\0\0\0c");
-        let pieces_of = |plan: &Bytes| pieces(plan).map_err(|trouble| trouble.code);
+        let pieces_of = |plan: &Bytes| pieces(plan).map_err(|error| error.code);
         assert_eq!(
             pieces_of(&plan),
             Ok(vec![Bytes::from_static(b"ab"), Bytes::new(), Bytes::from_static(b"c")])

@@ -190,7 +190,7 @@ mod tests {
         for trusted in [&[][..], &[key], &[other, key]] {
             assert_eq!(check(trusted, &admitted(1), &bytes), Ok(()));
         }
-        assert_eq!(check(&[], &admitted(1), &[]), Ok(()), "nobody asks for a signature");
+        assert_eq!(check(&[], &admitted(1), &[]), Ok(()), "no signature is required");
 
         let why = |trusted: &[PublicKey], admitted: &Admitted, bytes: &[u8]| {
             check(trusted, admitted, bytes).expect_err("refused")

@@ -52,7 +52,7 @@ pub async fn run(handle: raft::Handle, expiry: Arc<Expiry>, stamper: Arc<Stamper
         if expiry.term() != Some(now.term) {
             let expiry = expiry.clone();
             let term = now.term;
-            let Some(born) = read_state(&handle, move |state| {
+            let Some(is_initialized) = read_state(&handle, move |state| {
                 expiry.lead(term, state);
                 state.cluster().is_some()
             })
@@ -60,7 +60,7 @@ pub async fn run(handle: raft::Handle, expiry: Arc<Expiry>, stamper: Arc<Stamper
             else {
                 return;
             };
-            if !born {
+            if !is_initialized {
                 propose(&handle, &stamper, now.term, &Body::Init { cluster, zxid_base: 0 });
             }
             continue;

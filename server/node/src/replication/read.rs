@@ -35,7 +35,7 @@ const ROUND_MAX: Duration = Duration::from_millis(2_000);
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// Time between two checks whether the node has gone out of service.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 /// Executes read barriers.
 #[derive(Clone, Debug)]
@@ -100,7 +100,7 @@ impl Reader {
     /// Resolves when this node is out of service.
     pub async fn out_of_service(&self) {
         while self.in_service() {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(CHECK_EVERY).await;
         }
     }
 

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn those_that_hold_most_make_room_for_the_others() {
+    fn the_connections_that_use_most_are_closed_first() {
         assert_eq!(over_limit(vec![(10, 'a'), (50, 'b'), (30, 'c')], 90), []);
         assert_eq!(over_limit(vec![(10, 'a'), (50, 'b'), (30, 'c')], 89), [(50, 'b')]);
         assert_eq!(over_limit(vec![(10, 'a'), (50, 'b'), (30, 'c')], 39), [(50, 'b'), (30, 'c')]);

@@ -28,12 +28,16 @@ const LOG_TARGET: &str = "quorate_server::session::deliver";
 
 /// What the services for feature flags have to check for changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FlagNews {
+pub struct FlagChanges {
     /// Zxid of the last entry that changed a flag set or the permissions of clients.
     pub zxid: Zxid,
     /// Number of changes of grants, roles, tokens or the trust in certificates.
     pub credentials: u64,
 }
+
+/// The name of [`FlagChanges`] in 0.1.0.
+#[deprecated(since = "0.2.0", note = "renamed to `FlagChanges`")]
+pub type FlagNews = FlagChanges;
 
 /// Receives the results of the state machine.
 #[derive(Debug)]
@@ -45,7 +49,7 @@ pub struct Delivery {
     points: Arc<Points>,
     dirty: Vec<Arc<Connection>>,
     concerned: mpsc::UnboundedSender<Vec<Arc<Connection>>>,
-    flags: watch::Sender<FlagNews>,
+    flags: watch::Sender<FlagChanges>,
 }
 
 impl Delivery {
@@ -58,15 +62,15 @@ impl Delivery {
         ticks: Arc<Ticks>,
         points: Arc<Points>,
         concerned: mpsc::UnboundedSender<Vec<Arc<Connection>>>,
-        flags: watch::Sender<FlagNews>,
+        flags: watch::Sender<FlagChanges>,
     ) -> Self {
         Self { registry, watches, expiry, ticks, points, dirty: Vec::new(), concerned, flags }
     }
 
     fn report_flags(&self, zxid: Zxid, credentials_changed: bool) {
-        self.flags.send_modify(|news| {
-            news.zxid = zxid;
-            news.credentials += u64::from(credentials_changed);
+        self.flags.send_modify(|change| {
+            change.zxid = zxid;
+            change.credentials += u64::from(credentials_changed);
         });
     }
 
@@ -116,8 +120,8 @@ impl Delivery {
     fn close_revoked(&self, state: &State) {
         for connection in self.registry.connections() {
             let logged = connection.logged();
-            let mut tokens = logged.iter().filter(|who| who.scheme == TOKEN);
-            if tokens.any(|who| !state.access().is_valid(who, state.wall_ms())) {
+            let mut tokens = logged.iter().filter(|identity| identity.scheme == TOKEN);
+            if tokens.any(|identity| !state.access().is_valid(identity, state.wall_ms())) {
                 connection.close_unauthenticated("the token was revoked; connect with another one");
             }
         }
@@ -177,10 +181,10 @@ impl Delivery {
         let _ = waiter.reply.send(reply);
     }
 
-    fn news(&self, zxid: Zxid, news: &SessionNews) {
+    fn session_changed(&self, zxid: Zxid, change: &SessionNews) {
         let here = self.registry.node();
         let meters = self.registry.meters();
-        match *news {
+        match *change {
             SessionNews::Attached { session, generation, timeout_ms, node } => {
                 if generation > 1 {
                     meters.sessions_moved.fetch_add(1, Ordering::Relaxed);
@@ -233,8 +237,8 @@ impl Delivery {
 
 impl Deliver for Delivery {
     fn applied(&mut self, state: &State, applied: Applied) {
-        if Points::is_one(&applied) {
-            self.points.pass(applied.zxid, state.digest());
+        if Points::is_point(&applied) {
+            self.points.add(applied.zxid, state.digest());
         }
 
         if applied.access_changed
@@ -293,8 +297,8 @@ impl Deliver for Delivery {
             }
         }
 
-        for news in &applied.sessions {
-            self.news(applied.zxid, news);
+        for change in &applied.sessions {
+            self.session_changed(applied.zxid, change);
         }
         if applied.access_changed {
             self.close_revoked(state);
@@ -382,14 +386,14 @@ mod tests {
     use super::*;
     use crate::{
         replication::propose::Proposer,
-        session::{outbox::WatchMessage, watches::Order},
+        session::{outbox::WatchMessage, watches::WatchSpec},
     };
     use quorate_common::counters::{Meters, Proto};
 
     /// A client of either protocol watches a znode and creates it; the node receives the entry as
     /// part of a snapshot.
     #[test]
-    fn rule_17_what_a_snapshot_skipped_is_told_before_the_reply_that_shows_it() {
+    fn rule_17_what_a_snapshot_skipped_is_sent_before_the_reply_that_shows_it() {
         let meters = Arc::<Meters>::default();
         let (proposer, _queue) = Proposer::new(watch::channel(Default::default()).1, 1 << 20);
         let (registry, _gaps) =
@@ -426,7 +430,7 @@ mod tests {
             let session = SessionId(state.last_zxid().0);
             let connection = registry
                 .connect(proto, String::new(), String::new(), Vec::new())
-                .expect("there is room");
+                .expect("is within the limit");
 
             connection.attach(session, 1, 10_000, 0);
             registry.attach(session, &connection);
@@ -436,14 +440,21 @@ mod tests {
             if proto == Proto::Native {
                 let path = path.into();
                 let with_values = false;
-                let order =
-                    Order { id: 1, path, mode, kind, after: None, acl_events: false, with_values };
-                watches.lock().add(&state, &connection, order);
+                let order = WatchSpec {
+                    id: 1,
+                    path,
+                    mode,
+                    kind,
+                    after: None,
+                    acl_events: false,
+                    with_values,
+                };
+                watches.lock().add(&state, &connection, spec);
             } else {
                 watches
                     .lock()
                     .register(&connection, seen, path, mode, kind)
-                    .expect("there is room");
+                    .expect("is within the limit");
             }
 
             let write =

@@ -34,7 +34,7 @@ pub const RELAY_MS: u64 = 100;
 pub const EXPIRE_BATCH: usize = 500;
 
 /// A relay that the leader has not confirmed for this many rounds, one second, is sent again.
-const ROUNDS_PATIENCE: u64 = 10;
+const RESEND_AFTER_ROUNDS: u64 = 10;
 
 /// A confirmation of the leader is accepted for this many rounds: 6.4 s.
 const ROUNDS_MAX: u64 = 64;
@@ -128,7 +128,7 @@ impl Expiry {
         // its pings are sent again with this round. A client whose ping stays unanswered would
         // close a working connection.
         if let Some(unconfirmed) =
-            round.checked_sub(ROUNDS_PATIENCE).and_then(|unconfirmed| relayed.get(&unconfirmed))
+            round.checked_sub(RESEND_AFTER_ROUNDS).and_then(|unconfirmed| relayed.get(&unconfirmed))
         {
             self.keep_pings(unconfirmed.clone());
         }
@@ -386,16 +386,20 @@ mod tests {
         expiry.undelivered(1);
         assert!(expiry.confirmed(1).is_empty());
         assert_eq!(expiry.relay(2), vec![SessionId(5)]);
-        for round in 3..2 + ROUNDS_PATIENCE {
+        for round in 3..2 + RESEND_AFTER_ROUNDS {
             assert!(expiry.relay(round).is_empty(), "the leader has time to answer");
         }
-        assert_eq!(expiry.relay(2 + ROUNDS_PATIENCE), vec![SessionId(5)], "perhaps it never came");
+        assert_eq!(
+            expiry.relay(2 + RESEND_AFTER_ROUNDS),
+            vec![SessionId(5)],
+            "perhaps it never came"
+        );
         assert_eq!(expiry.confirmed(2), vec![(7, 42)], "a late word counts");
-        assert_eq!(expiry.confirmed(2 + ROUNDS_PATIENCE), vec![(7, 42)]);
+        assert_eq!(expiry.confirmed(2 + RESEND_AFTER_ROUNDS), vec![(7, 42)]);
         expiry.pinged(SessionId(6), 8, 1);
         let first = 100;
         (first..=first + ROUNDS_MAX).for_each(|round| drop(expiry.relay(round)));
         assert!(expiry.confirmed(first).is_empty(), "given up, and sent again long since");
-        assert_eq!(expiry.confirmed(first + 6 * ROUNDS_PATIENCE), vec![(8, 1)]);
+        assert_eq!(expiry.confirmed(first + 6 * RESEND_AFTER_ROUNDS), vec![(8, 1)]);
     }
 }

@@ -68,7 +68,7 @@ pub struct Connection {
     pub outbox: Outbox,
     /// Number of reads that are admitted and not yet answered.
     pub reads: AtomicU64,
-    identities: RwLock<Who>,
+    identities: RwLock<Identities>,
     /// The client's certificate.
     certificate: OnceLock<Arc<Certificate>>,
     /// When a token or the certificate expires, in ms since the Unix epoch.
@@ -78,14 +78,14 @@ pub struct Connection {
     dirty: AtomicBool,
     traced: Contexts,
     attached: OnceLock<Attached>,
-    /// The client whose room in the log its calls use; `None`: they are not paced.
+    /// The client whose places in the log its calls use; `None`: they are not paced.
     paced_as: Option<Arc<Client>>,
     meters: Arc<Meters>,
 }
 
 /// The identities of a client.
 #[derive(Clone, Debug)]
-struct Who {
+struct Identities {
     /// For commands in the log, where a token's identity also names the entry that created the
     /// token.
     logged: Arc<[Identity]>,
@@ -93,7 +93,7 @@ struct Who {
     named: Arc<[Identity]>,
 }
 
-impl From<Vec<Identity>> for Who {
+impl From<Vec<Identity>> for Identities {
     fn from(logged: Vec<Identity>) -> Self {
         let logged: Arc<[Identity]> = logged.into();
         Self { named: access::named(&logged), logged }
@@ -111,7 +111,7 @@ pub struct Attached {
     pub timeout_ms: u32,
     /// The highest number of a write that was applied before the attach.
     pub last_seq: u64,
-    lane: Arc<Mutex<PendingWrites>>,
+    pending_writes: Arc<Mutex<PendingWrites>>,
 }
 
 /// What admission needs to know about a write whose command is encoded.
@@ -247,14 +247,14 @@ impl Connection {
     /// Hands its calls in the log over to `pacing`, because the connection gets no more answers.
     pub(super) fn abandon_calls(&self, proposer: &Proposer, pacing: &Pacing) {
         let (Some(attached), Some(client)) = (self.attached(), &self.paced_as) else { return };
-        let calls = attached.lane.lock().stop_pacing();
+        let calls = attached.pending_writes.lock().stop_pacing();
         pacing.abandon(proposer, client, attached.session, calls);
     }
 
     /// Attaches a session; called once, on the apply thread, when the attach is applied.
     pub fn attach(&self, session: SessionId, generation: u32, timeout_ms: u32, last_seq: u64) {
-        let lane = PendingWrites::new(self.paced_as.clone());
-        let attached = Attached { session, generation, timeout_ms, last_seq, lane };
+        let pending_writes = PendingWrites::new(self.paced_as.clone());
+        let attached = Attached { session, generation, timeout_ms, last_seq, pending_writes };
         assert!(self.attached.set(attached).is_ok(), "a connection is attached once");
     }
 
@@ -277,10 +277,16 @@ impl Connection {
     }
 
     /// Stores the client's certificate, and its expiry.
-    pub fn show(&self, certificate: &Arc<Certificate>) {
+    pub fn set_certificate(&self, certificate: &Arc<Certificate>) {
         // This can't fail: it is called only once, when the client connects.
         let _ = self.certificate.set(certificate.clone());
         self.expires_at(u64::try_from(certificate.not_after).unwrap_or(0).saturating_mul(1_000));
+    }
+
+    /// The name of [`Self::set_certificate`] in 0.1.0.
+    #[deprecated(since = "0.2.0", note = "renamed to `set_certificate`")]
+    pub fn show(&self, certificate: &Arc<Certificate>) {
+        self.set_certificate(certificate)
     }
 
     /// Returns the client's certificate, if it has one.
@@ -295,8 +301,14 @@ impl Connection {
     }
 
     /// Whether a credential of the client has expired.
-    pub fn is_over(&self, wall_ms: u64) -> bool {
+    pub fn is_expired(&self, wall_ms: u64) -> bool {
         wall_ms >= self.expires_ms.load(Ordering::Relaxed)
+    }
+
+    /// The name of [`Self::is_expired`] in 0.1.0.
+    #[deprecated(since = "0.2.0", note = "renamed to `is_expired`")]
+    pub fn is_over(&self, wall_ms: u64) -> bool {
+        self.is_expired(wall_ms)
     }
 
     /// Closes the connection, because its credentials are no longer valid.
@@ -410,10 +422,10 @@ impl Connection {
     ) -> Result<(), RequestError> {
         match self.admit_all(proposer, &[write], body, since) {
             Ok(()) | Err(NotAdmitted::Duplicate) => Ok(()),
-            Err(NotAdmitted::Refused(trouble)) => Err(trouble),
-            Err(NotAdmitted::Throttled(bound, trouble)) => {
+            Err(NotAdmitted::Refused(error)) => Err(error),
+            Err(NotAdmitted::Throttled(bound, error)) => {
                 self.meters.throttle(bound);
-                Err(trouble)
+                Err(error)
             }
         }
     }
@@ -430,9 +442,9 @@ impl Connection {
         let attached = self.attached().ok_or_else(|| NotAdmitted::Refused(no_session()))?;
         let (Some(first), Some(last)) = (writes.first(), writes.last()) else { return Ok(()) };
 
-        let mut lane = attached.lane.lock();
-        let index = lane.index_from(first.seq);
-        if lane.unanswered().get(index).is_some_and(|pending| pending.seq <= last.seq) {
+        let mut pending_writes = attached.pending_writes.lock();
+        let index = pending_writes.index_from(first.seq);
+        if pending_writes.unanswered().get(index).is_some_and(|pending| pending.seq <= last.seq) {
             return Err(NotAdmitted::Duplicate);
         }
 
@@ -440,13 +452,13 @@ impl Connection {
         // get the same error.
         let effect = writes.iter().fold(first.effect, |effect, write| effect.max(write.effect));
         proposer.admits(effect).map_err(NotAdmitted::Refused)?;
-        let next = lane.submitted.max(attached.last_seq) + 1;
+        let next = pending_writes.submitted.max(attached.last_seq) + 1;
         if first.seq > next {
             let detail = format!("write number {} skips {next}; send {next} first", first.seq);
             return Err(NotAdmitted::Refused(RequestError::new(Code::OutOfOrder, detail)));
         }
 
-        if lane.unanswered().len() + writes.len() > limits::SESSION_WINDOW {
+        if pending_writes.unanswered().len() + writes.len() > limits::SESSION_WINDOW {
             let detail = format!("too many unanswered writes: limit {}", limits::SESSION_WINDOW);
             return Err(NotAdmitted::Throttled(
                 Bound::Window,
@@ -455,18 +467,22 @@ impl Connection {
         }
         proposer
             .reserve(bodies.len())
-            .map_err(|trouble| NotAdmitted::Throttled(Bound::Bytes, trouble))?;
+            .map_err(|error| NotAdmitted::Throttled(Bound::Bytes, error))?;
 
         self.meters.write_bytes.add(bodies.len() as u64);
-        if lane.unanswered().is_empty() {
-            lane.progress = Some(since);
+        if pending_writes.unanswered().is_empty() {
+            pending_writes.progress = Some(since);
         }
-        lane.submitted = lane.submitted.max(last.seq);
+        pending_writes.submitted = pending_writes.submitted.max(last.seq);
         for (index, &Encoded { xid, seq, op, bytes, .. }) in (index..).zip(writes) {
             let body = bodies.split_to(bytes);
             // Under the lock, so that a concurrent re-proposal cannot put a later number in front
             // of this one for good.
-            lane.insert(proposer, index, Pending { seq, xid, op, since, body, has_place: false });
+            pending_writes.insert(
+                proposer,
+                index,
+                Pending { seq, xid, op, since, body, has_place: false },
+            );
         }
         Ok(())
     }
@@ -481,11 +497,11 @@ impl Connection {
         (applied, granted): (Zxid, &Access),
     ) -> bool {
         let Some(attached) = self.attached() else { return false };
-        let mut lane = attached.lane.lock();
+        let mut pending_writes = attached.pending_writes.lock();
 
         let (zxid, result) = match verdict {
             Verdict::Answered { zxid, result } => (zxid, result.map_err(Ok)),
-            Verdict::Ignored(Code::OutOfOrder) => return lane.index_of(seq).is_some(),
+            Verdict::Ignored(Code::OutOfOrder) => return pending_writes.index_of(seq).is_some(),
             // A late copy of a write from the session's previous connection. If the session had
             // been taken from this connection, the attach that took it would have closed the
             // connection.
@@ -493,10 +509,10 @@ impl Connection {
             Verdict::Ignored(code) => (applied, Err(Err(code))),
         };
 
-        let Some(pending) = lane.remove(seq) else { return false };
+        let Some(pending) = pending_writes.remove(seq) else { return false };
         let now = Instant::now();
-        lane.progress = Some(now);
-        drop(lane);
+        pending_writes.progress = Some(now);
+        drop(pending_writes);
 
         proposer.release(pending.body.len());
         if let Some(client) = self.paced_as.as_ref().filter(|_| pending.has_place) {
@@ -507,7 +523,7 @@ impl Connection {
         let (outcome, code) = match &result {
             Ok(_) => (Outcome::Done, None),
             Err(Ok(refusal)) => (Outcome::Refused, Some(refusal.code)),
-            Err(Err(code)) => (Outcome::RequestError, Some(*code)),
+            Err(Err(code)) => (Outcome::Trouble, Some(*code)),
         };
         self.ended(xid, zxid, pending.op, outcome, code, now - pending.since);
 
@@ -565,19 +581,30 @@ impl Connection {
 
     /// Returns the number up to which writes have to be answered before a read that arrives now.
     pub fn submitted(&self) -> u64 {
-        self.attached().map_or(0, |attached| attached.lane.lock().submitted)
+        self.attached().map_or(0, |attached| attached.pending_writes.lock().submitted)
     }
 
     /// Counts a write that [`Connection::submit`] refused as finished.
-    pub fn turned_away(&self, xid: u64, op: Op, trouble: &RequestError) {
-        self.ended(xid, Zxid(0), op, Outcome::RequestError, Some(trouble.code), Duration::ZERO);
+    pub fn count_refused(&self, xid: u64, op: Op, error: &RequestError) {
+        self.ended(xid, Zxid(0), op, Outcome::Trouble, Some(error.code), Duration::ZERO);
+    }
+
+    /// The name of [`Self::count_refused`] in 0.1.0.
+    #[deprecated(since = "0.2.0", note = "renamed to `count_refused`")]
+    pub fn turned_away(&self, xid: u64, op: Op, error: &RequestError) {
+        self.count_refused(xid, op, error)
     }
 
     /// Whether all writes up to a number are answered.
     pub fn answered_through(&self, seq: u64) -> bool {
         seq == 0
             || self.attached().is_none_or(|attached| {
-                attached.lane.lock().unanswered().front().is_none_or(|first| first.seq > seq)
+                attached
+                    .pending_writes
+                    .lock()
+                    .unanswered()
+                    .front()
+                    .is_none_or(|first| first.seq > seq)
             })
     }
 
@@ -585,26 +612,27 @@ impl Connection {
     /// since then.
     pub fn propose_again(&self, proposer: &Proposer, stale: Option<Instant>) {
         let Some(attached) = self.attached() else { return };
-        let mut lane = attached.lane.lock();
-        if lane.unanswered().is_empty()
-            || stale.is_some_and(|since| lane.progress.is_some_and(|last| last > since))
+        let mut pending_writes = attached.pending_writes.lock();
+        if pending_writes.unanswered().is_empty()
+            || stale.is_some_and(|since| pending_writes.progress.is_some_and(|last| last > since))
         {
             return;
         }
-        lane.progress = Some(Instant::now());
-        lane.propose_again(proposer);
+        pending_writes.progress = Some(Instant::now());
+        pending_writes.propose_again(proposer);
     }
 
     /// Returns the number of requests that were admitted and not yet answered.
     pub fn inflight(&self) -> u64 {
-        let writes = self.attached().map_or(0, |attached| attached.lane.lock().unanswered().len());
+        let writes =
+            self.attached().map_or(0, |attached| attached.pending_writes.lock().unanswered().len());
         writes as u64 + self.reads.load(Ordering::Relaxed)
     }
 
     /// Returns the numbers of the unanswered writes, in order.
     pub fn unanswered(&self) -> Vec<u64> {
         self.attached().map_or_else(Vec::new, |attached| {
-            attached.lane.lock().unanswered().iter().map(|pending| pending.seq).collect()
+            attached.pending_writes.lock().unanswered().iter().map(|pending| pending.seq).collect()
         })
     }
 
@@ -613,7 +641,7 @@ impl Connection {
     pub fn release(&self, proposer: &Proposer) {
         self.outbox.drop_all();
         if let Some(attached) = self.attached() {
-            for pending in attached.lane.lock().take_all() {
+            for pending in attached.pending_writes.lock().take_all() {
                 proposer.release(pending.body.len());
             }
         }
@@ -627,12 +655,12 @@ fn with_super_identity(
     mut identities: Vec<Identity>,
     superuser: Option<&Identity>,
 ) -> Vec<Identity> {
-    let highest = Identity::new("super", "");
+    let super_user = Identity::new("super", "");
     let at = superuser
         .and_then(|superuser| identities.iter().position(|identity| identity == superuser));
-    match at.filter(|_| !identities.contains(&highest)) {
-        Some(at) if identities.len() < limits::IDENTITIES_MAX => identities.insert(at, highest),
-        Some(at) => identities[at] = highest,
+    match at.filter(|_| !identities.contains(&super_user)) {
+        Some(at) if identities.len() < limits::IDENTITIES_MAX => identities.insert(at, super_user),
+        Some(at) => identities[at] = super_user,
         None => {}
     }
     identities
@@ -680,7 +708,7 @@ mod tests {
     /// With `OutOfOrder` instead, the client would send the second write again and again, and
     /// report the wrong error.
     #[test]
-    fn while_writes_are_held_each_hears_why() {
+    fn while_writes_are_refused_each_gets_the_reason() {
         let (proposer, _queue) = Proposer::new(watch::channel(Default::default()).1, 1 << 20);
         let connection = Connection::new(
             1,
@@ -696,8 +724,8 @@ mod tests {
         proposer.refuse_writes(Some(Code::DigestSplit));
         let write = Write::Delete { path: "/a".into(), version: -1 };
         for seq in [5, 6] {
-            let trouble = connection.submit(&proposer, seq, seq, 4, &write).expect_err("held");
-            assert_eq!(trouble.code, Code::DigestSplit, "{seq}");
+            let error = connection.submit(&proposer, seq, seq, 4, &write).expect_err("held");
+            assert_eq!(error.code, Code::DigestSplit, "{seq}");
         }
 
         proposer.refuse_writes(None);
@@ -708,10 +736,10 @@ mod tests {
     }
 
     #[test]
-    fn the_super_user_passes_everywhere_and_nobody_else() {
+    fn only_the_super_user_gets_the_super_identity() {
         let root = Identity::new("digest", "super:h");
         let ann = Identity::new("digest", "ann:h");
-        let highest = Identity::new("super", "");
+        let super_user = Identity::new("super", "");
         let connection = |identities: Vec<Identity>, superuser: Option<&Identity>| {
             Connection::new(
                 1,
@@ -736,14 +764,14 @@ mod tests {
         );
         assert_eq!(
             identities_of(&connection(vec![root.clone()], Some(&root))),
-            [highest.clone(), root.clone()]
+            [super_user.clone(), root.clone()]
         );
 
         let later = connection(vec![ann], Some(&root));
-        later.authenticate(root.clone()).expect("there is room");
-        later.authenticate(Identity::new("digest", "bob:h")).expect("there is room");
+        later.authenticate(root.clone()).expect("is within the limit");
+        later.authenticate(Identity::new("digest", "bob:h")).expect("is within the limit");
         assert_eq!(
-            identities_of(&later).iter().filter(|identity| **identity == highest).count(),
+            identities_of(&later).iter().filter(|identity| **identity == super_user).count(),
             1
         );
 
@@ -752,6 +780,6 @@ mod tests {
             .collect();
         many.push(root.clone());
         let full = identities_of(&connection(many, Some(&root)));
-        assert!(full.len() == limits::IDENTITIES_MAX && full.contains(&highest));
+        assert!(full.len() == limits::IDENTITIES_MAX && full.contains(&super_user));
     }
 }

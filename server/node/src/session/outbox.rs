@@ -77,7 +77,7 @@ pub struct Nodes {
     /// The id of each request, the length of its value unless that is null, and the stat.
     answers: Vec<(u64, Option<u32>, Stat)>,
     values: Vec<u8>,
-    /// Number of answers for which the first one makes room.
+    /// Number of answers for which the first one reserves memory.
     expected: usize,
 }
 
@@ -414,13 +414,13 @@ mod tests {
         assert!(matches!(items.back(), Some(Out::Pong(7))));
         assert!(
             outbox.behind.load(Ordering::Relaxed),
-            "whoever drains it is told that one found no room"
+            "the writer learns that an event didn't fit"
         );
-        assert!(outbox.push_event(1, WatchMessage::Progress(Zxid(2))), "draining makes room");
+        assert!(outbox.push_event(1, WatchMessage::Progress(Zxid(2))), "draining frees space");
     }
 
     #[test]
-    fn outbox_knows_the_newest_state_that_it_told_of() {
+    fn outbox_knows_the_newest_state_that_it_has_sent() {
         let outbox = Outbox::default();
         let notice = |zxid| {
             Out::Notice(Notice { zxid: Zxid(zxid), index: 0, instance: "i".into(), payload: None })

@@ -3,11 +3,11 @@
 //! All writes share the apply thread, and a call that uses all its fuel holds that thread for some
 //! milliseconds. So a client has only as many calls in the log as fit into [`LOG_FUEL`], judged by
 //! the fuel of its latest calls. If its expensive calls take more than about a quarter of the apply
-//! thread, it has one call in the log at a time. Its other calls wait on this node (`lane.rs`), and
+//! thread, it has one call in the log at a time. Its other calls wait on this node (`pending.rs`), and
 //! its sessions take turns. Nothing is refused.
 //!
 //! All sessions with the same address, token and certificate are one [`Client`], so more sessions
-//! get no more room. Calls of a closed connection count until they are applied.
+//! get no more places. Calls of a closed connection count until they are applied.
 //!
 //! Not here: the fuel of one call, which is part of the replicated state machine.
 
@@ -69,7 +69,8 @@ impl Pacing {
     /// Returns the client of a connection. Digest identities don't count, because a client can
     /// invent any number.
     pub(super) fn client(&self, identities: &[Identity]) -> Arc<Client> {
-        let counts = |who: &&Identity| matches!(who.scheme.as_str(), "ip" | "x509" | TOKEN);
+        let counts =
+            |identity: &&Identity| matches!(identity.scheme.as_str(), "ip" | "x509" | TOKEN);
         let mut key: Vec<Identity> = identities.iter().filter(counts).cloned().collect();
         key.sort_unstable();
 
@@ -126,7 +127,7 @@ impl Pacing {
     }
 }
 
-/// The calls of all sessions of one client. A lane is locked before its client, never after it.
+/// The calls of all sessions of one client. A session's [`PendingWrites`] are locked before its client, never after it.
 #[derive(Debug)]
 pub(super) struct Client(Mutex<Calls>);
 
@@ -137,7 +138,7 @@ struct Calls {
     mean_fuel: u64,
     /// When its debt for expensive calls will be paid.
     paid_at: Instant,
-    /// The lanes that hold a call back, in the order of their turns.
+    /// The sessions that hold a call back, in the order of their turns.
     waiting: VecDeque<Weak<Mutex<PendingWrites>>>,
 }
 
@@ -163,33 +164,35 @@ impl Client {
         }))
     }
 
-    /// Takes a place in the log for a call. If there is none, returns `false`; the lane is then
+    /// Takes a place in the log for a call. If there is none, returns `false`; the session is then
     /// resumed at its turn.
-    pub(super) fn enter_or_wait(&self, lane: &Weak<Mutex<PendingWrites>>) -> bool {
+    pub(super) fn enter_or_wait(&self, pending_writes: &Weak<Mutex<PendingWrites>>) -> bool {
         let mut calls = self.0.lock();
         let enters = calls.waiting.is_empty() && calls.has_room();
         if enters {
             calls.in_log += 1;
         } else {
-            calls.waiting.push_back(lane.clone());
+            calls.waiting.push_back(pending_writes.clone());
         }
         enters
     }
 
-    /// Frees the place of a call, and gives all free places to waiting lanes. The caller holds no
-    /// lock of a lane.
+    /// Frees the place of a call, and gives all free places to waiting sessions. The caller holds no
+    /// lock of any [`PendingWrites`].
     pub(super) fn leave(&self, proposer: &Proposer) {
         let mut calls = self.0.lock();
         calls.in_log -= 1;
 
         while !calls.waiting.is_empty() && calls.has_room() {
-            let Some(lane) = calls.waiting.pop_front().and_then(|lane| lane.upgrade()) else {
+            let Some(pending_writes) =
+                calls.waiting.pop_front().and_then(|pending_writes| pending_writes.upgrade())
+            else {
                 continue;
             };
             calls.in_log += 1;
             drop(calls);
 
-            let has_entered = lane.lock().resume(proposer);
+            let has_entered = pending_writes.lock().resume(proposer);
             calls = self.0.lock();
             if !has_entered {
                 calls.in_log -= 1;

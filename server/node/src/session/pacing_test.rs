@@ -34,7 +34,7 @@ impl Node {
         let connection = self
             .registry
             .connect(Proto::Native, String::new(), String::new(), identities)
-            .expect("room");
+            .expect("fits");
         connection.attach(SessionId(session), 1, 10_000, 0);
         self.registry.attach(SessionId(session), &connection);
         connection
@@ -138,7 +138,7 @@ async fn writes_stay_in_order_behind_a_held_call_and_only_those_in_the_log_are_r
 }
 
 #[tokio::test(start_paused = true)]
-async fn sessions_of_one_client_share_its_room_and_others_are_not_held() {
+async fn sessions_of_one_client_share_its_places_and_others_are_not_held() {
     let mut node = Node::new();
     let many: Vec<_> = (1..=50).map(|session| node.connect("10.0.0.1", session)).collect();
     many.iter().for_each(|connection| node.call(connection, 10));

@@ -1,10 +1,10 @@
 //! [`PendingWrites`]: the unanswered writes of one attached session, in the order of their numbers.
 //!
-//! A write is proposed when it is added, unless it is a call for which its client has no room in
+//! A write is proposed when it is added, unless it is a call for which its client has no place in
 //! the log. Such a call is held back, and so are all later writes of the session, so that they stay
 //! in order.
 //!
-//! Not here: admission and answers (`handle.rs`), how much room a client has (`pacing.rs`).
+//! Not here: admission and answers (`handle.rs`), how many places a client has (`pacing.rs`).
 
 use std::{
     collections::VecDeque,
@@ -38,7 +38,7 @@ pub(super) struct PendingWrites {
     unanswered: VecDeque<Pending>,
     /// Number of writes at the end of `unanswered` that are held back.
     held: usize,
-    /// Whether the lane waits for its turn at its client.
+    /// Whether the session waits for its turn at its client.
     is_waiting: bool,
     /// `None`: calls are not paced.
     client: Option<Arc<Client>>,
@@ -50,7 +50,7 @@ pub(super) struct PendingWrites {
 }
 
 impl PendingWrites {
-    /// Creates an empty lane.
+    /// Creates an empty list.
     pub(super) fn new(client: Option<Arc<Client>>) -> Arc<Mutex<Self>> {
         Arc::new_cyclic(|this| {
             Mutex::new(Self {
@@ -114,7 +114,7 @@ impl PendingWrites {
         self.unanswered.remove(index)
     }
 
-    /// Continues with a place in the log that the client has taken for this lane. Returns whether a
+    /// Continues with a place in the log that the client has taken for this session. Returns whether a
     /// call has used it.
     pub(super) fn resume(&mut self, proposer: &Proposer) -> bool {
         if self.client.is_none() {

@@ -31,7 +31,7 @@ pub struct Points(Mutex<VecDeque<Point>>);
 
 impl Points {
     /// Whether an applied entry is a point.
-    pub fn is_one(applied: &Applied) -> bool {
+    pub fn is_point(applied: &Applied) -> bool {
         let silent = applied.reply.is_none()
             && applied.changes.is_empty()
             && applied.sessions.is_empty()
@@ -39,13 +39,25 @@ impl Points {
         silent || applied.zxid.0.is_multiple_of(EVERY_ZXID)
     }
 
+    /// The name of [`Self::is_point`] in 0.1.0.
+    #[deprecated(since = "0.2.0", note = "renamed to `is_point`")]
+    pub fn is_one(applied: &Applied) -> bool {
+        Self::is_point(applied)
+    }
+
     /// Adds a point, in log order.
-    pub fn pass(&self, zxid: Zxid, digest: Digest) {
+    pub fn add(&self, zxid: Zxid, digest: Digest) {
         let mut points = self.0.lock();
         if points.len() == KEPT {
             points.pop_front();
         }
         points.push_back((zxid.0, (digest.0, digest.1)));
+    }
+
+    /// The name of [`Self::add`] in 0.1.0.
+    #[deprecated(since = "0.2.0", note = "renamed to `add`")]
+    pub fn pass(&self, zxid: Zxid, digest: Digest) {
+        self.add(zxid, digest)
     }
 
     /// Returns the zxid of the newest point.

@@ -39,7 +39,7 @@ impl Queries {
     ///
     /// Errors: the system can't start one.
     pub fn spawn(kind: &WorkerKind, recipes: Arc<dyn Recipes>) -> io::Result<Self> {
-        let lane = Worker::spawn(kind, "query", STACK_BYTES, move |jobs: &mut Vec<Job>| {
+        let worker = Worker::spawn(kind, "query", STACK_BYTES, move |jobs: &mut Vec<Job>| {
             for Job { view, subject, query, reply } in jobs.drain(..) {
                 let result = match view.run_query(&*recipes, &subject, &query) {
                     Ok(result) => Ok(result.map(Answer::Queried)),
@@ -48,7 +48,7 @@ impl Queries {
                 reply(result);
             }
         })?;
-        Ok(Self(Arc::new(lane)))
+        Ok(Self(Arc::new(worker)))
     }
 
     /// Runs a query; `reply` is called with its result on that thread.

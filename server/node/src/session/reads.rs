@@ -39,10 +39,10 @@ const DRAIN_MAX: usize = 8192;
 /// Maximum number of reads in one job, which bounds the size of the message that answers them.
 const JOB_MAX_READS: usize = 256;
 
-/// Number of reads for which a job with more than one makes room at once.
+/// Number of reads for which a job with more than one reserves memory at once.
 const JOB_USUAL_READS: usize = 16;
 
-/// Room for the path of each of these reads, in bytes.
+/// Memory reserved for the path of each of these reads, in bytes.
 const USUAL_PATH_BYTES: usize = 32;
 
 /// Reads with their xids. The paths of `get`s share one buffer, so that none needs an allocation.
@@ -188,8 +188,8 @@ impl Reads {
         } else if job.unblocked()
             && let Some(view) = self.reader.view_at(job.min_zxid)
         {
-            if let Some(trouble) = self.out_of_contact(&job.connection) {
-                refuse_job(&job, trouble);
+            if let Some(error) = self.out_of_contact(&job.connection) {
+                refuse_job(&job, error);
             } else {
                 self.serve(&view, &job, Instant::now());
             }
@@ -272,7 +272,7 @@ impl Reads {
                 Ok(result) => {
                     answer(&connection, (xid, &read), (zxid, &access), result, since.elapsed())
                 }
-                Err(trouble) => refuse_read(&connection, (xid, &read), trouble, since.elapsed()),
+                Err(error) => refuse_read(&connection, (xid, &read), error, since.elapsed()),
             }
             connection.wake();
         });
@@ -308,16 +308,16 @@ impl Reads {
             let deadline = jobs.iter().map(Job::deadline).min().expect("at least one");
             let view = match self.reader.barrier(deadline).await {
                 Ok(()) => self.reader.view(deadline).await,
-                Err(trouble) => Err(trouble),
+                Err(error) => Err(error),
             };
 
             let now = Instant::now();
             for mut job in jobs.drain(..) {
                 match &view {
-                    Err(trouble) if trouble.code != Code::Closing && now < job.deadline() => {
+                    Err(error) if error.code != Code::Closing && now < job.deadline() => {
                         let _ = self.linear.send(job);
                     }
-                    Err(trouble) => fail(job, trouble.clone(), &mut dirty),
+                    Err(error) => fail(job, error.clone(), &mut dirty),
                     Ok(view) if job.unblocked() && view.zxid() >= job.min_zxid => {
                         self.serve_and_mark(view, job, now, &mut dirty);
                     }
@@ -354,13 +354,13 @@ impl Reads {
                 let unblocked = job.unblocked();
                 if unblocked && let Some(view) = self.reader.view_at(job.min_zxid) {
                     match self.out_of_contact(&job.connection) {
-                        Some(trouble) => fail(job, trouble, &mut dirty),
+                        Some(error) => fail(job, error, &mut dirty),
                         None => {
                             self.serve_and_mark(&view, job, now, &mut dirty);
                         }
                     }
                 } else if now >= job.deadline() {
-                    let trouble = if unblocked {
+                    let error = if unblocked {
                         RequestError::new(
                             Code::Behind,
                             format!(
@@ -375,7 +375,7 @@ impl Reads {
                             "an earlier write of the session was not answered in time",
                         )
                     };
-                    fail(job, trouble, &mut dirty);
+                    fail(job, error, &mut dirty);
                 } else if !job.connection.outbox.is_closed() {
                     waiting.push(job);
                 }
@@ -496,23 +496,23 @@ fn answer_gets(connection: &Connection, nodes: &mut Nodes, took: Duration) {
 fn refuse_read(
     connection: &Connection,
     (xid, read): (u64, &Read),
-    trouble: RequestError,
+    error: RequestError,
     took: Duration,
 ) {
     connection.reads.fetch_sub(1, Ordering::Relaxed);
-    connection.ended(xid, Zxid(0), Op::from(read), Outcome::RequestError, Some(trouble.code), took);
-    refuse(connection, xid, trouble);
+    connection.ended(xid, Zxid(0), Op::from(read), Outcome::Trouble, Some(error.code), took);
+    refuse(connection, xid, error);
 }
 
-fn refuse_job(job: &Job, trouble: RequestError) {
+fn refuse_job(job: &Job, error: RequestError) {
     let took = job.since.elapsed();
     for (xid, wanted) in &job.requests.reads {
-        refuse_read(&job.connection, (*xid, &job.requests.read(wanted)), trouble.clone(), took);
+        refuse_read(&job.connection, (*xid, &job.requests.read(wanted)), error.clone(), took);
     }
 }
 
-fn fail(job: Job, trouble: RequestError, dirty: &mut Vec<Arc<Connection>>) {
-    refuse_job(&job, trouble);
+fn fail(job: Job, error: RequestError, dirty: &mut Vec<Arc<Connection>>) {
+    refuse_job(&job, error);
     if job.connection.mark_dirty() {
         dirty.push(job.connection);
     }
@@ -525,11 +525,11 @@ fn wake(dirty: &mut Vec<Arc<Connection>>) {
 }
 
 /// Answers any request with an error.
-pub fn refuse(connection: &Connection, xid: u64, trouble: RequestError) {
+pub fn refuse(connection: &Connection, xid: u64, error: RequestError) {
     connection.outbox.push(Out::Answered {
         xid,
         zxid: Zxid(0),
-        result: Err(Refusal::from(trouble.code)),
-        detail: trouble.detail,
+        result: Err(Refusal::from(error.code)),
+        detail: error.detail,
     });
 }

@@ -40,7 +40,7 @@ const REPEAT_AFTER: Duration = Duration::from_secs(4);
 
 /// Pause between two rounds of proposing again: the cause of the first has mostly ended by then,
 /// and one round handles many reported gaps.
-const BREATHE: Duration = Duration::from_millis(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
 /// The caller that waits for a command without a session.
 #[derive(Debug)]
@@ -162,7 +162,7 @@ impl Registry {
         self.pacing.applied_without_connection(&self.proposer, session, seq, fuel);
     }
 
-    /// Frees the room of calls that closed connections have lost.
+    /// Frees the places of calls that closed connections have lost.
     pub(super) fn sweep_pacing(&self) {
         self.pacing.sweep(&self.proposer);
     }
@@ -307,7 +307,7 @@ impl Registry {
                 changed = lost.changed() => {
                     if changed.is_err() { return; }
                     // Consensus refused proposals, perhaps because it is overloaded: wait a moment.
-                    tokio::time::sleep(BREATHE).await;
+                    tokio::time::sleep(RETRY_PAUSE).await;
                     lost.borrow_and_update();
                     self.propose_all_again();
                 }
@@ -321,7 +321,7 @@ impl Registry {
                             connection.propose_again(&self.proposer, None);
                         }
                     }
-                    tokio::time::sleep(BREATHE).await;
+                    tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 _ = sweep.tick() => {
                     self.sweep_pacing();

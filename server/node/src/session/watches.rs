@@ -47,7 +47,7 @@ pub const ZOOKEEPER_WATCHES_MAX: usize = 1_000_000;
 
 /// A client's request for a watch.
 #[derive(Clone, Debug)]
-pub struct Order {
+pub struct WatchSpec {
     /// The client's id of the watch, unique on its connection.
     pub id: u64,
     /// The watched path.
@@ -66,9 +66,13 @@ pub struct Order {
 }
 
 #[derive(Debug)]
+/// The name of [`WatchSpec`] in 0.1.0.
+#[deprecated(since = "0.2.0", note = "renamed to `WatchSpec`")]
+pub type Order = WatchSpec;
+
 struct ActiveWatch {
     connection: Arc<Connection>,
-    order: Order,
+    spec: WatchSpec,
     subject: Subject,
     /// The last change that was sent, or skipped by the filter.
     last_sent: (Zxid, u32),
@@ -88,7 +92,7 @@ pub struct Watches {
     behind: BTreeSet<(u64, u64)>,
     missed: MissedChanges,
     /// Connections with ZooKeeper's watches, by their id: in the table, their watch has number 0.
-    whole: BTreeMap<u64, Arc<Connection>>,
+    zookeeper_connections: BTreeMap<u64, Arc<Connection>>,
     /// Zxid of the last entry whose changes were sent.
     delivered: Zxid,
     /// Connections whose view was too old to register a watch; woken when the next view is
@@ -196,7 +200,7 @@ impl Watches {
             request,
             &connection.subject(),
         );
-        self.whole.entry(connection.id).or_insert_with(|| connection.clone());
+        self.zookeeper_connections.entry(connection.id).or_insert_with(|| connection.clone());
         Ok(())
     }
 
@@ -234,38 +238,33 @@ impl Watches {
     }
 
     /// Adds a watch: sends the changes that it missed, then all later ones.
-    pub fn add(&mut self, state: &State, connection: &Arc<Connection>, order: Order) {
+    pub fn add(&mut self, state: &State, connection: &Arc<Connection>, spec: WatchSpec) {
         if connection.outbox.is_closed() {
             // The watch may have waited for this node to catch up while its connection was closed;
             // it would never be removed.
             return;
         }
 
-        let key = (connection.id, order.id);
+        let key = (connection.id, spec.id);
         let of_connection = self.counts.get(&connection.id).copied().unwrap_or(0);
         if of_connection >= WATCHES_PER_CONNECTION_MAX || self.armed.contains_key(&key) {
-            end(connection, order.id, Code::LimitExceeded);
+            end(connection, spec.id, Code::LimitExceeded);
             return;
         }
 
         let now = state.last_zxid();
-        let last_sent = order.after.unwrap_or((now, u32::MAX));
+        let last_sent = spec.after.unwrap_or((now, u32::MAX));
         let subject = connection.subject();
-        let mut armed = ActiveWatch {
-            connection: connection.clone(),
-            order,
-            subject,
-            last_sent,
-            behind: false,
-        };
+        let mut armed =
+            ActiveWatch { connection: connection.clone(), spec, subject, last_sent, behind: false };
         if last_sent.0 > now {
             // The caller waits until the state has reached this zxid, so only a cluster that was
             // restored to an older state gets here.
-            end(connection, armed.order.id, Code::Behind);
+            end(connection, armed.spec.id, Code::Behind);
             return;
         }
 
-        if !connection.outbox.push_event(armed.order.id, WatchMessage::Established(now)) {
+        if !connection.outbox.push_event(armed.spec.id, WatchMessage::Established(now)) {
             // Even this event doesn't fit: the client requests more watches than it reads events.
             connection
                 .outbox
@@ -273,7 +272,7 @@ impl Watches {
             return;
         }
 
-        if armed.order.after.is_some() {
+        if armed.spec.after.is_some() {
             let covered =
                 state.history().from_cursor(armed.last_sent.0, armed.last_sent.1).is_some();
             let counter = if covered { &self.meters.resumed } else { &self.meters.resyncs };
@@ -306,7 +305,7 @@ impl Watches {
     /// Removes all watches of a connection.
     pub fn remove_connection(&mut self, connection: u64) {
         self.table.remove_connection(connection);
-        self.whole.remove(&connection);
+        self.zookeeper_connections.remove(&connection);
         self.counts.remove(&connection);
 
         let keys = (connection, 0)..=(connection, u64::MAX);
@@ -338,7 +337,9 @@ impl Watches {
         for (watcher, kind) in hits.drain(..) {
             count_visits(1);
             if watcher.watch == 0 {
-                let Some(connection) = self.whole.get(&watcher.connection) else { continue };
+                let Some(connection) = self.zookeeper_connections.get(&watcher.connection) else {
+                    continue;
+                };
                 let message = WatchMessage::Changed { change: change.clone(), kind, details: None };
                 if !connection.outbox.push_event_within(ZOOKEEPER_EVENTS_MAX_BYTES, 0, message) {
                     connection.outbox.close(
@@ -354,11 +355,11 @@ impl Watches {
 
             let key = (watcher.connection, watcher.watch);
             let Some(armed) = self.armed.get_mut(&key) else { continue };
-            let one_shot = armed.order.mode == WatchMode::OneShot;
+            let one_shot = armed.spec.mode == WatchMode::OneShot;
             if !armed.behind {
                 let details = event_details(state, armed, change, kind);
                 let message = WatchMessage::Changed { change: change.clone(), kind, details };
-                if armed.connection.outbox.push_event(armed.order.id, message) {
+                if armed.connection.outbox.push_event(armed.spec.id, message) {
                     armed.last_sent = (change.zxid, change.index);
                 } else {
                     armed.behind = true;
@@ -404,7 +405,7 @@ impl Watches {
     /// clients connect and register again (rules.md 17).
     pub fn installed(&mut self, state: &State, dirty: &mut Vec<Arc<Connection>>) {
         self.delivered = state.last_zxid();
-        for connection in self.whole.values() {
+        for connection in self.zookeeper_connections.values() {
             connection.outbox.close(
                 Code::Closing,
                 "this node was brought up to date by a snapshot; connect again",
@@ -414,13 +415,13 @@ impl Watches {
         self.missed = MissedChanges::default();
         self.behind.clear();
 
-        let mut over = Vec::new();
+        let mut ended = Vec::new();
         for (key, armed) in &mut self.armed {
             count_visits(1);
             if catch_up(state, &mut self.missed, armed) {
                 add_to_table(&mut self.table, armed, self.delivered);
             } else {
-                over.push(*key);
+                ended.push(*key);
             }
             if armed.behind {
                 self.behind.insert(*key);
@@ -430,7 +431,7 @@ impl Watches {
             }
         }
 
-        for (connection, watch) in over {
+        for (connection, watch) in ended {
             self.remove(connection, watch);
         }
     }
@@ -444,10 +445,10 @@ impl Watches {
         let now = state.last_zxid();
         for armed in self.armed.values_mut() {
             count_visits(1);
-            if armed.behind || armed.last_sent.0 >= now || armed.order.mode == WatchMode::OneShot {
+            if armed.behind || armed.last_sent.0 >= now || armed.spec.mode == WatchMode::OneShot {
                 continue;
             }
-            if armed.connection.outbox.push_event(armed.order.id, WatchMessage::Progress(now)) {
+            if armed.connection.outbox.push_event(armed.spec.id, WatchMessage::Progress(now)) {
                 armed.last_sent = (now, u32::MAX);
                 if armed.connection.mark_dirty() {
                     dirty.push(armed.connection.clone());
@@ -470,7 +471,7 @@ fn event_details(
     kind: EventKind,
 ) -> Option<Arc<EventDetails>> {
     let with_value =
-        armed.order.with_values && !matches!(kind, EventKind::Deleted | EventKind::Emitted);
+        armed.spec.with_values && !matches!(kind, EventKind::Deleted | EventKind::Emitted);
     if !with_value && kind != EventKind::ChildrenChanged {
         return None;
     }
@@ -486,7 +487,7 @@ fn event_details(
 /// Adds a watch to the table, if it isn't there. The table has already removed a one-shot watch
 /// that was sent `Resync` instead of its change; now it waits for the next change.
 fn add_to_table(table: &mut WatchTable, armed: &ActiveWatch, since: Zxid) {
-    let Order { id, path, mode, kind, acl_events, .. } = &armed.order;
+    let WatchSpec { id, path, mode, kind, acl_events, .. } = &armed.spec;
     let request = WatchRequest {
         path: path.clone(),
         mode: *mode,
@@ -502,8 +503,8 @@ fn add_to_table(table: &mut WatchTable, armed: &ActiveWatch, since: Zxid) {
 fn catch_up(state: &State, missed: &mut MissedChanges, armed: &mut ActiveWatch) -> bool {
     let now = state.last_zxid();
     armed.behind = true;
-    let Some(missed) = missed.after(state, armed.last_sent, &armed.order.path) else {
-        if armed.connection.outbox.push_event(armed.order.id, WatchMessage::Resync(now)) {
+    let Some(missed) = missed.after(state, armed.last_sent, &armed.spec.path) else {
+        if armed.connection.outbox.push_event(armed.spec.id, WatchMessage::Resync(now)) {
             armed.last_sent = (now, u32::MAX);
             armed.behind = false;
         }
@@ -512,17 +513,17 @@ fn catch_up(state: &State, missed: &mut MissedChanges, armed: &mut ActiveWatch) 
 
     for change in missed {
         count_visits(1);
-        let Some(kind) = sees(&armed.order, change) else { continue };
+        let Some(kind) = event_kind_for(&armed.spec, change) else { continue };
         if !may_receive_event(change, kind, state.access(), &armed.subject.identities) {
             continue;
         }
         let details = event_details(state, armed, change, kind);
         let message = WatchMessage::Changed { change: change.clone(), kind, details };
-        if !armed.connection.outbox.push_event(armed.order.id, message) {
+        if !armed.connection.outbox.push_event(armed.spec.id, message) {
             return true;
         }
         armed.last_sent = (change.zxid, change.index);
-        if armed.order.mode == WatchMode::OneShot {
+        if armed.spec.mode == WatchMode::OneShot {
             return false;
         }
     }
@@ -534,19 +535,19 @@ fn catch_up(state: &State, missed: &mut MissedChanges, armed: &mut ActiveWatch) 
 
 /// Returns the kind of event that a change is for a watch, if any: the same rule as in the table,
 /// for a single watch.
-fn sees(order: &Order, change: &Change) -> Option<EventKind> {
-    let same = *change.path == *order.path;
+fn event_kind_for(spec: &WatchSpec, change: &Change) -> Option<EventKind> {
+    let same = *change.path == *spec.path;
     let moves = matches!(change.kind, EventKind::Created | EventKind::Deleted);
-    let child = moves && parent_of(&change.path) == Some(&order.path);
-    let own = change.kind != EventKind::AclChanged || order.acl_events;
+    let child = moves && parent_of(&change.path) == Some(&spec.path);
+    let own = change.kind != EventKind::AclChanged || spec.acl_events;
 
-    match order.mode {
+    match spec.mode {
         WatchMode::PersistentRecursive => {
-            (own && is_under(&change.path, &order.path)).then_some(change.kind)
+            (own && is_under(&change.path, &spec.path)).then_some(change.kind)
         }
         WatchMode::Persistent if same => own.then_some(change.kind),
         WatchMode::Persistent => child.then_some(EventKind::ChildrenChanged),
-        WatchMode::OneShot => match order.kind {
+        WatchMode::OneShot => match spec.kind {
             WatchKind::Data => {
                 let is_data_event =
                     !matches!(change.kind, EventKind::AclChanged | EventKind::Emitted);
@@ -650,7 +651,7 @@ mod tests {
         }
 
         fn resume(&mut self, id: u64, path: &str, mode: WatchMode, after: Option<(Zxid, u32)>) {
-            let order = Order {
+            let spec = WatchSpec {
                 id,
                 path: path.into(),
                 mode,
@@ -659,7 +660,7 @@ mod tests {
                 acl_events: false,
                 with_values: false,
             };
-            self.watches.add(&self.state, &self.connection, order);
+            self.watches.add(&self.state, &self.connection, spec);
         }
 
         /// Sends what is queued, and lets the watches catch up. Returns what each watch was sent.
@@ -682,7 +683,7 @@ mod tests {
     }
 
     #[test]
-    fn rule_16_a_watch_that_the_history_has_left_inside_an_entry_is_told_so() {
+    fn rule_16_a_watch_that_the_history_has_left_inside_an_entry_gets_resync() {
         let mut bench = Bench::new();
         let count = HISTORY_MAX_CHANGES + HISTORY_MAX_CHANGES / 4;
         (0..count).for_each(|n| bench.make(&format!("/{n}"), CreateMode::Ephemeral));
@@ -695,7 +696,7 @@ mod tests {
         let messages = bench.drain();
         assert!(
             (1_000..count / 5).contains(&messages.len()),
-            "{} find room, and are no longer in the history",
+            "{} fit, and are no longer in the history",
             messages.len()
         );
         assert!(
@@ -794,10 +795,10 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_the_greatest_size_is_told() {
+    fn a_value_of_the_greatest_size_is_delivered() {
         let mut bench = Bench::new();
         bench.make("/a", CreateMode::Persistent);
-        let order = Order {
+        let spec = WatchSpec {
             id: 1,
             path: "/a".into(),
             mode: WatchMode::Persistent,
@@ -807,7 +808,7 @@ mod tests {
             with_values: true,
         };
 
-        bench.watches.add(&bench.state, &bench.connection, order);
+        bench.watches.add(&bench.state, &bench.connection, spec);
         bench.drain();
         let data = Some(Bytes::from(vec![b'x'; DATA_MAX_BYTES]));
         for _ in 0..2 {
@@ -855,7 +856,7 @@ mod tests {
         ));
 
         bench.write(set(b"3"));
-        assert!(bench.drain().is_empty(), "it was told once");
+        assert!(bench.drain().is_empty(), "it fired once");
         assert_eq!(bench.watches.count(), 0);
     }
 }

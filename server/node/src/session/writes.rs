@@ -128,17 +128,17 @@ impl<'a> Batch<'a> {
         for write in &self.writes {
             let command;
             (command, commands) = commands.split_at(write.bytes);
-            if let Err(trouble) =
+            if let Err(error) =
                 connection.admit(self.proposer, *write, Bytes::copy_from_slice(command), self.since)
             {
-                self.refuse(write, trouble);
+                self.refuse(write, error);
             }
         }
     }
 
-    fn refuse(&self, write: &Encoded, trouble: RequestError) {
-        self.connection.turned_away(write.xid, write.op, &trouble);
-        refuse(self.connection, write.xid, trouble);
+    fn refuse(&self, write: &Encoded, error: RequestError) {
+        self.connection.count_refused(write.xid, write.op, &error);
+        refuse(self.connection, write.xid, error);
     }
 }
 
@@ -208,8 +208,8 @@ mod tests {
 
         fn submit_singly(&mut self, writes: &[(u64, Write)]) -> Admitted {
             for (xid, (seq, write)) in (0..).zip(writes) {
-                if let Err(trouble) = self.connection.submit(&self.proposer, xid, *seq, 1, write) {
-                    refuse(&self.connection, xid, trouble);
+                if let Err(error) = self.connection.submit(&self.proposer, xid, *seq, 1, write) {
+                    refuse(&self.connection, xid, error);
                 }
             }
             self.admitted()

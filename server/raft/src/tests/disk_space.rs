@@ -23,7 +23,7 @@ fn leave(disk: &SimDisk, bytes: u64) {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_finds_no_room_costs_nothing() {
+async fn a_snapshot_that_finds_no_space_costs_nothing() {
     let disk = SimDisk::new(1);
     let net = SimNet::new(1);
     let node = start(&simulated(), 1, &disk, &net).await;
@@ -34,7 +34,7 @@ async fn a_snapshot_that_finds_no_room_costs_nothing() {
     leave(&disk, (1 << 20) - 1);
     let refused = node.handle().snapshot_now().await.unwrap_err();
     assert!(
-        matches!(&refused, Error::Refused(why) if why.contains("no room for a snapshot")),
+        matches!(&refused, Error::Refused(why) if why.contains("no space for a snapshot")),
         "{refused}"
     );
 
@@ -48,7 +48,7 @@ async fn a_snapshot_that_finds_no_room_costs_nothing() {
 }
 
 #[tokio::test]
-async fn a_follower_without_room_for_a_snapshot_waits_for_it() {
+async fn a_follower_without_space_for_a_snapshot_waits_for_it() {
     let disks = [SimDisk::new(1), SimDisk::new(2)];
     let net = SimNet::new(1);
     let world = simulated();
@@ -63,7 +63,7 @@ async fn a_follower_without_room_for_a_snapshot_waits_for_it() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, purged).await.unwrap();
+    timeout(DEADLINE, purged).await.unwrap();
     let second = start(&world, 2, &disks[1], &net).await;
     leave(&disks[1], (1 << 20) - 1);
     first.handle().add_learner(NodeId(2), second.member()).await.unwrap();
@@ -73,9 +73,9 @@ async fn a_follower_without_room_for_a_snapshot_waits_for_it() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, refused)
+    timeout(DEADLINE, refused)
         .await
-        .expect("it is offered a snapshot, which counts as needed room");
+        .expect("it is offered a snapshot, which counts as needed space");
     assert!(second.handle().fatal().borrow().is_none());
 
     leave(&disks[1], 10 << 20);

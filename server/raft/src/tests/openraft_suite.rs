@@ -16,7 +16,7 @@ impl StoreBuilder<Types, LogStore, StateMachine, ()> for Stores {
                 .store;
         let deliver = Box::new(Recorder::default());
         let recipes = Arc::new(NoRecipes);
-        let lane = ApplyLane::spawn(
+        let apply_worker = ApplyWorker::spawn(
             &WorkerKind::task(),
             identity,
             published.clone(),
@@ -38,7 +38,7 @@ impl StoreBuilder<Types, LogStore, StateMachine, ()> for Stores {
                 Arc::new(Log { wal, _closed: watch::Sender::new(()) }),
                 published.clone(),
             ),
-            StateMachine::new(lane, store, published),
+            StateMachine::new(apply_worker, store, published),
         ))
     }
 }

@@ -20,7 +20,7 @@ async fn a_learner_added_after_a_purge_to_the_tip_gets_a_snapshot() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, purged).await.unwrap();
+    timeout(DEADLINE, purged).await.unwrap();
     let mut second = Node::real(&world, 2, dir.path()).await;
 
     first.handle().add_learner(NodeId(2), second.member()).await.unwrap();
@@ -78,7 +78,7 @@ async fn a_recording_is_the_longest_row_that_is_still_whole() {
         }
     };
 
-    timeout(PATIENCE, purged).await.unwrap();
+    timeout(DEADLINE, purged).await.unwrap();
     let rest = handle.recorded().await.unwrap();
     let begin = rest.snapshot.clone().expect("the log has no beginning");
     assert_eq!((begin.index(), rest.entries.len(), rest.zxid), (last, 5, Zxid(end)));
@@ -89,7 +89,7 @@ async fn a_recording_is_the_longest_row_that_is_still_whole() {
 }
 
 #[tokio::test]
-async fn the_log_is_purged_under_load_and_nobody_stumbles() {
+async fn the_log_is_purged_under_load_and_no_node_fails() {
     let dir = tempfile::tempdir().unwrap();
     let policy = SnapshotPolicy {
         entries: 500,
@@ -118,7 +118,7 @@ async fn the_log_is_purged_under_load_and_nobody_stumbles() {
         }
     };
 
-    timeout(PATIENCE, load).await.unwrap();
+    timeout(DEADLINE, load).await.unwrap();
     nodes[away].restart().await;
     same_facts(&nodes.iter().collect::<Vec<_>>(), last).await;
     assert!(nodes.iter().all(|n| n.handle().fatal().borrow().is_none()));
@@ -173,11 +173,11 @@ async fn a_log_that_cannot_be_synced_stops_the_node_and_acknowledges_nothing() {
     let acknowledged = write(&node, 0..5).await;
     disk.fail_after_syncs(1);
     let mut fatal = node.handle().fatal();
-    let outcome = timeout(PATIENCE, node.handle().propose_wait(open_session(9))).await.unwrap();
+    let outcome = timeout(DEADLINE, node.handle().propose_wait(open_session(9))).await.unwrap();
     assert!(matches!(outcome, Err(Error::Closed(_))), "{outcome:?}");
-    let sentence =
-        timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
-    assert!(sentence.contains("the log cannot be written"), "{sentence}");
+    let reason =
+        timeout(DEADLINE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    assert!(reason.contains("the log cannot be written"), "{reason}");
     assert_eq!(*node.handle().applied().borrow(), acknowledged);
 }
 

@@ -3,7 +3,7 @@
 //! Guarantees: written bytes are pending until `sync_data`, names until `sync_dir`; a power cut
 //! keeps a seeded subset of the pending changes, bytes torn at 512, each name separately; after a
 //! failed sync the pages count as clean, so that a later sync succeeds and loses them (fsyncgate);
-//! handles and locks end with the process or a power cut. Not here: time (a lane reads
+//! handles and locks end with the process or a power cut. Not here: time (a worker reads
 //! `sync_delay`), permissions, torn renames, realistic performance.
 
 use super::SimRandom;

@@ -171,7 +171,7 @@ fn lock_is_exclusive_until_dropped_or_killed() {
 }
 
 #[test]
-fn unlinked_file_lives_with_its_handle_and_is_freed_after() {
+fn unlinked_file_stays_while_it_is_open_and_is_freed_after() {
     let disk = disk(1);
     let path = Path::new("/d/f");
     let f = disk.open(path, Open::CreateNew).unwrap();

@@ -388,12 +388,12 @@ impl AsyncWrite for SimStream {
 
         let paused = state.paused.contains(&pipe.from);
         // This end learns that the other one has closed only when data can travel back.
-        let deaf = state.is_blocked(pipe.to, pipe.from);
+        let is_return_blocked = state.is_blocked(pipe.to, pipe.from);
         let pipe = state.pipes.get_mut(&self.outgoing).expect("found above");
-        if !deaf && pipe.reset {
+        if !is_return_blocked && pipe.reset {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
-        if !deaf && pipe.reader_gone || pipe.end.is_some() {
+        if !is_return_blocked && pipe.reader_gone || pipe.end.is_some() {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
 

@@ -46,7 +46,7 @@ pub fn check(run: &Run) -> Vec<String> {
         let found = property(run, &replay);
         let more = found.len().saturating_sub(SHOWN);
         violations
-            .extend(found.into_iter().take(SHOWN).map(|sentence| format!("{name}: {sentence}")));
+            .extend(found.into_iter().take(SHOWN).map(|message| format!("{name}: {message}")));
         if more > 0 {
             violations.push(format!("{name}: and {more} more"));
         }

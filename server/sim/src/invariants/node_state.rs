@@ -8,8 +8,8 @@ use crate::oracle::{Replay, Run};
 pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
     let mut found = run.complaints.clone();
     for last in &run.finals {
-        if let Err(sentence) = &last.invariants {
-            found.push(format!("n{}: {sentence}", last.node));
+        if let Err(message) = &last.invariants {
+            found.push(format!("n{}: {message}", last.node));
         }
     }
     found

@@ -19,11 +19,11 @@ use tokio::time::{Instant, sleep, timeout};
 const BASIC: &[u8] = include_bytes!("../../../../plugins/host/tests/guests/basic.wasm");
 
 /// Maximum simulated time; every test here takes only seconds.
-const PATIENCE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_secs(60);
 
 async fn world(seed: u64) -> Arc<World> {
     let cluster = Arc::new(Cluster::new(seed, 3));
-    cluster.begin().await.expect("the cluster is born");
+    cluster.begin().await.expect("the cluster is created");
     Arc::new(World {
         cluster,
         oracle: Arc::new(Oracle::default()),
@@ -52,7 +52,7 @@ async fn end(world: &World) {
 }
 
 async fn until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + DEADLINE;
     while !holds() {
         assert!(Instant::now() < deadline, "{what}");
         sleep(Duration::from_millis(5)).await;
@@ -93,7 +93,7 @@ async fn rule_14_a_read_joins_only_a_round_that_starts_after_it() {
         world.cluster.net.heal_all();
         first.await.expect("runs").expect("is answered");
         let second =
-            timeout(PATIENCE, second).await.expect("in time").expect("runs").expect("is answered");
+            timeout(DEADLINE, second).await.expect("in time").expect("runs").expect("is answered");
         assert_eq!(second.bytes(), b"new", "seed {seed}");
         end(&world).await;
     }
@@ -115,7 +115,7 @@ async fn a_read_waits_for_its_own_time_not_for_that_of_the_one_before() {
 
     let get = || {
         let reader = reader.clone();
-        tokio::spawn(async move { reader.get("/x").timeout(PATIENCE).await })
+        tokio::spawn(async move { reader.get("/x").timeout(DEADLINE).await })
     };
     let refused = || {
         let requests = world.cluster.active(follower).expect("runs").registry.meters().requests();
@@ -132,7 +132,7 @@ async fn a_read_waits_for_its_own_time_not_for_that_of_the_one_before() {
     world.cluster.net.heal_all();
     for read in [first, second, third] {
         // The client has repeated the reads that were refused.
-        timeout(PATIENCE, read).await.expect("in time").expect("runs").expect("is answered");
+        timeout(DEADLINE, read).await.expect("in time").expect("runs").expect("is answered");
     }
     assert_eq!(refused(), 2, "the third had six seconds left");
     end(&world).await;
@@ -141,7 +141,7 @@ async fn a_read_waits_for_its_own_time_not_for_that_of_the_one_before() {
 /// There is a write each millisecond, and it takes several: the log always has entries that are not
 /// committed yet.
 #[tokio::test(start_paused = true)]
-async fn clients_are_let_in_while_others_write() {
+async fn clients_can_connect_while_others_write() {
     let world = world(15).await;
     let (leader, follower, _) = others(&world).await;
     let writer = client_of(&world, leader, "writer", Duration::from_secs(20)).await;
@@ -168,7 +168,7 @@ async fn clients_are_let_in_while_others_write() {
 /// Both parts of rules.md 13: however the reports of the session's activity are lost, its client
 /// must give up the session before another client sees that its ephemeral znode is gone.
 #[tokio::test(start_paused = true)]
-async fn rule_13_the_holder_gives_up_before_the_rival_is_told() {
+async fn rule_13_the_holder_gives_up_before_the_rival_is_notified() {
     for (seed, deposed) in [(1, true), (2, false), (3, true), (4, false)] {
         let world = world(seed).await;
         let (leader, follower, rival) = others(&world).await;
@@ -196,7 +196,7 @@ async fn rule_13_the_holder_gives_up_before_the_rival_is_told() {
             world.cluster.end(follower, End::Kill).await;
         }
 
-        let item = timeout(PATIENCE, watch.next())
+        let item = timeout(DEADLINE, watch.next())
             .await
             .expect("in time")
             .expect("goes on")
@@ -206,7 +206,7 @@ async fn rule_13_the_holder_gives_up_before_the_rival_is_told() {
         assert_eq!(
             holder.state(),
             State::Lost,
-            "seed {seed}: the rival was told while the holder believed it holds"
+            "seed {seed}: the rival got the lock while the holder believed it holds"
         );
         end(&world).await;
     }
@@ -216,7 +216,7 @@ async fn rule_13_the_holder_gives_up_before_the_rival_is_told() {
 /// committed through it meanwhile gets the reply that the state recorded, and its watch gets every
 /// change, once and in order.
 #[tokio::test(start_paused = true)]
-async fn rule_17_a_snapshot_install_loses_nobody() {
+async fn rule_17_a_snapshot_install_loses_no_client() {
     let world = world(7).await;
     let (leader, follower, other) = others(&world).await;
     let cut_off = client_of(&world, follower, "cut-off", Duration::from_secs(120)).await;
@@ -231,7 +231,7 @@ async fn rule_17_a_snapshot_install_loses_nobody() {
     }
     let pending = tokio::spawn({
         let cut_off = cut_off.clone();
-        async move { cut_off.create("/meanwhile", "").timeout(PATIENCE).await }
+        async move { cut_off.create("/meanwhile", "").timeout(DEADLINE).await }
     });
     let count = 900;
 
@@ -247,7 +247,7 @@ async fn rule_17_a_snapshot_install_loses_nobody() {
 
     world.cluster.net.heal_all();
     for n in 0..count {
-        let item = timeout(PATIENCE, watch.next())
+        let item = timeout(DEADLINE, watch.next())
             .await
             .expect("in time")
             .expect("goes on")
@@ -259,7 +259,7 @@ async fn rule_17_a_snapshot_install_loses_nobody() {
     }
 
     let created =
-        timeout(PATIENCE, pending).await.expect("in time").expect("runs").expect("is answered");
+        timeout(DEADLINE, pending).await.expect("in time").expect("runs").expect("is answered");
     assert_eq!(created.path, "/meanwhile");
     let behind = world.cluster.active(follower).expect("runs").handle.metrics();
     assert!(behind.snapshot > applied, "it came back by a snapshot");
@@ -292,10 +292,10 @@ async fn park(
     leader: usize,
     count: u64,
 ) -> tokio::task::JoinHandle<Called> {
-    let call = client.call("basic", "park", "").timeout(2 * PATIENCE);
+    let call = client.call("basic", "park", "").timeout(2 * DEADLINE);
     let waiting = tokio::spawn(async move { call.await.expect("is answered") });
     let admin = world.admin("admin", leader).expect("a node");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + DEADLINE;
     while admin.list_recipes(Some("basic")).await.expect("is listed").instances[0].parked < count {
         assert!(Instant::now() < deadline, "{count} calls do not park");
         sleep(Duration::from_millis(5)).await;
@@ -353,13 +353,13 @@ async fn rule_18_a_parked_call_is_answered_after_a_snapshot_install_and_elsewher
     assert!(!first.is_finished(), "the follower cannot know of it");
 
     world.cluster.net.partition("moves", world.cluster.name(follower));
-    let answer = timeout(PATIENCE, second).await.expect("in time").expect("runs");
+    let answer = timeout(DEADLINE, second).await.expect("in time").expect("runs");
     assert_eq!((&answer.reply[..], answer.zxid), (&b"second"[..], freed_second.zxid));
-    assert_eq!(behind.handle.metrics().applied, applied, "it was told by another node");
+    assert_eq!(behind.handle.metrics().applied, applied, "another node has answered");
 
     world.cluster.net.heal_all();
     stay();
-    let answer = timeout(PATIENCE, first).await.expect("in time").expect("runs");
+    let answer = timeout(DEADLINE, first).await.expect("in time").expect("runs");
     assert_eq!((&answer.reply[..], answer.zxid), (&b"first"[..], freed_first.zxid));
     assert!(behind.handle.metrics().snapshot > applied, "it came back by a snapshot");
 

@@ -59,7 +59,7 @@ fn promises_hold_under_wrong_clocks() {
 }
 
 #[test]
-fn promises_hold_while_the_leader_is_hunted() {
+fn promises_hold_under_faults_of_the_leader() {
     seeds_of(Mix::Leader);
 }
 

@@ -119,7 +119,7 @@ fn failed_sync_is_final_and_what_the_page_cache_shows_is_made_durable() {
             let syncs = disk.syncs();
             (0..10).for_each(|_| load.step(&wal));
             assert!(flush(&wal).await.is_err());
-            assert!(load.errors.load(SeqCst) > errors, "calls after the failure hear of it");
+            assert!(load.errors.load(SeqCst) > errors, "calls after the failure get the error");
             assert_eq!(disk.syncs(), syncs, "no sync is tried again");
             assert!(load.acked.load(SeqCst) >= acked);
 
@@ -162,7 +162,7 @@ fn failed_write_is_final() {
 }
 
 #[test]
-fn full_disk_ends_the_log_and_room_brings_it_back() {
+fn full_disk_stops_the_log_and_it_reopens_when_there_is_space() {
     for seed in 0..20 {
         run(async {
             let disk = SimDisk::new(seed);

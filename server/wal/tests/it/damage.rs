@@ -100,7 +100,7 @@ fn found_in(copy: &SimDisk, history: &History, what: &str) -> bool {
         let copy = copy.fork(2);
         run(async {
             let (wal, _) = open_holding(&copy, memory_bytes)
-                .unwrap_or_else(|e| panic!("{what}: inspect says it is well, open says {e}"));
+                .unwrap_or_else(|e| panic!("{what}: inspect says it is intact, open says {e}"));
             assert!(view(&wal) == history.view, "{what}: opened, and something is gone or altered");
         });
     }

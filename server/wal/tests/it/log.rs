@@ -130,7 +130,7 @@ fn refused_calls_change_nothing_and_the_log_goes_on() {
 }
 
 #[test]
-fn committed_and_purge_ride_along_and_never_sync_alone() {
+fn committed_and_purge_join_the_next_batch_and_never_sync_alone() {
     run(async {
         let disk = SimDisk::new(1);
         let (wal, _) = open(&disk).unwrap();
@@ -275,12 +275,12 @@ fn panic_in_a_callback_ends_the_log_and_says_so() {
     wal.append(vec![entry(1, 1)], Box::new(|_| panic!("on purpose")));
     let deadline = std::time::Instant::now() + Duration::from_secs(60);
     while wal.failed().is_none() {
-        assert!(std::time::Instant::now() < deadline, "nobody is told");
+        assert!(std::time::Instant::now() < deadline, "no failure is reported");
         std::thread::yield_now();
     }
     let (send, receive) = mpsc::channel();
     wal.append(vec![entry(2, 1)], Box::new(move |done| send.send(done).unwrap()));
-    // The callback gets the error, or is dropped if the lane ended with the call in its queue; it
+    // The callback gets the error, or is dropped if the worker ended with the call in its queue; it
     // never gets Ok.
     assert!(!matches!(receive.recv_timeout(Duration::from_secs(60)), Ok(Ok(()))));
 }

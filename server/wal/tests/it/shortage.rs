@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const DEADLINE: Duration = Duration::from_secs(30);
 
 fn entry(index: u64) -> Entry {
     Entry { index, term: 1, payload: Bytes::from(vec![index as u8; 1000]) }
@@ -31,7 +31,7 @@ fn a_log_without_a_descriptor_for_its_next_file_waits_and_goes_on() {
     // EMFILE, ENFILE, ENOMEM, ENOSPC
     for errno in [24, 23, 12, 28] {
         disk.open_errno.store(errno, SeqCst);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + DEADLINE;
         let mut acknowledged = 0;
         let first = last + 1;
         while wal.waits_for().is_none() {
@@ -49,7 +49,7 @@ fn a_log_without_a_descriptor_for_its_next_file_waits_and_goes_on() {
         wal.purge(last / 2, Bytes::new());
         disk.open_errno.store(0, SeqCst);
         for _ in acknowledged..=last - first {
-            done.recv_timeout(PATIENCE).unwrap().unwrap();
+            done.recv_timeout(DEADLINE).unwrap().unwrap();
         }
         assert_eq!((wal.waits_for(), wal.failed()), (None, None));
     }
@@ -73,7 +73,7 @@ fn a_log_that_waits_can_be_closed_and_has_acknowledged_nothing_that_is_missing()
     let begun = Instant::now();
 
     while wal.waits_for().is_none() {
-        assert!(begun.elapsed() < PATIENCE, "the log needs no further file");
+        assert!(begun.elapsed() < DEADLINE, "the log needs no further file");
         last += 1;
         let sender = sender.clone();
         wal.append(vec![entry(last)], Box::new(move |result| sender.send(result.is_ok()).unwrap()));
@@ -86,10 +86,10 @@ fn a_log_that_waits_can_be_closed_and_has_acknowledged_nothing_that_is_missing()
         closing.send(()).unwrap();
     });
 
-    closed.recv_timeout(PATIENCE).expect("it does not wait for room");
+    closed.recv_timeout(DEADLINE).expect("it does not wait for space");
     disk.open_errno.store(0, SeqCst);
     let acknowledged = done.try_iter().filter(|good| *good).count() as u64;
-    assert!(acknowledged < last, "the last one found no room");
+    assert!(acknowledged < last, "the last one found no space");
 
     let (wal, _) = Wal::open(disk, &dir, options).unwrap();
     assert!(wal.last().map_or(0, |(index, _)| index) >= acknowledged);

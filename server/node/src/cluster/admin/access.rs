@@ -63,8 +63,8 @@ impl Requester {
     /// Returns the identities for a command in the log. This node vouches for clients that its
     /// configuration lets administrate, by adding the super user's identity.
     fn by(&self) -> Arc<[Identity]> {
-        let highest = self.is_administrator.then(|| Identity::new("super", ""));
-        highest.into_iter().chain(self.logged.iter().cloned()).collect()
+        let super_user = self.is_administrator.then(|| Identity::new("super", ""));
+        super_user.into_iter().chain(self.logged.iter().cloned()).collect()
     }
 }
 
@@ -168,15 +168,15 @@ fn credential(value: &HeaderValue) -> Result<Credential, RequestError> {
 /// this node from catching up.
 pub async fn permit(
     context: &NodeContext,
-    who: &Requester,
+    sender: &Requester,
     permission: Permission,
 ) -> Result<(), RequestError> {
-    if who.is_administrator {
+    if sender.is_administrator {
         return Ok(());
     }
-    let refusal = || context.options().administrators.refusal(&who.identities, permission);
+    let refusal = || context.options().administrators.refusal(&sender.identities, permission);
     let Some(active) = context.active() else { return Err(refusal()) };
-    let allowed = view(&active).await?.access().allows(&who.identities, permission, "/");
+    let allowed = view(&active).await?.access().allows(&sender.identities, permission, "/");
     if allowed { Ok(()) } else { Err(refusal()) }
 }
 
@@ -258,11 +258,13 @@ fn grant_message(grant: Grant) -> v1::Grant {
 }
 
 fn identity_of(identity: Option<v1::Identity>) -> Result<Identity, RequestError> {
-    identity.map(|who| Identity::new(who.scheme, who.id)).ok_or_else(|| missing("the identity"))
+    identity
+        .map(|identity| Identity::new(identity.scheme, identity.id))
+        .ok_or_else(|| missing("the identity"))
 }
 
-fn identity_message(who: &Identity) -> v1::Identity {
-    v1::Identity { scheme: who.scheme.clone(), id: who.id.clone() }
+fn identity_message(identity: &Identity) -> v1::Identity {
+    v1::Identity { scheme: identity.scheme.clone(), id: identity.id.clone() }
 }
 
 /// Returns the one role in a message that grants or revokes it.
@@ -274,7 +276,7 @@ fn role_of(holder: v1::Holder) -> Result<(String, Identity), RequestError> {
 }
 
 /// Converts a message to a change, and its description for the audit log.
-fn order_of(
+fn change_of(
     change: v1::change_access_request::Change,
 ) -> Result<(AccessOrder, String), RequestError> {
     use v1::change_access_request::Change;
@@ -334,7 +336,7 @@ fn order_of(
 fn all_of(access: &Access, identities: &[Identity]) -> (Vec<v1::Grant>, Vec<String>) {
     let anyone = Identity::new("world", "anyone");
     let holders = identities.iter().chain([&anyone]);
-    let own: Vec<&Holding> = holders.filter_map(|who| access.holding(who)).collect();
+    let own: Vec<&Holding> = holders.filter_map(|identity| access.holding(identity)).collect();
     let mut roles: Vec<String> =
         own.iter().flat_map(|holding| holding.roles()).map(str::to_owned).collect();
     roles.sort_unstable();
@@ -354,15 +356,15 @@ fn all_of(access: &Access, identities: &[Identity]) -> (Vec<v1::Grant>, Vec<Stri
 /// Errors: this node belongs to no cluster, or can't catch up.
 pub async fn describe(
     context: &NodeContext,
-    who: &Requester,
+    sender: &Requester,
 ) -> Result<v1::WhoAmIReply, RequestError> {
     let view = view(&*context.require_active()?).await?;
-    let (grants, roles) = all_of(view.access(), &who.identities);
+    let (grants, roles) = all_of(view.access(), &sender.identities);
     Ok(v1::WhoAmIReply {
-        identities: who.identities.iter().map(identity_message).collect(),
+        identities: sender.identities.iter().map(identity_message).collect(),
         grants,
         roles,
-        administrator: who.is_administrator,
+        administrator: sender.is_administrator,
         grants_required: view.access().is_required(),
     })
 }
@@ -373,14 +375,14 @@ impl AccessService {
     }
 
     /// Authenticates the sender of a call that needs no permission.
-    async fn asking<T>(&self, request: &Request<T>) -> Result<Requester, Status> {
+    async fn authenticate<T>(&self, request: &Request<T>) -> Result<Requester, Status> {
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();
         requester(&self.context, &caller, &request.metadata().clone().into_headers())
             .await
             .map_err(status)
     }
 
-    async fn order(
+    async fn apply_change(
         &self,
         request: &http::Extensions,
         order: AccessOrder,
@@ -399,22 +401,22 @@ impl v1::access_server::Access for AccessService {
     type AuditStream = Pin<Box<dyn Stream<Item = Result<v1::AuditEntry, Status>> + Send>>;
 
     async fn who_am_i(&self, request: Request<v1::WhoAmIRequest>) -> Answer<v1::WhoAmIReply> {
-        let who = self.asking(&request).await?;
-        describe(&self.context, &who).await.map(Response::new).map_err(status)
+        let sender = self.authenticate(&request).await?;
+        describe(&self.context, &sender).await.map(Response::new).map_err(status)
     }
 
     async fn test(&self, request: Request<v1::TestAccessRequest>) -> Answer<v1::TestAccessReply> {
-        let who = self.asking(&request).await?;
+        let sender = self.authenticate(&request).await?;
         let v1::TestAccessRequest { identity, grant } = request.into_inner();
         let grant = grant.ok_or_else(|| status(missing("the grant")))?;
         let grant = grant_of(&grant).map_err(status)?;
 
         let identities = match identity {
-            None => who.identities.to_vec(),
+            None => sender.identities.to_vec(),
             Some(identity) => {
                 let identity = identity_of(Some(identity)).map_err(status)?;
-                if !who.identities.contains(&identity) {
-                    permit(&self.context, &who, Permission::Access).await.map_err(status)?;
+                if !sender.identities.contains(&identity) {
+                    permit(&self.context, &sender, Permission::Access).await.map_err(status)?;
                 }
                 vec![identity]
             }
@@ -461,7 +463,7 @@ impl v1::access_server::Access for AccessService {
     ) -> Answer<v1::ChangeAccessReply> {
         let (_, extensions, v1::ChangeAccessRequest { change }) = request.into_parts();
         let change = change.ok_or_else(|| status(missing("the change")))?;
-        let (order, text) = order_of(change).map_err(status)?;
+        let (order, text) = change_of(change).map_err(status)?;
 
         if let AccessOrder::Require(required) = order
             && let Some(set) = self.context.options().grants_required
@@ -471,7 +473,7 @@ impl v1::access_server::Access for AccessService {
             return Err(status(RequestError::new(Code::Conflict, text)));
         }
 
-        let active = self.order(&extensions, order).await?;
+        let active = self.apply_change(&extensions, order).await?;
         Ok(about(v1::ChangeAccessReply { zxid: active.handle.zxid().0 }, text))
     }
 
@@ -491,7 +493,7 @@ impl v1::access_server::Access for AccessService {
             (valid_ms > 0).then(|| self.context.seams().clock.wall_ms().saturating_add(valid_ms));
         let text = format!("create token {token}");
         let order = AccessOrder::CreateToken { token, hash, grants, expires_ms, note };
-        self.order(&extensions, order).await?;
+        self.apply_change(&extensions, order).await?;
         Ok(about(v1::CreateTokenReply { secret, expires_ms: expires_ms.unwrap_or(0) }, text))
     }
 
@@ -537,7 +539,7 @@ mod tests {
         );
         for wrong in ["Basic nobody", "Digest x", "qt_abc"] {
             assert_eq!(
-                read(wrong).err().map(|trouble| trouble.code),
+                read(wrong).err().map(|error| error.code),
                 Some(Code::AuthFailed),
                 "{wrong}"
             );

@@ -28,7 +28,7 @@ pub async fn run(context: Weak<NodeContext>, registry: Arc<Registry>) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
 
     // The generation of the TLS files, and the newest connection that was checked with them.
-    let mut judged = None;
+    let mut checked_generation = None;
     let mut newest_checked = 0;
     loop {
         tick.tick().await;
@@ -38,7 +38,8 @@ pub async fn run(context: Weak<NodeContext>, registry: Arc<Registry>) {
         // After a reload of the files, a certificate that was trusted may no longer be.
         let endpoint = context.tls().client();
         let generation = endpoint.as_ref().map(|endpoint| endpoint.generation());
-        let changed = judged.replace(generation).is_some_and(|before| before != generation);
+        let changed =
+            checked_generation.replace(generation).is_some_and(|before| before != generation);
         if changed && let Some(active) = context.active() {
             active.flags.check_credentials();
         }
@@ -51,7 +52,7 @@ pub async fn run(context: Weak<NodeContext>, registry: Arc<Registry>) {
             let is_unchecked = connection.id > newest_checked;
             newest_checked = newest_checked.max(connection.id);
 
-            if connection.is_over(wall_ms) {
+            if connection.is_expired(wall_ms) {
                 connection.close_unauthenticated(
                     "the token or the certificate of this connection has expired; connect with a new one",
                 );
@@ -76,7 +77,8 @@ async fn close_revoked(active: &Active, wall_ms: u64) {
     let mut holders = Vec::new();
     for connection in active.registry.connections() {
         let logged = connection.logged();
-        if logged.iter().any(|who| who.scheme == TOKEN) && !connection.outbox.is_closed() {
+        if logged.iter().any(|identity| identity.scheme == TOKEN) && !connection.outbox.is_closed()
+        {
             holders.push((connection, logged));
         }
     }
@@ -87,7 +89,10 @@ async fn close_revoked(active: &Active, wall_ms: u64) {
     // The view is taken after the identities, so that it knows all of their tokens.
     let Ok(view) = active.reader.view(Instant::now() + EVERY).await else { return };
     for (connection, logged) in holders {
-        if logged.iter().any(|who| who.scheme == TOKEN && !view.access().is_valid(who, wall_ms)) {
+        if logged
+            .iter()
+            .any(|identity| identity.scheme == TOKEN && !view.access().is_valid(identity, wall_ms))
+        {
             connection.close_unauthenticated("the token was revoked; connect with another one");
         }
     }

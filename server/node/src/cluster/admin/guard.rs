@@ -98,33 +98,33 @@ pub async fn check(
     headers: &HeaderMap,
     call: &str,
 ) -> Result<Requester, RequestError> {
-    let refused = |who: Option<&Requester>, trouble: &RequestError| {
-        log_call(context, caller, who, call, ("", Some(trouble.code)));
+    let refused = |identity: Option<&Requester>, error: &RequestError| {
+        log_call(context, caller, sender, call, ("", Some(error.code)));
     };
 
-    let who = access::requester(context, caller, headers)
+    let sender = access::requester(context, caller, headers)
         .await
-        .inspect_err(|trouble| refused(None, trouble))?;
+        .inspect_err(|error| refused(None, error))?;
     if let Some(permission) = permission_of(call) {
-        access::permit(context, &who, permission)
+        access::permit(context, &sender, permission)
             .await
-            .inspect_err(|trouble| refused(Some(&who), trouble))?;
+            .inspect_err(|error| refused(Some(&sender), error))?;
     }
 
-    Ok(who)
+    Ok(sender)
 }
 
 /// Writes the result of a call to the audit log, with its object.
 pub fn log_call(
     context: &NodeContext,
     caller: &Caller,
-    who: Option<&Requester>,
+    sender: Option<&Requester>,
     call: &str,
     (about, refused): (&str, Option<Code>),
 ) {
     let connection;
-    let identities = match who {
-        Some(who) => &*who.identities,
+    let identities = match sender {
+        Some(sender) => &*sender.identities,
         None => {
             connection = caller.identities().unwrap_or_default();
             &connection
@@ -151,7 +151,7 @@ pub fn log_call(
     });
 }
 
-/// Returns the code that the message of a refused call begins with: `Name (number): sentence`.
+/// Returns the code that the message of a refused call begins with: `Name (number): reason`.
 fn refused(response: &Response<Body>) -> Option<Code> {
     let text = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
     if text("grpc-status").is_none_or(|number| number == "0") {
@@ -184,9 +184,9 @@ where
         let call = request.uri().path().to_owned();
         let Some(permission) = permission_of(&call) else {
             // The connection may be older than the revocation of its certificate.
-            if let Err(trouble) = access::check_certificate(&self.context, &caller) {
-                log_call(&self.context, &caller, None, &call, ("", Some(trouble.code)));
-                return Box::pin(std::future::ready(Ok(status(trouble).into_http())));
+            if let Err(error) = access::check_certificate(&self.context, &caller) {
+                log_call(&self.context, &caller, None, &call, ("", Some(error.code)));
+                return Box::pin(std::future::ready(Ok(status(error).into_http())));
             }
             return Box::pin(self.inner.call(request));
         };
@@ -196,12 +196,12 @@ where
         let mut inner = std::mem::replace(&mut self.inner, next);
         let context = self.context.clone();
         Box::pin(async move {
-            let who = match check(&context, &caller, request.headers(), &call).await {
-                Ok(who) => who,
-                Err(trouble) => return Ok(status(trouble).into_http()),
+            let sender = match check(&context, &caller, request.headers(), &call).await {
+                Ok(sender) => sender,
+                Err(error) => return Ok(status(error).into_http()),
             };
-            request.extensions_mut().insert(who.clone());
-            let permit = Arc::new(Permit { context, caller, who, call, permission });
+            request.extensions_mut().insert(sender.clone());
+            let permit = Arc::new(Permit { context, caller, sender, call, permission });
 
             let response =
                 inner.call(request.map(|body| permit.clone().guard_request(body))).await?;
@@ -211,7 +211,7 @@ where
             log_call(
                 &permit.context,
                 &permit.caller,
-                Some(&permit.who),
+                Some(&permit.sender),
                 &permit.call,
                 (about, refusal),
             );

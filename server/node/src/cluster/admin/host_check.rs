@@ -92,7 +92,7 @@ async fn test_peer(context: &Arc<NodeContext>, address: &str) -> v1::PeerTest {
     };
     let (round_trip_us, error) = match reached.await {
         Ok(time) => (time, String::new()),
-        Err(trouble) => (0, trouble.detail),
+        Err(error) => (0, error.detail),
     };
     v1::PeerTest { address: address.into(), round_trip_us, error }
 }

@@ -7,7 +7,7 @@
 //! Each step is harmless to repeat. The leader adds the standard recipes to the log once, before
 //! the engine epoch is set (rules.md 24); a newer binary changes none of them by itself.
 //!
-//! Not here: what an order does (core/tree), which components are accepted (plugins/host).
+//! Not here: what a command does (core/tree), which components are accepted (plugins/host).
 
 use std::{
     sync::{Arc, LazyLock, Weak},
@@ -42,8 +42,8 @@ use crate::{
 /// The name of this module in the log and in `log.level`.
 const LOG_TARGET: &str = "quorate_server::cluster::recipes";
 
-/// An order is applied within this time, or the client gets an error with the reason.
-const ORDER_DEADLINE: Duration = Duration::from_secs(20);
+/// A command is applied within this time, or the client gets an error with the reason.
+const COMMAND_DEADLINE: Duration = Duration::from_secs(20);
 
 /// Maximum time for the voters to compile a component: a large one on a small machine takes
 /// seconds.
@@ -91,18 +91,21 @@ pub fn service(
         .max_encoding_message_size(quorate_proto::FRAME_MAX_BYTES)
 }
 
-fn trouble(failure: Failure) -> RequestError {
+fn request_error(failure: Failure) -> RequestError {
     let detail =
         if failure.detail.is_empty() { failure.code.text().to_owned() } else { failure.detail };
     RequestError::new(failure.code, detail)
 }
 
-/// Proposes an order and waits until it is applied.
-pub(crate) async fn order(active: &Active, order: RecipeCommand) -> Result<(), RequestError> {
-    let deadline = Instant::now() + ORDER_DEADLINE;
+/// Proposes a command and waits until it is applied.
+pub(crate) async fn propose_command(
+    active: &Active,
+    order: RecipeCommand,
+) -> Result<(), RequestError> {
+    let deadline = Instant::now() + COMMAND_DEADLINE;
     let make = |origin| Body::Recipe { order: order.clone(), origin };
     match levels::propose_and_wait(active, deadline, make).await? {
-        OriginReply::Failed(failure) => Err(trouble(failure)),
+        OriginReply::Failed(failure) => Err(request_error(failure)),
         OriginReply::Refused(code) => Err(code.into()),
         _ => Ok(()),
     }
@@ -125,12 +128,12 @@ pub(crate) async fn install(
 ) -> Result<(), RequestError> {
     // An older node would store the component, and stop at its first run.
     let needed = engine::feature_level(&admitted.component);
-    levels::require(active, needed, Instant::now() + ORDER_DEADLINE).await?;
+    levels::require(active, needed, Instant::now() + COMMAND_DEADLINE).await?;
 
     let component = Bytes::copy_from_slice(&admitted.component);
     // Below that level, only this node's own check protects the cluster.
     let level = read_state(&active.handle, State::feature_level).await.ok_or(Code::Closing)?;
-    let second = level >= FEATURE_LEVEL_SIGNED_RECIPES;
+    let stores_signatures = level >= FEATURE_LEVEL_SIGNED_RECIPES;
 
     for offset in (0..component.len()).step_by(PLUGIN_CHUNK_MAX_BYTES) {
         let end = component.len().min(offset + PLUGIN_CHUNK_MAX_BYTES);
@@ -140,7 +143,7 @@ pub(crate) async fn install(
         let (offset, total, bytes) =
             (offset as u64, component.len() as u64, component.slice(offset..end));
 
-        let piece = match signature.is_empty() || !second {
+        let piece = match signature.is_empty() || !stores_signatures {
             true => RecipeCommand::PutPlugin { plugin, author, descriptor, offset, total, bytes },
             false => {
                 let signature = signature.clone();
@@ -155,7 +158,7 @@ pub(crate) async fn install(
                 }
             }
         };
-        order(active, piece).await?;
+        propose_command(active, piece).await?;
     }
     Ok(())
 }
@@ -208,7 +211,7 @@ async fn wait_until_compiled(active: &Active, plugin: PluginId) -> Result<(), Re
 
 /// Returns a view of everything that was acknowledged before.
 async fn view(active: &Active) -> Result<Arc<View>, RequestError> {
-    let deadline = Instant::now() + ORDER_DEADLINE;
+    let deadline = Instant::now() + COMMAND_DEADLINE;
     active.reader.barrier(deadline).await?;
     active.reader.view(deadline).await
 }
@@ -287,14 +290,14 @@ fn instance_message(info: recipe::InstanceInfo, view: &View) -> v1::Instance {
 }
 
 fn migration_message(facts: recipe::MigrationFacts) -> v1::Migration {
-    let failure = facts.failure.map(trouble);
+    let failure = facts.failure.map(request_error);
     v1::Migration {
         to: facts.to.to_string(),
         from_version: facts.from,
         steps: facts.steps,
         restarts: facts.restarts,
-        failure: failure.as_ref().map_or(0, |trouble| trouble.code.number()),
-        detail: failure.map(|trouble| trouble.to_string()).unwrap_or_default(),
+        failure: failure.as_ref().map_or(0, |error| error.code.number()),
+        detail: failure.map(|error| error.to_string()).unwrap_or_default(),
     }
 }
 
@@ -334,14 +337,14 @@ impl RecipeService {
         self.context.require_active().map_err(status)
     }
 
-    /// Applies an order and returns the resulting instance.
+    /// Applies a command and returns the resulting instance.
     async fn carry_out(&self, name: &str, change: RecipeCommand) -> Answer<v1::InstanceReply> {
         let active = self.active()?;
-        order(&active, change).await.map_err(status)?;
-        self.show(&active, name).await
+        propose_command(&active, change).await.map_err(status)?;
+        self.instance_reply(&active, name).await
     }
 
-    async fn show(&self, active: &Active, name: &str) -> Answer<v1::InstanceReply> {
+    async fn instance_reply(&self, active: &Active, name: &str) -> Answer<v1::InstanceReply> {
         let view = view(active).await.map_err(status)?;
         let found = view
             .instances()
@@ -399,7 +402,9 @@ impl v1::recipes_server::Recipes for RecipeService {
         let found = view.plugin(id).map(|plugin| {
             plugin_message(id, plugin.author, plugin.component.len(), &plugin.descriptor)
         });
-        order(&active, RecipeCommand::RemovePlugin { plugin: id }).await.map_err(status)?;
+        propose_command(&active, RecipeCommand::RemovePlugin { plugin: id })
+            .await
+            .map_err(status)?;
         Ok(about(v1::InstallReply { plugin: found }, format!("component {id}")))
     }
 
@@ -470,20 +475,20 @@ pub async fn standard(context: Weak<NodeContext>) {
         let known =
             read_state(&active.handle, |state| (state.cluster().is_some(), state.engine_epoch()))
                 .await;
-        let Some((born, epoch)) = known else { return };
+        let Some((is_initialized, epoch)) = known else { return };
         if epoch >= EPOCH_FIRST {
             return;
         }
-        if !born || !active.handle.leadership().borrow().is_leader {
+        if !is_initialized || !active.handle.leadership().borrow().is_leader {
             continue;
         }
 
-        if let Err(trouble) = set_up(&active).await {
+        if let Err(error) = set_up(&active).await {
             // The next round continues, as a new leader would.
             tracing::warn!(
                 target: LOG_TARGET,
                 node = %active.identity.node,
-                %trouble,
+                trouble = %error,
                 "the standard recipes are not all installed yet"
             );
             tick.reset_after(STANDARD_RETRY);
@@ -507,7 +512,7 @@ async fn set_up(active: &Active) -> Result<(), RequestError> {
             config: Bytes::new(),
             new: false,
         };
-        order(active, activation).await?;
+        propose_command(active, activation).await?;
     }
-    order(active, RecipeCommand::SetEpoch { epoch: EPOCH_FIRST }).await
+    propose_command(active, RecipeCommand::SetEpoch { epoch: EPOCH_FIRST }).await
 }

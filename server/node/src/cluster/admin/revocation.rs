@@ -44,7 +44,7 @@ const VIEW_DEADLINE: Duration = Duration::from_secs(60);
 pub(crate) struct Permit {
     pub(crate) context: Arc<NodeContext>,
     pub(crate) caller: Caller,
-    pub(crate) who: Requester,
+    pub(crate) sender: Requester,
     pub(crate) call: String,
     pub(crate) permission: Permission,
 }
@@ -78,15 +78,15 @@ impl Permit {
             let next =
                 timeout(CHECK_EVERY, poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx))).await;
 
-            if let Err(trouble) = self.check().await {
+            if let Err(error) = self.check().await {
                 log_call(
                     &self.context,
                     &self.caller,
-                    Some(&self.who),
+                    Some(&self.sender),
                     &self.call,
-                    ("", Some(trouble.code)),
+                    ("", Some(error.code)),
                 );
-                return Err(status(trouble));
+                return Err(status(error));
             }
             if let Ok(frame) = next {
                 return frame.transpose();
@@ -97,12 +97,12 @@ impl Permit {
     /// Errors: `AuthFailed` for a credential that is no longer valid, `NoAuth` without the
     /// permission.
     async fn check(&self) -> Result<(), RequestError> {
-        let Self { context, caller, who, permission, .. } = self;
+        let Self { context, caller, sender, permission, .. } = self;
         check_certificate(context, caller)?;
 
         let tokens: Vec<_> =
-            who.logged.iter().filter(|identity| identity.scheme == TOKEN).collect();
-        if who.is_administrator && tokens.is_empty() {
+            sender.logged.iter().filter(|identity| identity.scheme == TOKEN).collect();
+        if sender.is_administrator && tokens.is_empty() {
             return Ok(());
         }
 
@@ -114,8 +114,8 @@ impl Permit {
                 "the token was revoked or has expired; connect with another one",
             ));
         }
-        if !who.is_administrator && !view.access().allows(&who.identities, *permission, "/") {
-            return Err(context.options().administrators.refusal(&who.identities, *permission));
+        if !sender.is_administrator && !view.access().allows(&sender.identities, *permission, "/") {
+            return Err(context.options().administrators.refusal(&sender.identities, *permission));
         }
         Ok(())
     }

@@ -139,10 +139,9 @@ async fn node_status(active: &Active) -> Result<wire::NodeStatus, RequestError> 
 
 /// Converts an error to a gRPC status. The message begins with name and number of the code, for
 /// people and programs.
-pub fn status(trouble: RequestError) -> Status {
-    let message =
-        format!("{} ({}): {}", trouble.code.name(), trouble.code.number(), trouble.detail);
-    match trouble.code {
+pub fn status(error: RequestError) -> Status {
+    let message = format!("{} ({}): {}", error.code.name(), error.code.number(), error.detail);
+    match error.code {
         Code::NotInitialized | Code::NoLeader | Code::Closing | Code::Overloaded | Code::Behind => {
             Status::unavailable(message)
         }

@@ -45,7 +45,7 @@ enum Reserve {
 
 /// Returns whether the disk is low now, and what to do with the reserve file. `reserved`: whether
 /// the file exists.
-fn judge(
+fn decide(
     was_low: bool,
     free: u64,
     reserved: bool,
@@ -74,7 +74,7 @@ pub(crate) async fn watch(context: &NodeContext, active: &Active) {
     let needs = active.handle.disk_needs();
     let marks = Marks { low: options.disk_low_bytes, reserve: options.disk_reserve_bytes };
 
-    match look(&disk, &options.data, was_low, needs, marks).await {
+    match check_and_manage_reserve(&disk, &options.data, was_low, needs, marks).await {
         Ok(is_low) => {
             if is_low != was_low {
                 let next_snapshot = needs.snapshot;
@@ -100,7 +100,7 @@ pub(crate) async fn watch(context: &NodeContext, active: &Active) {
     }
 }
 
-async fn look(
+async fn check_and_manage_reserve(
     disk: &Arc<dyn Disk>,
     dir: &Path,
     was_low: bool,
@@ -109,7 +109,7 @@ async fn look(
 ) -> io::Result<bool> {
     let path = dir.join("reserve");
     let reserved = disk.exists(&path)?;
-    let (is_low, act) = judge(was_low, disk.free_bytes(dir)?, reserved, needs, marks);
+    let (is_low, act) = decide(was_low, disk.free_bytes(dir)?, reserved, needs, marks);
 
     match act {
         Reserve::Keep => {}
@@ -151,35 +151,35 @@ mod tests {
 
     #[test]
     fn rule_04_low_begins_at_the_watermark_and_ends_a_quarter_above() {
-        let judge = |was_low, free, reserved| {
-            judge(was_low, free, reserved, NOTHING, Marks { low: 100, reserve: 10 })
+        let decide = |was_low, free, reserved| {
+            decide(was_low, free, reserved, NOTHING, Marks { low: 100, reserve: 10 })
         };
-        assert_eq!(judge(false, 100, true), (false, Reserve::Keep));
-        assert_eq!(judge(false, 99, true), (true, Reserve::Keep));
-        assert_eq!(judge(true, 124, true), (true, Reserve::Keep));
-        assert_eq!(judge(true, 125, true), (false, Reserve::Keep));
-        assert_eq!(judge(true, 49, true), (true, Reserve::GiveUp));
+        assert_eq!(decide(false, 100, true), (false, Reserve::Keep));
+        assert_eq!(decide(false, 99, true), (true, Reserve::Keep));
+        assert_eq!(decide(true, 124, true), (true, Reserve::Keep));
+        assert_eq!(decide(true, 125, true), (false, Reserve::Keep));
+        assert_eq!(decide(true, 49, true), (true, Reserve::GiveUp));
         // The space that the removed reserve file has freed does not count.
-        assert_eq!(judge(true, 134, false), (true, Reserve::Keep));
-        assert_eq!(judge(true, 135, false), (false, Reserve::Make));
+        assert_eq!(decide(true, 134, false), (true, Reserve::Keep));
+        assert_eq!(decide(true, 135, false), (false, Reserve::Make));
         let without = Marks { low: 100, reserve: 0 };
-        assert_eq!(super::judge(false, 1_000, false, NOTHING, without), (false, Reserve::Keep));
+        assert_eq!(super::decide(false, 1_000, false, NOTHING, without), (false, Reserve::Keep));
     }
 
     #[test]
-    fn rule_04_a_disk_without_room_for_the_next_snapshot_is_low() {
+    fn rule_04_a_disk_without_space_for_the_next_snapshot_is_low() {
         let marks = Marks { low: 100, reserve: 10 };
-        let judge =
-            |free, snapshot, spare| judge(false, free, true, DiskNeeds { snapshot, spare }, marks);
-        assert_eq!(judge(1_000, 901, 0), (true, Reserve::Keep));
-        assert_eq!(judge(1_000, 2_000, 0), (true, Reserve::Keep));
-        assert_eq!(judge(1_000, 900, 0), (false, Reserve::Keep));
+        let decide =
+            |free, snapshot, spare| decide(false, free, true, DiskNeeds { snapshot, spare }, marks);
+        assert_eq!(decide(1_000, 901, 0), (true, Reserve::Keep));
+        assert_eq!(decide(1_000, 2_000, 0), (true, Reserve::Keep));
+        assert_eq!(decide(1_000, 900, 0), (false, Reserve::Keep));
         assert_eq!(
-            judge(1_000, 1_300, 400),
+            decide(1_000, 1_300, 400),
             (false, Reserve::Keep),
             "the node gives back what is spare"
         );
-        assert_eq!(judge(40, 0, 400), (false, Reserve::Keep), "before it gives up the reserve");
+        assert_eq!(decide(40, 0, 400), (false, Reserve::Keep), "before it gives up the reserve");
     }
 
     #[tokio::test]
@@ -188,16 +188,22 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let reserve = (PIECE_BYTES + 1) as u64;
         assert!(
-            !look(&disk, dir.path(), false, NOTHING, Marks { low: 1, reserve })
+            !check_and_manage_reserve(&disk, dir.path(), false, NOTHING, Marks { low: 1, reserve })
                 .await
                 .expect("looks")
         );
         assert_eq!(std::fs::metadata(dir.path().join("reserve")).expect("made").len(), reserve);
         // The watermark is larger than any disk, so the reserve file is removed.
         assert!(
-            look(&disk, dir.path(), false, NOTHING, Marks { low: u64::MAX, reserve })
-                .await
-                .expect("looks")
+            check_and_manage_reserve(
+                &disk,
+                dir.path(),
+                false,
+                NOTHING,
+                Marks { low: u64::MAX, reserve }
+            )
+            .await
+            .expect("looks")
         );
         assert!(!dir.path().join("reserve").exists());
     }

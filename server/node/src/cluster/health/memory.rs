@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_of_memory_holds_until_there_is_some_room_again() {
+    fn the_limit_of_memory_holds_until_some_is_free_again() {
         assert!(!is_full(false, 99, 100) && is_full(false, 100, 100));
         assert!(is_full(true, 95, 100) && !is_full(true, 94, 100));
         assert!(!is_full(false, u64::MAX, 0), "0 is no limit");

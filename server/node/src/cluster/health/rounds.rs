@@ -79,7 +79,7 @@ pub async fn run(context: Weak<NodeContext>) {
         let behind = leaders.filter(|leaders| *leaders < applied);
         rounds_ahead = if behind.is_some() { rounds_ahead + 1 } else { 0 };
         if let Some(leaders) = behind.filter(|_| conflict || rounds_ahead >= AHEAD_ROUNDS) {
-            alarms.push(ahead_sentence(active.identity.node, applied, leaders));
+            alarms.push(ahead_warning(active.identity.node, applied, leaders));
         }
         if conflict && leaders.is_some() && behind.is_none() {
             return leave(
@@ -134,7 +134,7 @@ pub async fn run(context: Weak<NodeContext>) {
             None => disk_refusal(&active, &statuses, &mut alarms),
         };
         alarms.extend(memory::watch(&context, &active));
-        alarms.extend(context.meters().audit.trouble());
+        alarms.extend(context.meters().audit.write_error());
         refuse_writes(&active, &statuses, own_refusal);
         *active.alarms.lock() = alarms;
 
@@ -153,7 +153,7 @@ fn leaders_zxid(active: &Active, statuses: &MemberStatuses) -> Option<u64> {
     status.as_ref().map(|status| status.applied)
 }
 
-fn ahead_sentence(node: NodeId, applied: u64, leaders: u64) -> String {
+fn ahead_warning(node: NodeId, applied: u64, leaders: u64) -> String {
     format!(
         "node {node} has changes up to zxid {applied}, and the leader only up to {leaders}: other nodes run on old copies of \
          their data; node {node} rejoins by itself once the leader has passed that zxid, and keeps its state in a dump"
@@ -256,7 +256,7 @@ async fn hand_over(active: &Active, right: &[NodeId]) {
 async fn leave(context: &Arc<NodeContext>, active: &Arc<Active>, zxid: u64, why: String) {
     dump(context, active, zxid).await;
     let leaving = context.clone();
-    // In a task of the shell, because `give_up` aborts the active node's tasks, including this one.
+    // In a task of the context, because `give_up` aborts the active node's tasks, including this one.
     context.spawn(async move { leaving.give_up(why).await });
 }
 
@@ -383,7 +383,7 @@ pub(crate) fn abilities(options: &NodeOptions) -> Abilities {
     Abilities { epochs: EPOCHS, trusted }
 }
 
-/// Returns the order that sets the engine epoch or the trusted keys, if all members, including
+/// Returns the command that sets the engine epoch or the trusted keys, if all members, including
 /// learners, support or configure the same.
 async fn agreed(
     context: &NodeContext,
@@ -421,12 +421,12 @@ async fn agreed(
 
     let mut all: Vec<Abilities> = join_all(answers).await.into_iter().collect::<Option<_>>()?;
     all.push(own);
-    next_order(now, &trusted, &all)
+    next_command(now, &trusted, &all)
 }
 
-/// Returns the order for the next epoch, or for keys that all members configure and the state
+/// Returns the command for the next epoch, or for keys that all members configure and the state
 /// doesn't have.
-fn next_order(epoch: u32, trusted: &[[u8; 32]], all: &[Abilities]) -> Option<RecipeCommand> {
+fn next_command(epoch: u32, trusted: &[[u8; 32]], all: &[Abilities]) -> Option<RecipeCommand> {
     let ranges: Vec<(u32, u32)> = all.iter().map(|abilities| abilities.epochs).collect();
     if let Some(epoch) = next_level(epoch, &ranges) {
         return Some(RecipeCommand::SetEpoch { epoch });
@@ -455,27 +455,27 @@ mod tests {
             trusted: keys.iter().map(|key| [*key; 32]).collect(),
         };
         let epoch = |epoch| Some(RecipeCommand::SetEpoch { epoch });
-        assert_eq!(next_order(1, &[], &[member(2, &[]), member(3, &[])]), epoch(2));
+        assert_eq!(next_command(1, &[], &[member(2, &[]), member(3, &[])]), epoch(2));
         assert_eq!(
-            next_order(1, &[], &[member(2, &[]), member(1, &[]), member(3, &[])]),
+            next_command(1, &[], &[member(2, &[]), member(1, &[]), member(3, &[])]),
             None,
             "one cannot"
         );
         assert_eq!(
-            next_order(1, &[], &[Abilities { epochs: (3, 4), ..member(4, &[]) }, member(2, &[])]),
+            next_command(1, &[], &[Abilities { epochs: (3, 4), ..member(4, &[]) }, member(2, &[])]),
             None
         );
 
         let keys = Some(RecipeCommand::Trust { keys: vec![[7; 32]] });
-        assert_eq!(next_order(1, &[], &[member(1, &[7]), member(1, &[7])]), keys);
-        assert_eq!(next_order(1, &[[7; 32]], &[member(1, &[7]), member(1, &[7])]), None);
+        assert_eq!(next_command(1, &[], &[member(1, &[7]), member(1, &[7])]), keys);
+        assert_eq!(next_command(1, &[[7; 32]], &[member(1, &[7]), member(1, &[7])]), None);
         assert_eq!(
-            next_order(1, &[[7; 32]], &[member(1, &[7, 8]), member(1, &[7])]),
+            next_command(1, &[[7; 32]], &[member(1, &[7, 8]), member(1, &[7])]),
             None,
             "they differ"
         );
         assert_eq!(
-            next_order(1, &[[7; 32]], &[member(1, &[])]),
+            next_command(1, &[[7; 32]], &[member(1, &[])]),
             Some(RecipeCommand::Trust { keys: Vec::new() })
         );
     }

@@ -230,10 +230,8 @@ pub fn snapshot(
 
         let mut chunks = match chunks {
             Ok(chunks) => chunks,
-            Err(trouble) => {
-                return drop(
-                    sender.send(Err(crate::cluster::admin::service::status(trouble))).await,
-                );
+            Err(error) => {
+                return drop(sender.send(Err(crate::cluster::admin::service::status(error))).await);
             }
         };
         while let Some(chunk) = chunks.next().await {

@@ -38,10 +38,10 @@ const LOG_TARGET: &str = "quorate_server::cluster::config";
 const ASK_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Time between two checks whether a change has been applied here.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const CHECK_EVERY: Duration = Duration::from_millis(10);
 
 /// Maximum time to publish a change, including elections.
-const TELL_DEADLINE: Duration = Duration::from_secs(10);
+const PUBLISH_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Updates `/zookeeper/config` once the membership is applied here, if this node leads and the list
 /// has changed. Returns when the new list is applied, too. The caller holds the lock on changes of
@@ -50,12 +50,12 @@ const TELL_DEADLINE: Duration = Duration::from_secs(10);
 /// Errors: `NoLeader` if it could not be published in time; the leader tries again within a second
 /// or two.
 pub(crate) async fn publish(context: &NodeContext, active: &Active) -> Result<(), RequestError> {
-    let deadline = Instant::now() + TELL_DEADLINE;
+    let deadline = Instant::now() + PUBLISH_DEADLINE;
     while settled(active).is_none() {
         if Instant::now() > deadline {
             return Err(active.registry.proposer().no_leader());
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(CHECK_EVERY).await;
     }
     let Some(servers) = changed_servers(context, active, |_| true).await else { return Ok(()) };
     let make = |origin| Body::Config { servers: servers.clone(), origin };
@@ -69,11 +69,11 @@ pub(crate) async fn publish_later(context: &NodeContext, active: &Active) {
     if reconfiguring(active) {
         return;
     }
-    if let Err(trouble) = publish(context, active).await {
+    if let Err(error) = publish(context, active).await {
         tracing::info!(
             target: LOG_TARGET,
             node = %active.identity.node,
-            reason = %trouble,
+            reason = %error,
             "/zookeeper/config is updated later"
         );
     }

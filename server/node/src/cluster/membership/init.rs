@@ -51,7 +51,7 @@ async fn create_cluster(
         )));
     }
     if let Some(Identity { lost: Some(_), cluster, .. }) = context.identity()? {
-        return Err(refuse(lost_sentence(cluster)));
+        return Err(refuse(lost_data_message(cluster)));
     }
 
     let own = context.address();
@@ -136,7 +136,7 @@ async fn create_cluster(
         .map(|(node, _)| *node)
         .expect("checked above");
     let identity = Identity { cluster, node, members, founder: true, ..Identity::default() };
-    let _becoming = context.becoming().lock().await;
+    let _identity_lock = context.identity_lock().lock().await;
     context.promise(identity.clone()).await?;
     Ok(identity)
 }
@@ -157,9 +157,9 @@ async fn store_promise(context: &Arc<NodeContext>, promise: Promise) -> Result<(
         ..Identity::default()
     };
 
-    let _becoming = context.becoming().lock().await;
+    let _identity_lock = context.identity_lock().lock().await;
     match context.identity()? {
-        Some(Identity { lost: Some(_), cluster, .. }) => Err(refuse(lost_sentence(cluster))),
+        Some(Identity { lost: Some(_), cluster, .. }) => Err(refuse(lost_data_message(cluster))),
         Some(before) if before.cluster != identity.cluster => Err(refuse(format!(
             "this node has agreed to join cluster {:032x}, not {:032x}",
             before.cluster, identity.cluster
@@ -195,7 +195,7 @@ pub(crate) async fn info_of(
     wire::decode(&answer)
 }
 
-fn lost_sentence(cluster: u128) -> String {
+fn lost_data_message(cluster: u128) -> String {
     format!(
         "this node has lost its data of cluster {cluster:032x} and waits until that cluster adds it again; to give \
          this up, start it on an empty directory"

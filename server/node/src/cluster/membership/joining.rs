@@ -53,7 +53,7 @@ const UNKNOWN_FOR: Duration = Duration::from_secs(3);
 const INFO_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Maximum time for adding a node, until it is asked to join.
-pub(crate) const TAKE_IN_DEADLINE: Duration = Duration::from_secs(60);
+pub(crate) const ADD_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Returns the notice of a node that waits because it must not use its identity again.
 pub fn waiting(identity: &Identity) -> String {
@@ -189,7 +189,7 @@ fn majority_removed(node: NodeId, least: u64, answers: &[(NodeId, Members)]) -> 
     let Some(latest) = later.max_by_key(|members| members.index) else { return false };
     let agree = answers
         .iter()
-        .filter(|(who, members)| latest.voters.contains(who) && !members.all.contains(&node))
+        .filter(|(voter, members)| latest.voters.contains(voter) && !members.all.contains(&node))
         .count();
     !latest.all.contains(&node) && agree > latest.voters.len() / 2
 }
@@ -207,8 +207,8 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
     // answer.
     let mut targets: BTreeMap<&String, Option<NodeId>> =
         context.options().join.iter().map(|peer| (peer, None)).collect();
-    let once_known = identity.iter().flat_map(|identity| &identity.members);
-    targets.extend(once_known.map(|(id, member)| (&member.peer, Some(*id))));
+    let former_members = identity.iter().flat_map(|identity| &identity.members);
+    targets.extend(former_members.map(|(id, member)| (&member.peer, Some(*id))));
     targets.remove(&own.peer);
     let cluster = identity.as_ref().map(|identity| identity.cluster);
     let token = context.options().join_token.clone();
@@ -244,7 +244,7 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
         });
         let answer = context
             .peers()
-            .call_at(address, id, wire::ADMIN, wire::encode(&request), TAKE_IN_DEADLINE)
+            .call_at(address, id, wire::ADMIN, wire::encode(&request), ADD_DEADLINE)
             .await;
         if context.active().is_some() {
             return;
@@ -252,7 +252,7 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
         match answer.map(|bytes| wire::decode::<Result<String, Refused>>(&bytes)) {
             Ok(Ok(Ok(_))) => return,
             Ok(Ok(Err(refused))) => last_answer = Some(refused.detail),
-            Ok(Err(trouble)) => last_answer = Some(trouble.detail),
+            Ok(Err(error)) => last_answer = Some(error.detail),
             Err(error) => last_answer = Some(error.to_string()),
         }
     }
@@ -292,11 +292,10 @@ async fn settle(context: &Arc<NodeContext>, active: &Active) {
 
     // A failure is normal here: the leader knows why the node can't vote yet, and this node asks
     // again.
-    if let Err(trouble) =
-        members::send_to_leader(context, LeaderRequest::JoinRequest(request), TAKE_IN_DEADLINE)
-            .await
+    if let Err(error) =
+        members::send_to_leader(context, LeaderRequest::JoinRequest(request), ADD_DEADLINE).await
     {
-        tracing::info!(target: LOG_TARGET, node = %identity.node, reason = %trouble, "this node does not vote yet");
+        tracing::info!(target: LOG_TARGET, node = %identity.node, reason = %error, "this node does not vote yet");
     }
 }
 
@@ -317,7 +316,7 @@ pub async fn join(context: &Arc<NodeContext>, join: Join) -> Result<(), RequestE
 }
 
 async fn become_member(context: &Arc<NodeContext>, join: Join) -> Result<(), RequestError> {
-    let _becoming = context.becoming().lock().await;
+    let _identity_lock = context.identity_lock().lock().await;
     let before = context.identity()?;
     if context.active().is_some() || before.as_ref().is_some_and(|before| before.lost.is_none()) {
         return Err(RequestError::new(
@@ -347,7 +346,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_let_go_by_a_majority_of_a_later_membership() {
+    fn a_node_is_removed_by_a_majority_of_a_later_membership() {
         let members = |index, ids: &[u64]| {
             let ids: Vec<NodeId> = ids.iter().copied().map(NodeId).collect();
             Members { index, voters: ids.clone(), all: ids }

@@ -187,7 +187,7 @@ pub(crate) async fn send_to_leader(
         };
 
         match outcome {
-            Err(trouble) if trouble.code == Code::NoLeader && Instant::now() < deadline => {
+            Err(error) if error.code == Code::NoLeader && Instant::now() < deadline => {
                 // Elections and hand-overs take a moment; `NoLeader` means that nothing was done.
                 let _ =
                     tokio::time::timeout(Duration::from_millis(100), leadership.changed()).await;
@@ -284,7 +284,7 @@ async fn execute_change(
                 quorum_without(active, &[node], &[])?;
                 hand_over_if_leaving(active, node).await?;
             }
-            handle.remove(node).await.map(drop).map_err(trouble)
+            handle.remove(node).await.map(drop).map_err(request_error)
         }
         MembershipChange::Replace { old, new } => {
             if !member(active, old)?.voter {
@@ -298,7 +298,7 @@ async fn execute_change(
             make_voter(active, new, Some(old), Duration::from_secs(10)).await
         }
         MembershipChange::Transfer(NodeId(0)) => match successor(active) {
-            Some(successor) => handle.transfer_leader(successor).await.map_err(trouble),
+            Some(successor) => handle.transfer_leader(successor).await.map_err(request_error),
             None => Err(refuse("there is no other voter that could lead; add one first")),
         },
         MembershipChange::Transfer(node) => {
@@ -312,7 +312,7 @@ async fn execute_change(
                     "node {node} does not answer, so it cannot lead: choose another"
                 )));
             }
-            handle.transfer_leader(node).await.map_err(trouble)
+            handle.transfer_leader(node).await.map_err(request_error)
         }
     }
 }
@@ -463,13 +463,13 @@ pub(crate) async fn add_as_learner(
 
     // Learners at this address have lost their data, too, or have never finished joining.
     for seen in stale {
-        active.handle.remove(seen.id).await.map_err(trouble)?;
+        active.handle.remove(seen.id).await.map_err(request_error)?;
     }
 
     let replaces = before.first().map(|seen| seen.id);
     let votes = votes || replaces.is_some();
     let node = fresh_id(context, active, number);
-    active.handle.add_learner(node, info.address.clone()).await.map_err(trouble)?;
+    active.handle.add_learner(node, info.address.clone()).await.map_err(request_error)?;
 
     let members =
         active.handle.membership().members.into_iter().map(|seen| (seen.id, seen.member)).collect();
@@ -479,7 +479,7 @@ pub(crate) async fn add_as_learner(
     {
         // It may have joined nevertheless; then it asks for its vote, learns that it is not a
         // member, and gets none.
-        active.handle.remove(node).await.map_err(trouble)?;
+        active.handle.remove(node).await.map_err(request_error)?;
         return Err(refuse(format!("{error}; it was not added: try again")));
     }
 
@@ -580,18 +580,18 @@ async fn make_voter(
     if member(active, node)?.voter {
         // Another request has already done it; the old id may still have to be removed.
         return match replaces {
-            Some(old) => active.handle.remove(old).await.map(drop).map_err(trouble),
+            Some(old) => active.handle.remove(old).await.map(drop).map_err(request_error),
             None => Ok(()),
         };
     }
 
     let Some(old) = replaces else {
-        return active.handle.promote([node].into()).await.map(drop).map_err(trouble);
+        return active.handle.promote([node].into()).await.map(drop).map_err(request_error);
     };
 
     quorum_without(active, &[old], &[node])?;
     hand_over_if_leaving(active, old).await?;
-    active.handle.replace(old, node, now.index).await.map(drop).map_err(trouble)
+    active.handle.replace(old, node, now.index).await.map(drop).map_err(request_error)
 }
 
 /// Waits until a learner has caught up.
@@ -636,7 +636,7 @@ async fn hand_over_if_leaving(active: &Active, removed: NodeId) -> Result<(), Re
     }
     let successor = successor(active)
         .ok_or_else(|| refuse("the last voter cannot be removed; add another first"))?;
-    active.handle.transfer_leader(successor).await.map_err(trouble)?;
+    active.handle.transfer_leader(successor).await.map_err(request_error)?;
     Err(Code::NoLeader.into())
 }
 
@@ -743,7 +743,7 @@ fn refuse(detail: impl Into<String>) -> RequestError {
     RequestError::new(Code::BadArguments, detail)
 }
 
-pub(crate) fn trouble(error: raft::Error) -> RequestError {
+pub(crate) fn request_error(error: raft::Error) -> RequestError {
     let code = match &error {
         raft::Error::NotLeader(_) | raft::Error::NoQuorum(_) => Code::NoLeader,
         raft::Error::Refused(_) => Code::ReconfigInProgress,

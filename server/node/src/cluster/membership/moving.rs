@@ -29,7 +29,7 @@ use tokio::time::timeout;
 
 use super::{
     joining::{in_contact, info, members},
-    members::trouble,
+    members::request_error,
 };
 use crate::{
     cluster::wire::{self, AddressReport, Info, Refused},
@@ -59,7 +59,7 @@ pub async fn run(context: Weak<NodeContext>) {
         // The node stores its services right after it has started this task.
         let Some(active) = context.active() else { continue };
 
-        look(&context, &active).await;
+        check_addresses(&context, &active).await;
         let index = members(&active).map(|members| members.index);
         if index.is_some() && index != stored_index {
             let now = active
@@ -85,7 +85,7 @@ pub async fn run(context: Weak<NodeContext>) {
 }
 
 /// Compares this node's addresses with the membership, and reports them if they differ.
-async fn look(context: &Arc<NodeContext>, active: &Active) {
+async fn check_addresses(context: &Arc<NodeContext>, active: &Active) {
     let node = active.identity.node;
     let own = context.address();
     let recorded = recorded(active, node);
@@ -106,7 +106,7 @@ async fn look(context: &Arc<NodeContext>, active: &Active) {
         // The change has not reached this node's log yet.
         Ok(()) if in_contact(active) => return,
         Ok(()) => "no leader has recorded it yet".to_owned(),
-        Err(trouble) => trouble.detail,
+        Err(error) => error.detail,
     };
 
     context.set_notice(Some(format!(
@@ -266,7 +266,7 @@ async fn confirm(
     recorded: &Member,
     address: &Member,
 ) -> Result<(), RequestError> {
-    let it_is =
+    let is_the_member =
         |info: &Info| info.cluster == Some(active.identity.cluster) && info.node == Some(node);
     let (there, before) =
         join(info(context, &address.peer, Some(node)), info(context, &recorded.peer, Some(node)))
@@ -274,12 +274,12 @@ async fn confirm(
     let own = active.identity.node;
 
     match there {
-        Some(info) if it_is(&info) => {}
+        Some(info) if is_the_member(&info) => {}
         Some(info) => {
-            let who =
+            let found =
                 info.node.map_or("a node without an id".to_owned(), |id| format!("node {id}"));
             return Err(refuse(format!(
-                "node {own} dialled {} and found {who}; set listen.advertise_peer to an address at which others reach it",
+                "node {own} dialled {} and found {found}; set listen.advertise_peer to an address at which others reach it",
                 address.peer
             )));
         }
@@ -292,7 +292,7 @@ async fn confirm(
     }
 
     match before {
-        Some(info) if it_is(&info) && info.address != *address => Err(refuse(format!(
+        Some(info) if is_the_member(&info) && info.address != *address => Err(refuse(format!(
             "node {node} is running at {} too: stop one of the two, and never start a copy of a data directory",
             recorded.peer
         ))),
@@ -314,7 +314,7 @@ pub(crate) async fn record(
     if before == *address {
         return Ok(());
     }
-    active.handle.add_learner(node, address.clone()).await.map_err(trouble)?;
+    active.handle.add_learner(node, address.clone()).await.map_err(request_error)?;
     let old = differing_addresses(&before, address);
     let new = differing_addresses(address, &before);
     tracing::info!(target: LOG_TARGET, member = %node, old, new, "a member has another address");

@@ -203,7 +203,7 @@ pub(crate) async fn lead(
     if plan.removed.contains(&active.identity.node) {
         let successor = members::successor_among(active, |node| !plan.removed.contains(&node))
             .ok_or(Code::NewConfigNoQuorum)?;
-        active.handle.transfer_leader(successor).await.map_err(members::trouble)?;
+        active.handle.transfer_leader(successor).await.map_err(members::request_error)?;
         return Err(Code::NoLeader.into());
     }
 
@@ -289,17 +289,17 @@ impl Plan {
     ) -> Result<(), RequestError> {
         let ServerSpec { id, peer, votes, .. } = server;
         // zkCli converts the whole request to lower case.
-        let is_it = |other: &str| other.eq_ignore_ascii_case(&peer);
-        let by_address = || members.iter().find(|seen| is_it(&seen.member.peer));
+        let is_same_peer = |other: &str| other.eq_ignore_ascii_case(&peer);
+        let by_address = || members.iter().find(|seen| is_same_peer(&seen.member.peer));
         let Some(seen) = members.iter().find(|seen| seen.id == id).or_else(by_address) else {
-            if self.added.iter().any(|(other, _)| is_it(other)) {
+            if self.added.iter().any(|(other, _)| is_same_peer(other)) {
                 return Err(bad(format!("{peer} is listed twice; name each server once")));
             }
             self.added.push((peer, votes));
             return Ok(());
         };
 
-        if !is_it(&seen.member.peer) {
+        if !is_same_peer(&seen.member.peer) {
             return Err(bad(format!(
                 "server.{id} is at {}, not at {peer}: a member keeps its address; start a new one there and remove \
                  this one",
@@ -387,18 +387,20 @@ impl Plan {
             let removed_voters: Vec<NodeId> = voters.iter().copied().collect();
             let new_voters: Vec<NodeId> = promoted.iter().copied().collect();
             members::quorum_without(active, &removed_voters, &new_voters)?;
-            active.handle.exchange(voters, promoted, now.index).await.map_err(members::trouble)?;
+            active
+                .handle
+                .exchange(voters, promoted, now.index)
+                .await
+                .map_err(members::request_error)?;
         }
         for learner in learners {
-            active.handle.remove(learner).await.map_err(members::trouble)?;
+            active.handle.remove(learner).await.map_err(members::request_error)?;
         }
 
-        config::publish(context, active).await.map_err(|trouble| {
+        config::publish(context, active).await.map_err(|error| {
             RequestError::new(
                 Code::OperationTimeout,
-                format!(
-                    "the members are changed, but /zookeeper/config is updated later: {trouble}"
-                ),
+                format!("the members are changed, but /zookeeper/config is updated later: {error}"),
             )
         })
     }
@@ -490,7 +492,7 @@ mod tests {
     use quorate_raft::Member;
 
     fn parse(line: &str) -> Result<(u64, String, bool, bool), Code> {
-        let server = ServerSpec::read(line).map_err(|trouble| trouble.code)?;
+        let server = ServerSpec::read(line).map_err(|error| error.code)?;
         Ok((server.id.0, server.peer, server.votes, server.client))
     }
 
@@ -539,12 +541,12 @@ mod tests {
         let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let request =
             Reconfig { joining: some(joining), leaving: some(leaving), ..Reconfig::default() };
-        Plan::of(&request, &members()).map_err(|trouble| trouble.code)
+        Plan::of(&request, &members()).map_err(|error| error.code)
     }
 
     fn plan_all(list: &str) -> Result<Plan, Code> {
         let request = Reconfig { members: Some(list.into()), ..Reconfig::default() };
-        Plan::of(&request, &members()).map_err(|trouble| trouble.code)
+        Plan::of(&request, &members()).map_err(|error| error.code)
     }
 
     fn ids(ids: &[u64]) -> BTreeSet<NodeId> {
@@ -552,15 +554,15 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_says_who_comes_and_goes() {
+    fn a_plan_lists_added_promoted_and_removed_servers() {
         assert_eq!(plan("", ""), Ok(Plan::default()), "nothing is no error");
         assert_eq!(
             plan("", "3, 9,4"),
             Ok(Plan { removed: ids(&[3, 4]), ..Plan::default() }),
-            "9 is nobody's"
+            "no member has the id 9"
         );
         assert_eq!(plan("", "x"), Err(Code::MarshallingError));
-        assert_eq!(plan("", "1,2,3"), Err(Code::BadArguments), "nobody would vote");
+        assert_eq!(plan("", "1,2,3"), Err(Code::BadArguments), "no voter would be left");
         assert_eq!(
             plan("server.4=n4:1:2;3", "1"),
             Ok(Plan { promoted: ids(&[4]), removed: ids(&[1]), ..Plan::default() })
@@ -573,7 +575,7 @@ mod tests {
         assert_eq!(
             plan("server.1=n1:1:2;3", "1"),
             Ok(Plan::default()),
-            "who leaves and joins stays"
+            "a server that leaves and joins stays"
         );
 
         for refused in [
@@ -588,7 +590,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_of_all_members_lets_the_others_go() {
+    fn a_plan_of_all_members_removes_the_others() {
         let all = "# all\nserver.1=N1:1:2;3\nserver.4=n4:1:2:observer,server.7=n7:1:2\nversion=0";
         let expected =
             Plan { added: vec![("n7:1".into(), true)], removed: ids(&[2, 3]), ..Plan::default() };
@@ -596,7 +598,7 @@ mod tests {
         assert_eq!(
             plan_all("server.4=n4:1:2:observer;3"),
             Err(Code::BadArguments),
-            "nobody would vote"
+            "no voter would be left"
         );
         assert_eq!(plan_all(" ,\n"), Err(Code::BadArguments));
         assert_eq!(plan_all("junk"), Err(Code::BadArguments));

@@ -204,14 +204,14 @@ async fn rule_01_a_node_with_a_damaged_identity_is_a_new_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_identity_with_nobody_to_ask_names_the_way_out() {
+async fn a_damaged_identity_without_other_members_names_the_next_step() {
     let mut cluster = Cluster::start(1, 0).await;
     cluster.write(0, "/acked").await;
     cluster.down(0).await;
     let dir = cluster.places[0].dir.path().to_owned();
     let file = dir.join(FILE);
     fs::write(&file, &fs::read(&file).expect("reads")[..5_000]).expect("writes");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + DEADLINE;
     let message = loop {
         match Node::start(cluster.options(0), seams(Arc::new(SystemDisk))).await {
             // A stopped node's last connections may hold its lock for a moment.
@@ -232,7 +232,7 @@ async fn a_damaged_identity_with_nobody_to_ask_names_the_way_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_killed_while_it_was_taken_in_is_taken_in_again() {
+async fn a_node_killed_while_it_joined_is_added_again() {
     let mut cluster = Cluster::start(3, 0).await;
     cluster.write(0, "/acked").await;
     let joiner = (cluster.leader().await + 1) % 3;
@@ -257,11 +257,7 @@ async fn a_node_killed_while_it_was_taken_in_is_taken_in_again() {
 
     // A node that waited for the leader's answer instead of asking the members would miss the
     // deadline.
-    const {
-        assert!(
-            PATIENCE.as_secs() <= crate::cluster::membership::joining::TAKE_IN_DEADLINE.as_secs()
-        )
-    };
+    const { assert!(DEADLINE.as_secs() <= crate::cluster::membership::joining::ADD_DEADLINE.as_secs()) };
 
     cluster.up(joiner).await;
     let fresh = wait("another id", || cluster.id(joiner).filter(|id| *id != half.node)).await;
@@ -292,7 +288,7 @@ async fn a_node_with_a_slow_disk_can_join() {
             tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
             let node = Node::start(options, seams(Arc::new(disk.clone()))).await.expect("starts");
-            sender.send(node.context().clone()).expect("somebody waits");
+            sender.send(node.context().clone()).expect("the test waits");
             stopped.notified().await;
             disk.sync_ms.store(0, Ordering::Relaxed);
             node.stop().await;
@@ -305,7 +301,7 @@ async fn a_node_with_a_slow_disk_can_join() {
 
     drop(context);
     stop.notify_one();
-    node.join().expect("ends well");
+    node.join().expect("does not panic");
     added.expect("is taken in");
     assert!(id.is_some());
 }

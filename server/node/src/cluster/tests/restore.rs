@@ -68,7 +68,7 @@ async fn rule_07_a_survivor_becomes_a_new_cluster_with_all_it_has() {
     for at in 0..3 {
         cluster.down(at).await;
     }
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + DEADLINE;
     let identity = loop {
         match offline::recover(cluster.places[0].dir.path(), None) {
             Ok((renewed, _)) => break renewed,

@@ -61,8 +61,8 @@ fn event_of(item: Result<WatchItem, Error>) -> Event {
         }
         Ok(WatchItem::Resync { zxid }) => event("resync", &json!({"zxid": id(zxid.0)})),
         Err(error) => {
-            let Refused(trouble) = error.into();
-            event("refused", &json!({"code": trouble.code.name(), "detail": trouble.detail}))
+            let Refused(error) = error.into();
+            event("refused", &json!({"code": error.code.name(), "detail": error.detail}))
         }
     }
 }
@@ -75,7 +75,7 @@ pub(super) async fn changes(
 ) -> Result<Response, Refused> {
     let client = client::reader(&console.context, &visitor).await?;
     let path = query.path.as_deref().unwrap_or("/");
-    // Anybody may watch, but gets only events that its permissions allow. Silence would not say
+    // Any client may watch, but gets only events that its permissions allow. Silence would not say
     // which one is missing.
     client.exists(path).await?;
 

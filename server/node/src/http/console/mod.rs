@@ -147,8 +147,8 @@ impl IntoResponse for Refused {
 }
 
 impl From<RequestError> for Refused {
-    fn from(trouble: RequestError) -> Self {
-        Self(trouble)
+    fn from(error: RequestError) -> Self {
+        Self(error)
     }
 }
 

@@ -20,14 +20,14 @@ const SESSIONS_PAGE: u32 = 200;
 /// Returns who the caller is, and the secret that its changes have to repeat.
 pub(super) async fn who_am_i(State(console): State<Console>, visitor: Visitor) -> Answer {
     let call = "/quorate.v1.Access/WhoAmI";
-    let who = guard::check(&console.context, &visitor.caller, &visitor.headers, call).await?;
-    let about = access::describe(&console.context, &who).await?;
+    let sender = guard::check(&console.context, &visitor.caller, &visitor.headers, call).await?;
+    let about = access::describe(&console.context, &sender).await?;
     let grants = about
         .grants
         .iter()
         .map(|grant| json!({"permission": grant.permission, "path": grant.path}));
     Ok(Json(json!({
-        "identities": who.identities.iter().map(without_secret).collect::<Vec<_>>(),
+        "identities": sender.identities.iter().map(without_secret).collect::<Vec<_>>(),
         "roles": about.roles,
         "grants": grants.collect::<Vec<_>>(),
         "administrator": about.administrator,

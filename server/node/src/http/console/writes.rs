@@ -164,11 +164,11 @@ pub(super) async fn close_session(
     let session = SessionId(session);
 
     let call = "/quorate.v1.Cluster/CloseSession";
-    let who = guard::check(&console.context, &visitor.caller, &visitor.headers, call).await?;
+    let sender = guard::check(&console.context, &visitor.caller, &visitor.headers, call).await?;
     let closed = service::close_session(&*console.context.require_active()?, session).await;
-    let refused = closed.as_ref().err().map(|trouble| trouble.code);
+    let refused = closed.as_ref().err().map(|error| error.code);
     let about = format!("session {session}");
-    guard::log_call(&console.context, &visitor.caller, Some(&who), call, (&about, refused));
+    guard::log_call(&console.context, &visitor.caller, Some(&sender), call, (&about, refused));
 
     Ok(Json(json!({"session": id(session.0), "zxid": id(closed?)})))
 }

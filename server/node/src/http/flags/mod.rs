@@ -32,7 +32,7 @@ use quorate_tree::{Subject, View};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::{node::NodeContext, replication::read::Reader, session::deliver::FlagNews};
+use crate::{node::NodeContext, replication::read::Reader, session::deliver::FlagChanges};
 pub use sync::SyncService;
 
 /// The name of this module in the log and in `log.level`.
@@ -84,7 +84,7 @@ struct Version {
     since: Zxid,
     /// Version of the znode's ACL, and number of changes of credentials: when one of them changes,
     /// the clients of the set are checked again.
-    judged: (i32, u64),
+    permission_version: (i32, u64),
     /// The document to serve; `None`: there was no valid one since this node began to read the set.
     document: Option<Arc<Document>>,
     /// Whether `document` is the current data; it is not if the current data are invalid.
@@ -102,7 +102,7 @@ pub struct Sets {
     tls_endpoint: Option<Arc<TlsEndpoint>>,
     meters: Arc<Meters>,
     closing: CancellationToken,
-    news: watch::Sender<FlagNews>,
+    changes: watch::Sender<FlagChanges>,
     /// Wakes [`Sets::run`] when a client requests another set.
     added: Notify,
     sets: Mutex<BTreeMap<String, watch::Sender<Version>>>,
@@ -119,12 +119,12 @@ impl std::fmt::Debug for Sets {
 }
 
 impl Sets {
-    /// Starts without sets. `news` notifies of changes in the state; streams end when `closing`
+    /// Starts without sets. `changes` notifies of changes in the state; streams end when `closing`
     /// fires.
     pub fn new(
         context: &NodeContext,
         reader: Reader,
-        news: watch::Sender<FlagNews>,
+        changes: watch::Sender<FlagChanges>,
         closing: CancellationToken,
     ) -> Self {
         Self {
@@ -134,7 +134,7 @@ impl Sets {
             tls_endpoint: context.tls().client(),
             meters: context.meters().clone(),
             closing,
-            news,
+            changes,
             added: Notify::new(),
             sets: Mutex::default(),
             streams: Arc::new(Semaphore::new(
@@ -147,19 +147,19 @@ impl Sets {
     /// Checks the permissions of all open streams again, for example after a certificate was
     /// revoked.
     pub fn check_credentials(&self) {
-        self.news.send_modify(|news| news.credentials += 1);
+        self.changes.send_modify(|changes| changes.credentials += 1);
     }
 
     /// Reads new versions until the node closes.
     pub async fn run(self: Arc<Self>) {
-        let mut news = self.news.subscribe();
+        let mut changes = self.changes.subscribe();
         loop {
-            let FlagNews { zxid, credentials } = *news.borrow_and_update();
+            let FlagChanges { zxid, credentials } = *changes.borrow_and_update();
             let Some(view) = self.view_at(zxid).await else { return };
             self.refresh(&view, credentials).await;
             drop(view);
             tokio::select! {
-                changed = news.changed() => if changed.is_err() { return },
+                changed = changes.changed() => if changed.is_err() { return },
                 () = self.added.notified() => {}
             }
         }
@@ -200,9 +200,9 @@ impl Sets {
 
         for (name, before) in known {
             let since = before.since;
-            let judged = before.judged;
+            let permission_version = before.permission_version;
             let version = self.version(view, &name, before, credentials).await;
-            if (since, judged) != (version.since, version.judged)
+            if (since, permission_version) != (version.since, version.permission_version)
                 && let Some(set) = self.sets.lock().get(&name)
             {
                 set.send_replace(version);
@@ -225,10 +225,10 @@ impl Sets {
             let is_known = before.since > Zxid(0) && !before.exists;
             let since = if is_known { before.since } else { view.zxid() };
             let document = Some(EMPTY.clone());
-            let judged = (0, credentials);
+            let permission_version = (0, credentials);
             return Version {
                 since,
-                judged,
+                permission_version,
                 document,
                 is_present: true,
                 acl: Acl::open().into(),
@@ -236,13 +236,13 @@ impl Sets {
             };
         };
 
-        let judged = (stat.aversion, credentials);
+        let permission_version = (stat.aversion, credentials);
         if before.since == stat.mzxid {
             let acl = if before.is_present { acl(view, path) } else { before.acl };
-            return Version { judged, acl, ..before };
+            return Version { permission_version, acl, ..before };
         }
 
-        let data = match view.query(&highest(), &Read::Get(path.clone())) {
+        let data = match view.query(&super_user(), &Read::Get(path.clone())) {
             Ok(Answer::Node { data, .. }) => data.unwrap_or_default(),
             _ => Bytes::new(),
         };
@@ -256,7 +256,14 @@ impl Sets {
                 // it again.
                 let same = before.document.filter(|old| old.message == document.message);
                 let document = Some(same.unwrap_or_else(|| Arc::new(document)));
-                Version { since, judged, document, is_present: true, acl: acl(view, path), exists }
+                Version {
+                    since,
+                    permission_version,
+                    document,
+                    is_present: true,
+                    acl: acl(view, path),
+                    exists,
+                }
             }
             Err(problem) => {
                 tracing::warn!(
@@ -265,19 +272,19 @@ impl Sets {
                     %problem,
                     "an invalid flag set is not served; `quorate flags check` shows all problems"
                 );
-                Version { since, judged, is_present: false, exists, ..before }
+                Version { since, permission_version, is_present: false, exists, ..before }
             }
         }
     }
 }
 
 /// Returns a subject with permission to read everything.
-fn highest() -> Subject {
+fn super_user() -> Subject {
     Subject { session: None, identities: [Identity::new("super", "")].into() }
 }
 
 fn acl(view: &View, path: String) -> Arc<[Acl]> {
-    match view.query(&highest(), &Read::GetAcl(path)) {
+    match view.query(&super_user(), &Read::GetAcl(path)) {
         Ok(Answer::Acl { acl, .. }) => acl.into(),
         _ => [].into(),
     }

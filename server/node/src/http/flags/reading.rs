@@ -21,7 +21,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Document, Sets, Version, highest};
+use super::{Document, Sets, Version, super_user};
 use crate::{
     cluster::admin::access::{Requester, requester},
     node::NodeContext,
@@ -50,7 +50,7 @@ pub(super) struct Reading {
 
 struct Client {
     caller: Caller,
-    who: Requester,
+    sender: Requester,
     /// The generation of the TLS files with which its certificate was last checked.
     trusted: Option<u64>,
     /// The name of the protocol in the audit log.
@@ -72,16 +72,16 @@ impl Reading {
     ) -> Result<Self, RequestError> {
         let active = context.require_active()?;
         let sets = active.flags.clone();
-        let who = match requester(context, &caller, headers).await {
-            Ok(who) => who,
-            Err(trouble) => {
+        let sender = match requester(context, &caller, headers).await {
+            Ok(sender) => sender,
+            Err(error) => {
                 let identities = caller.identities().unwrap_or_default();
-                log_refusal(&sets, &identities, &caller, action, "", trouble.code);
-                return Err(trouble);
+                log_refusal(&sets, &identities, &caller, action, "", error.code);
+                return Err(error);
             }
         };
 
-        let mut client = Client { caller, who, trusted: None, action };
+        let mut client = Client { caller, sender, trusted: None, action };
         let view = active.reader.view(Instant::now() + DEADLINE).await?;
         let name = match name_of(selector)? {
             Some(name) => name,
@@ -169,7 +169,7 @@ impl Reading {
 
 impl Client {
     fn subject(&self) -> Subject {
-        Subject { session: None, identities: self.who.identities.clone() }
+        Subject { session: None, identities: self.sender.identities.clone() }
     }
 
     /// Checks whether the client may read a znode now. Returns the stat; `None`: there is no such
@@ -185,17 +185,18 @@ impl Client {
                 Ok(stat) => Ok(Some(stat)),
                 Err(Code::NoNode) => Ok(None),
                 Err(code) => {
-                    let missing = view
-                        .access()
-                        .missing(&self.who.identities, &needs_of_read(&Read::Get(path.to_owned())));
+                    let missing = view.access().missing(
+                        &self.sender.identities,
+                        &needs_of_read(&Read::Get(path.to_owned())),
+                    );
                     Err(RequestError::new(
                         code,
-                        explain(&self.who.identities, missing.as_ref(), path),
+                        explain(&self.sender.identities, missing.as_ref(), path),
                     ))
                 }
             });
-        checked.inspect_err(|trouble| {
-            log_refusal(sets, &self.who.identities, &self.caller, self.action, path, trouble.code);
+        checked.inspect_err(|error| {
+            log_refusal(sets, &self.sender.identities, &self.caller, self.action, path, error.code);
         })
     }
 
@@ -203,8 +204,8 @@ impl Client {
     fn known(&mut self, sets: &Sets, view: &View) -> Result<(), RequestError> {
         let refused = |text: String| Err(RequestError::new(Code::AuthFailed, text));
         let wall_ms = sets.clock.wall_ms();
-        let mut tokens = self.who.logged.iter().filter(|who| who.scheme == TOKEN);
-        if tokens.any(|who| !view.access().is_valid(who, wall_ms)) {
+        let mut tokens = self.sender.logged.iter().filter(|identity| identity.scheme == TOKEN);
+        if tokens.any(|identity| !view.access().is_valid(identity, wall_ms)) {
             return refused(
                 "the token was revoked or has expired; connect with another one".into(),
             );
@@ -232,9 +233,11 @@ impl Client {
     /// Returns the time until its credentials may have expired.
     fn expires_in(&self, sets: &Sets) -> Duration {
         let view = sets.reader.view_at(Zxid(0));
-        let token =
-            |who: &Identity| view.as_ref()?.access().token(who.id.rsplit_once('@')?.0)?.expires_ms;
-        let tokens = self.who.logged.iter().filter(|who| who.scheme == TOKEN).filter_map(token);
+        let token = |identity: &Identity| {
+            view.as_ref()?.access().token(identity.id.rsplit_once('@')?.0)?.expires_ms
+        };
+        let tokens =
+            self.sender.logged.iter().filter(|identity| identity.scheme == TOKEN).filter_map(token);
         let certificate =
             self.caller.certificate.as_ref().map(|certificate| expiry_ms(certificate.not_after));
         let Some(first) = tokens.chain(certificate).min() else { return Duration::MAX };
@@ -243,9 +246,9 @@ impl Client {
 
     /// Returns the name of the only set that the client may read.
     fn only_set(&self, view: &View) -> Result<String, RequestError> {
-        let highest = highest();
+        let super_user = super_user();
         let subject = self.subject();
-        let names = view.names(&highest, FLAGS_ROOT).map(|(names, _)| names);
+        let names = view.names(&super_user, FLAGS_ROOT).map(|(names, _)| names);
         let may_read = |name: &&str| view.stat(&subject, &format!("{FLAGS_ROOT}/{name}")).is_ok();
         let found = names.into_iter().flatten().filter(|name| is_set_name(name)).filter(may_read);
         let mut found: Vec<&str> = found.take(LISTED_MAX + 1).collect();

@@ -109,7 +109,7 @@ async fn answer(context: &NodeContext, request: Request<Body>) -> Result<Respons
             let mut reading = reading?;
             match reading.next().await {
                 Ok(document) => Some((Ok(document.message.clone()), Some(reading))),
-                Err(trouble) => Some((Err(status(trouble)), None)),
+                Err(error) => Some((Err(status(error)), None)),
             }
         });
         return Ok(response(documents));

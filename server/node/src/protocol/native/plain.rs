@@ -259,8 +259,8 @@ impl Driver<'_> {
                         )),
                     };
                     frame.remove(&mut self.input);
-                    if let Err(trouble) = handled {
-                        connection.outbox.close(trouble.code, trouble.detail);
+                    if let Err(error) = handled {
+                        connection.outbox.close(error.code, error.detail);
                         self.stop_reading();
                     }
                 }

@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_multi_tells_every_step() {
+    fn a_failed_multi_reports_every_step() {
         let (_, form) = write(Request::Multi(vec![
             Request::Create(request(0, 0)),
             Request::Delete { path: "/b".into(), version: -1 },

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use super::{
     ZooKeeperService,
-    monitor::{Line, VERSION},
+    monitor::{ConnectionStats, VERSION},
     words,
 };
 
@@ -222,7 +222,7 @@ fn number_or_text(text: String) -> Value {
 }
 
 fn connections(service: &ZooKeeperService) -> Vec<Value> {
-    let to_json = |line: &Line| {
+    let to_json = |line: &ConnectionStats| {
         let (min, mean, max) = line.latency.lock().ms();
         json!({
             "remote_socket_address": line.peer,

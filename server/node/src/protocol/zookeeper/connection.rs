@@ -40,7 +40,7 @@ use tokio::{
 use super::{
     ZooKeeperService,
     codes::Form,
-    monitor::{Counted, Latency, Line},
+    monitor::{ConnectionStats, Counted, Latency},
 };
 use crate::session::{handle::Connection, outbox::Out};
 
@@ -198,7 +198,7 @@ impl<'a> Driver<'a> {
             progressed: false,
             stuck: None,
             last_activity: Instant::now(),
-            counted: service.traffic.enter(Line::new(
+            counted: service.traffic.enter(ConnectionStats::new(
                 connection.peer.clone(),
                 attached.session,
                 attached.timeout_ms.into(),

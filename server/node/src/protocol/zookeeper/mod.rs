@@ -132,12 +132,12 @@ impl ZooKeeperService {
 type Sources = Arc<Mutex<HashMap<String, usize>>>;
 
 /// Counts a connection for its address until it is dropped.
-struct Place {
+struct SourceSlot {
     source: String,
     sources: Sources,
 }
 
-impl Place {
+impl SourceSlot {
     fn admit(sources: &Sources, source: String, limit: usize) -> Option<Self> {
         let mut counts = sources.lock();
         let count = counts.entry(source.clone()).or_default();
@@ -150,7 +150,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for SourceSlot {
     fn drop(&mut self) {
         let mut counts = self.sources.lock();
         if let Some(count) = counts.get_mut(&self.source) {
@@ -184,7 +184,7 @@ pub async fn serve(
             None => return,
             Some(Ok((caller, io))) => {
                 let Some(service) = service() else { continue };
-                match Place::admit(&sources, auth::of_address(&caller.address).id, limit) {
+                match SourceSlot::admit(&sources, auth::of_address(&caller.address).id, limit) {
                     Some(place) => {
                         tasks.spawn(async move {
                             connection::run(&service, io, caller).await;
@@ -219,7 +219,7 @@ mod tests {
     #[test]
     fn an_address_has_so_many_places_and_gets_them_back() {
         let sources = Sources::default();
-        let admit = |source: &str, limit| Place::admit(&sources, source.into(), limit);
+        let admit = |source: &str, limit| SourceSlot::admit(&sources, source.into(), limit);
         let places: Vec<_> = (0..2).map(|_| admit("a", 2).expect("a place")).collect();
         assert!(admit("a", 2).is_none());
         assert!(admit("b", 2).is_some(), "another address has its own");

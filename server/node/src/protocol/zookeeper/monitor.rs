@@ -70,7 +70,7 @@ impl Latency {
 
 /// The statistics of one connection, as of its last round.
 #[derive(Debug)]
-pub(super) struct Line {
+pub(super) struct ConnectionStats {
     pub(super) peer: String,
     pub(super) session: SessionId,
     pub(super) timeout_ms: u64,
@@ -82,7 +82,7 @@ pub(super) struct Line {
     pub(super) latency: Mutex<Latency>,
 }
 
-impl Line {
+impl ConnectionStats {
     /// Creates the statistics of a new connection.
     pub(super) fn new(peer: String, session: SessionId, timeout_ms: u64) -> Self {
         Self {
@@ -115,7 +115,7 @@ pub(super) struct Sums {
 }
 
 impl Sums {
-    fn add(&mut self, line: &Line) {
+    fn add(&mut self, line: &ConnectionStats) {
         self.received += line.received.load(Relaxed);
         self.sent += line.sent.load(Relaxed);
         self.queued += line.queued.load(Relaxed);
@@ -128,7 +128,7 @@ impl Sums {
 pub(super) struct Traffic {
     since: Instant,
     next: AtomicU64,
-    lines: Mutex<BTreeMap<u64, Arc<Line>>>,
+    lines: Mutex<BTreeMap<u64, Arc<ConnectionStats>>>,
     ended: Mutex<Sums>,
 }
 
@@ -147,7 +147,7 @@ impl Default for Traffic {
 pub(super) struct Counted<'a> {
     traffic: &'a Traffic,
     number: u64,
-    pub(super) line: Arc<Line>,
+    pub(super) line: Arc<ConnectionStats>,
 }
 
 impl Drop for Counted<'_> {
@@ -161,7 +161,7 @@ impl Drop for Counted<'_> {
 
 impl Traffic {
     /// Adds a connection.
-    pub(super) fn enter(&self, line: Line) -> Counted<'_> {
+    pub(super) fn enter(&self, line: ConnectionStats) -> Counted<'_> {
         let number = self.next.fetch_add(1, Relaxed);
         let line = Arc::new(line);
         self.lines.lock().insert(number, line.clone());
@@ -169,7 +169,7 @@ impl Traffic {
     }
 
     /// Returns all open connections, in the order in which they were accepted.
-    pub(super) fn lines(&self) -> Vec<Arc<Line>> {
+    pub(super) fn lines(&self) -> Vec<Arc<ConnectionStats>> {
         self.lines.lock().values().cloned().collect()
     }
 
@@ -316,7 +316,7 @@ mod tests {
     #[test]
     fn sums_outlive_their_connections() {
         let traffic = Traffic::default();
-        let first = traffic.enter(Line::new("a:1".into(), SessionId(1), 10));
+        let first = traffic.enter(ConnectionStats::new("a:1".into(), SessionId(1), 10));
         first.line.received.store(3, Relaxed);
         first.line.queued.store(2, Relaxed);
         first.line.latency.lock().add(Duration::from_millis(4));
@@ -326,7 +326,7 @@ mod tests {
         );
 
         drop(first);
-        let second = traffic.enter(Line::new("a:2".into(), SessionId(2), 10));
+        let second = traffic.enter(ConnectionStats::new("a:2".into(), SessionId(2), 10));
         second.line.latency.lock().add(Duration::from_millis(8));
         let sums = traffic.sums();
         assert_eq!((sums.received, sums.queued, sums.latency.ms()), (3, 0, (4, 6.0, 8)));

@@ -126,7 +126,7 @@ impl Reader<'_> {
         match request {
             Request::GetData { path, watch } => {
                 self.found(path, *watch, DATA)?;
-                self.view.with_data(self.subject, place(path), |data, stat| {
+                self.view.with_data(self.subject, znode_path(path), |data, stat| {
                     codes::put_reply(out, xid, zxid, |out| {
                         put::buffer(out, data);
                         put::stat(out, &stat);
@@ -137,7 +137,7 @@ impl Reader<'_> {
                 if path.contains('\0') {
                     return Err(Code::BadArguments.into());
                 }
-                let stat = self.view.stat(self.subject, place(path));
+                let stat = self.view.stat(self.subject, znode_path(path));
                 if *watch && matches!(stat, Ok(_) | Err(Code::NoNode)) {
                     self.register(path, DATA)?;
                 }
@@ -146,18 +146,18 @@ impl Reader<'_> {
             }
             Request::GetChildren { path, watch } => {
                 self.found(path, *watch, CHILDREN)?;
-                let (names, _) = self.view.names(self.subject, place(path))?;
+                let (names, _) = self.view.names(self.subject, znode_path(path))?;
                 codes::put_reply(out, xid, zxid, |out| put::texts(out, names));
             }
             Request::GetChildren2 { path, watch } => {
                 self.found(path, *watch, CHILDREN)?;
-                let (names, stat) = self.view.names(self.subject, place(path))?;
+                let (names, stat) = self.view.names(self.subject, znode_path(path))?;
                 codes::put_reply(out, xid, zxid, |out| {
                     put::texts(out, names);
                     put::stat(out, &stat);
                 });
             }
-            Request::GetAcl { path } => match self.query(&Read::GetAcl(place(path).into()))? {
+            Request::GetAcl { path } => match self.query(&Read::GetAcl(znode_path(path).into()))? {
                 Answer::Acl { acl, stat } => reply(out, Response::Acl { acl, stat }),
                 _ => return Err(Code::MarshallingError.into()),
             },
@@ -171,15 +171,15 @@ impl Reader<'_> {
                 _ => return Err(Code::MarshallingError.into()),
             },
             Request::GetAllChildrenNumber { path } => {
-                match self.query(&Read::CountDescendants(place(path).into()))? {
+                match self.query(&Read::CountDescendants(znode_path(path).into()))? {
                     Answer::Count(count) => reply(out, Response::Number(count as i32)),
                     _ => return Err(Code::MarshallingError.into()),
                 }
             }
             Request::MultiRead(reads) => self.multi_read(xid, reads, out),
             Request::WhoAmI => {
-                let who = self.subject.identities.iter().map(client_info).collect();
-                reply(out, Response::Who(who));
+                let clients = self.subject.identities.iter().map(client_info).collect();
+                reply(out, Response::Who(clients));
             }
             Request::AddWatch { path, mode } => {
                 let persistent = *mode == add_watch::PERSISTENT;
@@ -248,7 +248,7 @@ impl Reader<'_> {
         list: (WatchMode, WatchKind),
     ) -> Result<(), Unanswered> {
         if watch {
-            self.view.stat(self.subject, place(path))?;
+            self.view.stat(self.subject, znode_path(path))?;
             self.register(path, list)?;
         }
         Ok(())
@@ -261,9 +261,9 @@ impl Reader<'_> {
         if delivered > seen {
             return Err(Unanswered::Later(delivered));
         }
-        watches.register(self.connection, seen, path, mode, kind).map_err(|trouble| {
-            tracing::warn!(target: LOG_TARGET, peer = %self.connection.peer, "{trouble}");
-            Unanswered::from(trouble.code)
+        watches.register(self.connection, seen, path, mode, kind).map_err(|error| {
+            tracing::warn!(target: LOG_TARGET, peer = %self.connection.peer, "{error}");
+            Unanswered::from(error.code)
         })
     }
 
@@ -290,7 +290,7 @@ impl Reader<'_> {
             for path in paths {
                 // A client without read permission gets no event for the path, but its watch is
                 // registered.
-                match missed(path).filter(|_| self.view.may_read(self.subject, place(path))) {
+                match missed(path).filter(|_| self.view.may_read(self.subject, znode_path(path))) {
                     Some(kind) => put_event(out, -1, kind, path),
                     None => watches.register(self.connection, seen, path, list.0, list.1)?,
                 }
@@ -300,37 +300,36 @@ impl Reader<'_> {
 
         let view = self.view;
         let all = each(&request.data, DATA, &|path| {
-            changed(view.peek(place(path)), |stat| stat.mzxid, event::DATA_CHANGED)
+            changed(view.peek(znode_path(path)), |stat| stat.mzxid, event::DATA_CHANGED)
         })
         .and_then(|()| {
-            each(&request.exist, DATA, &|path| view.peek(place(path)).map(|_| event::CREATED))
+            each(&request.exist, DATA, &|path| view.peek(znode_path(path)).map(|_| event::CREATED))
         })
         .and_then(|()| {
             let missed = |path: &str| {
-                changed(view.peek(place(path)), |stat| stat.pzxid, event::CHILDREN_CHANGED)
+                changed(view.peek(znode_path(path)), |stat| stat.pzxid, event::CHILDREN_CHANGED)
             };
             each(&request.child, CHILDREN, &missed)
         })
         .and_then(|()| each(&request.persistent, PERSISTENT, &|_| None))
         .and_then(|()| each(&request.recursive, RECURSIVE, &|_| None));
 
-        all.map_err(|trouble: quorate_common::error::RequestError| {
-            tracing::warn!(target: LOG_TARGET, peer = %self.connection.peer, "{trouble}");
-            Unanswered::from(trouble.code)
+        all.map_err(|error: quorate_common::error::RequestError| {
+            tracing::warn!(target: LOG_TARGET, peer = %self.connection.peer, "{error}");
+            Unanswered::from(error.code)
         })
     }
 
     fn one_of_many(&self, read: &Request) -> Option<MultiResult> {
         let result = match read {
             Request::GetData { path, .. } => {
-                self.view.with_data(self.subject, place(path), |data, stat| MultiResult::Data {
-                    data: data.map(bytes::Bytes::copy_from_slice),
-                    stat,
+                self.view.with_data(self.subject, znode_path(path), |data, stat| {
+                    MultiResult::Data { data: data.map(bytes::Bytes::copy_from_slice), stat }
                 })
             }
             Request::GetChildren { path, .. } => self
                 .view
-                .names(self.subject, place(path))
+                .names(self.subject, znode_path(path))
                 .map(|(names, _)| MultiResult::Children(names.map(str::to_owned).collect())),
             _ => return None,
         };
@@ -339,7 +338,7 @@ impl Reader<'_> {
 }
 
 /// Returns the path of the znode: the root can also be written as an empty path.
-fn place(path: &str) -> &str {
+fn znode_path(path: &str) -> &str {
     if path.is_empty() { "/" } else { path }
 }
 

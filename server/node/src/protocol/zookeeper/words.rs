@@ -16,7 +16,7 @@ use tokio::{sync::oneshot, time::timeout};
 
 use super::{
     ZooKeeperService, commands,
-    monitor::{Line, STATE_DEADLINE, VERSION},
+    monitor::{ConnectionStats, STATE_DEADLINE, VERSION},
 };
 
 /// All words that can be allowed.
@@ -134,7 +134,7 @@ fn may_see_clients(service: &ZooKeeperService, caller: &Caller) -> bool {
     !view.access().is_required() || view.access().allows(&identities, Permission::Sessions, "/")
 }
 
-fn short(line: &Line) -> String {
+fn short(line: &ConnectionStats) -> String {
     format!(
         " /{}[1](queued={},recved={},sent={})\n",
         line.peer,
@@ -144,7 +144,7 @@ fn short(line: &Line) -> String {
     )
 }
 
-fn full(line: &Line) -> String {
+fn full(line: &ConnectionStats) -> String {
     let latency = *line.latency.lock();
     let (min, mean, max) = latency.ms();
     format!(

@@ -56,7 +56,7 @@ pub async fn flush(wal: &Wal) -> std::io::Result<()> {
     let (send, receive) = tokio::sync::oneshot::channel();
     wal.flush(Box::new(move |done| drop(send.send(done))));
     let done = receive.await.unwrap();
-    // Let the spare lane run.
+    // Let the spare worker run.
     for _ in 0..10 {
         tokio::task::yield_now().await;
     }

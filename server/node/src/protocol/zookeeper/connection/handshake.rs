@@ -61,22 +61,22 @@ pub(in crate::protocol::zookeeper) async fn run(
 
     let opened = match open(service, &caller, &request).await {
         Ok(opened) => Some(opened),
-        Err(trouble) => {
+        Err(error) => {
             let registry = &service.services.registry;
-            let code = trouble.code.name();
+            let code = error.code.name();
             tracing::warn!(
                 target: LOG_TARGET,
                 node = %registry.node(),
                 peer = caller.address,
                 code,
-                detail = %trouble,
+                detail = %error,
                 "connection refused"
             );
-            registry.meters().refuse_connection(trouble.code);
-            service.services.refused(&caller, &trouble);
+            registry.meters().refuse_connection(error.code);
+            service.services.refused(&caller, &error);
             // Only these two mean that the session has ended; after other errors the client tries
             // another server.
-            if !matches!(trouble.code, Code::SessionExpired | Code::AuthFailed) {
+            if !matches!(error.code, Code::SessionExpired | Code::AuthFailed) {
                 return;
             }
             None

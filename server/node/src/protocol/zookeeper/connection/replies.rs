@@ -124,14 +124,14 @@ impl<'a> Driver<'a> {
                         *front = Slot::Read { xid: *xid, request, since: *since };
                         continue;
                     }
-                    Err(trouble) => {
+                    Err(failure) => {
                         tracing::info!(
                             target: LOG_TARGET,
                             peer = %self.connection.peer,
-                            reason = %trouble,
+                            reason = %failure,
                             "reconfig refused"
                         );
-                        let Some(error) = codes::number(trouble.code) else { return self.end() };
+                        let Some(error) = codes::number(failure.code) else { return self.end() };
                         let zxid = self.floor.max(self.applied);
                         codes::put_error(&mut self.output, *xid, zxid.as_i64(), error);
                     }

@@ -47,7 +47,7 @@ impl<'a> Driver<'a> {
         // owners.
         let services = &self.service.services;
         if services.reads.reader().contact().age_ms() > self.timeout_ms
-            || self.connection.is_over(services.clock.wall_ms())
+            || self.connection.is_expired(services.clock.wall_ms())
         {
             return self.end();
         }
@@ -249,13 +249,13 @@ impl<'a> Driver<'a> {
                     done: None,
                 });
             }
-            Err(trouble) if trouble.code == Code::Overloaded => {
+            Err(failure) if failure.code == Code::Overloaded => {
                 self.postponed = Some((header, frame));
                 self.again = Some(Box::pin(sleep_until(Instant::now() + TRY_AGAIN)));
             }
-            Err(trouble) => {
-                self.connection.turned_away(seq, write.into(), &trouble);
-                match codes::number(trouble.code) {
+            Err(failure) => {
+                self.connection.count_refused(seq, write.into(), &failure);
+                match codes::number(failure.code) {
                     Some(error) => self.queue_up(Slot::Error { xid: header.xid, error }, view),
                     None => self.end(),
                 }
@@ -300,7 +300,7 @@ impl<'a> Driver<'a> {
                     }
                     Err(tokens::unknown_token())
                 }
-                Err(trouble) => Err(trouble),
+                Err(failure) => Err(failure),
             },
             scheme => auth::of_zookeeper(scheme, credential, self.caller),
         };
@@ -312,14 +312,14 @@ impl<'a> Driver<'a> {
                 self.service.services.watches.lock().authenticated(self.connection);
                 codes::put_error(&mut self.output, xid, 0, 0);
             }
-            Err(trouble) => {
-                tracing::warn!(target: LOG_TARGET, peer = %self.connection.peer, "{trouble}");
+            Err(failure) => {
+                tracing::warn!(target: LOG_TARGET, peer = %self.connection.peer, "{failure}");
                 self.service.services.registry.meters().auth_failures.fetch_add(1, Relaxed);
                 self.connection.audit(
                     audit::Event::AuthFailed,
                     "auth",
                     "",
-                    Some(trouble.code),
+                    Some(failure.code),
                     Zxid(0),
                 );
                 codes::put_error(&mut self.output, xid, 0, Code::AuthFailed.number());
