@@ -1,5 +1,5 @@
-//! [`Administrators`]: the clients that may administrate because of this node's configuration, and the text of
-//! refusals.
+//! [`Administrators`]: the clients that may administrate because of this node's configuration, and
+//! the text of refusals.
 //!
 //! Administration is everything that changes the cluster or reads past the ACLs of znodes: members,
 //! join tokens, backups, recordings, sessions, installing and activating recipes, and access
@@ -26,9 +26,9 @@ pub const SOCKET: &str = "admin.sock";
 
 /// The warning of a node whose cluster requires grants, and whose local clients need none for
 /// administration.
-pub const LOOPBACK_WARNING: &str = "grants are required, but every client on this node's machine can administer the \
-    cluster, and so can everyone behind a local proxy or tunnel that doesn't mark its requests as forwarded; set \
-    access.trust_loopback = false on every node";
+pub const LOOPBACK_WARNING: &str = "grants are required, but every client on this node's machine \
+    can administer the cluster, and so can everyone behind a local proxy or tunnel that doesn't \
+    mark its requests as forwarded; set access.trust_loopback = false on every node";
 
 /// The clients that may administrate through this node without a grant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,9 +58,10 @@ impl Administrators {
     pub fn refusal(&self, identities: &[Identity], permission: Permission) -> RequestError {
         let client = best_identity(identities);
         let detail = format!(
-            "{client} has no permission {permission}; a user with the permission access can give it: `quorate access grant {client} \
-             {permission}`. The super user (--auth) and the identities under access.admins in the configuration need no grant, \
-             and neither do clients on the node's own machine that connect with --endpoints unix:{}",
+            "{client} has no permission {permission}; a user with the permission access can give \
+             it: `quorate access grant {client} {permission}`. The super user (--auth) and the \
+             identities under access.admins in the configuration need no grant, and neither do \
+             clients on the node's own machine that connect with --endpoints unix:{}",
             self.socket.display()
         );
         RequestError::new(Code::NoAuth, detail)
@@ -82,12 +83,12 @@ pub fn explain(identities: &[Identity], missing: Option<&Grant>, path: &str) -> 
     let client = best_identity(identities);
     match missing {
         Some(Grant { permission, path }) => format!(
-            "{client} has no permission {permission} for {path}; ask an administrator for `quorate access grant {client} \
-             {permission} {path}`"
+            "{client} has no permission {permission} for {path}; ask an administrator for `quorate \
+             access grant {client} {permission} {path}`"
         ),
         None => format!(
-            "the ACL of {path} doesn't allow this for {client}; connect with credentials that the ACL names, or have it changed with \
-             `quorate acl set`"
+            "the ACL of {path} doesn't allow this for {client}; connect with credentials that the \
+             ACL names, or have it changed with `quorate acl set`"
         ),
     }
 }

@@ -139,8 +139,8 @@ pub fn of_credential(scheme: &str, auth: &[u8]) -> Result<Identity, RequestError
         return Err(RequestError::new(
             Code::AuthFailed,
             format!(
-                "authentication scheme {scheme:?} is not supported here; supported: token, digest, and x509 by the \
-                 certificate of a TLS connection"
+                "authentication scheme {scheme:?} is not supported here; supported: token, digest, \
+                 and x509 by the certificate of a TLS connection"
             ),
         ));
     }
@@ -186,7 +186,8 @@ pub fn of_zookeeper(scheme: &str, auth: &[u8], caller: &Caller) -> Result<Identi
         _ => Err(RequestError::new(
             Code::AuthFailed,
             format!(
-                "authentication scheme {scheme:?} is not supported here; supported: token, digest, ip, x509"
+                "authentication scheme {scheme:?} is not supported here; supported: token, digest, \
+                 ip, x509"
             ),
         )),
     }

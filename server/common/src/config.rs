@@ -103,19 +103,22 @@ impl Tls {
         }
         if !is_set(ca) && is_set(&self.client.crl) {
             return fail(
-                "tls.client.crl revokes clients' certificates, and none are asked for; set tls.client.ca",
+                "tls.client.crl revokes clients' certificates, and none are asked for; set \
+                 tls.client.ca",
             );
         }
         if *require_client_cert && !is_set(ca) {
             return fail(
-                "tls.client.require_client_cert needs the CA of the clients' certificates; set tls.client.ca",
+                "tls.client.require_client_cert needs the CA of the clients' certificates; set \
+                 tls.client.ca",
             );
         }
 
         let TlsPeer { cert, key, ca, .. } = &self.peer;
         if is_set(cert) != is_set(key) || is_set(cert) != is_set(ca) {
             return fail(
-                "tls.peer.cert, tls.peer.key and tls.peer.ca belong together; set all of them or none",
+                "tls.peer.cert, tls.peer.key and tls.peer.ca belong together; set all of them or \
+                 none",
             );
         }
         Ok(())

@@ -1,4 +1,5 @@
-//! [`Meters`]: the counters and timings of a node; `server/node/src/metrics/export.rs` exports them.
+//! [`Meters`]: the counters and timings of a node; `server/node/src/metrics/export.rs` exports
+//! them.
 //!
 //! They are a fixed number of plain atomics: a request needs no lock, no allocation and no label. A
 //! [`Histogram`] has buckets of doubling width, starting at a microsecond (or a byte), so that
@@ -6,8 +7,8 @@
 //! nodes in one process. Counters are not read atomically together: a scrape may see a request in
 //! one series and not yet in the next.
 //!
-//! Not here: names, units and text (`server/node/src/metrics/export.rs`), and values that are computed
-//! only when metrics are read.
+//! Not here: names, units and text (`server/node/src/metrics/export.rs`), and values that are
+//! computed only when metrics are read.
 
 use std::{
     sync::{

@@ -1,5 +1,5 @@
-//! [`RequestError`]: an operational failure of a request. It says nothing about the state. [`OfflineError`]: a
-//! failure of work on files.
+//! [`RequestError`]: an operational failure of a request. It says nothing about the state.
+//! [`OfflineError`]: a failure of work on files.
 //!
 //! Refusals (deterministic, same on every node) are `quorate_model::Refusal`. Not here: retries;
 //! the caller decides by [`RequestError::retry`].

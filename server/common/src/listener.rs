@@ -1,6 +1,6 @@
-//! [`connections`]: accepts client connections, enforces the limits that apply before there is a request, and does the
-//! TLS handshake if the listener has a certificate. [`split_by_protocol`]: splits the connections of a port that
-//! serves two protocols.
+//! [`connections`]: accepts client connections, enforces the limits that apply before there is a
+//! request, and does the TLS handshake if the listener has a certificate. [`split_by_protocol`]:
+//! splits the connections of a port that serves two protocols.
 //!
 //! A TLS handshake runs beside the accept loop and may take ten seconds. So may the first byte and
 //! the preface of HTTP/2: half-open and very slow connections cost no more than a socket. The
@@ -133,12 +133,20 @@ pub fn connections(
                     }
                     Err(error) if error.kind() == io::ErrorKind::QuotaExceeded => {
                         meters.throttle(Bound::Descriptors);
-                        tracing::warn!(target: LOG_TARGET, %error, "too many open files: a new connection was closed");
+                        tracing::warn!(
+                            target: LOG_TARGET,
+                            %error,
+                            "too many open files: a new connection was closed"
+                        );
                     }
                     Err(error) => {
                         // The client closed the connection before it was accepted, or the system
                         // lacks a resource.
-                        tracing::warn!(target: LOG_TARGET, %error, "a connection could not be accepted");
+                        tracing::warn!(
+                            target: LOG_TARGET,
+                            %error,
+                            "a connection could not be accepted"
+                        );
                         tokio::time::sleep(Duration::from_millis(50)).await;
                     }
                 }

@@ -274,7 +274,11 @@ impl Exporter {
                     );
                 }
                 Ok(_) if !was_reached => {
-                    tracing::info!(target: LOG_TARGET, address, "the collector accepts traces again")
+                    tracing::info!(
+                        target: LOG_TARGET,
+                        address,
+                        "the collector accepts traces again"
+                    )
                 }
                 _ => {}
             }

@@ -303,10 +303,14 @@ fn contradictions_are_refused() {
 #[test]
 fn damaged_files_are_loaded_or_refused_with_a_sentence() {
     let corpus = [
-        "[node]\ndata = \"/var/lib/quorate\"\nname = \"db1\"\n[listen]\nclient = \"127.0.0.1:2281\"\n",
-        "[raft]\nheartbeat_ms = 100\nelection_min_ms = 400\nelection_max_ms = 900\nlog_bytes = \"64MiB\"\n",
-        "limits = { outstanding_bytes = 67108864, connections = 20000 }\n[disk]\nlow_bytes = \"1GiB\"\n",
-        "[cluster]\njoin = [\"db1:2381\", \"db2:2381\", \"[::1]:2381\"]\n[log]\nformat = \"json\"\n",
+        "[node]\ndata = \"/var/lib/quorate\"\nname = \"db1\"\n[listen]\nclient = \
+         \"127.0.0.1:2281\"\n",
+        "[raft]\nheartbeat_ms = 100\nelection_min_ms = 400\nelection_max_ms = 900\nlog_bytes = \
+         \"64MiB\"\n",
+        "limits = { outstanding_bytes = 67108864, connections = 20000 }\n[disk]\nlow_bytes = \
+         \"1GiB\"\n",
+        "[cluster]\njoin = [\"db1:2381\", \"db2:2381\", \"[::1]:2381\"]\n[log]\nformat = \
+         \"json\"\n",
     ];
     let random = quorate_seam::sim::SimRandom::new(13);
     for good in corpus {

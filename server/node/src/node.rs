@@ -346,8 +346,8 @@ impl Listeners {
         let zookeeper_listener = match options.listen_zookeeper.as_str() {
             "" => None,
             address => Some(seams.net.listen(address).await.map_err(unusable(format!(
-                "ZooKeeper address {address} cannot be bound; is the port taken? (listen.zookeeper = \"\" turns this \
-                 port off)"
+                "ZooKeeper address {address} cannot be bound; is the port taken? (listen.zookeeper \
+                 = \"\" turns this port off)"
             )))?),
         };
 
@@ -464,7 +464,8 @@ fn check_peer_certificate(tls: &Tls, node: NodeId) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "tls.peer.cert is for {}, and this is node {node}: make one with `quorate cert node --id {}`",
+        "tls.peer.cert is for {}, and this is node {node}: make one with `quorate cert node --id \
+         {}`",
         tls::members(&certificate),
         node.0 % tls::MEMBERS_MAX
     ))
@@ -683,7 +684,8 @@ impl NodeContext {
                 self.set_data_aside(Identity { lost: Some(why), ..identity }).await
             }
             Err(StartError::Damaged(why)) => Err(StartError::Damaged(format!(
-                "{why}; it has no other member to ask: `quorate snapshot restore` makes a new cluster from a backup"
+                "{why}; it has no other member to ask: `quorate snapshot restore` makes a new \
+                 cluster from a backup"
             ))),
             done => done,
         }
@@ -764,7 +766,8 @@ impl NodeContext {
             self.fail(error.to_string());
         } else if differs && mismatches > 1 {
             self.fail(format!(
-                "{why}; the node was replaced before for the same reason: check this machine's memory and disk"
+                "{why}; the node was replaced before for the same reason: check this machine's \
+                 memory and disk"
             ));
         }
     }
@@ -836,7 +839,9 @@ impl NodeContext {
                 && let Some(context) = context.upgrade()
             {
                 context.fail(
-                    "a task that the node needs has panicked; start the node again, and report what it printed".into(),
+                    "a task that the node needs has panicked; start the node again, and report \
+                     what it printed"
+                        .into(),
                 );
             }
         }

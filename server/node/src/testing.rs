@@ -1,4 +1,5 @@
-//! [`LocalCluster`]: real nodes inside the test's own process, on loopback ports that the system chose.
+//! [`LocalCluster`]: real nodes inside the test's own process, on loopback ports that the system
+//! chose.
 //!
 //! For tests of programs that need a cluster: they need no binary and no fixed port, and nothing
 //! keeps running after the test. A stopped node is silent at once, as after a crash; its directory

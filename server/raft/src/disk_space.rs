@@ -79,8 +79,8 @@ impl DiskSpace {
 
         let mib = |bytes: u64| bytes.div_ceil(1 << 20);
         let reason = format!(
-            "no space for a snapshot that takes {} MiB more: {} MiB are free, and the log needs {} MiB of them; delete \
-             znodes, or free space on the disk of this node",
+            "no space for a snapshot that takes {} MiB more: {} MiB are free, and the log needs {} \
+             MiB of them; delete znodes, or free space on the disk of this node",
             mib(bytes),
             mib(free),
             mib(for_log)

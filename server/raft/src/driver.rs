@@ -17,6 +17,8 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 
+use quorate_model::NodeId;
+
 use crate::{
     Consensus, SnapshotPolicy,
     log_store::{Log, LogStore},
@@ -81,6 +83,16 @@ fn purge_upto(facts: Facts, policy: SnapshotPolicy) -> Option<u64> {
     (upto > facts.purged).then_some(upto)
 }
 
+/// Logs that the log has begun to wait for a resource, or with `None` that it continues.
+fn log_shortage(node: NodeId, shortage: Option<String>) {
+    match shortage {
+        Some(reason) => {
+            tracing::error!(target: LOG_TARGET, %node, %reason, "the log waits for its next segment")
+        }
+        None => tracing::warn!(target: LOG_TARGET, %node, "the log continues"),
+    }
+}
+
 /// Runs until the node stops.
 pub(super) async fn run(
     raft: Consensus,
@@ -135,19 +147,7 @@ pub(super) async fn run(
         let shortage = log.wal.waits_for();
         if waits != shortage.is_some() {
             waits = shortage.is_some();
-            match shortage {
-                Some(reason) => {
-                    tracing::error!(
-                        target: LOG_TARGET,
-                        node = %published.node,
-                        %reason,
-                        "the log waits for its next segment"
-                    )
-                }
-                None => {
-                    tracing::warn!(target: LOG_TARGET, node = %published.node, "the log continues")
-                }
-            }
+            log_shortage(published.node, shortage);
         }
 
         if facts.low && store.older_bytes() + log.wal.spare_bytes() > 0 {
@@ -168,9 +168,21 @@ pub(super) async fn run(
             // at `info`.
             if upto >= last_logged + policy.entries {
                 last_logged = upto;
-                tracing::info!(target: LOG_TARGET, %node, upto, snapshot = facts.snapshot, "log purged");
+                tracing::info!(
+                    target: LOG_TARGET,
+                    %node,
+                    upto,
+                    snapshot = facts.snapshot,
+                    "log purged"
+                );
             } else {
-                tracing::debug!(target: LOG_TARGET, %node, upto, snapshot = facts.snapshot, "log purged");
+                tracing::debug!(
+                    target: LOG_TARGET,
+                    %node,
+                    upto,
+                    snapshot = facts.snapshot,
+                    "log purged"
+                );
             }
         }
 

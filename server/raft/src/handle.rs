@@ -1,4 +1,5 @@
-//! [`Handle`]: the interface to consensus for the rest of the server: proposing, waiting, reading and administration.
+//! [`Handle`]: the interface to consensus for the rest of the server: proposing, waiting, reading
+//! and administration.
 
 use std::sync::atomic::{
     AtomicUsize,
@@ -172,7 +173,11 @@ impl Handle {
             // Forwarded bytes may come from a broken peer. Bytes that would stop every node at
             // apply, or the log at append, must not enter the log.
             if !codec::looks_like_command(&bytes) || bytes.len() > PAYLOAD_MAX_BYTES {
-                tracing::error!(target: LOG_TARGET, bytes = bytes.len(), "a proposal is not a command; it is dropped");
+                tracing::error!(
+                    target: LOG_TARGET,
+                    bytes = bytes.len(),
+                    "a proposal is not a command; it is dropped"
+                );
                 continue;
             }
 
@@ -267,7 +272,9 @@ impl Handle {
                 Ok(now) => Err(Error::NotLeader(now.leader)),
                 Err(_) => Err(Error::Closed("while a quorum was asked".into())),
             },
-            () = tokio::time::sleep(limit) => Err(Error::NoQuorum(format!("no quorum answers within {} ms", limit.as_millis()))),
+            () = tokio::time::sleep(limit) => {
+                Err(Error::NoQuorum(format!("no quorum answers within {} ms", limit.as_millis())))
+            }
         }
     }
 
@@ -417,7 +424,10 @@ impl Handle {
         let mut closed = self.inner.closed.clone();
         // Nothing is ever sent: the channel closes when the log is dropped.
         if tokio::time::timeout(Duration::from_secs(5), closed.changed()).await.is_err() {
-            tracing::warn!(target: LOG_TARGET, "the log is still in use 5 s after consensus was stopped");
+            tracing::warn!(
+                target: LOG_TARGET,
+                "the log is still in use 5 s after consensus was stopped"
+            );
         }
     }
 }

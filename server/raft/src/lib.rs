@@ -181,7 +181,10 @@ pub struct Options {
 pub enum Error {
     /// Another node leads, or none. Nothing was done, unless the entry was already proposed: then
     /// the outcome is unknown.
-    #[error("this node does not lead; {}", .0.map_or("no leader is known".into(), |id| format!("node {id} does")))]
+    #[error(
+        "this node does not lead; {}",
+        .0.map_or("no leader is known".into(), |id| format!("node {id} does"))
+    )]
     NotLeader(Option<NodeId>),
     /// A majority does not answer.
     #[error("no quorum: {0}")]

@@ -354,7 +354,12 @@ pub(super) async fn complete_joint_memberships(
             Err(RaftError::Fatal(_)) => return,
             // There was another change or a new leader first: the next round checks again.
             Err(error) => {
-                tracing::debug!(target: LOG_TARGET, node = %id, %error, "a joint membership is not complete yet")
+                tracing::debug!(
+                    target: LOG_TARGET,
+                    node = %id,
+                    %error,
+                    "a joint membership is not complete yet"
+                )
             }
         }
     }

@@ -240,7 +240,10 @@ impl Peers {
         let client = connect(move || {
             let shared = shared.clone();
             let at = at.clone();
-            async move { shared.in_time(&at, shared.dial(&at, member)).await.map(|(stream, _)| stream) }
+            async move {
+                let (stream, _) = shared.in_time(&at, shared.dial(&at, member)).await?;
+                Ok(stream)
+            }
         });
         self.call_with(client, address.to_owned(), NodeId(0), kind, data, limit).await
     }
@@ -786,6 +789,8 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Session<'_, S> {
         let to = self.connection.to;
         let link = self.connection.link.as_mut()?;
         let ended = || Err(local(io::Error::other(format!("node {to} closed the connection"))));
+        let timed_out = || Err(rpc_error(timeout_error(format!("node {to}"), IDLE_LIMIT)));
+
         loop {
             let idle = link.unanswered.is_empty();
             if idle && self.input.is_none() {
@@ -798,10 +803,16 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Session<'_, S> {
             tokio::select! {
                 biased;
                 reply = async {
-                    if idle { Ok(replies.next().await) } else { timeout(IDLE_LIMIT, replies.next()).await }
+                    if idle {
+                        Ok(replies.next().await)
+                    } else {
+                        timeout(IDLE_LIMIT, replies.next()).await
+                    }
                 }, if !link.ended => {
                     let reply = match reply {
-                        Ok(Some(Ok(frame))) => codec::decode_append_reply(&frame.data).map_err(local),
+                        Ok(Some(Ok(frame))) => {
+                            codec::decode_append_reply(&frame.data).map_err(local)
+                        }
                         // No answer is expected now: the next request will fail.
                         Ok(_) if idle => {
                             link.ended = true;
@@ -809,7 +820,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Session<'_, S> {
                         }
                         Ok(None) => ended(),
                         Ok(Some(Err(error))) => Err(local(error)),
-                        Err(_) => Err(rpc_error(timeout_error(format!("node {to}"), IDLE_LIMIT))),
+                        Err(_) => timed_out(),
                     };
                     let answered = link.unanswered.pop_front();
                     if let (Ok(Ok(_)), Some((term, sent))) = (&reply, answered) {
@@ -820,7 +831,9 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Session<'_, S> {
                     }
                     return Some(reply);
                 }
-                request = async { input.as_mut().expect("guarded").next().await }, if may_send && input.is_some() => {
+                request = async {
+                    input.as_mut().expect("guarded").next().await
+                }, if may_send && input.is_some() => {
                     let Some(request) = request else {
                         self.input = None;
                         continue;
@@ -829,7 +842,8 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Session<'_, S> {
                         return Some(ended());
                     }
                     let quiet = self.matches && request.entries.is_empty();
-                    let frame = Frame { quiet, ..frame(kind::APPEND, codec::encode_append(&request)) };
+                    let data = codec::encode_append(&request);
+                    let frame = Frame { quiet, ..frame(kind::APPEND, data) };
                     // Recorded before it is sent: if the caller gives up while sending, an answer
                     // may still arrive on this line.
                     if !quiet {
@@ -838,7 +852,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Session<'_, S> {
                     match timeout(IDLE_LIMIT, link.line.send(frame)).await {
                         Ok(Ok(())) => {}
                         Ok(Err(error)) => return Some(Err(local(error))),
-                        Err(_) => return Some(Err(rpc_error(timeout_error(format!("node {to}"), IDLE_LIMIT)))),
+                        Err(_) => return Some(timed_out()),
                     }
                 }
             }

@@ -127,8 +127,8 @@ fn replay(
     let after_last = wal.last().map_or(next, |(last, _)| last + 1);
     if let Some(stop) = stop.filter(|stop| !(next..after_last).contains(stop)) {
         let text = format!(
-            "entry {stop} can't be left out: the snapshot has all entries before {next}, and the log ends before \
-             {after_last}; use the number from the node's error message"
+            "entry {stop} can't be left out: the snapshot has all entries before {next}, and the \
+             log ends before {after_last}; use the number from the node's error message"
         );
         return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
     }

@@ -147,7 +147,10 @@ pub async fn open(options: Options) -> Result<Handle, OpenError> {
 
     published.open.store(true, Relaxed);
     for reason in found.damaged {
-        tracing::error!(target: LOG_TARGET, "{reason}; an older snapshot and the log were sufficient");
+        tracing::error!(
+            target: LOG_TARGET,
+            "{reason}; an older snapshot and the log were sufficient"
+        );
     }
 
     service.attach(server::Node::new(
@@ -222,8 +225,8 @@ fn check_recovered(recovered: &Recovered, options: &Options) -> Result<(), OpenE
             target: LOG_TARGET,
             %node,
             %place,
-            "the last write to the log was interrupted by a crash; the incomplete end, which was never \
-             acknowledged, is removed"
+            "the last write to the log was interrupted by a crash; the incomplete end, which was \
+             never acknowledged, is removed"
         );
     }
 
@@ -352,7 +355,14 @@ async fn follow(
                 let voters = listed(now.membership_config.voter_ids());
                 let learners = listed(now.membership_config.membership().learner_ids());
                 let index = now.membership_config.log_id().map_or(0, |id| id.index);
-                tracing::info!(target: LOG_TARGET, node = %id, index, voters, learners, "membership");
+                tracing::info!(
+                    target: LOG_TARGET,
+                    node = %id,
+                    index,
+                    voters,
+                    learners,
+                    "membership"
+                );
                 let nodes = now.membership_config.nodes().map(|(&id, m)| (id, m.clone())).collect();
                 peers.set_members(nodes);
                 members = Some(now.membership_config.clone());

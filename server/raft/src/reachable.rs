@@ -1,5 +1,5 @@
-//! [`Reachable`]: the peers that replication cannot reach. It logs one line when a peer is lost and one when it answers
-//! again, however often replication tries in between.
+//! [`Reachable`]: the peers that replication cannot reach. It logs one line when a peer is lost and
+//! one when it answers again, however often replication tries in between.
 //!
 //! Not here: when a peer is tried (openraft's backoff), and which peers count as alive
 //! (`acknowledgements.rs`).

@@ -185,7 +185,8 @@ impl PeerService {
             loop {
                 let accepted = tokio::select! { biased;
                     Some((secured, ())) = tls::next(&mut handshakes) => {
-                        tokio::spawn(self.clone().dispatch(Incoming::new(secured, &cut), calls.clone()));
+                        let connection = Incoming::new(secured, &cut);
+                        tokio::spawn(self.clone().dispatch(connection, calls.clone()));
                         continue;
                     }
                     accepted = listener.accept() => accepted,
@@ -211,7 +212,11 @@ impl PeerService {
                     // Out of file descriptors, or the peer closed the connection before it was
                     // accepted: the listener still works.
                     (Err(error), _) => {
-                        tracing::warn!(target: LOG_TARGET, %error, "a peer's connection could not be accepted");
+                        tracing::warn!(
+                            target: LOG_TARGET,
+                            %error,
+                            "a peer's connection could not be accepted"
+                        );
                         tokio::time::sleep(Duration::from_millis(10)).await;
                     }
                 }
@@ -351,7 +356,8 @@ impl PeerService {
         }
         if hello.to != id.0 && !(free && hello.to == 0) {
             return Err(Status::failed_precondition(format!(
-                "node {} looks for node {}, this is node {id}; an address in the membership is wrong",
+                "node {} looks for node {}, this is node {id}; an address in the membership is \
+                 wrong",
                 hello.from, hello.to
             )));
         }

@@ -181,7 +181,8 @@ impl Store {
                 match read(&file) {
                     Ok((found, ..)) if found != cluster => {
                         let reason = format!(
-                            "{} belongs to cluster {found:032x}, this node to cluster {cluster:032x}; give the node its own data directory",
+                            "{} belongs to cluster {found:032x}, this node to cluster \
+                             {cluster:032x}; give the node its own data directory",
                             path.display()
                         );
                         return Err(io::Error::new(io::ErrorKind::InvalidData, reason));

@@ -108,7 +108,15 @@ impl Snapshots {
                 let index = built.last().index;
                 let bytes = built.length();
                 let ms = took.as_millis() as u64;
-                tracing::info!(target: LOG_TARGET, %node, %zxid, index, bytes, ms, "snapshot written");
+                tracing::info!(
+                    target: LOG_TARGET,
+                    %node,
+                    %zxid,
+                    index,
+                    bytes,
+                    ms,
+                    "snapshot written"
+                );
                 Ok(())
             }
             Err(error) => {
@@ -145,7 +153,9 @@ impl Handle {
                 biased;
                 _ = fatal.changed() => return stopped(),
                 written = self.inner.snapshots.write() => {
-                    written.map_err(|error| Error::Refused(format!("no snapshot could be written: {error}")))?;
+                    written.map_err(|error| {
+                        Error::Refused(format!("no snapshot could be written: {error}"))
+                    })?;
                 }
             }
         }

@@ -167,7 +167,12 @@ impl Published {
         self.fatal.send_if_modified(|fatal| {
             let first = fatal.is_none();
             if first {
-                tracing::error!(target: LOG_TARGET, node = %self.node, reason = %reason, "this node must stop");
+                tracing::error!(
+                    target: LOG_TARGET,
+                    node = %self.node,
+                    reason = %reason,
+                    "this node must stop"
+                );
                 *fatal = Some(reason);
             }
             first
@@ -377,7 +382,8 @@ impl Applier {
         let Identity { cluster, id } = self.identity;
         match self.state.cluster() {
             Some(found) if found != cluster => Err(format!(
-                "the log belongs {WRONG_CLUSTER} {found:032x}, node {id} to cluster {cluster:032x}; give the node its own data directory"
+                "the log belongs {WRONG_CLUSTER} {found:032x}, node {id} to cluster \
+                 {cluster:032x}; give the node its own data directory"
             )),
             _ => Ok(()),
         }
@@ -409,8 +415,8 @@ fn check_versions(state: &State, recipes: &dyn Recipes) -> Result<(), String> {
     let level = state.feature_level();
     if level > FEATURE_LEVEL_LATEST {
         return Err(format!(
-            "the log asks for feature level {level}, this build runs {FEATURE_LEVEL_INITIAL} to {FEATURE_LEVEL_LATEST}; \
-             {advice}"
+            "the log asks for feature level {level}, this build runs {FEATURE_LEVEL_INITIAL} to \
+             {FEATURE_LEVEL_LATEST}; {advice}"
         ));
     }
 
@@ -434,8 +440,9 @@ pub(super) fn stopped_at(index: u64, panic: &(dyn Any + Send)) -> String {
     let reason =
         text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no reason is known");
     format!(
-        "log entry {index} cannot be applied: {reason}; if every node stops at this entry, keep all that came before it \
-         with `quorate recover --force-new-cluster --stop-before {index}` (docs/backup.md)"
+        "log entry {index} cannot be applied: {reason}; if every node stops at this entry, keep \
+         all that came before it with `quorate recover --force-new-cluster --stop-before {index}` \
+         (docs/backup.md)"
     )
 }
 
@@ -454,7 +461,10 @@ pub(super) fn step(
     match &entry.payload {
         EntryPayload::Normal(Payload(data)) => {
             let command = decoder.decode(data).map_err(|e| {
-                format!("log entry {index} of term {term} cannot be applied: {e}; this build is older than the one that proposed it, or the log is damaged")
+                format!(
+                    "log entry {index} of term {term} cannot be applied: {e}; this build is older \
+                     than the one that proposed it, or the log is damaged"
+                )
             })?;
             return Ok(Some(state.apply(zxid, term, &command, recipes)));
         }
@@ -528,8 +538,9 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     /// Returns when all but the last chunk are applied; during the node's start, when all are. To
-    /// learn whether an entry is applied, ask the worker or [`Published`]. So a single entry needs no
-    /// way back from the worker to the runtime, and under load the worker always has its next chunk.
+    /// learn whether an entry is applied, ask the worker or [`Published`]. So a single entry needs
+    /// no way back from the worker to the runtime, and under load the worker always has its next
+    /// chunk.
     async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + openraft::OptionalSend,

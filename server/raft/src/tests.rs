@@ -788,7 +788,8 @@ async fn rule_05_a_feature_level_that_this_build_does_not_know_stops_the_node() 
     let reason =
         timeout(DEADLINE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
     let expected = format!(
-        "asks for feature level {}, this build runs 1 to {FEATURE_LEVEL_LATEST}; start this node with",
+        "asks for feature level {}, this build runs 1 to {FEATURE_LEVEL_LATEST}; start this node \
+         with",
         FEATURE_LEVEL_LATEST + 1
     );
     assert!(reason.contains(&expected), "{reason}");

@@ -175,7 +175,8 @@ impl Listener for SystemListener {
                 return Err(io::Error::new(
                     io::ErrorKind::QuotaExceeded,
                     format!(
-                        "{descriptor} of {limit} files are open, and the rest is kept for the log and peers"
+                        "{descriptor} of {limit} files are open, and the rest is kept for the log \
+                         and peers"
                     ),
                 ));
             }

@@ -1,4 +1,5 @@
-//! [`free_ports`]: loopback ports for servers that must know each other's addresses before they start.
+//! [`free_ports`]: loopback ports for servers that must know each other's addresses before they
+//! start.
 //!
 //! Guarantees: the ports differ from each other and from all that this process got before. No
 //! program listens on them now, and the system never uses them for outgoing connections, because

@@ -37,9 +37,9 @@ impl WorkerKind {
         WorkerKind::Task { delay: Arc::new(|| Duration::ZERO) }
     }
 
-    /// Runs two functions and waits for both: in parallel if workers are threads, one after the other
-    /// in a simulation, which must not depend on the system's scheduler. If one of them panics,
-    /// this call panics.
+    /// Runs two functions and waits for both: in parallel if workers are threads, one after the
+    /// other in a simulation, which must not depend on the system's scheduler. If one of them
+    /// panics, this call panics.
     pub fn both<A: Send, B>(
         &self,
         aside: impl FnOnce() -> A + Send,
@@ -56,8 +56,8 @@ impl WorkerKind {
     }
 
     /// Runs blocking work while the caller's thread continues with other tasks: on a thread that
-    /// may block, or, in a simulation, after the worker's delay. Work that has begun is finished even
-    /// if the caller stops waiting for it. If it panics, this call panics.
+    /// may block, or, in a simulation, after the worker's delay. Work that has begun is finished
+    /// even if the caller stops waiting for it. If it panics, this call panics.
     pub async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

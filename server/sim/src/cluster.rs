@@ -1,5 +1,5 @@
-//! [`Cluster`]: the real server's nodes on simulated disks, clocks and network, and the functions that stop, pause and
-//! disturb them.
+//! [`Cluster`]: the real server's nodes on simulated disks, clocks and network, and the functions
+//! that stop, pause and disturb them.
 //!
 //! A crashed node never acts again: its disk handles are invalid, its connections are reset, and
 //! its network access is closed, so that leftover tasks of one run of a node cannot affect the

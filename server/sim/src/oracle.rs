@@ -251,8 +251,8 @@ impl Oracle {
                 (client.session_timeout().as_millis() as u64).min(SESSION_TIMEOUT_MAX_MS.into());
             if left > timeout * drift / 100 {
                 let line = format!(
-                    "session {session} of client {number} has ended on n{node} by zxid {zxid}; the client may count on \
-                     it for {left} ms more"
+                    "session {session} of client {number} has ended on n{node} by zxid {zxid}; the \
+                     client may count on it for {left} ms more"
                 );
                 let mut seen = self.seen.lock();
                 if seen.early.last() != Some(&line) && seen.early.len() < 20 {
@@ -284,7 +284,8 @@ impl Oracle {
             match seen.log.get(&index) {
                 Some((term, payload)) if (*term, payload) != (entry.term, &entry.payload) => {
                     let line = format!(
-                        "entry {index} was committed in term {term}, and again, another, in term {}",
+                        "entry {index} was committed in term {term}, and again, another, in term \
+                         {}",
                         entry.term
                     );
                     if seen.splits.len() < 20 && !seen.splits.contains(&line) {

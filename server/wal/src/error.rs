@@ -33,7 +33,10 @@ pub enum OpenError {
     #[error("the log is in use: {0}")]
     Locked(PathBuf),
     /// A valid file has a format that this build does not know.
-    #[error("{file} has log format {found}, this build reads {known}; use the build that wrote it", file = .file.display())]
+    #[error(
+        "{file} has log format {found}, this build reads {known}; use the build that wrote it",
+        file = .file.display()
+    )]
     Unsupported {
         /// The file.
         file: PathBuf,

@@ -391,7 +391,8 @@ impl Scanner<'_> {
             };
             let Acknowledged { batch, sequence, end } = known;
             let what = format!(
-                "batch {} is damaged or missing; up to batch {batch} was acknowledged (segment {sequence}, to byte {end})",
+                "batch {} is damaged or missing; up to batch {batch} was acknowledged (segment \
+                 {sequence}, to byte {end})",
                 scan.next_batch
             );
             return Err(OpenError::damaged(file, offset, what));

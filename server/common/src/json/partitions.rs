@@ -30,7 +30,9 @@ pub fn partition(state: &TableState, resource: &str, partition: u32, entry: &Ent
         "partition": partition,
         "leader": entry.leader().map(|leader| state.id_of(leader)),
         "members": ids(state, entry.holders()),
-        "moves_to": (!entry.is_settled()).then(|| ids(state, entry.targets())).filter(|ids| !ids.is_empty()),
+        "moves_to": (!entry.is_settled())
+            .then(|| ids(state, entry.targets()))
+            .filter(|ids| !ids.is_empty()),
         "epoch": (entry.epoch > 0).then(|| id(entry.epoch)),
     })
 }
@@ -104,12 +106,16 @@ pub fn violation(state: &TableState, violation: &Violation) -> Value {
         "wanted": wanted,
         "available": available,
         "about": match rule {
-            Rule::Members => "each partition wants so many members; available are those that take part",
-            Rule::Capacity => "a replica takes so much; available is the most that a member has left",
+            Rule::Members => "each partition wants so many members; available are those that take \
+                part",
+            Rule::Capacity => "a replica takes so much; available is the most that a member has \
+                left",
             Rule::Max => "replicas in all; available is what members take by their limits",
-            Rule::Spread => "each partition wants so many zones; available are zones with members that take part",
+            Rule::Spread => "each partition wants so many zones; available are zones with members \
+                that take part",
             Rule::Tags => "each partition wants so many members; available are those with the tags",
-            Rule::Apart => "each partition wants so many members; available are those without the other resource",
+            Rule::Apart => "each partition wants so many members; available are those without the \
+                other resource",
             Rule::Pin => "the member that leads by its pin cannot take the partition",
         },
     })
@@ -225,7 +231,8 @@ pub fn explanation(state: &TableState, resource: &str, partition: u32) -> Option
     });
     let others = explanation.others.iter().map(|other| {
         json!({
-            "other_member": state.id_of(other.member), "not_because": obstacle(state, other.obstacle),
+            "other_member": state.id_of(other.member),
+            "not_because": obstacle(state, other.obstacle),
             "replicas": other.replicas, "leads": other.leads,
         })
     });

@@ -116,7 +116,8 @@ pub(super) fn pair(
 
     if facts.authority {
         return Err(TlsError(format!(
-            "{section}.cert: {cert_name} is the certificate of a CA; give the node's own, made by `quorate cert node`"
+            "{section}.cert: {cert_name} is the certificate of a CA; give the node's own, made by \
+             `quorate cert node`"
         )));
     }
 
@@ -129,7 +130,8 @@ pub(super) fn pair(
     }
     if now < facts.not_before {
         return Err(TlsError(format!(
-            "{section}.cert: {cert_name} is valid from {} on, and here it is {}; is the clock right?",
+            "{section}.cert: {cert_name} is valid from {} on, and here it is {}; is the clock \
+             right?",
             date(facts.not_before),
             date(now)
         )));
@@ -196,7 +198,8 @@ pub(super) fn check_peer(
     let subject = &pair.facts.subject;
     if pair.facts.members.is_empty() {
         return Err(TlsError(format!(
-            "tls.peer.cert: the certificate of {subject} names no member; make one with `quorate cert node --id N`"
+            "tls.peer.cert: the certificate of {subject} names no member; make one with `quorate \
+             cert node --id N`"
         )));
     }
 
@@ -216,10 +219,15 @@ pub(super) fn check_peer(
     });
 
     verified.map_err(|error| match error {
-        Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => TlsError(format!(
-            "tls.peer.cert: the certificate of {subject} is not signed by the CA in {}; peers have a CA of their own",
+        Error::InvalidCertificate(
+            CertificateError::UnknownIssuer | CertificateError::BadSignature,
+        ) => TlsError(format!(
+            "tls.peer.cert: the certificate of {subject} is not signed by the CA in {}; peers have \
+             a CA of their own",
             ca.display()
         )),
-        other => TlsError(format!("tls.peer.cert: the certificate of {subject} does not fit its CA: {other}")),
+        other => TlsError(format!(
+            "tls.peer.cert: the certificate of {subject} does not fit its CA: {other}"
+        )),
     })
 }

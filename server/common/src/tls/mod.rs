@@ -483,8 +483,8 @@ impl TlsEndpoint {
                 "the certificate {path} expired on {ends}: no client or peer accepts it; renew it"
             )),
             left if left < WARN_DAYS[0] => Some(format!(
-                "the certificate {path} expires in {left} days, on {ends}; write a new one there, it is taken without a \
-                 restart"
+                "the certificate {path} expires in {left} days, on {ends}; write a new one there, \
+                 it is taken without a restart"
             )),
             _ => None,
         }

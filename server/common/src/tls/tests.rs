@@ -113,7 +113,8 @@ fn files_that_are_wrong_are_named_with_what_is_wrong() {
     assert!(no_key.contains("holds no private key in PEM"), "{no_key}");
 
     let dir = TempDir::new().expect("a folder");
-    let old_form = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nAAAA\n-----END RSA PRIVATE KEY-----\n";
+    let old_form = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: \
+        AES-256-CBC,00\n\nAAAA\n-----END RSA PRIVATE KEY-----\n";
     let sealed = client(&|client| client.key = put(&dir, "sealed.key", old_form));
     assert!(sealed.contains("holds an encrypted private key; decrypt it first"), "{sealed}");
 

@@ -1,4 +1,5 @@
-//! [`ByAuthority`]: trusts a peer whose certificate was signed by the peers' CA; its member is checked afterwards.
+//! [`ByAuthority`]: trusts a peer whose certificate was signed by the peers' CA; its member is
+//! checked afterwards.
 //!
 //! rustls checks a server's certificate against one host name, but members are identified by their
 //! number, on any host. So rustls' own functions check chain, validity, purpose and signature here,

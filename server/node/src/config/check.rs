@@ -23,7 +23,8 @@ impl Config {
         self.check_timing()?;
         if self.cluster.single && !self.cluster.join.is_empty() {
             return fail(
-                "cluster.single creates a cluster of this one node, but cluster.join lists several; remove one of them"
+                "cluster.single creates a cluster of this one node, but cluster.join lists \
+                 several; remove one of them"
                     .into(),
             );
         }
@@ -48,16 +49,17 @@ impl Config {
         let Raft { heartbeat_ms, election_min_ms, election_max_ms, .. } = self.raft;
         if election_min_ms < 2 * heartbeat_ms {
             return fail(format!(
-                "raft.election_min_ms is {election_min_ms}, less than twice raft.heartbeat_ms ({heartbeat_ms}): one late \
-                 heartbeat would cause an election; raise it to {} or more",
+                "raft.election_min_ms is {election_min_ms}, less than twice raft.heartbeat_ms \
+                 ({heartbeat_ms}): one late heartbeat would cause an election; raise it to {} or \
+                 more",
                 4 * heartbeat_ms
             ));
         }
 
         if election_max_ms <= election_min_ms {
             return fail(format!(
-                "raft.election_max_ms is {election_max_ms}, not above raft.election_min_ms ({election_min_ms}): votes would \
-                 split; set it to {}",
+                "raft.election_max_ms is {election_max_ms}, not above raft.election_min_ms \
+                 ({election_min_ms}): votes would split; set it to {}",
                 2 * election_min_ms
             ));
         }
@@ -85,7 +87,8 @@ impl Config {
             self.zookeeper;
         if min > max {
             return fail(format!(
-                "zookeeper.min_session_timeout_ms is {min}, above zookeeper.max_session_timeout_ms ({max}); raise the latter"
+                "zookeeper.min_session_timeout_ms is {min}, above zookeeper.max_session_timeout_ms \
+                 ({max}); raise the latter"
             ));
         }
 
@@ -100,8 +103,8 @@ impl Config {
         };
         if !superuser.is_empty() && !is_digest(superuser) {
             return fail(
-                "auth.super_digest is not user:hash, where the hash is the base64 of a SHA-1; `quorate whoami --auth \
-                 digest:USER:PASSWORD` shows it"
+                "auth.super_digest is not user:hash, where the hash is the base64 of a SHA-1; \
+                 `quorate whoami --auth digest:USER:PASSWORD` shows it"
                     .into(),
             );
         }
@@ -130,8 +133,9 @@ impl Config {
                     _ => "give it certificates in [tls.client]",
                 };
                 return fail(format!(
-                    "{name} is {address}, which others can reach in plain text; {advice} (`quorate cert` makes them), \
-                     listen on 127.0.0.1, or add --insecure if the network is trusted"
+                    "{name} is {address}, which others can reach in plain text; {advice} (`quorate \
+                     cert` makes them), listen on 127.0.0.1, or add --insecure if the network is \
+                     trusted"
                 ));
             }
 
@@ -159,8 +163,8 @@ impl Config {
                 address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
             if is_unspecified && advertised_address.is_empty() {
                 return fail(format!(
-                    "{name} is {address}, to which other machines cannot connect; set {key} to a name or address of \
-                     this host"
+                    "{name} is {address}, to which other machines cannot connect; set {key} to a \
+                     name or address of this host"
                 ));
             }
         }

@@ -1,4 +1,5 @@
-//! [`KEYS`]: every key of the configuration, with its type, unit, default and limits, and why one would change it.
+//! [`KEYS`]: every key of the configuration, with its type, unit, default and limits, and why one
+//! would change it.
 //!
 //! The configuration file, the environment, the flags, `quorate options` and
 //! docs/reference/configuration.md use this table. Not here: reading values (`values.rs`).
@@ -119,7 +120,8 @@ pub const KEYS: &[Key] = &[
         "listen.console",
         Kind::Flag,
         "true",
-        "the web console on the HTTP port, with which users can also change what their permissions allow",
+        "the web console on the HTTP port, with which users can also change what their permissions \
+         allow",
     ),
     key(
         "listen.advertise_client",
@@ -149,13 +151,15 @@ pub const KEYS: &[Key] = &[
         "listen.insecure",
         Kind::Flag,
         "false",
-        "accept connections without TLS from other machines; every client that reaches the port can then administer the cluster",
+        "accept connections without TLS from other machines; every client that reaches the port \
+         can then administer the cluster",
     ),
     key(
         "listen.peer_sources",
         Kind::Blocks,
         "",
-        "addresses and blocks from which other nodes may connect, such as 10.0.1.0/24; empty: anywhere. For peers without TLS",
+        "addresses and blocks from which other nodes may connect, such as 10.0.1.0/24; empty: \
+         anywhere. For peers without TLS",
     ),
     key(
         "tls.client.cert",
@@ -168,13 +172,15 @@ pub const KEYS: &[Key] = &[
         "tls.client.ca",
         Kind::Text,
         "",
-        "CA of the clients' certificates (PEM); a client with one is x509:SUBJECT in ACLs and grants; empty: clients are not asked for one",
+        "CA of the clients' certificates (PEM); a client with one is x509:SUBJECT in ACLs and \
+         grants; empty: clients are not asked for one",
     ),
     key(
         "tls.client.crl",
         Kind::Text,
         "",
-        "list of revoked clients' certificates (PEM), as `quorate cert revoke` writes it; also ends open connections",
+        "list of revoked clients' certificates (PEM), as `quorate cert revoke` writes it; also \
+         ends open connections",
     ),
     key(
         "tls.client.require_client_cert",
@@ -192,13 +198,15 @@ pub const KEYS: &[Key] = &[
         "tls.client.plain_too",
         Kind::Flag,
         "false",
-        "also accept connections without TLS on the same ports, while clients move to TLS; from other machines only with listen.insecure",
+        "also accept connections without TLS on the same ports, while clients move to TLS; from \
+         other machines only with listen.insecure",
     ),
     key(
         "tls.peer.cert",
         Kind::Text,
         "",
-        "this node's certificate for the other nodes, with its member number (PEM); empty: plain text",
+        "this node's certificate for the other nodes, with its member number (PEM); empty: plain \
+         text",
     ),
     key("tls.peer.key", Kind::Text, "", "its private key (PEM, mode 0600)"),
     key(
@@ -230,7 +238,8 @@ pub const KEYS: &[Key] = &[
         "cluster.single",
         Kind::Flag,
         "false",
-        "create a cluster of this one node when it starts on an empty data directory; for several nodes use cluster.join",
+        "create a cluster of this one node when it starts on an empty data directory; for several \
+         nodes use cluster.join",
     ),
     key(
         "raft.heartbeat_ms",
@@ -260,7 +269,8 @@ pub const KEYS: &[Key] = &[
         "raft.keep_entries",
         count("entries", 0, 100_000_000),
         "50000",
-        "log entries kept after a snapshot, so that a node that was briefly unavailable needs no snapshot",
+        "log entries kept after a snapshot, so that a node that was briefly unavailable needs no \
+         snapshot",
     ),
     key(
         "raft.keep_bytes",
@@ -290,13 +300,15 @@ pub const KEYS: &[Key] = &[
         "limits.connection_bytes",
         bytes(64 * MIB, 1024 * GIB),
         "2GiB",
-        "memory for the watches and queues of all connections; at the limit, the connection that uses most is closed",
+        "memory for the watches and queues of all connections; at the limit, the connection that \
+         uses most is closed",
     ),
     key(
         "limits.data_bytes",
         bytes(0, 1024 * GIB),
         "0",
-        "memory for znodes (their data and 300 bytes each); at the limit, only deletes are accepted; 0: no limit",
+        "memory for znodes (their data and 300 bytes each); at the limit, only deletes are \
+         accepted; 0: no limit",
     ),
     key(
         "zookeeper.max_buffer_bytes",
@@ -326,46 +338,51 @@ pub const KEYS: &[Key] = &[
         "zookeeper.words",
         Kind::Text,
         words::WORDS_DEFAULT,
-        "four-letter words that are answered, separated by commas; * for all (4lw.commands.whitelist)",
+        "four-letter words that are answered, separated by commas; * for all \
+         (4lw.commands.whitelist)",
     ),
     key(
         "zookeeper.reconfig_enabled",
         Kind::Flag,
         "false",
-        "allow ZooKeeper's clients to change the members by reconfig, if they have the permission (reconfigEnabled)",
+        "allow ZooKeeper's clients to change the members by reconfig, if they have the permission \
+         (reconfigEnabled)",
     ),
     key(
         "auth.super_digest",
         Kind::Text,
         "",
-        "user:hash of the super user, who bypasses all ACLs (DigestAuthenticationProvider.superDigest); empty: none",
+        "user:hash of the super user, who bypasses all ACLs \
+         (DigestAuthenticationProvider.superDigest); empty: none",
     ),
     key(
         "access.mode",
         Kind::OneOf(&["", "open", "granted"]),
         "",
-        "open: every client may read, write and call recipes, as far as ACLs allow; granted: only clients with a grant. The same on \
-         every node; empty: as `quorate access mode` says, at first open",
+        "open: every client may read, write and call recipes, as far as ACLs allow; granted: only \
+         clients with a grant. The same on every node; empty: as `quorate access mode` says, at \
+         first open",
     ),
     key(
         "access.admins",
         Kind::Identities,
         "",
-        "administrators besides the super user, such as x509:CN=ann,O=Example or digest:ann:HASH; `quorate whoami` shows \
-         your identities",
+        "administrators besides the super user, such as x509:CN=ann,O=Example or digest:ann:HASH; \
+         `quorate whoami` shows your identities",
     ),
     key(
         "access.trust_loopback",
         Kind::Flag,
         "true",
-        "clients on this machine may administer a node that listens on loopback only; set it to false if a proxy, a tunnel \
-         or a sidecar leads to the node",
+        "clients on this machine may administer a node that listens on loopback only; set it to \
+         false if a proxy, a tunnel or a sidecar leads to the node",
     ),
     key(
         "audit.file",
         Kind::Text,
         "",
-        "file to which denied requests and administration are appended, as JSON lines; stderr: standard error; empty: none",
+        "file to which denied requests and administration are appended, as JSON lines; stderr: \
+         standard error; empty: none",
     ),
     key("audit.writes", Kind::Flag, "false", "also log all writes"),
     key(
@@ -378,7 +395,8 @@ pub const KEYS: &[Key] = &[
         "recipes.standard",
         Kind::Flag,
         "true",
-        "install the standard recipes below /quorate/recipes when the cluster is created; no effect later",
+        "install the standard recipes below /quorate/recipes when the cluster is created; no \
+         effect later",
     ),
     key(
         "recipes.planning_ms",
@@ -390,25 +408,29 @@ pub const KEYS: &[Key] = &[
         "recipes.trusted_keys",
         Kind::Text,
         "",
-        "public keys, separated by commas; only components signed with one of them can be installed; the same on every node",
+        "public keys, separated by commas; only components signed with one of them can be \
+         installed; the same on every node",
     ),
     key(
         "recipes.compiled_dir",
         Kind::Text,
         "",
-        "cache of compiled recipes, a directory that only this node can write to; empty: `compiled` below node.data",
+        "cache of compiled recipes, a directory that only this node can write to; empty: \
+         `compiled` below node.data",
     ),
     key(
         "flags.origins",
         Kind::Origins,
         "",
-        "web pages that may read feature flags by OFREP, such as https://app.example; *: all. Pages on this machine always may",
+        "web pages that may read feature flags by OFREP, such as https://app.example; *: all. \
+         Pages on this machine always may",
     ),
     key(
         "disk.reserve_bytes",
         bytes(0, 16 * GIB),
         "64MiB",
-        "size of a file that is deleted when the disk is full, so that deletes and a clean stop still work",
+        "size of a file that is deleted when the disk is full, so that deletes and a clean stop \
+         still work",
     ),
     key(
         "disk.low_bytes",
@@ -432,12 +454,14 @@ pub const KEYS: &[Key] = &[
         "traces.endpoint",
         Kind::Text,
         "",
-        "OpenTelemetry collector that gets traces over gRPC, such as http://127.0.0.1:4317; empty: no traces",
+        "OpenTelemetry collector that gets traces over gRPC, such as http://127.0.0.1:4317; empty: \
+         no traces",
     ),
     key(
         "traces.percent",
         count("percent", 0, 100),
         "100",
-        "how many of the writes that carry no trace context begin a trace; lower it on a busy cluster",
+        "how many of the writes that carry no trace context begin a trace; lower it on a busy \
+         cluster",
     ),
 ];

@@ -9,7 +9,8 @@ const LEVELS: [&str; 6] = ["error", "warn", "info", "debug", "trace", "off"];
 ///
 /// Errors: the word that is wrong, and what is expected.
 pub fn read(text: &str) -> Result<EnvFilter, String> {
-    let expected = "expected error, warn, info, debug or trace, also per module: info,quorate_server::session=debug";
+    let expected = "expected error, warn, info, debug or trace, also per module: \
+        info,quorate_server::session=debug";
     if text.trim().is_empty() {
         return Err(format!("it is empty; {expected}"));
     }

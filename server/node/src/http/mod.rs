@@ -144,7 +144,8 @@ async fn check_host(State(service): State<HttpService>, request: Request, next: 
     if host.is_some_and(|host| is_own_host(host, &service.names)) {
         return next.run(request).await;
     }
-    let text = "the Host header does not name this node; set listen.advertise_http to the name by which it is reached\n";
+    let text = "the Host header does not name this node; set listen.advertise_http to the name by \
+        which it is reached\n";
     (StatusCode::MISDIRECTED_REQUEST, text).into_response()
 }
 
@@ -328,7 +329,13 @@ async fn znode(
     match read(&service, (caller, headers), &query, Read::Get(path.clone())).await {
         Ok((Answer::Node { data: found, stat: about }, zxid)) => {
             let (value, encoding) = data(found.as_deref());
-            let body = json!({"path": path, "data": value, "encoding": encoding, "stat": stat(&about), "zxid": id(zxid)});
+            let body = json!({
+                "path": path,
+                "data": value,
+                "encoding": encoding,
+                "stat": stat(&about),
+                "zxid": id(zxid),
+            });
             Json(body).into_response()
         }
         other => refuse(unexpected_answer(other)),
@@ -354,7 +361,13 @@ async fn children(
     match read(&service, (caller, headers), &query, Read::Children(list.clone())).await {
         Ok((Answer::Children { entries, stat: about, more }, zxid)) => {
             let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
-            let mut body = json!({"path": path, "children": names, "more": more, "stat": stat(&about), "zxid": id(zxid)});
+            let mut body = json!({
+                "path": path,
+                "children": names,
+                "more": more,
+                "stat": stat(&about),
+                "zxid": id(zxid),
+            });
             if list.with_stat {
                 // In the same order; null for a child that the caller may not read.
                 body["stats"] = entries.iter().map(|entry| entry.stat.as_ref().map(stat)).collect();
@@ -446,7 +459,9 @@ fn http_status(code: Code) -> StatusCode {
 
 /// Returns the response for a request that was not carried out.
 pub(crate) fn refuse(error: RequestError) -> Response {
-    let body = json!({"error": {"code": error.code.name(), "number": error.code.number(), "detail": error.detail}});
+    let body = json!({
+        "error": {"code": error.code.name(), "number": error.code.number(), "detail": error.detail},
+    });
     (http_status(error.code), Json(body)).into_response()
 }
 

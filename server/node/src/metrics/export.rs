@@ -297,8 +297,8 @@ fn encode_state(out: &mut DescriptorEncoder<'_>, now: &Numbers) -> fmt::Result {
 fn encode_peers(out: &mut DescriptorEncoder<'_>, now: &Numbers) -> fmt::Result {
     let margin = ConstGauge::new(now.fault_margin);
     let name = "raft_fault_margin";
-    let help = "Voters that may fail before writes stop, by who answered in the last second; negative: writes have stopped. \
-             Alert on 0 or less in a cluster of three or more";
+    let help = "Voters that may fail before writes stop, by who answered in the last second; \
+        negative: writes have stopped. Alert on 0 or less in a cluster of three or more";
     margin.encode(out.encode_descriptor(name, help, None, MetricType::Gauge)?)?;
 
     if !now.peers.is_empty() {
@@ -531,8 +531,8 @@ fn encode_histograms(
 
 /// Encodes the requests, connections and resumed watches by their results.
 fn encode_requests(out: &mut DescriptorEncoder<'_>, meters: &Meters) -> fmt::Result {
-    let help = "Time of each request. The outcome is done, refused (for example no such znode) or trouble (for example no \
-                leader)";
+    let help = "Time of each request. The outcome is done, refused (for example no such znode) or \
+        trouble (for example no leader)";
     let mut family =
         out.encode_descriptor("request", help, Some(&Unit::Seconds), MetricType::Histogram)?;
     for (proto, op, outcome, read) in meters.request_times() {
@@ -542,7 +542,8 @@ fn encode_requests(out: &mut DescriptorEncoder<'_>, meters: &Meters) -> fmt::Res
 
     let mut family = out.encode_descriptor(
         "requests",
-        "Requests by operation, protocol and result; alert on the codes NoLeader, Overloaded and DigestSplit",
+        "Requests by operation, protocol and result; alert on the codes NoLeader, Overloaded and \
+         DigestSplit",
         None,
         MetricType::Counter,
     )?;
@@ -592,10 +593,12 @@ mod tests {
 
     #[test]
     fn the_older_text_format_keeps_the_types_of_counters() {
-        let open = "# HELP q_build Version.\n# TYPE q_build info\nq_build_info{version=\"1\"} 1\n# HELP q_syncs Of the log.\n\
-                    # TYPE q_syncs counter\n# UNIT q_syncs seconds\nq_syncs_total 3\n# TYPE q_up gauge\nq_up 1\n# EOF\n";
-        let text = "# HELP q_build_info Version.\n# TYPE q_build_info gauge\nq_build_info{version=\"1\"} 1\n\
-                    # HELP q_syncs_total Of the log.\n# TYPE q_syncs_total counter\nq_syncs_total 3\n# TYPE q_up gauge\nq_up 1\n";
+        let open = "# HELP q_build Version.\n# TYPE q_build info\nq_build_info{version=\"1\"} 1\n# \
+            HELP q_syncs Of the log.\n# TYPE q_syncs counter\n# UNIT q_syncs seconds\n\
+            q_syncs_total 3\n# TYPE q_up gauge\nq_up 1\n# EOF\n";
+        let text = "# HELP q_build_info Version.\n# TYPE q_build_info gauge\n\
+            q_build_info{version=\"1\"} 1\n# HELP q_syncs_total Of the log.\n# TYPE q_syncs_total \
+            counter\nq_syncs_total 3\n# TYPE q_up gauge\nq_up 1\n";
         assert_eq!(to_text_format(open), text);
     }
 

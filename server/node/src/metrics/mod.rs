@@ -1,5 +1,5 @@
-//! The values that a node reports as metrics: the state of the node ([`Numbers`]), and the resources
-//! of its process.
+//! The values that a node reports as metrics: the state of the node ([`Numbers`]), and the
+//! resources of its process.
 //!
 //! Not here: names, units and text formats (`export.rs`), and what is counted while requests run
 //! (`server/common/src/counters.rs`).

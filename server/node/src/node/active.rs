@@ -1,4 +1,5 @@
-//! [`Active`]: the subsystems of a node that belongs to a cluster, started in the order in which a write passes them.
+//! [`Active`]: the subsystems of a node that belongs to a cluster, started in the order in which a
+//! write passes them.
 //!
 //! Not here: logic. Each subsystem has a module of its own.
 
@@ -264,7 +265,8 @@ impl NodeContext {
         })
     }
 
-    /// Creates the parts that consensus needs before it is opened, because it applies entries at once.
+    /// Creates the parts that consensus needs before it is opened, because it applies entries at
+    /// once.
     fn create_write_path(&self, node: NodeId) -> Result<WritePath, StartError> {
         let clock = &self.seams.clock;
 

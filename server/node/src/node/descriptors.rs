@@ -39,8 +39,9 @@ pub fn limit_connections(config: &mut Config) -> Option<String> {
     let possible = config.limits.connections;
     (possible < configured).then(|| {
         format!(
-            "limits.connections is {configured}, but this process may open only {limit} files: it accepts {possible} \
-             connections at most; raise the limit of open files (systemd: LimitNOFILE, shell: ulimit -n)"
+            "limits.connections is {configured}, but this process may open only {limit} files: it \
+             accepts {possible} connections at most; raise the limit of open files (systemd: \
+             LimitNOFILE, shell: ulimit -n)"
         )
     })
 }

@@ -75,9 +75,9 @@ impl Directory {
         // A node without a log has acknowledged nothing, so nothing is lost with its identity.
         if data && !others {
             return Err(StartError::Damaged(format!(
-                "{why}; this node does not know which member it was, and --join names no other member that could add \
-                 it again. `quorate recover --force-new-cluster --data {}` makes a new cluster of its log and \
-                 snapshots",
+                "{why}; this node does not know which member it was, and --join names no other \
+                 member that could add it again. `quorate recover --force-new-cluster --data {}` \
+                 makes a new cluster of its log and snapshots",
                 dir.display()
             )));
         }

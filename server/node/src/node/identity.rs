@@ -1,4 +1,5 @@
-//! [`IdentityStore`]: the node's identity in redb, synced with two-phase commit before any other node learns of it.
+//! [`IdentityStore`]: the node's identity in redb, synced with two-phase commit before any other
+//! node learns of it.
 //!
 //! An identity is created once, when the node promises to belong to a cluster (rules.md 6). It is
 //! replaced only when the node becomes a new one after damage (rules.md 1): first it is marked as
@@ -286,7 +287,8 @@ fn decode(record: &[u8]) -> io::Result<(Identity, bool)> {
         (Some((format, _)), true) => Err(io::Error::new(
             io::ErrorKind::Unsupported,
             format!(
-                "format {format} is not known, this build knows {FORMAT}; start the version that wrote it, or a newer one"
+                "format {format} is not known, this build knows {FORMAT}; start the version that \
+                 wrote it, or a newer one"
             ),
         )),
         _ => Err(damaged("the record does not match its checksum")),

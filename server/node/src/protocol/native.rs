@@ -248,7 +248,14 @@ impl Native {
                 let registry = &self.services.registry;
                 let node = registry.node();
                 let code = error.code.name();
-                tracing::warn!(target: LOG_TARGET, %node, peer, code, detail = %error, "connection refused");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    %node,
+                    peer,
+                    code,
+                    detail = %error,
+                    "connection refused"
+                );
                 registry.meters().refuse_connection(error.code);
                 self.services.refused(caller, &error);
 

@@ -1,5 +1,5 @@
-//! [`groups`]: counts members and partitions of the assignment recipe's groups, for metrics and for the leader, which
-//! measures how long a group takes to settle.
+//! [`groups`]: counts members and partitions of the assignment recipe's groups, for metrics and for
+//! the leader, which measures how long a group takes to settle.
 //!
 //! The counts are the same whether or not the cluster requires grants. Not here: who owns which
 //! partition; clients read that from the znodes.

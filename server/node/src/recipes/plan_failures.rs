@@ -37,8 +37,8 @@ pub(crate) fn reason_of(error: &RequestError) -> String {
     let detail = if error.detail.is_empty() { error.code.text() } else { &error.detail };
     match error.code {
         Code::OutOfFuel | Code::Trapped | Code::LimitExceeded => format!(
-            "{detail}; the group may be too large for this version of the recipe: activate the newest one \
-             (docs/recipes/upgrade.md), or delete resources"
+            "{detail}; the group may be too large for this version of the recipe: activate the \
+             newest one (docs/recipes/upgrade.md), or delete resources"
         ),
         _ => detail.to_owned(),
     }

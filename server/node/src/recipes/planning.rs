@@ -265,7 +265,13 @@ fn report(active: &Active, key: &GroupKey, error: Option<RequestError>, extent: 
         }
         // A first piece can succeed although later ones fail.
         None if extent == Extent::Whole && active.plan_failures.remove(key) => {
-            tracing::info!(target: LOG_TARGET, %node, instance = key.0, group = key.1, "the group has a plan again");
+            tracing::info!(
+                target: LOG_TARGET,
+                %node,
+                instance = key.0,
+                group = key.1,
+                "the group has a plan again"
+            );
         }
         _ => {}
     }

@@ -120,7 +120,8 @@ pub enum RecordingError {
     Magic,
     /// The format has another version.
     #[error(
-        "recording version {0} is not known, this build reads {VERSION}; use the build that wrote it"
+        "recording version {0} is not known, this build reads {VERSION}; use the build that wrote \
+         it"
     )]
     Version(u32),
     /// The data end too early.

@@ -135,15 +135,23 @@ pub fn check(trusted: &[PublicKey], admitted: &Admitted, signature: &[u8]) -> Re
     let keys: Vec<trust::Key> = trusted.iter().map(|key| key.0).collect();
     trust::check(&keys, &message(admitted), signature).map_err(|why| match why {
         SignatureError::Unsigned => format!(
-            "{name} is not signed, and this node accepts only components that are signed with a key of \
-             recipes.trusted_keys; sign it with `quorate recipe sign`"
+            "{name} is not signed, and this node accepts only components that are signed with a \
+             key of recipes.trusted_keys; sign it with `quorate recipe sign`"
         ),
-        SignatureError::Malformed(bytes) => format!("a signature of {bytes} bytes, expected {}", trust::SIGNED_BYTES),
+        SignatureError::Malformed(bytes) => {
+            format!("a signature of {bytes} bytes, expected {}", trust::SIGNED_BYTES)
+        }
         SignatureError::Wrong(key) => {
-            format!("the signature of key {} is not of this component ({name}); sign it again", PublicKey(key))
+            format!(
+                "the signature of key {} is not of this component ({name}); sign it again",
+                PublicKey(key)
+            )
         }
         SignatureError::UntrustedKey(key) => {
-            format!("{name} was signed with key {}, which is not in this node's recipes.trusted_keys", PublicKey(key))
+            format!(
+                "{name} was signed with key {}, which is not in this node's recipes.trusted_keys",
+                PublicKey(key)
+            )
         }
     })
 }

@@ -164,7 +164,8 @@ impl Proposer {
         self.inner.routes.clone()
     }
 
-    /// Sets which voters are unreachable, for [`Proposer::no_leader`]; empty while there is a quorum.
+    /// Sets which voters are unreachable, for [`Proposer::no_leader`]; empty while there is a
+    /// quorum.
     pub fn set_missing(&self, missing: String) {
         *self.inner.missing.lock() = missing;
     }

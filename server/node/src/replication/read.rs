@@ -1,5 +1,5 @@
-//! [`Reader`]: the read barrier. After it, this node's own state has everything that was committed when the barrier
-//! began.
+//! [`Reader`]: the read barrier. After it, this node's own state has everything that was committed
+//! when the barrier began.
 //!
 //! On the leader, a quorum confirms the leadership (ReadIndex); other nodes ask the leader on the
 //! forward link. The caller starts a barrier only for reads that have already arrived, so a read

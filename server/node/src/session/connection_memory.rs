@@ -59,8 +59,8 @@ pub async fn run(registry: Arc<Registry>, watches: Arc<Mutex<Watches>>, limit: u
                 "connections use too much memory: the largest one was closed"
             );
             let message = format!(
-                "the watches and queues of all connections use more than {limit} bytes (limits.connection_bytes), and \
-                 this connection uses most"
+                "the watches and queues of all connections use more than {limit} bytes \
+                 (limits.connection_bytes), and this connection uses most"
             );
             connection.outbox.close(Code::Overloaded, message);
         }

@@ -1,5 +1,5 @@
-//! [`Delivery`]: sends the results of applied entries to the connections of this node, on the apply thread, in log
-//! order.
+//! [`Delivery`]: sends the results of applied entries to the connections of this node, on the apply
+//! thread, in log order.
 //!
 //! Step 9 in the path of a write. For each entry, events come first, then the reply, then changes
 //! of sessions. After each batch, when the new view is published, [`wake_writers`] wakes all
@@ -218,13 +218,32 @@ impl Delivery {
                     self.expiry.term().is_some() || self.registry.holder(session).is_some();
                 match (expired, concerned) {
                     (true, true) => {
-                        tracing::info!(target: LOG_TARGET, node = %here, %session, %zxid, "session expired")
+                        tracing::info!(
+                            target: LOG_TARGET,
+                            node = %here,
+                            %session,
+                            %zxid,
+                            "session expired"
+                        )
                     }
                     (false, true) => {
-                        tracing::info!(target: LOG_TARGET, node = %here, %session, %zxid, "session closed")
+                        tracing::info!(
+                            target: LOG_TARGET,
+                            node = %here,
+                            %session,
+                            %zxid,
+                            "session closed"
+                        )
                     }
                     (..) => {
-                        tracing::debug!(target: LOG_TARGET, node = %here, %session, %zxid, expired, "session ended")
+                        tracing::debug!(
+                            target: LOG_TARGET,
+                            node = %here,
+                            %session,
+                            %zxid,
+                            expired,
+                            "session ended"
+                        )
                     }
                 }
 

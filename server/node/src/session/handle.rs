@@ -212,7 +212,17 @@ impl Connection {
             let op = op.label();
             let code = code.map_or("Ok", Code::name);
             let ms = took.as_millis() as u64;
-            tracing::warn!(target: LOG_TARGET, %node, %session, xid, %zxid, op, code, ms, "slow request");
+            tracing::warn!(
+                target: LOG_TARGET,
+                %node,
+                %session,
+                xid,
+                %zxid,
+                op,
+                code,
+                ms,
+                "slow request"
+            );
         }
     }
 

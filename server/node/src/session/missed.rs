@@ -1,4 +1,5 @@
-//! [`MissedChanges`]: finds the changes that a watch has missed, without reading the whole history for each watch.
+//! [`MissedChanges`]: finds the changes that a watch has missed, without reading the whole history
+//! for each watch.
 //!
 //! A client that connects again resumes all its watches at once, and each of them concerns few of
 //! the changes that it has missed. When that has cost as much as an index of the history by path,

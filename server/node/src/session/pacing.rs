@@ -1,10 +1,11 @@
-//! [`Pacing`]: limits how much work in recipes one client has in the log, so that others never wait for much of it.
+//! [`Pacing`]: limits how much work in recipes one client has in the log, so that others never wait
+//! for much of it.
 //!
 //! All writes share the apply thread, and a call that uses all its fuel holds that thread for some
 //! milliseconds. So a client has only as many calls in the log as fit into [`LOG_FUEL`], judged by
 //! the fuel of its latest calls. If its expensive calls take more than about a quarter of the apply
-//! thread, it has one call in the log at a time. Its other calls wait on this node (`pending.rs`), and
-//! its sessions take turns. Nothing is refused.
+//! thread, it has one call in the log at a time. Its other calls wait on this node (`pending.rs`),
+//! and its sessions take turns. Nothing is refused.
 //!
 //! All sessions with the same address, token and certificate are one [`Client`], so more sessions
 //! get no more places. Calls of a closed connection count until they are applied.
@@ -127,7 +128,8 @@ impl Pacing {
     }
 }
 
-/// The calls of all sessions of one client. A session's [`PendingWrites`] are locked before its client, never after it.
+/// The calls of all sessions of one client. A session's [`PendingWrites`] are locked before its
+/// client, never after it.
 #[derive(Debug)]
 pub(super) struct Client(Mutex<Calls>);
 
@@ -177,8 +179,8 @@ impl Client {
         enters
     }
 
-    /// Frees the place of a call, and gives all free places to waiting sessions. The caller holds no
-    /// lock of any [`PendingWrites`].
+    /// Frees the place of a call, and gives all free places to waiting sessions. The caller holds
+    /// no lock of any [`PendingWrites`].
     pub(super) fn leave(&self, proposer: &Proposer) {
         let mut calls = self.0.lock();
         calls.in_log -= 1;

@@ -114,8 +114,8 @@ impl PendingWrites {
         self.unanswered.remove(index)
     }
 
-    /// Continues with a place in the log that the client has taken for this session. Returns whether a
-    /// call has used it.
+    /// Continues with a place in the log that the client has taken for this session. Returns
+    /// whether a call has used it.
     pub(super) fn resume(&mut self, proposer: &Proposer) -> bool {
         if self.client.is_none() {
             // The connection was closed while it waited. The session's next connection sends these

@@ -1,4 +1,5 @@
-//! [`Points`]: the digests of the state at points of the log that all nodes choose alike (rules.md 26).
+//! [`Points`]: the digests of the state at points of the log that all nodes choose alike (rules.md
+//! 26).
 //!
 //! A point is each zxid divisible by `EVERY_ZXID`, and each entry without any visible effect (a
 //! tick, an expiry that finds nothing). The leader logs a tick when entries follow the newest

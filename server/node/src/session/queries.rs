@@ -1,4 +1,5 @@
-//! [`Queries`]: runs queries to recipes on a thread of their own, with the stack that a component needs.
+//! [`Queries`]: runs queries to recipes on a thread of their own, with the stack that a component
+//! needs.
 //!
 //! A query is a read that a component answers from a view. Fuel bounds each run, and the limit of
 //! unanswered reads per connection bounds the queue. Not here: barriers and views (`reads.rs`), the

@@ -1,5 +1,5 @@
-//! [`Reads`]: executes reads. They pass the barrier in batches, wait until the earlier writes of their session are
-//! answered, and are then served from the published view.
+//! [`Reads`]: executes reads. They pass the barrier in batches, wait until the earlier writes of
+//! their session are answered, and are then served from the published view.
 //!
 //! One task takes all linearizable reads that wait, passes one barrier for them and serves them;
 //! those that arrive meanwhile form the next round. Another task keeps the reads that cannot be
@@ -211,8 +211,8 @@ impl Reads {
             RequestError::new(
                 Code::NoLeader,
                 format!(
-                    "this node has had no contact with a leader for {age_ms} ms, longer than the session's \
-                         timeout of {timeout_ms} ms"
+                    "this node has had no contact with a leader for {age_ms} ms, longer than the \
+                     session's timeout of {timeout_ms} ms"
                 ),
             )
         })
@@ -339,7 +339,9 @@ impl Reads {
 
         loop {
             tokio::select! { biased;
-                changed = viewed.changed(), if !waiting.is_empty() => if changed.is_err() { return; },
+                changed = viewed.changed(), if !waiting.is_empty() => {
+                    if changed.is_err() { return; }
+                }
                 count = queue.recv_many(&mut waiting, DRAIN_MAX) => {
                     if count == 0 { return; }
                 }

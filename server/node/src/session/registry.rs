@@ -1,4 +1,5 @@
-//! [`Registry`]: all client connections of this node, and the commands without a session that wait for their result.
+//! [`Registry`]: all client connections of this node, and the commands without a session that wait
+//! for their result.
 //!
 //! Connections are opened and closed by the network tasks; sessions are attached and ended by the
 //! apply thread, so that a node admits nothing for a session before it has applied its own attach
@@ -128,7 +129,8 @@ impl Registry {
             return Err(RequestError::new(
                 Code::Overloaded,
                 format!(
-                    "too many connections on this node: limit {} (limits.connections); try another node",
+                    "too many connections on this node: limit {} (limits.connections); try another \
+                     node",
                     self.connections_max
                 ),
             ));
@@ -266,7 +268,9 @@ impl Registry {
             self.proposer.send(body.clone());
             let again = (Instant::now() + REPEAT_AFTER).min(deadline);
             tokio::select! { biased;
-                result = &mut result => return result.map_err(|_| RequestError::from(Code::Closing)),
+                result = &mut result => {
+                    return result.map_err(|_| RequestError::from(Code::Closing));
+                }
                 // Without routes this node has stopped: trying again would loop without end.
                 changed = routes.changed() => if changed.is_err() {
                     return Err(RequestError::from(Code::Closing));

@@ -47,7 +47,8 @@ pub fn find(view: &View, secret: &[u8], wall_ms: u64) -> Result<Option<TokenClie
 
 /// Returns the error for a token that isn't known.
 pub fn unknown_token() -> RequestError {
-    let text = "the token isn't known here: it was revoked, or is another cluster's; `quorate token ls` shows the valid ones";
+    let text = "the token isn't known here: it was revoked, or is another cluster's; `quorate \
+        token ls` shows the valid ones";
     RequestError::new(Code::AuthFailed, text)
 }
 

@@ -27,7 +27,8 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
             match record.operation {
                 Operation::Write(_) if zxid <= own => {
                     found.push(format!(
-                        "client {client} wrote at {own}, and then, in the order of its calls, at {zxid}"
+                        "client {client} wrote at {own}, and then, in the order of its calls, at \
+                         {zxid}"
                     ));
                 }
                 Operation::Read(..) if zxid < own => {

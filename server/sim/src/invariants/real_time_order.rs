@@ -27,7 +27,10 @@ pub(super) fn check(run: &Run, _: &Replay) -> Vec<String> {
             ended += 1;
         }
         if zxid <= greatest {
-            found.push(format!("client {client} began a write after one of zxid {greatest} had ended, and got {zxid}"));
+            found.push(format!(
+                "client {client} began a write after one of zxid {greatest} had ended, and got \
+                 {zxid}"
+            ));
         }
     }
     found

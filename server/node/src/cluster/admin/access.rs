@@ -158,7 +158,8 @@ fn credential(value: &HeaderValue) -> Result<Credential, RequestError> {
         }
     };
 
-    let form = "the header Authorization has the form: Bearer and a token, or Basic and base64 of user:password";
+    let form = "the header Authorization has the form: Bearer and a token, or Basic and base64 of \
+        user:password";
     read().ok_or_else(|| RequestError::new(Code::AuthFailed, form))
 }
 
@@ -200,7 +201,8 @@ fn check_size(order: &AccessOrder, by: &Arc<[Identity]>) -> Result<(), RequestEr
         return Ok(());
     }
     let detail = format!(
-        "the change has {bytes} bytes, limit {COMMAND_MAX_BYTES}; send its grants in several changes"
+        "the change has {bytes} bytes, limit {COMMAND_MAX_BYTES}; send its grants in several \
+         changes"
     );
     Err(RequestError::new(Code::TooLarge, detail))
 }
@@ -469,7 +471,8 @@ impl v1::access_server::Access for AccessService {
             && let Some(set) = self.context.options().grants_required
             && set != required
         {
-            let text = "access.mode is set in the configuration of this node; change it there, on every node";
+            let text = "access.mode is set in the configuration of this node; change it there, on \
+                every node";
             return Err(status(RequestError::new(Code::Conflict, text)));
         }
 

@@ -54,7 +54,8 @@ pub async fn run(context: Weak<NodeContext>, registry: Arc<Registry>) {
 
             if connection.is_expired(wall_ms) {
                 connection.close_unauthenticated(
-                    "the token or the certificate of this connection has expired; connect with a new one",
+                    "the token or the certificate of this connection has expired; connect with a \
+                     new one",
                 );
             } else if is_unchecked
                 && let (Some(endpoint), Some(certificate)) = (&endpoint, connection.certificate())

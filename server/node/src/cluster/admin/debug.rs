@@ -1,4 +1,5 @@
-//! [`report`]: what this node knows about itself, for `quorate debug bundle`. It holds no secrets and no data.
+//! [`report`]: what this node knows about itself, for `quorate debug bundle`. It holds no secrets
+//! and no data.
 
 use quorate_proto::v1;
 

@@ -151,7 +151,7 @@ pub fn log_call(
     });
 }
 
-/// Returns the code that the message of a refused call begins with: `Name (number): reason`.
+/// Returns the code that the message of a refused call begins with: `Name (number): detail`.
 fn refused(response: &Response<Body>) -> Option<Code> {
     let text = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
     if text("grpc-status").is_none_or(|number| number == "0") {

@@ -1,4 +1,5 @@
-//! [`test`]: measures the disk of this host and its connections to the other nodes, for `quorate check --before-init`.
+//! [`test`]: measures the disk of this host and its connections to the other nodes, for
+//! `quorate check --before-init`.
 //!
 //! It only contacts the addresses that this node was started with. Not here: the verdict
 //! (`server/cli/src/before_init.rs`).

@@ -140,8 +140,9 @@ pub(crate) async fn install(
         let plugin = admitted.plugin;
         let author = admitted.author;
         let descriptor = admitted.descriptor.clone();
-        let (offset, total, bytes) =
-            (offset as u64, component.len() as u64, component.slice(offset..end));
+        let bytes = component.slice(offset..end);
+        let offset = offset as u64;
+        let total = component.len() as u64;
 
         let piece = match signature.is_empty() || !stores_signatures {
             true => RecipeCommand::PutPlugin { plugin, author, descriptor, offset, total, bytes },

@@ -1,4 +1,5 @@
-//! [`RequestBody`]: the body of a gRPC request, with a time limit and a common memory limit for its messages.
+//! [`RequestBody`]: the body of a gRPC request, with a time limit and a common memory limit for its
+//! messages.
 //!
 //! tonic keeps what has arrived of a message until it is complete. So a message must be complete 15
 //! s after its first byte, and large ones count as the node's partial frames, as on the native port

@@ -1,4 +1,5 @@
-//! [`Permit`]: ends a call of administration when its sender loses the credential or the permission that it began with.
+//! [`Permit`]: ends a call of administration when its sender loses the credential or the permission
+//! that it began with.
 //!
 //! The sender is checked again before each part of a body is passed on, and twice a second while
 //! none arrives. That uses the state that this node has applied, so a backup continues while the

@@ -41,7 +41,12 @@ impl InstanceLog {
         }
 
         for instance in before.into_keys() {
-            tracing::info!(target: LOG_TARGET, %node, instance, "a recipe instance is no longer suspended or degraded");
+            tracing::info!(
+                target: LOG_TARGET,
+                %node,
+                instance,
+                "a recipe instance is no longer suspended or degraded"
+            );
         }
     }
 }

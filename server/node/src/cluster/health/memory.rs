@@ -35,7 +35,14 @@ pub(crate) fn watch(context: &NodeContext, active: &Active) -> Option<String> {
     let size = format!("znodes take {used} bytes of memory, limit {limit} (limits.data_bytes)");
 
     if full != was_full {
-        tracing::warn!(target: LOG_TARGET, node = %active.identity.node, full, used, limit, "memory for znodes");
+        tracing::warn!(
+            target: LOG_TARGET,
+            node = %active.identity.node,
+            full,
+            used,
+            limit,
+            "memory for znodes"
+        );
         proposer.set_full(full.then(|| {
             format!("{size}: only deletes are accepted; delete znodes or raise the limit")
         }));

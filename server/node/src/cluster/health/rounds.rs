@@ -126,8 +126,9 @@ pub async fn run(context: Weak<NodeContext>) {
         let own_refusal = match split {
             Some(zxid) => {
                 alarms.push(format!(
-                    "digest-split: the nodes' states differ at zxid {zxid} and no majority agrees; writes are stopped, each \
-                     node dumped its state: compare the dumps, then restore the right one"
+                    "digest-split: the nodes' states differ at zxid {zxid} and no majority agrees; \
+                     writes are stopped, each node dumped its state: compare the dumps, then \
+                     restore the right one"
                 ));
                 Some(Code::DigestSplit)
             }
@@ -155,8 +156,9 @@ fn leaders_zxid(active: &Active, statuses: &MemberStatuses) -> Option<u64> {
 
 fn ahead_warning(node: NodeId, applied: u64, leaders: u64) -> String {
     format!(
-        "node {node} has changes up to zxid {applied}, and the leader only up to {leaders}: other nodes run on old copies of \
-         their data; node {node} rejoins by itself once the leader has passed that zxid, and keeps its state in a dump"
+        "node {node} has changes up to zxid {applied}, and the leader only up to {leaders}: other \
+         nodes run on old copies of their data; node {node} rejoins by itself once the leader has \
+         passed that zxid, and keeps its state in a dump"
     )
 }
 
@@ -164,7 +166,11 @@ fn ahead_warning(node: NodeId, applied: u64, leaders: u64) -> String {
 /// running.
 fn keep_split(context: &NodeContext, zxid: Option<u64>) {
     if let Err(error) = context.note_split(zxid) {
-        tracing::error!(target: LOG_TARGET, %error, "the result of the digest comparison cannot be stored");
+        tracing::error!(
+            target: LOG_TARGET,
+            %error,
+            "the result of the digest comparison cannot be stored"
+        );
     }
 }
 
@@ -256,7 +262,8 @@ async fn hand_over(active: &Active, right: &[NodeId]) {
 async fn leave(context: &Arc<NodeContext>, active: &Arc<Active>, zxid: u64, why: String) {
     dump(context, active, zxid).await;
     let leaving = context.clone();
-    // In a task of the context, because `give_up` aborts the active node's tasks, including this one.
+    // In a task of the context, because `give_up` aborts the active node's tasks, including this
+    // one.
     context.spawn(async move { leaving.give_up(why).await });
 }
 
@@ -270,7 +277,13 @@ async fn dump(context: &NodeContext, active: &Active, zxid: u64) {
 
     match written.map_err(io::Error::other).and_then(|written| written) {
         Ok(()) => {
-            tracing::error!(target: LOG_TARGET, %node, zxid, path = %path.display(), "the state was dumped")
+            tracing::error!(
+                target: LOG_TARGET,
+                %node,
+                zxid,
+                path = %path.display(),
+                "the state was dumped"
+            )
         }
         Err(error) => {
             tracing::error!(
@@ -304,7 +317,11 @@ fn disk_refusal(
     if low + usize::from(own) <= voters / 2 {
         return None;
     }
-    alarms.push("disk space is low on a majority of voters: only deletes are accepted; free some space there".into());
+    alarms.push(
+        "disk space is low on a majority of voters: only deletes are accepted; free some space \
+         there"
+            .into(),
+    );
     active.handle.leadership().borrow().is_leader.then_some(Code::DiskLow)
 }
 

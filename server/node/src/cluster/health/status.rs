@@ -108,8 +108,8 @@ pub async fn status(context: &Arc<NodeContext>) -> Result<v1::StatusReply, Reque
     }
     if let Some(leader) = leadership.leader.filter(|_| !healthy) {
         warnings.push(format!(
-            "node {own} can't serve reads or writes: no quorum confirms that node {leader} is the leader, or this node \
-             can't reach it"
+            "node {own} can't serve reads or writes: no quorum confirms that node {leader} is the \
+             leader, or this node can't reach it"
         ));
     }
     warnings.extend(member_warnings(&members));

@@ -16,8 +16,10 @@ pub fn of_instances(problems: &[InstanceProblem]) -> Vec<String> {
         problems.iter().take(INSTANCES_SHOWN).map(of_instance).collect();
     if problems.len() > INSTANCES_SHOWN {
         let more = problems.len() - INSTANCES_SHOWN;
-        warnings
-            .push(format!("{RECIPE_INSTANCE}list: {more} more are suspended or degraded; run `quorate recipe list`"));
+        warnings.push(format!(
+            "{RECIPE_INSTANCE}list: {more} more are suspended or degraded; run `quorate recipe \
+                 list`"
+        ));
     }
     warnings
 }
@@ -27,7 +29,8 @@ pub fn of_instance(problem: &InstanceProblem) -> String {
     let InstanceProblem { name, status, fault, hook, runs_calls, set_aside } = problem;
     let Some(fault) = fault else {
         return format!(
-            "{RECIPE_INSTANCE}{name} is {status} by an operator and refuses all calls; run `quorate recipe resume {name}`"
+            "{RECIPE_INSTANCE}{name} is {status} by an operator and refuses all calls; run \
+             `quorate recipe resume {name}`"
         );
     };
 
@@ -36,7 +39,8 @@ pub fn of_instance(problem: &InstanceProblem) -> String {
     let consequence = match *status {
         "degraded" if *runs_calls => {
             format!(
-                "it is set aside ({set_aside} of at most {SET_ASIDE_MAX}), and calls run; to repeat it, {next_step}"
+                "it is set aside ({set_aside} of at most {SET_ASIDE_MAX}), and calls run; to \
+                 repeat it, {next_step}"
             )
         }
         "degraded" => "calls wait while it is tried again".to_owned(),
@@ -44,7 +48,8 @@ pub fn of_instance(problem: &InstanceProblem) -> String {
     };
 
     format!(
-        "{RECIPE_INSTANCE}{name} is {status}: its hook for {hook} has failed with {}; {consequence}",
+        "{RECIPE_INSTANCE}{name} is {status}: its hook for {hook} has failed with {}; \
+         {consequence}",
         fault.name()
     )
 }

@@ -59,7 +59,8 @@ async fn create_cluster(
     if addresses.is_empty() || single {
         if !single {
             return Err(refuse(
-                "this node was started without --join; list all nodes there, or ask for a single node",
+                "this node was started without --join; list all nodes there, or ask for a single \
+                 node",
             ));
         }
         addresses = vec![own.peer.clone()];
@@ -81,32 +82,21 @@ async fn create_cluster(
         if info.alive {
             let cluster = info.cluster.unwrap_or_default();
             return Err(refuse(format!(
-                "{address} belongs to the running cluster {cluster:032x}; start it on an empty directory"
+                "{address} belongs to the running cluster {cluster:032x}; start it on an empty \
+                 directory"
             )));
         }
         if !single && info.join.iter().collect::<BTreeSet<_>>() != listed {
             return Err(refuse(format!(
-                "{address} was started with --join {}, this node with {}; start all nodes with the same list",
+                "{address} was started with --join {}, this node with {}; start all nodes with the \
+                 same list",
                 info.join.join(","),
                 addresses.join(",")
             )));
         }
     }
 
-    let mut members: Vec<(NodeId, Member)> = Vec::new();
-    for (at, (address, info)) in infos.iter().enumerate() {
-        // With TLS a node's certificate has its member number; otherwise its position in the list
-        // decides.
-        let node = NodeId(number(context, address, None).await?.unwrap_or(at as u64 + 1));
-        if let Some((_, other)) = members.iter().find(|(seen, _)| *seen == node) {
-            return Err(refuse(format!(
-                "the certificates of {} and {address} are both for member {node}: make a new one for one of the two \
-                 with `quorate cert node`",
-                other.peer
-            )));
-        }
-        members.push((node, info.address.clone()));
-    }
+    let members = assign_ids(context, &infos).await?;
 
     // An interrupted init has left promises: its cluster id is used again, so that they remain
     // valid.
@@ -139,6 +129,31 @@ async fn create_cluster(
     let _identity_lock = context.identity_lock().lock().await;
     context.promise(identity.clone()).await?;
     Ok(identity)
+}
+
+/// Gives each founding node its id.
+///
+/// Errors: two certificates are for the same member.
+async fn assign_ids(
+    context: &NodeContext,
+    infos: &[(String, Info)],
+) -> Result<Vec<(NodeId, Member)>, RequestError> {
+    let mut members: Vec<(NodeId, Member)> = Vec::new();
+    for (at, (address, info)) in infos.iter().enumerate() {
+        // With TLS a node's certificate has its member number; otherwise its position in the list
+        // decides.
+        let node = NodeId(number(context, address, None).await?.unwrap_or(at as u64 + 1));
+        if let Some((_, other)) = members.iter().find(|(seen, _)| *seen == node) {
+            return Err(refuse(format!(
+                "the certificates of {} and {address} are both for member {node}: make a new one \
+                 for one of the two with `quorate cert node`",
+                other.peer
+            )));
+        }
+        members.push((node, info.address.clone()));
+    }
+
+    Ok(members)
 }
 
 /// Stores this node's promise to belong to a new cluster.
@@ -197,8 +212,8 @@ pub(crate) async fn info_of(
 
 fn lost_data_message(cluster: u128) -> String {
     format!(
-        "this node has lost its data of cluster {cluster:032x} and waits until that cluster adds it again; to give \
-         this up, start it on an empty directory"
+        "this node has lost its data of cluster {cluster:032x} and waits until that cluster adds \
+         it again; to give this up, start it on an empty directory"
     )
 }
 

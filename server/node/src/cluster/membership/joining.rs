@@ -58,8 +58,9 @@ pub(crate) const ADD_DEADLINE: Duration = Duration::from_secs(60);
 /// Returns the notice of a node that waits because it must not use its identity again.
 pub fn waiting(identity: &Identity) -> String {
     format!(
-        "node {} must not use its id again: {}; it waits until a majority of cluster {:032x} adds it under a new id; \
-         if the majority is lost for good, run `quorate recover --force-new-cluster` on a surviving node",
+        "node {} must not use its id again: {}; it waits until a majority of cluster {:032x} adds \
+         it under a new id; if the majority is lost for good, run `quorate recover \
+         --force-new-cluster` on a surviving node",
         identity.node,
         identity.lost.as_deref().unwrap_or("its data are lost"),
         identity.cluster
@@ -228,10 +229,12 @@ async fn ask_to_join(context: &Arc<NodeContext>) {
 
     let why = match &identity {
         Some(identity) => waiting(identity),
-        None => "this node is empty, but a member of a running cluster is expected at its address: it waits until a \
-                 majority adds it under a new id; if the majority is lost for good, run `quorate recover \
-                 --force-new-cluster` on a surviving node"
-            .to_owned(),
+        None => {
+            "this node is empty, but a member of a running cluster is expected at its address: \
+            it waits until a majority adds it under a new id; if the majority is lost for good, \
+            run `quorate recover --force-new-cluster` on a surviving node"
+                .to_owned()
+        }
     };
 
     let mut last_answer = None;
@@ -295,7 +298,12 @@ async fn settle(context: &Arc<NodeContext>, active: &Active) {
     if let Err(error) =
         members::send_to_leader(context, LeaderRequest::JoinRequest(request), ADD_DEADLINE).await
     {
-        tracing::info!(target: LOG_TARGET, node = %identity.node, reason = %error, "this node does not vote yet");
+        tracing::info!(
+            target: LOG_TARGET,
+            node = %identity.node,
+            reason = %error,
+            "this node does not vote yet"
+        );
     }
 }
 

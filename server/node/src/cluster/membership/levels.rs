@@ -1,8 +1,8 @@
 //! The feature level of the cluster (rules.md 5): raises it, and refuses requests that need a
 //! higher one.
 //!
-//! Consensus drops every command above the level, whichever node proposes it. The check here comes first,
-//! on the node of the client, so that the client learns which members must be upgraded.
+//! Consensus drops every command above the level, whichever node proposes it. The check here comes
+//! first, on the node of the client, so that the client learns which members must be upgraded.
 //!
 //! Not here: which command needs which level (`Body::feature_level`).
 

@@ -378,8 +378,8 @@ async fn handle_join(
     };
     if !known && hash.is_none() {
         let detail = format!(
-            "no member is expected at {}, and its join token is missing, used, expired or of an earlier leader: get one with \
-             `quorate cluster token`, or run `quorate member add {}`",
+            "no member is expected at {}, and its join token is missing, used, expired or of an \
+             earlier leader: get one with `quorate cluster token`, or run `quorate member add {}`",
             request.address.peer, request.address.peer
         );
         return Err(RequestError::new(Code::AuthFailed, detail));
@@ -425,7 +425,8 @@ pub(crate) async fn add_as_learner(
             }
             Some(cluster) => {
                 format!(
-                    "{peer} belongs to cluster {cluster:032x}; start it on an empty directory and ask again"
+                    "{peer} belongs to cluster {cluster:032x}; start it on an empty directory and \
+                     ask again"
                 )
             }
             None => format!("{peer} is about to join a cluster; look at `quorate member ls`"),
@@ -455,8 +456,8 @@ pub(crate) async fn add_as_learner(
         })
     {
         return Err(refuse(format!(
-            "the certificate of {peer} is for member {number}, and so is that of node {} at {}: make another one for \
-             it with `quorate cert node`",
+            "the certificate of {peer} is for member {number}, and so is that of node {} at {}: \
+             make another one for it with `quorate cert node`",
             other.id, other.member.peer
         )));
     }
@@ -508,16 +509,16 @@ fn check_replaceable(
     }
     if answers(active, &seen) {
         return Err(refuse(format!(
-            "node {old} at {} is running, so the node at {peer} cannot replace it; start that one on an empty \
-             directory",
+            "node {old} at {} is running, so the node at {peer} cannot replace it; start that one \
+             on an empty directory",
             seen.member.peer
         )));
     }
 
     match number {
         Some(number) if number != old.0 % MEMBERS_MAX => Err(refuse(format!(
-            "the certificate of {peer} is for member {number}, so it cannot replace node {old}; start it on an empty \
-             directory, or use `quorate member replace`"
+            "the certificate of {peer} is for member {number}, so it cannot replace node {old}; \
+             start it on an empty directory, or use `quorate member replace`"
         ))),
         _ => Ok(()),
     }
@@ -545,7 +546,8 @@ pub(crate) async fn number(
     let Some(certificate) = certificate else { return Ok(None) };
     let number = certificate.members.first().copied().ok_or_else(|| {
         refuse(format!(
-            "the certificate of {address} names no member from 1 to {}: make one with `quorate cert node`",
+            "the certificate of {address} names no member from 1 to {}: make one with `quorate \
+             cert node`",
             MEMBERS_MAX - 1
         ))
     })?;
@@ -618,8 +620,9 @@ pub(crate) async fn caught_up(
             return Err(RequestError::new(
                 Code::OperationTimeout,
                 format!(
-                    "node {node} is a learner and lags by {lag} entries, more than {LAG_MAX_ENTRIES}; it gets its vote when \
-                     it has caught up: watch `quorate member ls`, then `quorate member promote {node}`"
+                    "node {node} is a learner and lags by {lag} entries, more than \
+                     {LAG_MAX_ENTRIES}; it gets its vote when it has caught up: watch `quorate \
+                     member ls`, then `quorate member promote {node}`"
                 ),
             ));
         }
@@ -664,8 +667,8 @@ pub(crate) fn quorum_without(
             0 => "the last voter cannot be removed; add another first, with `quorate member add`"
                 .to_owned(),
             voters => format!(
-                "only {here} of the {voters} remaining voters answer, {} are needed; start the others or add new \
-                 ones first",
+                "only {here} of the {voters} remaining voters answer, {} are needed; start the \
+                 others or add new ones first",
                 voters / 2 + 1
             ),
         },
@@ -722,7 +725,8 @@ fn create_join_token(context: &NodeContext, active: &Active) -> Result<String, R
         return Err(RequestError::new(
             Code::LimitExceeded,
             format!(
-                "there are {TOKENS_MAX} unused join tokens already; use them, or wait until they expire"
+                "there are {TOKENS_MAX} unused join tokens already; use them, or wait until they \
+                 expire"
             ),
         ));
     }

@@ -279,13 +279,15 @@ async fn confirm(
             let found =
                 info.node.map_or("a node without an id".to_owned(), |id| format!("node {id}"));
             return Err(refuse(format!(
-                "node {own} dialled {} and found {found}; set listen.advertise_peer to an address at which others reach it",
+                "node {own} dialled {} and found {found}; set listen.advertise_peer to an address \
+                 at which others reach it",
                 address.peer
             )));
         }
         None => {
             return Err(refuse(format!(
-                "node {own} gets no answer at {}; set listen.advertise_peer to an address at which others reach it",
+                "node {own} gets no answer at {}; set listen.advertise_peer to an address at which \
+                 others reach it",
                 address.peer
             )));
         }
@@ -293,7 +295,8 @@ async fn confirm(
 
     match before {
         Some(info) if is_the_member(&info) && info.address != *address => Err(refuse(format!(
-            "node {node} is running at {} too: stop one of the two, and never start a copy of a data directory",
+            "node {node} is running at {} too: stop one of the two, and never start a copy of a \
+             data directory",
             recorded.peer
         ))),
         _ => Ok(()),

@@ -196,7 +196,8 @@ pub(crate) async fn lead(
     if !allowed {
         return Err(RequestError::new(
             Code::NoAuth,
-            "a reconfig needs the permission to write /zookeeper/config, which the super user has and gives with setAcl",
+            "a reconfig needs the permission to write /zookeeper/config, which the super user has \
+             and gives with setAcl",
         ));
     }
 
@@ -301,8 +302,8 @@ impl Plan {
 
         if !is_same_peer(&seen.member.peer) {
             return Err(bad(format!(
-                "server.{id} is at {}, not at {peer}: a member keeps its address; start a new one there and remove \
-                 this one",
+                "server.{id} is at {}, not at {peer}: a member keeps its address; start a new one \
+                 there and remove this one",
                 seen.member.peer
             )));
         }
@@ -312,7 +313,8 @@ impl Plan {
 
         match (seen.voter, votes) {
             (true, false) => Err(bad(format!(
-                "server.{} votes and cannot become an observer: remove it, then add an empty one as observer",
+                "server.{} votes and cannot become an observer: remove it, then add an empty one \
+                 as observer",
                 seen.id
             ))),
             (false, true) => {
@@ -344,8 +346,8 @@ impl Plan {
         Err(RequestError::new(
             Code::NewConfigNoQuorum,
             format!(
-                "only {here} of the {voters} participants of the new configuration answer; start the others \
-                     first"
+                "only {here} of the {voters} participants of the new configuration answer; start \
+                 the others first"
             ),
         ))
     }

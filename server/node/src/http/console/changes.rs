@@ -56,7 +56,12 @@ fn kind(kind: EventKind) -> &'static str {
 fn event_of(item: Result<WatchItem, Error>) -> Event {
     match item {
         Ok(WatchItem::Event { event: change, .. }) => {
-            let data = json!({"zxid": id(change.zxid.0), "kind": kind(change.kind), "path": change.path, "stat": stat(&change.stat)});
+            let data = json!({
+                "zxid": id(change.zxid.0),
+                "kind": kind(change.kind),
+                "path": change.path,
+                "stat": stat(&change.stat),
+            });
             event("change", &data)
         }
         Ok(WatchItem::Resync { zxid }) => event("resync", &json!({"zxid": id(zxid.0)})),

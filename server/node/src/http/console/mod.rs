@@ -44,9 +44,9 @@ mod writes;
 
 /// What the page may load: its own files. `require-trusted-types-for` makes the browser refuse HTML
 /// from text.
-const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
-    img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
-    require-trusted-types-for 'script'; trusted-types 'none'";
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+    connect-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors \
+    'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 
 /// Number of bytes of the secret that changes have to repeat.
 const CSRF_BYTES: usize = 16;

@@ -57,7 +57,12 @@ pub(super) async fn groups(
     for name in names.iter().take(GROUPS_MAX) {
         let GroupSettings { resources, maintenance, frozen, .. } =
             query.group(&client, name).info().await?;
-        rows.push(json!({"group": name, "resources": resources, "maintenance": maintenance, "frozen": frozen}));
+        rows.push(json!({
+            "group": name,
+            "resources": resources,
+            "maintenance": maintenance,
+            "frozen": frozen,
+        }));
     }
     Ok(Json(json!({"groups": rows, "count": names.len()})))
 }
@@ -75,7 +80,12 @@ pub(super) async fn group(
     let resources = state.snapshot.resources.iter().map(|stored| {
         let Counts { partitions, owned, moving } = Counts::of(stored);
         let name = state.name_of(stored.id);
-        json!({"resource": name, "partitions": partitions, "unowned": partitions - owned, "moving": moving})
+        json!({
+            "resource": name,
+            "partitions": partitions,
+            "unowned": partitions - owned,
+            "moving": moving,
+        })
     });
     Ok(Json(json!({
         "group": group,

@@ -69,9 +69,11 @@ pub(super) async fn instances(State(console): State<Console>) -> Answer {
     };
 
     let instances: Vec<Value> = listed.instances.iter().map(instance).collect();
-    Ok(Json(
-        json!({"instances": instances, "standard_pending": listed.standard_pending, "zxid": id(listed.zxid)}),
-    ))
+    Ok(Json(json!({
+        "instances": instances,
+        "standard_pending": listed.standard_pending,
+        "zxid": id(listed.zxid),
+    })))
 }
 
 async fn recipe_named(console: &Console, instance: &str) -> Result<String, Refused> {
@@ -139,7 +141,8 @@ async fn row(
     }
     match client.queue(&entry.name).on(instance).stats().await {
         Ok(stats) => Ok(Some(json!({
-            "key": entry.name, "ready": stats.ready, "delayed": stats.delayed, "in_flight": stats.in_flight,
+            "key": entry.name, "ready": stats.ready, "delayed": stats.delayed,
+            "in_flight": stats.in_flight,
             "dead": stats.dead,
         }))),
         Err(error) if error.code() == Code::NotFound => Ok(None),
@@ -167,25 +170,40 @@ pub(super) async fn state(
     let state = match recipe.as_str() {
         "lock" => {
             let lock = client.lock(&key).on(on);
-            json!({"holders": first(lock.holders().await?), "waiters": first(lock.waiters().await?)})
+            json!({
+                "holders": first(lock.holders().await?),
+                "waiters": first(lock.waiters().await?),
+            })
         }
         "semaphore" => {
             let semaphore = client.semaphore(&key).on(on);
             let permits = semaphore.state().await?;
             let holders = first(semaphore.holders().await?);
             let waiters = first(semaphore.waiters().await?);
-            json!({"limit": permits.limit, "used": permits.used, "holders": holders, "waiters": waiters})
+            json!({
+                "limit": permits.limit,
+                "used": permits.used,
+                "holders": holders,
+                "waiters": waiters,
+            })
         }
         "election" => {
             let election = client.election(&key).on(on);
-            json!({"leader": election.leader().await?, "candidates": first(election.candidates().await?)})
+            json!({
+                "leader": election.leader().await?,
+                "candidates": first(election.candidates().await?),
+            })
         }
         "group" => json!({"members": first(client.group(&key).on(on).members().await?)}),
         "barrier" => json!({"state": client.barrier(&key).on(on).state().await?}),
         "counter" => {
             let number = client.counter(&key).on(on).get().await?;
             let value = client.shared_value(&key).on(on).get().await?;
-            json!({"number": number.map(|number| number.to_string()), "value": value.value, "version": value.version.to_string()})
+            json!({
+                "number": number.map(|number| number.to_string()),
+                "value": value.value,
+                "version": value.version.to_string(),
+            })
         }
         "queue" => {
             let stats = client.queue(&key).on(on).stats().await?;

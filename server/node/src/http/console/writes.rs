@@ -70,7 +70,8 @@ async fn receive<T: DeserializeOwned>(
     let refused = |detail: &str| Err(RequestError::new(Code::NoAuth, detail).into());
     if !is_own_page(headers) {
         return refused(
-            "changes are accepted only from the console's own page; a proxy must pass the Host header on",
+            "changes are accepted only from the console's own page; a proxy must pass the Host \
+             header on",
         );
     }
 

@@ -1,5 +1,5 @@
-//! [`Sets`]: the flag sets of this node, for OpenFeature clients: flagd's providers (`sync.rs`) and those of OFREP
-//! (`ofrep.rs`).
+//! [`Sets`]: the flag sets of this node, for OpenFeature clients: flagd's providers (`sync.rs`) and
+//! those of OFREP (`ofrep.rs`).
 //!
 //! A flag set `app` is the data of the znode `/flags/app`. Each version of it is read, parsed and
 //! encoded once, however many clients follow it, and they are woken only by changes. A missing set

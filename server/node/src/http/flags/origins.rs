@@ -33,7 +33,8 @@ pub(super) async fn answer(
         (false, _) => next.run(request).await,
         (true, Some(_)) => StatusCode::NO_CONTENT.into_response(),
         (true, None) => {
-            let text = "pages of this origin may not read flags here; add it to flags.origins in the node's configuration\n";
+            let text = "pages of this origin may not read flags here; add it to flags.origins in \
+                the node's configuration\n";
             (StatusCode::FORBIDDEN, text).into_response()
         }
     };

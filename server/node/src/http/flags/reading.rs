@@ -256,7 +256,8 @@ impl Client {
         match &*found {
             [only] => Ok((*only).to_owned()),
             [] => {
-                let text = "there is no flag set that you may read; `quorate flags set NAME FILE` creates one";
+                let text = "there is no flag set that you may read; `quorate flags set NAME FILE` \
+                    creates one";
                 Err(RequestError::new(Code::NoNode, text))
             }
             _ => {

@@ -1,4 +1,5 @@
-//! [`SyncService`]: flagd's protocol `flagd.sync.v1` on the client port, by which flagd's own providers read flag sets.
+//! [`SyncService`]: flagd's protocol `flagd.sync.v1` on the client port, by which flagd's own
+//! providers read flag sets.
 //!
 //! The messages of all streams share their bytes, while tonic's codec would copy the document for
 //! each of 10,000 clients. So the few parts of gRPC that are needed here are implemented directly.

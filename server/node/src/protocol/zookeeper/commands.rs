@@ -111,7 +111,11 @@ pub async fn answer(service: &ZooKeeperService, name: &str, permitted: bool) -> 
         "observers" => observers(service),
         "ruok" => json!({}),
         "server_stats" => {
-            json!({"version": VERSION, "read_only": false, "server_stats": server_stats(service).await})
+            json!({
+                "version": VERSION,
+                "read_only": false,
+                "server_stats": server_stats(service).await,
+            })
         }
         "stats" => json!({
             "version": VERSION,

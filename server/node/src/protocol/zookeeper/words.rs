@@ -148,7 +148,8 @@ fn full(line: &ConnectionStats) -> String {
     let latency = *line.latency.lock();
     let (min, mean, max) = latency.ms();
     format!(
-        " /{}[1](queued={},recved={},sent={},sid=0x{:x},to={},lcxid=0x{:x},lzxid=0x{:x},minlat={min},avglat={mean},maxlat={max})\n",
+        " /{}[1](queued={},recved={},sent={},sid=0x{:x},to={},lcxid=0x{:x},lzxid=0x{:x},\
+         minlat={min},avglat={mean},maxlat={max})\n",
         line.peer,
         line.queued.load(Relaxed),
         line.received.load(Relaxed),
@@ -164,8 +165,8 @@ async fn server(service: &ZooKeeperService) -> String {
     let facts = service.facts().await;
     let (min, mean, max) = facts.traffic.latency.ms();
     format!(
-        "Zookeeper version: {VERSION}\nLatency min/avg/max: {min}/{mean}/{max}\nReceived: {}\nSent: {}\nConnections: \
-         {}\nOutstanding: {}\nZxid: 0x{:x}\nMode: {}\nNode count: {}\n",
+        "Zookeeper version: {VERSION}\nLatency min/avg/max: {min}/{mean}/{max}\nReceived: {}\n\
+         Sent: {}\nConnections: {}\nOutstanding: {}\nZxid: 0x{:x}\nMode: {}\nNode count: {}\n",
         facts.traffic.received,
         facts.traffic.sent,
         facts.connections,

@@ -245,7 +245,8 @@ impl Workload {
         let Some(at) = at else {
             let earlier = (0..acked).rev().find(|at| self.history[*at].view == found);
             panic!(
-                "found {:?}..{:?}, which is no state from record {acked} (acknowledged) to {}; it is record {earlier:?}",
+                "found {:?}..{:?}, which is no state from record {acked} (acknowledged) to {}; it \
+                 is record {earlier:?}",
                 found.entries.first().map(|e| e.0),
                 found.entries.last().map(|e| e.0),
                 self.history.len() - 1

@@ -149,7 +149,9 @@ async fn open(
     // A restarted node must not show an older state than it showed before it stopped.
     let recovered = tokio::select! {
         biased;
-        recovered = timeout_at(Instant::now() + STUCK, services.handle.recovered()) => matches!(recovered, Ok(Ok(()))),
+        recovered = timeout_at(Instant::now() + STUCK, services.handle.recovered()) => {
+            matches!(recovered, Ok(Ok(())))
+        }
         () = services.reads.reader().out_of_service() => false,
     };
     if !recovered {

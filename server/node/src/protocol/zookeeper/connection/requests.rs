@@ -63,7 +63,12 @@ impl<'a> Driver<'a> {
                     }
                 }
                 Err(error) => {
-                    tracing::debug!(target: LOG_TARGET, peer = %self.connection.peer, %error, "connection closed");
+                    tracing::debug!(
+                        target: LOG_TARGET,
+                        peer = %self.connection.peer,
+                        %error,
+                        "connection closed"
+                    );
                     return self.end();
                 }
             }
@@ -178,7 +183,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Decodes a request. If that fails, queues the error or ends the connection, and returns `None`.
+    /// Decodes a request. If that fails, queues the error or ends the connection, and returns
+    /// `None`.
     fn decode(&mut self, header: &RequestHeader, frame: &Bytes, view: &View) -> Option<Request> {
         /// Size of a request's header, in bytes.
         const HEADER_BYTES: usize = 8;
@@ -229,7 +235,10 @@ impl<'a> Driver<'a> {
     ) {
         // An earlier read must not show this write, but the view that answers the read may be newer
         // than the write.
-        let shows = |slot: &Slot| matches!(slot, Slot::Read { request, .. } if codes::shows(request, write));
+        let shows = |slot: &Slot| match slot {
+            Slot::Read { request, .. } => codes::shows(request, write),
+            _ => false,
+        };
         if self.queue.iter().any(shows) {
             self.postponed = Some((header, frame));
             return;
