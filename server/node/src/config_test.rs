@@ -312,6 +312,7 @@ fn damaged_files_are_loaded_or_refused_with_a_sentence() {
         "[cluster]\njoin = [\"db1:2381\", \"db2:2381\", \"[::1]:2381\"]\n[log]\nformat = \
          \"json\"\n",
     ];
+
     let random = quorate_seam::sim::SimRandom::new(13);
     for good in corpus {
         file(good).load().expect(good);

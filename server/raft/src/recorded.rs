@@ -54,6 +54,7 @@ pub(super) fn entries_of(
         if batch.first().is_none_or(|entry| entry.index != next) {
             return Ok(None);
         }
+
         for entry in batch {
             let command = if codec::looks_like_command(&entry.payload) {
                 entry.payload

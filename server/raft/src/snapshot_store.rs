@@ -331,6 +331,7 @@ impl Store {
         let shared = self.shared.clone();
         let path = self.part(from, offer);
         let length = offer.length;
+
         self.shared
             .files
             .run(move || {

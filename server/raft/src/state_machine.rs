@@ -458,6 +458,7 @@ pub(super) fn step(
     let index = entry.log_id.index;
     let term = term_of(&entry.log_id);
     let zxid = zxid_of(state.zxid_base(), index);
+
     match &entry.payload {
         EntryPayload::Normal(Payload(data)) => {
             let command = decoder.decode(data).map_err(|e| {

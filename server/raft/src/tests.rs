@@ -783,6 +783,7 @@ async fn rule_05_a_feature_level_that_this_build_does_not_know_stops_the_node() 
         Command { stamp: Stamp::default(), body }.encode()
     };
     nodes[0].handle().propose_wait(raise(FEATURE_LEVEL_LATEST)).await.unwrap();
+
     let mut fatal = nodes[0].handle().fatal();
     let _ = nodes[0].handle().propose_wait(raise(FEATURE_LEVEL_LATEST + 1)).await;
     let reason =

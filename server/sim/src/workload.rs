@@ -221,6 +221,7 @@ impl Worker {
             self.client.session_id(),
             Operation::Read(read.clone(), is_linearizable),
         );
+
         match self.client.submit_read(read, consistency).await {
             Ok((answer, zxid)) => {
                 oracle.end(number, Outcome::Answered(zxid, answer.clone()));

@@ -18,6 +18,7 @@ pub(crate) fn wrong_bit(len: usize, wanted: u32, found: u32) -> Option<u64> {
     if difference.is_power_of_two() {
         return Some(bits + u64::from(difference.trailing_zeros()));
     }
+
     // A wrong bit p adds a 1 that was shifted through the register once for each bit from p on:
     // shift back until 1 appears.
     for shifts in 1..=bits {

@@ -386,6 +386,7 @@ mod tests {
         expiry.undelivered(1);
         assert!(expiry.confirmed(1).is_empty());
         assert_eq!(expiry.relay(2), vec![SessionId(5)]);
+
         for round in 3..2 + RESEND_AFTER_ROUNDS {
             assert!(expiry.relay(round).is_empty(), "the leader has time to answer");
         }
@@ -394,8 +395,9 @@ mod tests {
             vec![SessionId(5)],
             "perhaps it never came"
         );
-        assert_eq!(expiry.confirmed(2), vec![(7, 42)], "a late word counts");
+        assert_eq!(expiry.confirmed(2), vec![(7, 42)], "a late confirmation counts");
         assert_eq!(expiry.confirmed(2 + RESEND_AFTER_ROUNDS), vec![(7, 42)]);
+
         expiry.pinged(SessionId(6), 8, 1);
         let first = 100;
         (first..=first + ROUNDS_MAX).for_each(|round| drop(expiry.relay(round)));

@@ -411,6 +411,7 @@ impl Connection {
     ) -> Result<(), RequestError> {
         let attached = self.attached().ok_or_else(no_session)?;
         write.check_limits().map_err(|what| RequestError::new(Code::TooLarge, what))?;
+
         let body = command::encode_write(
             attached.session,
             attached.generation,

@@ -437,6 +437,7 @@ mod tests {
             notice(6),
             Out::Pong(9),
         ];
+
         let newest = messages.map(|out| {
             outbox.push(out);
             outbox.delivered_up_to().0

@@ -474,6 +474,7 @@ fn answer(
         Err(refusal) => (Outcome::Refused, Some(refusal.code)),
     };
     connection.ended(xid, zxid, Op::from(read), outcome, code, took);
+
     let detail = match code {
         Some(Code::NoAuth) => {
             connection.refused(Op::from(read), &needs_of_read(read), access, zxid)

@@ -303,6 +303,7 @@ mod tests {
             set(4, 3),
             (5, Write::CloseSession),
         ];
+
         for (refusal, first_refused) in [
             (Some(Code::DiskLow), (1, Code::DiskLow)),
             (Some(Code::DigestSplit), (0, Code::DigestSplit)),

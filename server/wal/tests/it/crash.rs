@@ -146,6 +146,7 @@ fn failed_write_is_final() {
             let disk = SimDisk::new(n);
             let mut load = Workload::new(n);
             let (wal, _) = load.open(&disk).unwrap();
+
             disk.fail_after_writes(n);
             for _ in 0..200 {
                 load.step(&wal);
@@ -154,6 +155,7 @@ fn failed_write_is_final() {
                 }
             }
             assert!(wal.failed().is_some());
+
             disk.crash();
             let (wal, _) = load.open(&disk).unwrap();
             load.check_after_crash(&wal);

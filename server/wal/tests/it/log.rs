@@ -253,6 +253,7 @@ fn last_owner_dropped_inside_a_callback_does_not_wait_for_itself() {
     let (send, receive) = mpsc::channel();
     let (hold, held) = mpsc::channel::<()>();
     let owner = wal.clone();
+
     wal.append(
         vec![entry(1, 1)],
         Box::new(move |done| {
@@ -262,6 +263,7 @@ fn last_owner_dropped_inside_a_callback_does_not_wait_for_itself() {
             send.send(done).unwrap();
         }),
     );
+
     drop(wal);
     drop(hold);
     wait(&receive);

@@ -273,6 +273,7 @@ fn instance_message(info: recipe::InstanceInfo, view: &View) -> v1::Instance {
     let status = info.status_name();
     let facts = info.facts;
     let id = |plugin: Option<PluginId>| plugin.map(|plugin| plugin.to_string()).unwrap_or_default();
+
     v1::Instance {
         name: info.name,
         root: facts.root.to_string(),

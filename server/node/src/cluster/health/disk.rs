@@ -193,6 +193,7 @@ mod tests {
                 .expect("looks")
         );
         assert_eq!(std::fs::metadata(dir.path().join("reserve")).expect("made").len(), reserve);
+
         // The watermark is larger than any disk, so the reserve file is removed.
         assert!(
             check_and_manage_reserve(

@@ -134,6 +134,7 @@ async fn wait_for_level(active: &Active) -> Result<(), RequestError> {
             .map(|seen| seen.id)
             .filter(|id| *id != own);
         let statuses = join_all(others.map(|id| status::status_of(active, id))).await;
+
         let is_old =
             statuses.iter().flatten().any(|status| status.levels.1 < FEATURE_LEVEL_SIGNED_RECIPES);
         if is_old || Instant::now() >= deadline {

@@ -53,6 +53,7 @@ pub(super) async fn groups(
 ) -> Answer {
     let client = client::reader(&console.context, &visitor).await?;
     let names = query.group(&client, "").groups().await?;
+
     let mut rows = Vec::new();
     for name in names.iter().take(GROUPS_MAX) {
         let GroupSettings { resources, maintenance, frozen, .. } =
@@ -77,6 +78,7 @@ pub(super) async fn group(
     let assignment = query.group(&client::reader(&console.context, &visitor).await?, &group);
     let state = assignment.read_for_planning().await?;
     let info = assignment.info().await?;
+
     let resources = state.snapshot.resources.iter().map(|stored| {
         let Counts { partitions, owned, moving } = Counts::of(stored);
         let name = state.name_of(stored.id);
@@ -87,6 +89,7 @@ pub(super) async fn group(
             "moving": moving,
         })
     });
+
     Ok(Json(json!({
         "group": group,
         "maintenance": info.maintenance,

@@ -136,6 +136,7 @@ impl Reading {
             let version = self.versions.borrow_and_update().clone();
             if let Some(view) = self.sets.reader.view_at(Zxid(0)) {
                 let stat = self.client.check(&self.sets, &view, &self.path)?;
+
                 // An older version is served only to clients that its own ACL allowed to read it.
                 let is_newest = match stat {
                     Some(stat) => version.since == stat.mzxid,
@@ -152,6 +153,7 @@ impl Reading {
                     return Ok(None);
                 }
             }
+
             self.changed().await?;
         }
     }
@@ -322,6 +324,7 @@ mod tests {
             );
         }
         assert_eq!(name_of("").expect("well-formed"), None);
+
         for wrong in [
             ".history",
             "flagSetId=",

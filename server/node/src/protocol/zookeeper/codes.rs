@@ -390,6 +390,7 @@ mod tests {
             assert_eq!(mode(Request::Create(request(flags as i32, 0))), expected);
             assert_eq!(mode(Request::Create2(request(flags as i32, 0))), expected);
         }
+
         assert_eq!(mode(Request::Create(request(5, 0))), bad);
         assert_eq!(mode(Request::Create(request(77, 0))), bad);
         assert_eq!(mode(Request::CreateContainer(request(4, 0))), Ok((Container, false)));

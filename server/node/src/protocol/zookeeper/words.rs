@@ -183,6 +183,7 @@ pub(super) async fn configuration(service: &ZooKeeperService) -> Vec<(&'static s
     let settings = &service.settings;
     let port = about.address.rsplit(':').next().unwrap_or_default();
     let data = if is_customized(service) { &about.data } else { "" };
+
     vec![
         ("clientPort", port.to_owned()),
         ("secureClientPort", "-1".to_owned()),

@@ -252,6 +252,7 @@ impl Workload {
                 self.history.len() - 1
             );
         };
+
         self.model = self.history[at].clone();
         self.history = vec![self.model.clone()];
         self.acked = Arc::default();
